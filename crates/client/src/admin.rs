@@ -5,6 +5,8 @@
 //! [`Error::outcome`] says that the result is unknown. Results are per item: one topic can be
 //! created while another is refused.
 
+mod replicas;
+
 use std::collections::BTreeMap;
 
 use env::Env;
@@ -33,6 +35,8 @@ use crate::metadata::{Node, Topic, TopicPartition, by_topic};
 use crate::offsets::{FoundOffset, Isolation, OffsetSpec};
 use crate::options::ClientOptions;
 use crate::{Error, Result};
+
+pub use replicas::{Quorum, QuorumReplica, Reassignment};
 
 pub use protocol::describe_configs_response::DescribeConfigsResourceResult as ConfigEntry;
 pub use protocol::describe_log_dirs_response::DescribeLogDirsResult as LogDir;

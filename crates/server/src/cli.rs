@@ -101,6 +101,7 @@ Examples:
   ottla serve
   ottla serve --listen 0.0.0.0:9092 --data /var/lib/ottla
   ottla serve --listen localhost:0 --output json
+  ottla serve --nodes 3
   ottla serve --config server.properties -X num.partitions=6
 
 Replaces: kafka-server-start.sh")]
@@ -113,9 +114,16 @@ pub(crate) struct Serve {
     /// Data directory. Same as -X log.dirs=DIR.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
+    /// Start a cluster of N nodes on this machine, to try it out. Each node is a process with its own port, counted up
+    /// from that of --listen, and its own folder in --data. A node that ends is started again after 5 seconds.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=9))]
+    pub nodes: Option<u16>,
     /// Start even if the configuration has unknown keys.
     #[arg(long)]
     pub lenient: bool,
+    /// Stop when the parent process ends.
+    #[arg(long, hide = true)]
+    pub with_parent: bool,
 }
 
 fn host_and_port(text: &str) -> Result<String, String> {
@@ -246,7 +254,9 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         logging::start(cli.log.as_deref().unwrap_or(level), cli.log_format)?;
     }
     match &cli.command {
-        Command::Serve(args) => serve::run(args, output),
+        Command::Serve(args) => {
+            serve::run(args, output, &logging::variables(&cli.log, cli.log_format))
+        }
         Command::Format(args) => format::run(args, output),
         Command::Topic(args) => topic::run(args, output),
         Command::Produce(args) => produce::run(args, output),

@@ -15,6 +15,18 @@ pub(crate) enum LogFormat {
     Json,
 }
 
+/// The environment variables that give another process the same log options.
+pub(crate) fn variables(filter: &Option<String>, format: LogFormat) -> Vec<(&'static str, String)> {
+    let filter = filter.iter().map(|filter| ("OTTLA_LOG", filter.clone()));
+    let format = match format {
+        LogFormat::Text => "text",
+        LogFormat::Json => "json",
+    };
+    filter
+        .chain([("OTTLA_LOG_FORMAT", format.to_owned())])
+        .collect()
+}
+
 /// Starts logging. `filter` is a level (`info`), or a list with levels of modules (`info,ottla_broker=debug`).
 ///
 /// # Errors

@@ -11,7 +11,7 @@ use crate::output::Shape;
 /// The schema of a command, named by its words. `None` if the command prints no JSON.
 pub(crate) fn of(path: &[&str]) -> Option<Value> {
     Some(match path {
-        ["serve"] => serve::Ready::shape(),
+        ["serve"] => json!({ "anyOf": [serve::Ready::shape(), serve::ClusterReady::shape()] }),
         ["format"] => json!({ "anyOf": [format::Formatted::shape(), format::FreshId::shape()] }),
         ["topic", "create"] => Vec::<topic::Created>::shape(),
         ["topic", "list"] => Vec::<topic::Listed>::shape(),
@@ -29,6 +29,13 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["produce"] => produce::Produced::shape(),
         ["consume"] => JsonRecord::shape(),
         ["cluster", "info"] => cluster::ClusterInfo::shape(),
+        ["cluster", "health"] => cluster::Health::shape(),
+        ["cluster", "nodes"] => Vec::<cluster::NodeRow>::shape(),
+        ["cluster", "quorum"] => cluster::QuorumInfo::shape(),
+        ["cluster", "partitions", "list"] => Vec::<cluster::PartitionRow>::shape(),
+        ["cluster", "partitions", "move"] => Vec::<cluster::Moved>::shape(),
+        ["cluster", "partitions", "elect"] => Vec::<cluster::Elected>::shape(),
+        ["cluster", "remove"] => Vec::<cluster::Removed>::shape(),
         ["config", "get"] => Vec::<config::Setting>::shape(),
         ["config", "set" | "unset"] => Vec::<config::Changed>::shape(),
         ["config", "explain"] => Vec::<config::explain::KeyExplained>::shape(),

@@ -126,7 +126,7 @@ pub(crate) fn run(args: &Format, output: Output) -> Result<Exit> {
 }
 
 /// New random ids.
-fn fresh<const N: usize>(env: &TokioEnv) -> [Uuid; N] {
+pub(crate) fn fresh<const N: usize>(env: &TokioEnv) -> [Uuid; N] {
     let mut stream = env.entropy().stream("format", 0);
     std::array::from_fn(|_| {
         let mut bytes = [0; 16];

@@ -38,6 +38,19 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
+    /// The same options for another process.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let file = self
+            .config
+            .iter()
+            .map(|file| format!("--config={}", file.display()));
+        let settings = self
+            .settings
+            .iter()
+            .map(|(key, value)| format!("-X{key}={value}"));
+        file.chain(settings).collect()
+    }
+
     /// Reads the whole configuration. `options` are the values of options like `--data`; they take precedence over
     /// everything else.
     pub(crate) fn gather(&self, options: &[(&str, Option<String>)]) -> Result<Settings> {

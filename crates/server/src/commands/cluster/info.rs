@@ -1,27 +1,14 @@
-//! `ottla cluster`
+//! `ottla cluster info`
 
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use clap::{Args, Subcommand};
+use clap::Args;
+use client::Admin;
+use env_tokio::TokioEnv;
 
-use crate::connect::Connect;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, rows, table};
-
-/// Show the cluster.
-#[derive(Debug, Args)]
-pub(crate) struct ClusterArgs {
-    #[command(flatten)]
-    connect: Connect,
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Debug, Subcommand)]
-enum Command {
-    Info(Info),
-}
 
 /// Show the cluster's id, brokers, controller and features.
 #[derive(Debug, Args)]
@@ -32,7 +19,7 @@ Examples:
   ottla cluster info --output json | jq -r .cluster_id
 
 Replaces: kafka-cluster.sh cluster-id, kafka-features.sh describe")]
-struct Info {}
+pub(super) struct Info {}
 
 rows! {
     /// A cluster.
@@ -63,28 +50,25 @@ rows! {
     }
 }
 
-pub(crate) fn run(args: &ClusterArgs, output: Output) -> Result<Exit> {
-    let Command::Info(Info {}) = &args.command;
-    let info = args.connect.ask(async |admin, _| {
-        let failed = |error: client::Error| Failure::client("describing the cluster", &error);
-        let described = admin.describe_cluster(true).await.map_err(failed)?;
-        let versions = admin.api_versions().await.map_err(failed)?;
-        let topics = admin.list_topics().await.map_err(failed)?;
-        let broker = |(node, fenced): &(client::Node, bool)| BrokerInfo {
-            id: node.id,
-            host: node.host.clone(),
-            port: node.port,
-            rack: node.rack.clone(),
-            fenced: *fenced,
-        };
-        Ok(ClusterInfo {
-            cluster_id: described.cluster_id.clone(),
-            controller: (described.controller_id >= 0).then_some(described.controller_id),
-            brokers: described.brokers.iter().map(broker).collect(),
-            features: versions.features().clone(),
-            topics: topics.len(),
-        })
-    })?;
+pub(super) async fn run(admin: &mut Admin<TokioEnv>, output: Output) -> Result<Exit> {
+    let failed = |error: client::Error| Failure::client("describing the cluster", &error);
+    let described = admin.describe_cluster(true).await.map_err(failed)?;
+    let versions = admin.api_versions().await.map_err(failed)?;
+    let topics = admin.list_topics().await.map_err(failed)?;
+    let broker = |(node, fenced): &(client::Node, bool)| BrokerInfo {
+        id: node.id,
+        host: node.host.clone(),
+        port: node.port,
+        rack: node.rack.clone(),
+        fenced: *fenced,
+    };
+    let info = ClusterInfo {
+        cluster_id: described.cluster_id.clone(),
+        controller: (described.controller_id >= 0).then_some(described.controller_id),
+        brokers: described.brokers.iter().map(broker).collect(),
+        features: versions.features().clone(),
+        topics: topics.len(),
+    };
     output::value(output, &info, &text(&info, output))?;
     Ok(Exit::Ok)
 }

@@ -1,5 +1,7 @@
 //! `ottla serve`
 
+mod nodes;
+
 use std::io::Write;
 use std::time::{Duration, Instant};
 
@@ -20,7 +22,17 @@ use crate::settings::node;
 /// How long a stopping node may take to close its logs.
 const STOP_TIMEOUT_MS: i64 = 30_000;
 
-pub(crate) fn run(args: &Serve, output: Output) -> Result<Exit> {
+pub(crate) use nodes::ClusterReady;
+
+/// `log` has the variables for the logs of further processes.
+pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) -> Result<Exit> {
+    if let Some(count) = args.nodes {
+        return nodes::run(args, count, output, log);
+    }
+    if args.with_parent {
+        use rustix::process::{Signal, set_parent_process_death_signal};
+        set_parent_process_death_signal(Some(Signal::TERM)).context("cannot follow the parent")?;
+    }
     let started = Instant::now();
     let listen = args.listen.as_ref();
     let data = args.data.as_ref();

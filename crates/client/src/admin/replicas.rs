@@ -1,0 +1,181 @@
+//! The controllers' quorum, and where the replicas of partitions are.
+
+use std::collections::BTreeMap;
+
+use env::Env;
+use protocol::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use protocol::describe_quorum_request::{PartitionData, TopicData};
+use protocol::{
+    AlterPartitionReassignmentsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest,
+    Str, UnregisterBrokerRequest,
+};
+
+use super::Admin;
+use crate::cluster::Repeat;
+use crate::metadata::{TopicPartition, by_topic};
+use crate::{Error, Result};
+
+pub use protocol::describe_quorum_response::ReplicaState as QuorumReplica;
+
+/// The state of the metadata quorum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Quorum {
+    /// The active controller, or -1.
+    pub leader: i32,
+    /// The epoch of the leader.
+    pub epoch: i32,
+    /// The end of the committed records.
+    pub high_watermark: i64,
+    /// The replicas that vote.
+    pub voters: Vec<QuorumReplica>,
+    /// The other replicas.
+    pub observers: Vec<QuorumReplica>,
+}
+
+/// A partition that moves to other brokers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reassignment {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// All its replicas, old and new.
+    pub replicas: Vec<i32>,
+    /// The new replicas.
+    pub adding: Vec<i32>,
+    /// The replicas that will be removed.
+    pub removing: Vec<i32>,
+}
+
+impl<E: Env> Admin<E> {
+    /// Describes the metadata quorum.
+    ///
+    /// # Errors
+    /// No broker answers, or there is no active controller.
+    pub async fn describe_quorum(&mut self) -> Result<Quorum> {
+        let deadline = self.deadline();
+        let build = |_| DescribeQuorumRequest {
+            topics: vec![TopicData {
+                topic_name: Str::from("__cluster_metadata"),
+                partitions: vec![PartitionData { partition_index: 0 }],
+            }],
+        };
+        let check = |r: &protocol::DescribeQuorumResponse| {
+            Error::check(r.error_code, r.error_message.as_deref())?;
+            let partition = r.topics.iter().flat_map(|topic| &topic.partitions).next();
+            partition.map_or(Ok(()), |p| {
+                Error::check(p.error_code, p.error_message.as_deref())
+            })
+        };
+        let call = self
+            .cluster
+            .call_any(Repeat::Always, deadline, build, check);
+        let partition = call
+            .await?
+            .topics
+            .into_iter()
+            .flat_map(|topic| topic.partitions)
+            .next();
+        let partition =
+            partition.ok_or_else(|| Error::protocol("the broker", "the response has no quorum"))?;
+        Ok(Quorum {
+            leader: partition.leader_id,
+            epoch: partition.leader_epoch,
+            high_watermark: partition.high_watermark,
+            voters: partition.current_voters,
+            observers: partition.observers,
+        })
+    }
+
+    /// Moves partitions to these brokers (KIP-455). `None` cancels a move. Returns when the moves
+    /// have begun.
+    ///
+    /// # Errors
+    /// No broker answers. Errors of single partitions are in the result.
+    pub async fn reassign_partitions(
+        &mut self,
+        targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    ) -> Result<BTreeMap<TopicPartition, Result<()>>> {
+        let deadline = self.deadline();
+        let timeout_ms = self.timeout_ms();
+        let topics = by_topic(
+            targets
+                .iter()
+                .map(|(at, replicas)| (at.clone(), replicas.clone())),
+        );
+        let partition = |(partition_index, replicas)| ReassignablePartition {
+            partition_index,
+            replicas,
+        };
+        let topics: Vec<ReassignableTopic> = (topics.into_iter())
+            .map(|(name, partitions)| ReassignableTopic {
+                name,
+                partitions: partitions.into_iter().map(partition).collect(),
+            })
+            .collect();
+        let build = |_| AlterPartitionReassignmentsRequest {
+            timeout_ms,
+            topics: topics.clone(),
+            ..Default::default()
+        };
+        let check = |r: &protocol::AlterPartitionReassignmentsResponse| {
+            Error::check(r.error_code, r.error_message.as_deref())
+        };
+        let call = self
+            .cluster
+            .call_any(Repeat::Always, deadline, build, check);
+        let mut results = BTreeMap::new();
+        for topic in call.await?.responses {
+            for p in topic.partitions {
+                let at = TopicPartition::new(topic.name.detached(), p.partition_index);
+                results.insert(at, Error::check(p.error_code, p.error_message.as_deref()));
+            }
+        }
+        Ok(results)
+    }
+
+    /// The partitions that are being moved.
+    ///
+    /// # Errors
+    /// No broker answers.
+    pub async fn list_reassignments(&mut self) -> Result<Vec<Reassignment>> {
+        let deadline = self.deadline();
+        let timeout_ms = self.timeout_ms();
+        let build = |_| ListPartitionReassignmentsRequest {
+            timeout_ms,
+            topics: None,
+        };
+        let check = |r: &protocol::ListPartitionReassignmentsResponse| {
+            Error::check(r.error_code, r.error_message.as_deref())
+        };
+        let call = self
+            .cluster
+            .call_any(Repeat::Always, deadline, build, check);
+        let mut moves = Vec::new();
+        for topic in call.await?.topics {
+            for p in topic.partitions {
+                moves.push(Reassignment {
+                    partition: TopicPartition::new(topic.name.detached(), p.partition_index),
+                    replicas: p.replicas,
+                    adding: p.adding_replicas,
+                    removing: p.removing_replicas,
+                });
+            }
+        }
+        Ok(moves)
+    }
+
+    /// Ends the registration of a broker that is gone for good.
+    ///
+    /// # Errors
+    /// No broker answers, or the broker is not registered.
+    pub async fn unregister_broker(&mut self, broker_id: i32) -> Result<()> {
+        let deadline = self.deadline();
+        let build = |_| UnregisterBrokerRequest { broker_id };
+        let check = |r: &protocol::UnregisterBrokerResponse| {
+            Error::check(r.error_code, r.error_message.as_deref())
+        };
+        let call = self
+            .cluster
+            .call_any(Repeat::WhenNotDone, deadline, build, check);
+        call.await.map(|_| ())
+    }
+}

@@ -1,0 +1,362 @@
+//! `ottla cluster health`
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use client::admin::{ClusterDescription, Quorum, Resource};
+use client::{Admin, Topic};
+use env::{Clock, Env as _};
+use env_tokio::TokioEnv;
+use protocol::Str;
+
+use crate::connect::Connect;
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Output, counted, rows, tell};
+
+/// How often `--watch` looks.
+const PERIOD: Duration = Duration::from_secs(2);
+/// A controller that has not fetched for so long counts as silent.
+const SILENT_MS: i64 = 10_000;
+const DEGRADED: &str = "degraded";
+const BROKEN: &str = "broken";
+const MIN_ISR: &str = "min.insync.replicas";
+
+/// Say what is wrong in the cluster, what to do, and whether a node may be restarted now.
+///
+/// The exit code is 0 if all partitions can be read and written, else 1.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla cluster health
+  ottla cluster health --watch
+  ottla cluster health --output json | jq .may_restart")]
+pub(super) struct ShowHealth {
+    /// Look again every 2 seconds, and print what has changed.
+    #[arg(long)]
+    watch: bool,
+}
+
+rows! {
+    /// The state of a cluster.
+    struct Health {
+        /// `ok`; `degraded`: everything works, but less can fail; or `broken`: some partitions cannot be used.
+        status: String,
+        /// What is wrong.
+        findings: Vec<Finding>,
+        /// Ids of the nodes of which any one can be restarted now without an interruption.
+        may_restart: Vec<i32>,
+    }
+    /// Something that is wrong.
+    struct Finding {
+        /// `degraded` or `broken`.
+        severity: String,
+        /// What is wrong.
+        what: String,
+        /// What to do.
+        next: String,
+    }
+}
+
+pub(super) fn run(connect: &Connect, args: &ShowHealth, output: Output) -> Result<Exit> {
+    if args.watch {
+        return connect.stream(async |env, options| watch(&env, options, output).await);
+    }
+    connect.ask(async |admin, _| {
+        let health = look(admin).await?;
+        output::value(output, &health, &text(&health))?;
+        Ok(match health.status.as_str() {
+            BROKEN => Exit::Failed,
+            _ => Exit::Ok,
+        })
+    })
+}
+
+async fn watch(env: &TokioEnv, options: client::ClientOptions, output: Output) -> Result<Exit> {
+    let mut admin = Admin::new(env, options);
+    let mut shown = None;
+    loop {
+        match look(&mut admin).await {
+            Ok(health) => {
+                if shown.as_ref() != Some(&health) {
+                    match output.is_text() {
+                        true => output::value(output, &health, &text(&health))?,
+                        false => output::item(&mut std::io::stdout().lock(), output, &health)?,
+                    }
+                }
+                shown = Some(health);
+            }
+            Err(error) => {
+                tell!("ottla: {error:#}");
+                shown = None;
+            }
+        }
+        let clock = env.clock();
+        clock.sleep_until(clock.mono().after(PERIOD)).await;
+    }
+}
+
+async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
+    let failed = |error: client::Error| Failure::client("looking at the cluster", &error);
+    let described = admin.describe_cluster(true).await.map_err(failed)?;
+    let topics = admin.list_topics().await.map_err(failed)?;
+    let resources: Vec<Resource> = topics
+        .iter()
+        .map(|topic| Resource::topic(topic.name.clone()))
+        .collect();
+    let keys = [Str::from_static(MIN_ISR)];
+    let configs = admin
+        .describe_configs(&resources, Some(&keys), false, false)
+        .await;
+    let mut min_isr = BTreeMap::new();
+    for (resource, entries) in configs.map_err(failed)? {
+        // The topic may have been deleted meanwhile.
+        let value = entries
+            .ok()
+            .and_then(|entries| entries.first()?.value.as_ref()?.parse().ok());
+        min_isr.insert(resource.name, value.unwrap_or(1));
+    }
+    let quorum = admin.describe_quorum().await.ok();
+    Ok(judge(&described, &topics, &min_isr, quorum.as_ref()))
+}
+
+/// Names up to three of `all`.
+fn some(all: &[String]) -> String {
+    let named = all[..all.len().min(3)].join(", ");
+    match all.len() {
+        0..=3 => named,
+        more => format!("{named} and {} more", more - 3),
+    }
+}
+
+fn judge(
+    cluster: &ClusterDescription,
+    topics: &[Topic],
+    min_isr: &BTreeMap<Str, usize>,
+    quorum: Option<&Quorum>,
+) -> Health {
+    let mut findings = Vec::new();
+    let mut find = |severity: &str, what: String, next: &str| {
+        findings.push(Finding {
+            severity: severity.to_owned(),
+            what,
+            next: next.to_owned(),
+        });
+    };
+    let mut silent = Vec::new();
+    match quorum {
+        None => find(
+            BROKEN,
+            "there is no active controller".to_owned(),
+            "start the controllers: more than half of them must run; clients can read and write meanwhile",
+        ),
+        Some(quorum) => {
+            let latest = quorum
+                .voters
+                .iter()
+                .map(|voter| voter.last_fetch_timestamp)
+                .max()
+                .unwrap_or(-1);
+            let is_silent = |voter: &&client::admin::QuorumReplica| {
+                voter.replica_id != quorum.leader && latest - voter.last_fetch_timestamp > SILENT_MS
+            };
+            silent.extend(
+                quorum
+                    .voters
+                    .iter()
+                    .filter(is_silent)
+                    .map(|voter| voter.replica_id),
+            );
+            for id in &silent {
+                find(
+                    DEGRADED,
+                    format!("controller {id} does not answer"),
+                    "start it, or look at its log",
+                );
+            }
+        }
+    }
+    for (node, _) in cluster.brokers.iter().filter(|(_, is_fenced)| *is_fenced) {
+        find(
+            DEGRADED,
+            format!("node {} does not answer, or is not ready yet", node.id),
+            "start it, or look at its log; if it is gone for good, `ottla cluster partitions move --from` and \
+             `ottla cluster remove` replace it",
+        );
+    }
+    let (mut leaderless, mut refused, mut behind) = (Vec::new(), Vec::new(), Vec::new());
+    // Nodes that some partition cannot do without.
+    let mut needed = Vec::new();
+    for topic in topics {
+        let min_isr = min_isr.get(&topic.name).copied().unwrap_or(1);
+        for (number, partition) in &topic.partitions {
+            let name = || format!("{}-{number}", topic.name.as_str());
+            let wanted = min_isr.min(partition.replicas.len()).max(1);
+            if partition.leader < 0 {
+                leaderless.push(name());
+            } else if partition.isr.len() < wanted {
+                refused.push(name());
+            } else if partition.isr.len() < partition.replicas.len() {
+                behind.push(name());
+            }
+            if partition.isr.len() <= wanted {
+                needed.extend(&partition.isr);
+            }
+        }
+    }
+    if !leaderless.is_empty() {
+        find(
+            BROKEN,
+            format!(
+                "{} without a leader: {}",
+                counted(leaderless.len(), "partition"),
+                some(&leaderless)
+            ),
+            "start the nodes that were in sync last (`ottla cluster partitions list --troubled`)",
+        );
+    }
+    if !refused.is_empty() {
+        find(
+            BROKEN,
+            format!(
+                "{} with fewer replicas in sync than {MIN_ISR}, so writes with acks=all are refused: {}",
+                counted(refused.len(), "partition"),
+                some(&refused)
+            ),
+            "start the nodes that are down",
+        );
+    }
+    if !behind.is_empty() {
+        find(
+            DEGRADED,
+            format!(
+                "{} with replicas that are not in sync: {}",
+                counted(behind.len(), "partition"),
+                some(&behind)
+            ),
+            "wait until they have caught up, or start the nodes that are down",
+        );
+    }
+    // A majority of the controllers must remain.
+    let voters = quorum.map_or(0, |quorum| quorum.voters.len());
+    let spare = (voters - silent.len().min(voters)).saturating_sub(voters / 2 + 1);
+    let is_voter = |id: i32| {
+        quorum.is_some_and(|quorum| quorum.voters.iter().any(|voter| voter.replica_id == id))
+    };
+    let may_restart = cluster.brokers.iter().filter(|(node, is_fenced)| {
+        !is_fenced && !needed.contains(&node.id) && (!is_voter(node.id) || spare > 0)
+    });
+    let may_restart = may_restart.map(|(node, _)| node.id).collect();
+    let has = |severity: &str| {
+        findings
+            .iter()
+            .any(|finding: &Finding| finding.severity == severity)
+    };
+    let status = match (has(BROKEN), has(DEGRADED)) {
+        (true, _) => BROKEN,
+        (false, true) => DEGRADED,
+        (false, false) => "ok",
+    };
+    Health {
+        status: status.to_owned(),
+        findings,
+        may_restart,
+    }
+}
+
+fn text(health: &Health) -> String {
+    let mut text = format!("{}\n", health.status);
+    for finding in &health.findings {
+        text.push_str(&format!("* {}\n  next: {}\n", finding.what, finding.next));
+    }
+    let nodes: Vec<String> = health.may_restart.iter().map(i32::to_string).collect();
+    text.push_str(&match nodes.len() {
+        0 => "no node can be restarted without an interruption\n".to_owned(),
+        1 => format!(
+            "node {} can be restarted now without an interruption\n",
+            nodes[0]
+        ),
+        _ => format!(
+            "one of the nodes {} can be restarted now without an interruption\n",
+            nodes.join(", ")
+        ),
+    });
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use client::{Node, Partition};
+    use types::{ErrorCode, Uuid};
+
+    use super::*;
+
+    fn cluster(fenced: &[i32]) -> ClusterDescription {
+        let node = |id| Node {
+            id,
+            host: "h".to_owned(),
+            port: 1,
+            rack: None,
+        };
+        ClusterDescription {
+            cluster_id: None,
+            controller_id: 1,
+            brokers: (1..=3).map(|id| (node(id), fenced.contains(&id))).collect(),
+        }
+    }
+
+    fn topic(leader: i32, isr: &[i32]) -> Topic {
+        let partition = Partition {
+            error: ErrorCode::NONE,
+            leader,
+            leader_epoch: 1,
+            replicas: vec![1, 2, 3],
+            isr: isr.to_vec(),
+            offline: Vec::new(),
+        };
+        Topic {
+            name: "orders".into(),
+            id: Uuid::ZERO,
+            internal: false,
+            partitions: BTreeMap::from([(0, partition)]),
+        }
+    }
+
+    fn quorum() -> Quorum {
+        let voter = |replica_id| client::admin::QuorumReplica {
+            replica_id,
+            ..Default::default()
+        };
+        Quorum {
+            leader: 1,
+            epoch: 1,
+            high_watermark: 9,
+            voters: (1..=3).map(voter).collect(),
+            observers: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_node_may_be_restarted_if_enough_replicas_remain() {
+        let min_isr = BTreeMap::from([(Str::from("orders"), 2)]);
+        let look = |fenced: &[i32], leader, isr: &[i32]| {
+            let health = judge(
+                &cluster(fenced),
+                &[topic(leader, isr)],
+                &min_isr,
+                Some(&quorum()),
+            );
+            (health.status, health.findings.len(), health.may_restart)
+        };
+        assert_eq!(
+            look(&[], 1, &[1, 2, 3]),
+            ("ok".to_owned(), 0, vec![1, 2, 3])
+        );
+        assert_eq!(look(&[3], 1, &[1, 2]), (DEGRADED.to_owned(), 2, vec![]));
+        assert_eq!(look(&[2, 3], 1, &[1]), (BROKEN.to_owned(), 3, vec![]));
+        assert_eq!(look(&[], -1, &[3]), (BROKEN.to_owned(), 1, vec![1, 2]));
+        let health = judge(&cluster(&[]), &[], &min_isr, None);
+        assert_eq!(health.status, BROKEN);
+    }
+}

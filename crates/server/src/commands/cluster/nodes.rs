@@ -1,0 +1,72 @@
+//! `ottla cluster nodes`
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use clap::Args;
+use client::Admin;
+use env_tokio::TokioEnv;
+
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Output, rows};
+
+/// List the brokers with the number of partitions that each leads and has.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla cluster nodes
+  ottla cluster nodes --output jsonl | jq 'select(.behind > 0)'
+
+Replaces: kafka-cluster.sh list-endpoints")]
+pub(super) struct Nodes {}
+
+rows! {
+    /// A broker.
+    struct NodeRow {
+        /// Id of the broker.
+        node: i32 => "NODE",
+        /// Advertised address.
+        address: String => "ADDRESS",
+        /// Rack of the broker.
+        rack: Option<String> => "RACK",
+        /// `active`, or `fenced`: it does not answer, and leads no partitions.
+        state: String => "STATE",
+        /// Number of partitions that it leads.
+        leads: usize => "LEADS",
+        /// Number of its replicas.
+        replicas: usize => "REPLICAS",
+        /// Number of its replicas that are not in sync.
+        behind: usize => "BEHIND",
+    }
+}
+
+pub(super) async fn run(admin: &mut Admin<TokioEnv>, output: Output) -> Result<Exit> {
+    let failed = |error: client::Error| Failure::client("listing the nodes", &error);
+    let described = admin.describe_cluster(true).await.map_err(failed)?;
+    let topics = admin.list_topics().await.map_err(failed)?;
+    // Partitions led, replicas, replicas that are behind.
+    let mut counts: BTreeMap<i32, [usize; 3]> = BTreeMap::new();
+    for partition in topics.iter().flat_map(|topic| topic.partitions.values()) {
+        for replica in &partition.replicas {
+            let [leads, replicas, behind] = counts.entry(*replica).or_default();
+            *leads += usize::from(partition.leader == *replica);
+            *replicas += 1;
+            *behind += usize::from(!partition.isr.contains(replica));
+        }
+    }
+    let row = |(node, fenced): &(client::Node, bool)| {
+        let [leads, replicas, behind] = counts.get(&node.id).copied().unwrap_or_default();
+        NodeRow {
+            node: node.id,
+            address: format!("{}:{}", node.host, node.port),
+            rack: node.rack.clone(),
+            state: if *fenced { "fenced" } else { "active" }.to_owned(),
+            leads,
+            replicas,
+            behind,
+        }
+    };
+    let rows: Vec<NodeRow> = described.brokers.iter().map(row).collect();
+    output::list(output, &rows)?;
+    Ok(Exit::Ok)
+}

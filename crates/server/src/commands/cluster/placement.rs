@@ -1,0 +1,134 @@
+//! Chooses nodes for the replicas of a partition that moves.
+
+/// A node, as far as placement needs it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Broker {
+    pub id: i32,
+    pub rack: Option<String>,
+    /// Whether it can take replicas.
+    pub is_able: bool,
+    /// Number of its replicas, with those that were placed just now.
+    pub replicas: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Wish {
+    /// No replica on this node.
+    Leave(i32),
+    /// This number of replicas.
+    Count(usize),
+    /// A replica on each of these nodes.
+    Exactly(Vec<i32>),
+}
+
+/// The nodes for the replicas of a partition. Replicas stay where they are if the wish allows it. New ones go to racks
+/// without a replica, and then to the nodes with the fewest replicas.
+///
+/// # Errors
+/// There are not enough nodes. The text is for people.
+pub(super) fn place(
+    now: &[i32],
+    wish: &Wish,
+    partition: i32,
+    brokers: &mut [Broker],
+) -> Result<Vec<i32>, String> {
+    let (mut replicas, count) = match wish {
+        Wish::Exactly(nodes) => {
+            if let Some(unknown) = nodes
+                .iter()
+                .find(|id| !brokers.iter().any(|broker| broker.id == **id))
+            {
+                return Err(format!("there is no node {unknown}"));
+            }
+            let mut nodes = nodes.clone();
+            // Each node leads as many partitions as the others.
+            let first = usize::try_from(partition).unwrap_or(0) % nodes.len().max(1);
+            nodes.rotate_left(first);
+            return Ok(nodes);
+        }
+        Wish::Leave(node) => (
+            now.iter().copied().filter(|id| id != node).collect(),
+            now.len(),
+        ),
+        Wish::Count(count) => (
+            now.iter().copied().take(*count).collect::<Vec<i32>>(),
+            *count,
+        ),
+    };
+    while replicas.len() < count {
+        let racks: Vec<&Option<String>> = (brokers.iter())
+            .filter(|broker| replicas.contains(&broker.id) && broker.rack.is_some())
+            .map(|broker| &broker.rack)
+            .collect();
+        let is_free = |broker: &&Broker| {
+            broker.is_able && !replicas.contains(&broker.id) && *wish != Wish::Leave(broker.id)
+        };
+        let best = (brokers.iter())
+            .filter(is_free)
+            .min_by_key(|broker| (racks.contains(&&broker.rack), broker.replicas, broker.id));
+        let Some(best) = best.map(|broker| broker.id) else {
+            return Err(format!("{count} replicas need {count} running nodes"));
+        };
+        replicas.push(best);
+        if let Some(broker) = brokers.iter_mut().find(|broker| broker.id == best) {
+            broker.replicas += 1;
+        }
+    }
+    Ok(replicas)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn brokers(racks: &[&str]) -> Vec<Broker> {
+        let broker = |(id, rack): (i32, &&str)| Broker {
+            id,
+            rack: (!rack.is_empty()).then(|| (*rack).to_owned()),
+            is_able: true,
+            replicas: 0,
+        };
+        (1..).zip(racks).map(broker).collect()
+    }
+
+    #[test]
+    fn more_replicas_are_spread_over_racks_and_nodes() {
+        let mut all = brokers(&["a", "a", "b", "b"]);
+        let mut placed = |partition| place(&[1], &Wish::Count(2), partition, &mut all).unwrap();
+        assert_eq!(placed(0), [1, 3]);
+        assert_eq!(placed(1), [1, 4]);
+        let mut plain = brokers(&["", "", ""]);
+        assert_eq!(
+            place(&[2], &Wish::Count(3), 0, &mut plain).unwrap(),
+            [2, 1, 3]
+        );
+        assert_eq!(
+            place(&[2, 1, 3], &Wish::Count(1), 0, &mut plain).unwrap(),
+            [2]
+        );
+        assert!(place(&[2], &Wish::Count(4), 0, &mut plain).is_err());
+    }
+
+    #[test]
+    fn a_node_can_be_left() {
+        let mut all = brokers(&["", "", ""]);
+        assert_eq!(
+            place(&[1, 2], &Wish::Leave(1), 0, &mut all).unwrap(),
+            [2, 3]
+        );
+        assert_eq!(
+            place(&[2, 3], &Wish::Leave(1), 0, &mut all).unwrap(),
+            [2, 3]
+        );
+        assert!(place(&[1, 2, 3], &Wish::Leave(1), 0, &mut all).is_err());
+    }
+
+    #[test]
+    fn named_nodes_take_turns_as_leader() {
+        let mut all = brokers(&["", "", ""]);
+        let wish = Wish::Exactly(vec![3, 1]);
+        assert_eq!(place(&[1, 2], &wish, 0, &mut all).unwrap(), [3, 1]);
+        assert_eq!(place(&[1, 2], &wish, 1, &mut all).unwrap(), [1, 3]);
+        assert!(place(&[1], &Wish::Exactly(vec![9]), 0, &mut all).is_err());
+    }
+}

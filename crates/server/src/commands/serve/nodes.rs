@@ -1,0 +1,437 @@
+//! `ottla serve --nodes N`: a cluster on one machine, for trying out and for tests.
+//!
+//! Each node is a process with its own port and data directory, so it can be killed like a node on a machine of its own.
+//! A node that ends is started again after a pause.
+
+use std::io::{BufRead, BufReader, Read};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use env::{Clock, Either3, Env as _, race3};
+use env_tokio::{Runtime, RuntimeOptions, Signals, TokioEnv, Workers};
+use rustix::process::{Pid, Signal, kill_process};
+use storage::dir::LogDir;
+use tokio::sync::mpsc;
+use types::Mono;
+
+use crate::cli::Serve;
+use crate::commands::format::fresh;
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Output, rows, table, tell};
+
+/// How long a node stays down after it has ended.
+const PAUSE: Duration = Duration::from_secs(5);
+const FIRST_PORT: &str = "localhost:9092";
+/// `--nodes` chooses these itself.
+const CHOSEN: [&str; 8] = [
+    "node.id",
+    "broker.id",
+    "process.roles",
+    "listeners",
+    "advertised.listeners",
+    "controller.listener.names",
+    "controller.quorum.voters",
+    "log.dirs",
+];
+
+rows! {
+    /// A cluster of several nodes on this machine.
+    struct ClusterReady {
+        /// Always `ready`.
+        event: String,
+        /// Addresses for clients.
+        bootstrap: String,
+        /// Id of the cluster.
+        cluster_id: String,
+        /// The nodes.
+        nodes: Vec<NodeReady>,
+        /// Start-up time in milliseconds.
+        took_ms: f64,
+    }
+    /// A node in a process of its own.
+    struct NodeReady {
+        /// Id of the node.
+        node: u16 => "NODE",
+        /// Its address.
+        address: String => "ADDRESS",
+        /// Id of its process.
+        pid: i32 => "PID",
+        /// Data directory.
+        data: String => "DATA",
+    }
+}
+
+/// The settings of a node.
+struct Plan {
+    id: u16,
+    address: String,
+    data: PathBuf,
+    args: Vec<String>,
+}
+
+/// A running process, or the time of the next start.
+enum State {
+    Running { pid: Pid, is_ready: bool },
+    Down { until: Mono },
+}
+
+enum Event {
+    Ready(usize),
+    Ended(usize, std::io::Result<ExitStatus>),
+}
+
+pub(super) fn run(
+    args: &Serve,
+    count: u16,
+    output: Output,
+    log: &[(&'static str, String)],
+) -> Result<Exit> {
+    let started = Instant::now();
+    let settings = args.sources.gather(&[])?;
+    if let Some(key) = CHOSEN.iter().find(|key| settings.get(key).is_some()) {
+        return Err(Failure::usage(format!("--nodes chooses {key} itself"))
+            .next(format!(
+                "remove {key}, or start each node with a configuration of its own"
+            ))
+            .into());
+    }
+    let data = args.data.clone().unwrap_or_else(|| PathBuf::from("data"));
+    let data = std::path::absolute(&data).with_context(|| format!("--data {}", data.display()))?;
+    if data.join("meta.properties").exists() {
+        let text = format!("{} has the data of a single node", data.display());
+        let next = "choose another directory with `--data DIR`: each node gets a directory in it";
+        return Err(Failure::new(Exit::Precondition, text).next(next).into());
+    }
+    let addresses = addresses(args.listen.as_deref().unwrap_or(FIRST_PORT), count)?;
+    // Child processes die with the thread that started them, so all work is done on this one.
+    let runtime = Runtime::new(&RuntimeOptions {
+        workers: Workers::Caller,
+        ..RuntimeOptions::default()
+    })
+    .context("cannot start the runtime")?;
+    let end = runtime.block_on(async {
+        let env = runtime.env();
+        let cluster_id = match settings.get("cluster.id") {
+            Some(id) => id.to_owned(),
+            None => cluster_id(env, &data).await?,
+        };
+        let plans = plans(args, &data, &addresses, &cluster_id);
+        let signals = Signals::listen().context("cannot listen for signals")?;
+        let mut cluster = Cluster::new(env.clone(), plans, log.to_vec());
+        let ready = |cluster: &Cluster| {
+            let ready = ClusterReady {
+                event: "ready".to_owned(),
+                bootstrap: addresses.join(","),
+                cluster_id: cluster_id.clone(),
+                nodes: cluster.rows(),
+                took_ms: output::millis(started.elapsed()),
+            };
+            let text = format!(
+                "ready: {count} nodes of cluster {cluster_id}, after {:.0} ms; clients connect to {}\n\n{}",
+                ready.took_ms,
+                ready.bootstrap,
+                table(output, &ready.nodes)
+            );
+            output::value(output, &ready, &text)
+        };
+        let end = cluster.supervise(signals, ready).await;
+        cluster.stop().await;
+        end
+    });
+    runtime.shutdown(Duration::from_secs(1));
+    end
+}
+
+/// The addresses of the nodes: `first` and the ports after it, or free ports if its port is 0.
+fn addresses(first: &str, count: u16) -> Result<Vec<String>> {
+    let (host, port) = first.rsplit_once(':').context("an address has a port")?;
+    let port: u16 = port.parse().context("a port is a number")?;
+    if port > 0 {
+        let last = port.checked_add(count - 1);
+        last.ok_or_else(|| {
+            Failure::usage(format!(
+                "--listen {first}: there are not {count} ports from {port} on"
+            ))
+        })?;
+        return Ok((port..port + count)
+            .map(|port| format!("{host}:{port}"))
+            .collect());
+    }
+    // The nodes must know each other's ports before they start. All are bound at the same time, so they differ.
+    let bound = (0..count).map(|_| TcpListener::bind((host.trim_matches(['[', ']']), 0)));
+    let bound = bound.collect::<std::io::Result<Vec<_>>>();
+    let bound = bound.with_context(|| format!("--listen {first}"))?;
+    let address = |listener: &TcpListener| Ok(format!("{host}:{}", listener.local_addr()?.port()));
+    bound.iter().map(address).collect()
+}
+
+/// The cluster of the existing nodes in `data`, or a new one.
+async fn cluster_id(env: &TokioEnv, data: &Path) -> Result<String> {
+    let first = node_dir(data, 1);
+    let found = LogDir::cluster_of(env.disk(), &first).await;
+    let found = found.map_err(|error| Failure::storage("cannot read the data of node 1", error))?;
+    Ok(match found {
+        Some(id) => id.to_string(),
+        None => fresh::<1>(env)[0].to_string(),
+    })
+}
+
+fn node_dir(data: &Path, id: u16) -> PathBuf {
+    data.join(format!("node-{id}"))
+}
+
+fn plans(args: &Serve, data: &Path, addresses: &[String], cluster_id: &str) -> Vec<Plan> {
+    let voters: Vec<String> = (1..)
+        .zip(addresses)
+        .map(|(id, at): (u16, _)| format!("{id}@{at}"))
+        .collect();
+    let voters = voters.join(",");
+    let plan = |(id, address): (u16, &String)| {
+        let data = node_dir(data, id);
+        let mut words = vec![
+            "serve".to_owned(),
+            "--output=json".to_owned(),
+            "--with-parent".to_owned(),
+        ];
+        words.extend(args.lenient.then(|| "--lenient".to_owned()));
+        words.extend(args.sources.arguments());
+        words.extend([
+            format!("--listen={address}"),
+            format!("--data={}", data.display()),
+        ]);
+        let own = [
+            format!("node.id={id}"),
+            format!("cluster.id={cluster_id}"),
+            format!("controller.quorum.voters={voters}"),
+        ];
+        words.extend(own.map(|setting| format!("-X{setting}")));
+        Plan {
+            id,
+            address: address.clone(),
+            data,
+            args: words,
+        }
+    };
+    (1..).zip(addresses).map(plan).collect()
+}
+
+struct Cluster {
+    env: TokioEnv,
+    plans: Vec<Plan>,
+    states: Vec<State>,
+    /// Variables for the logs of the nodes.
+    log: Vec<(&'static str, String)>,
+    events: mpsc::UnboundedSender<Event>,
+    inbox: mpsc::UnboundedReceiver<Event>,
+}
+
+impl Cluster {
+    fn new(env: TokioEnv, plans: Vec<Plan>, log: Vec<(&'static str, String)>) -> Cluster {
+        let (events, inbox) = mpsc::unbounded_channel();
+        let until = env.clock().mono();
+        let states = plans.iter().map(|_| State::Down { until }).collect();
+        Cluster {
+            env,
+            plans,
+            states,
+            log,
+            events,
+            inbox,
+        }
+    }
+
+    fn rows(&self) -> Vec<NodeReady> {
+        let row = |(plan, state): (&Plan, &State)| NodeReady {
+            node: plan.id,
+            address: plan.address.clone(),
+            pid: match state {
+                State::Running { pid, .. } => pid.as_raw_nonzero().get(),
+                State::Down { .. } => 0,
+            },
+            data: plan.data.display().to_string(),
+        };
+        self.plans.iter().zip(&self.states).map(row).collect()
+    }
+
+    /// Keeps the nodes running until a signal arrives. Calls `ready` when all are ready for the first time.
+    async fn supervise(
+        &mut self,
+        mut signals: Signals,
+        ready: impl Fn(&Cluster) -> Result<()>,
+    ) -> Result<Exit> {
+        let clock = *self.env.clock();
+        let mut was_ready = false;
+        loop {
+            self.start_due()?;
+            let next = self.states.iter().filter_map(|state| match state {
+                State::Down { until } => Some(*until),
+                State::Running { .. } => None,
+            });
+            let next = next.min();
+            let pause = async {
+                match next {
+                    Some(at) => clock.sleep_until(at).await,
+                    None => std::future::pending().await,
+                }
+            };
+            match race3(signals.next(), self.inbox.recv(), pause).await {
+                Either3::First(_) => return Ok(Exit::Ok),
+                Either3::Second(Some(Event::Ready(index))) => {
+                    if let State::Running { is_ready, .. } = &mut self.states[index] {
+                        *is_ready = true;
+                    }
+                    let is_ready =
+                        |state: &State| matches!(state, State::Running { is_ready: true, .. });
+                    if was_ready {
+                        tell!("node {} is ready again", self.plans[index].id);
+                    } else if self.states.iter().all(is_ready) {
+                        was_ready = true;
+                        ready(self)?;
+                    }
+                }
+                Either3::Second(Some(Event::Ended(index, status))) => {
+                    let id = self.plans[index].id;
+                    let how = match status {
+                        Ok(status) => status.to_string(),
+                        Err(error) => error.to_string(),
+                    };
+                    let until = clock.mono().after(PAUSE);
+                    self.states[index] = State::Down { until };
+                    if !was_ready {
+                        let text =
+                            format!("node {id} has ended before the cluster was ready ({how})");
+                        let next = "its log above says why";
+                        return Err(Failure::new(Exit::Failed, text).next(next).into());
+                    }
+                    tell!(
+                        "node {id} has ended ({how}): it starts again in {} s",
+                        PAUSE.as_secs()
+                    );
+                }
+                Either3::Second(None) | Either3::Third(()) => {}
+            }
+        }
+    }
+
+    fn start_due(&mut self) -> Result<()> {
+        let now = self.env.clock().mono();
+        for index in 0..self.plans.len() {
+            if matches!(self.states[index], State::Down { until } if until <= now) {
+                let child = self.start(index)?;
+                let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
+                let pid = pid.context("a process has an id")?;
+                self.states[index] = State::Running {
+                    pid,
+                    is_ready: false,
+                };
+                self.watch(index, child);
+            }
+        }
+        Ok(())
+    }
+
+    fn start(&self, index: usize) -> Result<Child> {
+        let program = std::env::current_exe().context("cannot find this program")?;
+        let is_json = self
+            .log
+            .iter()
+            .any(|(name, value)| *name == "OTTLA_LOG_FORMAT" && value == "json");
+        let mut command = Command::new(program);
+        command
+            .args(&self.plans[index].args)
+            .envs(self.log.iter().map(|(name, value)| (name, value)))
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            // Lines with a prefix would not be JSON.
+            .stderr(if is_json {
+                Stdio::inherit()
+            } else {
+                Stdio::piped()
+            });
+        // Ctrl-C reaches only this process, which then stops the nodes.
+        std::os::unix::process::CommandExt::process_group(&mut command, 0);
+        command.spawn().context("cannot start a node")
+    }
+
+    /// Reports what happens to a node.
+    fn watch(&self, index: usize, mut child: Child) {
+        let (events, id) = (self.events.clone(), self.plans[index].id);
+        if let Some(log) = child.stderr.take() {
+            std::thread::spawn(move || copy_log(id, log));
+        }
+        std::thread::spawn(move || {
+            let mut out = BufReader::new(child.stdout.take().expect("it is a pipe"));
+            let mut line = String::new();
+            // A node prints one line, when it is ready. The supervisor may have gone.
+            if out.read_line(&mut line).is_ok_and(|bytes| bytes > 0) {
+                let _ = events.send(Event::Ready(index));
+            }
+            let _ = events.send(Event::Ended(index, child.wait()));
+        });
+    }
+
+    /// Stops all nodes and waits until they have ended.
+    async fn stop(&mut self) {
+        // Each node has 30 s to close its logs.
+        let deadline = self.env.clock().mono().after(Duration::from_secs(35));
+        self.signal(Signal::TERM);
+        while self
+            .states
+            .iter()
+            .any(|state| matches!(state, State::Running { .. }))
+        {
+            let late = self.env.clock().sleep_until(deadline);
+            match env::race(self.inbox.recv(), late).await {
+                env::Either::First(Some(Event::Ended(index, _))) => {
+                    self.states[index] = State::Down { until: deadline };
+                }
+                env::Either::First(_) => {}
+                env::Either::Second(()) => return self.signal(Signal::KILL),
+            }
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        for state in &self.states {
+            if let State::Running { pid, .. } = state {
+                // It may have ended just now.
+                let _ = kill_process(*pid, signal);
+            }
+        }
+    }
+}
+
+/// Copies the log lines of a node to stderr.
+fn copy_log(id: u16, log: impl Read) {
+    for line in BufReader::new(log).lines().map_while(Result::ok) {
+        tell!("node {id}: {line}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_node_has_a_port() {
+        let at = |first: &str, count| addresses(first, count).map_err(|error| error.to_string());
+        assert_eq!(
+            at("localhost:9092", 3).unwrap(),
+            ["localhost:9092", "localhost:9093", "localhost:9094"]
+        );
+        assert!(
+            at("localhost:65534", 3)
+                .unwrap_err()
+                .contains("there are not 3 ports")
+        );
+        let free = at("localhost:0", 3).unwrap();
+        assert_eq!(
+            free.iter().collect::<std::collections::BTreeSet<_>>().len(),
+            3,
+            "{free:?}"
+        );
+    }
+}
