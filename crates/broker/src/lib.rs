@@ -19,6 +19,7 @@
 pub mod config;
 pub mod node;
 
+mod link;
 mod listener;
 mod memory;
 

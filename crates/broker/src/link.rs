@@ -1,0 +1,159 @@
+//! A connection from this node to another node of the cluster.
+//!
+//! The other node answers requests in their order. After an error, drop the link and connect again.
+
+use std::io;
+
+use bytes::{Buf, Bytes, BytesMut};
+use env::{Clock, Connection, Either, Env, Network, race};
+use protocol::frame::{SIZE_BYTES, decode_response, encode_request};
+use protocol::{DecodeError, EncodeError, Request};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use types::Mono;
+
+/// The client id of all requests between nodes.
+pub(crate) const CLIENT_ID: &str = "ottla-node";
+
+const CONNECT_MS_MAX: i64 = 5_000;
+/// The least room for one read.
+const READ_BYTES_MIN: usize = 4 * 1024;
+/// The buffer grows by at most this much beyond what has arrived.
+const READ_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LinkError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("no answer in time")]
+    TimedOut,
+    #[error("the other node closed the connection")]
+    Closed,
+    #[error("the request cannot be encoded: {0}")]
+    Encode(#[from] EncodeError),
+    #[error("the answer cannot be decoded: {0}")]
+    Decode(#[from] DecodeError),
+    #[error("the answer does not belong to the request")]
+    Unexpected,
+}
+
+impl LinkError {
+    /// Whether the machine is there, but nothing listens on the port.
+    pub fn is_refused(&self) -> bool {
+        matches!(self, LinkError::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+}
+
+type Stream<E> = <<E as Env>::Network as Network>::Connection;
+
+pub(crate) struct Link<E: Env> {
+    clock: E::Clock,
+    reader: <Stream<E> as Connection>::Reader,
+    writer: <Stream<E> as Connection>::Writer,
+    /// Its memory is used again when the last answer is dropped.
+    buffer: BytesMut,
+    /// The correlation ids of the last request and of the last answer.
+    sent: i32,
+    received: i32,
+}
+
+impl<E: Env> Link<E> {
+    pub async fn connect(env: &E, host: &str, port: u16) -> Result<Link<E>, LinkError> {
+        let clock = env.clock().clone();
+        let deadline = clock.mono().after_ms(CONNECT_MS_MAX);
+        let connecting = env.network().connect(host, port);
+        let (reader, writer) = before(&clock, deadline, connecting).await?.split();
+        Ok(Link {
+            clock,
+            reader,
+            writer,
+            buffer: BytesMut::new(),
+            sent: 0,
+            received: 0,
+        })
+    }
+
+    /// Sends a request and waits for its answer. If the future is dropped, drop the link, too.
+    pub async fn call<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+        deadline: Mono,
+    ) -> Result<R::Response, LinkError> {
+        self.send(request, version, deadline).await?;
+        self.receive::<R>(version, deadline).await
+    }
+
+    pub async fn send<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+        deadline: Mono,
+    ) -> Result<(), LinkError> {
+        self.sent = self.sent.wrapping_add(1);
+        let chunks = encode_request(self.sent, Some(CLIENT_ID), request, version)?;
+        let writer = &mut self.writer;
+        let writing = async move {
+            for chunk in chunks {
+                writer.write_all(&chunk).await?;
+            }
+            writer.flush().await
+        };
+        before(&self.clock, deadline, writing).await
+    }
+
+    /// Waits for the answer to the oldest request. Dropping the future loses nothing.
+    pub async fn receive<R: Request>(
+        &mut self,
+        version: i16,
+        deadline: Mono,
+    ) -> Result<R::Response, LinkError> {
+        let clock = self.clock.clone();
+        let frame = before(&clock, deadline, self.frame()).await?;
+        self.received = self.received.wrapping_add(1);
+        match decode_response::<R>(frame, version)? {
+            (id, response) if id == self.received => Ok(response),
+            _ => Err(LinkError::Unexpected),
+        }
+    }
+
+    /// Returns when a link without open requests ends. Dropping the future loses nothing.
+    pub async fn closed(&mut self) -> LinkError {
+        self.fill(1).await.err().unwrap_or(LinkError::Unexpected)
+    }
+
+    async fn frame(&mut self) -> Result<Bytes, LinkError> {
+        self.fill(SIZE_BYTES).await?;
+        let size = (&self.buffer[..]).get_i32();
+        let size = usize::try_from(size).map_err(|_| LinkError::Unexpected)?;
+        self.fill(SIZE_BYTES + size).await?;
+        self.buffer.advance(SIZE_BYTES);
+        Ok(self.buffer.split_to(size).freeze())
+    }
+
+    async fn fill(&mut self, bytes: usize) -> Result<(), LinkError> {
+        while self.buffer.len() < bytes {
+            let missing = bytes - self.buffer.len();
+            if self.buffer.is_empty() {
+                // Returns to the start of the buffer, so that a large answer need not be moved.
+                let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
+                self.buffer.reserve(READ_BYTES_MIN);
+            }
+            self.buffer.reserve(missing.min(READ_BYTES_MAX));
+            if self.reader.read_buf(&mut self.buffer).await? == 0 {
+                return Err(LinkError::Closed);
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn before<T>(
+    clock: &impl Clock,
+    deadline: Mono,
+    work: impl Future<Output = Result<T, impl Into<LinkError>>>,
+) -> Result<T, LinkError> {
+    match race(work, clock.sleep_until(deadline)).await {
+        Either::First(result) => result.map_err(Into::into),
+        Either::Second(()) => Err(LinkError::TimedOut),
+    }
+}
