@@ -1,11 +1,10 @@
 //! AllocateProducerIds (key 67): allocates a block of new producer ids.
 
-use protocol::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, MetadataRecord, ProducerIdsRecord,
-};
+use protocol::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerIdsRecord};
 use types::{BrokerId, ErrorCode};
 
 use crate::Controller;
+use crate::draft::Draft;
 
 /// The number of ids in a block.
 pub(crate) const BLOCK_LEN: i32 = 1000;
@@ -14,7 +13,7 @@ impl Controller {
     pub(crate) fn allocate_producer_ids(
         &self,
         request: &AllocateProducerIdsRequest,
-        records: &mut Vec<MetadataRecord>,
+        draft: &mut Draft,
     ) -> AllocateProducerIdsResponse {
         let failed = |code: ErrorCode| AllocateProducerIdsResponse {
             error_code: code.0,
@@ -37,7 +36,7 @@ impl Controller {
             broker_epoch: request.broker_epoch,
             next_producer_id: next,
         };
-        records.push(record.into());
+        draft.push(record.into());
         AllocateProducerIdsResponse {
             throttle_time_ms: 0,
             error_code: 0,

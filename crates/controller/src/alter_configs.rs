@@ -14,14 +14,16 @@ use protocol::alter_configs_response::AlterConfigsResourceResponse as AlterRespo
 use protocol::incremental_alter_configs_request::AlterConfigsResource as IncrementalResource;
 use protocol::incremental_alter_configs_response::AlterConfigsResourceResponse as IncrementalResponse;
 use protocol::{
-    AlterConfigsRequest, AlterConfigsResponse, ConfigRecord, IncrementalAlterConfigsRequest,
+    AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, MetadataRecord, Str,
 };
-use types::ErrorCode;
+use types::{BrokerId, ErrorCode};
 
 use crate::Controller;
 use crate::decided::Decided;
+use crate::draft::Draft;
 use crate::error::{Refused, fields};
+use crate::settings::config_record;
 
 /// A key and its new value. `None` removes the value.
 type Change = (Str, Option<Str>);
@@ -96,7 +98,7 @@ impl Controller {
     pub(crate) fn incremental_alter_configs(
         &self,
         request: &IncrementalAlterConfigsRequest,
-        records: &mut Vec<MetadataRecord>,
+        draft: &mut Draft,
     ) -> IncrementalAlterConfigsResponse {
         let (outcomes, decided) = decide_each(
             &request.resources,
@@ -104,7 +106,8 @@ impl Controller {
             |resource| self.alter_incrementally(resource),
         );
         if !request.validate_only {
-            records.extend(decided.into_records());
+            draft.extend(decided.into_records());
+            self.follow_settings(draft);
         }
         let answer = |(resource, outcome): (&IncrementalResource, _)| {
             let (error_code, error_message) = fields(outcome);
@@ -124,7 +127,7 @@ impl Controller {
     pub(crate) fn alter_configs(
         &self,
         request: &AlterConfigsRequest,
-        records: &mut Vec<MetadataRecord>,
+        draft: &mut Draft,
     ) -> AlterConfigsResponse {
         let (outcomes, decided) = decide_each(
             &request.resources,
@@ -132,7 +135,8 @@ impl Controller {
             |resource| self.replace_all(resource),
         );
         if !request.validate_only {
-            records.extend(decided.into_records());
+            draft.extend(decided.into_records());
+            self.follow_settings(draft);
         }
         let answer = |(resource, outcome): (&FullResource, _)| {
             let (error_code, error_message) = fields(outcome);
@@ -169,9 +173,12 @@ impl Controller {
         let me = self.image.node_id();
         match ResourceType::from_number(resource_type) {
             Some(ResourceType::Broker) if !name.is_empty() => match name.parse::<i32>() {
-                Ok(id) if id == me.0 => {
+                Ok(id) if id == me.0 || self.image.broker(BrokerId(id)).is_some() => {
                     // `+1` and `01` mean broker 1, too. Store its settings under one name.
                     Ok(ConfigResource::new(ResourceType::Broker, id.to_string()))
+                }
+                Ok(id) if self.image.has_several_brokers() => {
+                    Err(Refused::request(format!("No node with id {id} found.")))
                 }
                 Ok(_) => {
                     let why = format!("Unexpected broker id, expected {me}, but received {name}");
@@ -256,6 +263,26 @@ impl Controller {
         self.change(target, changes)
     }
 
+    /// Refuses a value for one broker where all brokers must agree.
+    fn check_agreed_keys(
+        &self,
+        broker: &ConfigResource,
+        then: &BTreeMap<Str, Str>,
+    ) -> Result<(), Refused> {
+        match configs::AGREED_KEYS
+            .iter()
+            .find(|key| then.contains_key(**key))
+        {
+            Some(key) if !broker.name.is_empty() && self.image.has_several_brokers() => {
+                let why = format!(
+                    "All brokers must agree on {key}. Set it for all brokers, or for a topic."
+                );
+                Err(Refused::new(ErrorCode::INVALID_CONFIG, why))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the records of these changes, if the resulting settings are valid.
     fn change(
         &self,
@@ -281,7 +308,10 @@ impl Controller {
                     ));
                 }
             }
-            ResourceType::Broker => validate::broker(&then, target.name.is_empty())?,
+            ResourceType::Broker => {
+                validate::broker(&then, target.name.is_empty())?;
+                self.check_agreed_keys(target, &then)?;
+            }
             ResourceType::Group => validate::group(&self.image.layers(), &target.name, &then)?,
             ResourceType::ClientMetrics => validate::client_metrics(&target.name, &then)?,
             ResourceType::BrokerLogger => unreachable!("the target is never a logger"),
@@ -292,14 +322,7 @@ impl Controller {
             target.resource_type == ResourceType::Broker || now.get(name) != value.as_ref()
         };
         Ok((changes.into_iter().filter(is_news))
-            .map(|(name, value)| {
-                MetadataRecord::from(ConfigRecord {
-                    resource_type: target.resource_type.number(),
-                    resource_name: target.name.clone(),
-                    name,
-                    value,
-                })
-            })
+            .map(|(name, value)| config_record(target, name, value))
             .collect())
     }
 }

@@ -1,57 +1,101 @@
-//! BrokerHeartbeat (key 63): a broker reports that it is alive, and whether it wants to be fenced
-//! or to stop.
+//! BrokerHeartbeat (key 63): a broker reports that it is alive, which of its directories have
+//! failed, and whether it wants to be fenced or to stop.
+//!
+//! Difference from Kafka 4.3.1: a controlled shutdown takes one heartbeat. Its answer comes when the
+//! new leaders are committed. Kafka also waits for the next heartbeat of every other broker.
 
-use protocol::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationChangeRecord, MetadataRecord,
-};
-use types::{BrokerId, ErrorCode};
+use metadata::BrokerRegistration;
+use protocol::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationChangeRecord};
+use types::{BrokerId, ErrorCode, Mono};
 
 use crate::Controller;
+use crate::draft::Draft;
+use crate::sessions::{Sessions, change_of};
 
 impl Controller {
     pub(crate) fn broker_heartbeat(
         &self,
         request: &BrokerHeartbeatRequest,
-        records: &mut Vec<MetadataRecord>,
+        draft: &mut Draft,
+        sessions: &mut Sessions,
+        now: Mono,
     ) -> BrokerHeartbeatResponse {
         let id = BrokerId(request.broker_id);
-        if let Err(code) = self.check_broker_epoch(id, request.broker_epoch) {
-            return BrokerHeartbeatResponse {
-                error_code: code.0,
-                ..Default::default()
-            };
-        }
-        let is_fenced = self.image.broker(id).is_some_and(|broker| broker.fenced);
-        let wants_fence = request.want_fence || request.want_shut_down;
-        let mut set_fenced = |fenced: i8| {
-            let record = BrokerRegistrationChangeRecord {
-                broker_id: request.broker_id,
-                broker_epoch: request.broker_epoch,
-                fenced,
-                ..Default::default()
-            };
-            records.push(record.into());
+        let broker = match self.check_broker_epoch(id, request.broker_epoch) {
+            Ok(broker) => broker,
+            Err(code) => {
+                return BrokerHeartbeatResponse {
+                    error_code: code.0,
+                    ..Default::default()
+                };
+            }
         };
-        if wants_fence && !is_fenced {
-            set_fenced(1);
-            records.extend(self.without_broker(id));
-        } else if !wants_fence && is_fenced {
-            set_fenced(-1);
-            records.extend(self.with_broker(id));
+        let mut log_dirs = broker.log_dirs.clone();
+        log_dirs.retain(|dir| !request.offline_log_dirs.contains(dir));
+        // A shutdown is final: a late heartbeat from before it must not bring the broker back.
+        let should_shut_down =
+            request.want_shut_down || broker.in_controlled_shutdown || log_dirs.is_empty();
+        if !log_dirs.is_empty() && log_dirs != broker.log_dirs {
+            tracing::warn!(
+                broker = id.0,
+                "a log directory has failed: its replicas are offline"
+            );
+            draft.push(
+                BrokerRegistrationChangeRecord {
+                    log_dirs,
+                    ..change_of(broker)
+                }
+                .into(),
+            );
+            draft.change_replicas_of(id, |change| change.lost_a_directory(id));
+        }
+        let is_caught_up = sessions.is_caught_up(broker, request.current_metadata_offset);
+        self.renew_session(sessions, id, now);
+        if should_shut_down {
+            self.shut_down(broker, draft, sessions);
+        } else if request.want_fence {
+            self.fence(draft, sessions, &[id], "it has asked for it");
+        } else if broker.fenced && is_caught_up {
+            draft.push(
+                BrokerRegistrationChangeRecord {
+                    fenced: -1,
+                    ..change_of(broker)
+                }
+                .into(),
+            );
+            draft.change_all(|it| !it.has_leader() && it.replicas.contains(&id), |_| ());
         }
         BrokerHeartbeatResponse {
             throttle_time_ms: 0,
             error_code: 0,
-            is_caught_up: true,
-            is_fenced: wants_fence,
-            should_shut_down: request.want_shut_down,
+            is_caught_up,
+            is_fenced: !draft.image().is_active(id),
+            should_shut_down,
         }
     }
 
-    /// Refuses heartbeats of an earlier process of the broker.
-    pub(crate) fn check_broker_epoch(&self, id: BrokerId, epoch: i64) -> Result<(), ErrorCode> {
+    fn shut_down(&self, broker: &BrokerRegistration, draft: &mut Draft, sessions: &mut Sessions) {
+        if !broker.in_controlled_shutdown {
+            draft.push(
+                BrokerRegistrationChangeRecord {
+                    in_controlled_shutdown: 1,
+                    ..change_of(broker)
+                }
+                .into(),
+            );
+        }
+        self.fence(draft, sessions, &[broker.id], "it shuts down");
+        sessions.end(broker.id);
+    }
+
+    /// Refuses requests of an earlier process of the broker.
+    pub(crate) fn check_broker_epoch(
+        &self,
+        id: BrokerId,
+        epoch: i64,
+    ) -> Result<&BrokerRegistration, ErrorCode> {
         match self.image.broker(id) {
-            Some(broker) if broker.epoch == epoch => Ok(()),
+            Some(broker) if broker.epoch == epoch => Ok(broker),
             _ => Err(ErrorCode::STALE_BROKER_EPOCH),
         }
     }

@@ -1,40 +1,106 @@
 //! BrokerRegistration (key 62): registers a process of a broker.
 //!
-//! Each process has its own incarnation id and epoch, and starts fenced. Partitions that the earlier
-//! process led, and that have other replicas, get another leader or none.
+//! Each process has its own incarnation id and epoch, and starts fenced. The earlier process leaves
+//! every ISR, so the new one never leads in an epoch of the old one.
 //!
-//! Difference from Kafka 4.3.1: there are no broker sessions yet, so a new incarnation replaces the
-//! old one at once. With a single node it can only be the same node after a restart.
+//! Difference from Kafka 4.3.1: a process with a directory of the earlier one need not wait until the
+//! old session ends. It holds the lock of that directory, so the earlier process is dead.
 
 use std::collections::BTreeSet;
 
-use metadata::{BrokerEndpoint, BrokerRegistration, SecurityProtocol, topic};
-use protocol::{BrokerRegistrationRequest, BrokerRegistrationResponse, MetadataRecord};
-use types::{BrokerId, ErrorCode};
+use metadata::{BrokerEndpoint, BrokerRegistration, Durability, topic};
+use protocol::{BrokerRegistrationRequest, BrokerRegistrationResponse, PartitionChangeRecord};
+use types::{BrokerId, ErrorCode, Mono, mutant};
 
 use crate::Controller;
+use crate::decided::Decided;
+use crate::draft::Draft;
+use crate::sessions::Sessions;
 
 impl Controller {
     pub(crate) fn register_broker(
         &self,
         request: &BrokerRegistrationRequest,
-        records: &mut Vec<MetadataRecord>,
+        draft: &mut Draft,
+        sessions: &mut Sessions,
+        now: Mono,
     ) -> BrokerRegistrationResponse {
-        match self.registration_of(request) {
-            Err(code) => BrokerRegistrationResponse {
-                error_code: code.0,
-                broker_epoch: -1,
-                ..Default::default()
-            },
-            Ok(registration) => {
-                let old = self.image.broker(registration.id);
-                if old.is_some_and(|old| old.incarnation_id != registration.incarnation_id) {
-                    records.extend(self.restarted(registration.id));
-                }
-                records.push(registration.to_record().into());
-                BrokerRegistrationResponse {
-                    broker_epoch: registration.epoch,
-                    ..Default::default()
+        let id = BrokerId(request.broker_id);
+        let registered = self.register(request, draft, sessions.is_alive(id, now));
+        if registered.is_ok() {
+            self.renew_session(sessions, id, now);
+        }
+        BrokerRegistrationResponse {
+            throttle_time_ms: 0,
+            error_code: registered.err().unwrap_or(ErrorCode::NONE).0,
+            broker_epoch: registered.unwrap_or(-1),
+        }
+    }
+
+    /// Returns the broker epoch.
+    fn register(
+        &self,
+        request: &BrokerRegistrationRequest,
+        draft: &mut Draft,
+        has_session: bool,
+    ) -> Result<i64, ErrorCode> {
+        let new = self.registration_of(request)?;
+        let old = self.image.broker(new.id);
+        if let Some(old) = old {
+            if old.incarnation_id == new.incarnation_id && !mutant!("CTL-01") {
+                return Ok(old.epoch);
+            }
+            if has_session && !old.log_dirs.iter().any(|dir| new.log_dirs.contains(dir)) {
+                return Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION);
+            }
+        }
+        let mut decided = Decided::default();
+        decided
+            .take(vec![new.to_record().into()])
+            .map_err(|refused| refused.code)?;
+        draft.extend(decided.into_records());
+        match old {
+            Some(old) => {
+                self.replace_process(old, &new, request.previous_broker_epoch == old.epoch, draft)
+            }
+            None => self.follow_settings(draft),
+        }
+        Ok(new.epoch)
+    }
+
+    fn replace_process(
+        &self,
+        old: &BrokerRegistration,
+        new: &BrokerRegistration,
+        was_clean: bool,
+        draft: &mut Draft,
+    ) {
+        let has_all_directories = old.log_dirs.iter().all(|dir| new.log_dirs.contains(dir));
+        if has_all_directories && self.is_single_node(new.id) {
+            return self.restart_single_node(new.id, draft);
+        }
+        draft.change_replicas_of(new.id, |change| {
+            change.restarted(new.id, was_clean);
+            if !has_all_directories {
+                change.lost_a_directory(new.id);
+            }
+        });
+    }
+
+    /// A single node goes on leading, and a start writes nothing for most partitions. A new leader
+    /// epoch is needed only where somebody may have seen records that a crash took.
+    fn restart_single_node(&self, id: BrokerId, draft: &mut Draft) {
+        for topic in self.image.topics() {
+            let is_synced = topic.config.durability() == Durability::Synced;
+            for (index, partition) in topic.partitions.iter() {
+                if partition.leader == id && !(is_synced && partition.replicas == [id]) {
+                    let record = PartitionChangeRecord {
+                        topic_id: topic.id,
+                        partition_id: *index,
+                        leader: id.0,
+                        ..Default::default()
+                    };
+                    draft.push(record.into());
                 }
             }
         }
@@ -54,22 +120,12 @@ impl Controller {
         self.check_directories(id, request)?;
         self.check_features(request)?;
         let endpoints = (request.listeners.iter())
-            .map(|listener| {
-                let security_protocol = SecurityProtocol::from_number(listener.security_protocol)
-                    .ok_or(ErrorCode::INVALID_REGISTRATION)?;
-                Ok(BrokerEndpoint {
-                    name: listener.name.detached(),
-                    host: listener.host.detached(),
-                    port: listener.port,
-                    security_protocol,
-                })
-            })
-            .collect::<Result<_, ErrorCode>>()?;
-        let old = self.image.broker(id);
-        let same = old.filter(|old| old.incarnation_id == request.incarnation_id);
+            .map(|it| BrokerEndpoint::new(&it.name, &it.host, it.port, it.security_protocol))
+            .collect::<Result<_, _>>()
+            .map_err(|_| ErrorCode::INVALID_REGISTRATION)?;
         Ok(BrokerRegistration {
             id,
-            epoch: same.map_or_else(|| self.next_broker_epoch(), |same| same.epoch),
+            epoch: self.next_broker_epoch(),
             incarnation_id: request.incarnation_id,
             endpoints,
             features: (request.features.iter())
@@ -82,8 +138,8 @@ impl Controller {
                 })
                 .collect(),
             rack: request.rack.as_ref().map(protocol::Str::detached),
-            fenced: same.is_none_or(|same| same.fenced),
-            in_controlled_shutdown: same.is_some_and(|same| same.in_controlled_shutdown),
+            fenced: true,
+            in_controlled_shutdown: false,
             log_dirs: request.log_dirs.clone(),
             cordoned_log_dirs: Vec::new(),
         })
@@ -97,9 +153,7 @@ impl Controller {
             .map(|broker| broker.epoch)
             .max()
             .unwrap_or(-1);
-        i64::try_from(self.replayed)
-            .unwrap_or(i64::MAX)
-            .max(last.saturating_add(1))
+        self.next_offset().max(last.saturating_add(1))
     }
 
     fn check_directories(

@@ -10,13 +10,15 @@ use types::{BrokerId, ErrorCode};
 
 use crate::Controller;
 use crate::decided::Decided;
+use crate::draft::Draft;
 use crate::error::{Refused, fields};
+use crate::placement::Placer;
 
 impl Controller {
     pub(crate) fn create_partitions(
         &self,
         request: &CreatePartitionsRequest,
-        records: &mut Vec<MetadataRecord>,
+        draft: &mut Draft,
     ) -> CreatePartitionsResponse {
         let mut names = BTreeSet::new();
         let mut duplicates = BTreeSet::new();
@@ -39,15 +41,16 @@ impl Controller {
             answer(name, Err(Refused::request("Duplicate topic name.")));
         }
         let mut decided = Decided::default();
+        let mut placer = Placer::new(&self.image);
         for topic in &request.topics {
             if duplicates.contains(&topic.name) {
                 continue;
             }
-            let grown = self.grow(topic, decided.room());
+            let grown = self.grow(topic, decided.room(), &mut placer);
             answer(&topic.name, grown.and_then(|new| decided.take(new)));
         }
         if !request.validate_only {
-            records.extend(decided.into_records());
+            draft.extend(decided.into_records());
         }
         CreatePartitionsResponse {
             throttle_time_ms: 0,
@@ -60,6 +63,7 @@ impl Controller {
         &self,
         request: &CreatePartitionsTopic,
         room: usize,
+        placer: &mut Placer<'_>,
     ) -> Result<Vec<MetadataRecord>, Refused> {
         let Some(topic) = self.image.topic(&request.name) else {
             return Err(Refused::bare(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
@@ -101,11 +105,13 @@ impl Controller {
         let partitions = match &request.assignments {
             None => {
                 let wanted = i16::try_from(replication_factor).unwrap_or(i16::MAX);
-                self.place(topic.id, now, additional, wanted)?
+                placer.place(additional, wanted)?
             }
             Some(assignments) => (now..)
                 .zip(assignments)
-                .map(|(index, a)| self.assigned_partition(index, &a.broker_ids, replication_factor))
+                .map(|(index, a)| {
+                    self.assigned_partition(index, &a.broker_ids, replication_factor, placer)
+                })
                 .collect::<Result<_, _>>()?,
         };
         let records = (now..).zip(&partitions).map(|(index, partition)| {
@@ -120,9 +126,10 @@ impl Controller {
         index: i32,
         broker_ids: &[i32],
         replication_factor: usize,
+        placer: &Placer<'_>,
     ) -> Result<PartitionRegistration, Refused> {
         self.check_assignment(broker_ids, Some(replication_factor))?;
-        let partition = self.registration(broker_ids.iter().map(|id| BrokerId(*id)).collect());
+        let partition = placer.registration(broker_ids.iter().map(|id| BrokerId(*id)).collect());
         if partition.isr.is_empty() {
             return Err(Refused::new(
                 ErrorCode::INVALID_REPLICA_ASSIGNMENT,

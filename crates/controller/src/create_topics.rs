@@ -9,12 +9,14 @@ use protocol::create_topics_response::{CreatableTopicConfigs, CreatableTopicResu
 use protocol::{
     ConfigRecord, CreateTopicsRequest, CreateTopicsResponse, MetadataRecord, Str, TopicRecord,
 };
-use types::{BrokerId, ErrorCode, Uuid};
+use types::{BrokerId, ErrorCode};
 
 use crate::Controller;
 use crate::decided::{Decided, RECORDS_MAX};
+use crate::draft::Draft;
 use crate::error::Refused;
 use crate::ids::FreshIds;
+use crate::placement::Placer;
 
 /// A valid new topic: its records, and its part of the response.
 struct Made {
@@ -26,7 +28,7 @@ impl Controller {
     pub(crate) fn create_topics(
         &self,
         request: &CreateTopicsRequest,
-        records: &mut Vec<MetadataRecord>,
+        draft: &mut Draft,
     ) -> CreateTopicsResponse {
         let mut names = BTreeSet::new();
         let mut duplicates = BTreeSet::new();
@@ -53,8 +55,9 @@ impl Controller {
         } else {
             let mut ids = self.fresh_ids();
             let mut decided = Decided::default();
+            let mut placer = Placer::new(&self.image);
             for topic in topics {
-                let made = self.create_topic(topic, &mut ids);
+                let made = self.create_topic(topic, &mut ids, &mut placer);
                 let taken = made.and_then(|made| {
                     decided.take(made.records)?;
                     Ok(made.result)
@@ -62,7 +65,7 @@ impl Controller {
                 results.push(taken.unwrap_or_else(|refused| failed(&topic.name, refused)));
             }
             if !request.validate_only {
-                records.extend(decided.into_records());
+                draft.extend(decided.into_records());
             }
         }
         for name in &duplicates {
@@ -95,18 +98,20 @@ impl Controller {
         &self,
         topic: &CreatableTopic,
         ids: &mut FreshIds<'_>,
+        placer: &mut Placer<'_>,
     ) -> Result<Made, Refused> {
         self.check_new_name(&topic.name)?;
-        let configs = new_configs(&topic.configs)?;
+        let mut configs = new_configs(&topic.configs)?;
         validate::topic(&self.image.layers(), &configs)?;
         let topic_id = ids.next();
         let partitions = if topic.assignments.is_empty() {
-            self.place_new(topic, topic_id)?
+            self.place_new(topic, placer)?
         } else {
-            self.assigned(topic)?
+            self.assigned(topic, placer)?
         };
         let num_partitions = partitions.len() as i32;
         let replication_factor = partitions.first().map_or(0, |p| p.replicas.len()) as i16;
+        self.add_min_isr(&mut configs, replication_factor);
 
         // The same order as in Kafka: topic, settings, partitions.
         let topic_record = TopicRecord {
@@ -167,7 +172,7 @@ impl Controller {
     fn place_new(
         &self,
         topic: &CreatableTopic,
-        topic_id: Uuid,
+        placer: &mut Placer<'_>,
     ) -> Result<Vec<PartitionRegistration>, Refused> {
         if topic.replication_factor < -1 || topic.replication_factor == 0 {
             return Err(Refused::new(
@@ -186,15 +191,16 @@ impl Controller {
             -1 => defaults.num_partitions,
             n => n,
         };
-        let replication_factor = match topic.replication_factor {
-            -1 => i16::try_from(defaults.default_replication_factor).unwrap_or(i16::MAX),
-            n => n,
-        };
-        self.place(topic_id, 0, count, replication_factor)
+        let replication_factor = self.replication_factor(&topic.name, topic.replication_factor)?;
+        placer.place(count, replication_factor)
     }
 
     /// Creates partitions whose brokers are in the request.
-    fn assigned(&self, topic: &CreatableTopic) -> Result<Vec<PartitionRegistration>, Refused> {
+    fn assigned(
+        &self,
+        topic: &CreatableTopic,
+        placer: &Placer<'_>,
+    ) -> Result<Vec<PartitionRegistration>, Refused> {
         if topic.replication_factor != -1 {
             return Err(Refused::request(
                 "A manual partition assignment was specified, but replication factor was not set to \
@@ -223,7 +229,7 @@ impl Controller {
                 .iter()
                 .map(|id| BrokerId(*id))
                 .collect();
-            let partition = self.registration(replicas);
+            let partition = placer.registration(replicas);
             if partition.isr.is_empty() {
                 return Err(invalid(format!(
                     "All brokers specified in the manual partition assignment for partition {index} \

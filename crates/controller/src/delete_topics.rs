@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::delete_topics_response::DeletableTopicResult;
-use protocol::{DeleteTopicsRequest, DeleteTopicsResponse, MetadataRecord, RemoveTopicRecord, Str};
+use protocol::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord, Str};
 use types::{ErrorCode, Uuid};
 
 use crate::Controller;
 use crate::decided::RECORDS_MAX;
+use crate::draft::Draft;
 use crate::error::Refused;
 
 /// Items that appeared once, and items that appeared more often.
@@ -36,7 +37,7 @@ impl Controller {
     pub(crate) fn delete_topics(
         &self,
         request: &DeleteTopicsRequest,
-        records: &mut Vec<MetadataRecord>,
+        draft: &mut Draft,
     ) -> DeleteTopicsResponse {
         let mut responses = Vec::new();
         let mut answer = |name: Option<Str>, topic_id: Uuid, refused: Option<Refused>| {
@@ -116,7 +117,7 @@ impl Controller {
         }
         for (count, (id, name)) in deleted.into_iter().enumerate() {
             if count < RECORDS_MAX {
-                records.push(RemoveTopicRecord { topic_id: id }.into());
+                draft.push(RemoveTopicRecord { topic_id: id }.into());
                 answer(Some(name), id, None);
             } else {
                 answer(Some(name), id, Some(Refused::too_large()));

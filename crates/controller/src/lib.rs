@@ -12,50 +12,74 @@
 //!   does not affect the others in the request.
 //! * Topic ids are never reused. They are random, with a new seed for each controller.
 //! * The image can apply all records that the controller returns.
-//! * A fenced broker leads only partitions without another replica (C3). Broker epochs only grow (C2).
-//!   Blocks of producer ids never overlap (C10).
+//! * Every member of an ISR or an ELR has all committed records (R3; see [`partition`]).
+//! * A fenced broker is in no ISR, unless it is the only node (C3).
+//! * Broker epochs only grow (C2). Blocks of producer ids never overlap (C10).
 //!
-//! ## How brokers are fenced
+//! ## The life of a broker's process
 //!
 //! ```text
-//! registered (fenced) -- heartbeat --> active -- heartbeat with want_fence or want_shut_down --> fenced
-//!       ^                                 |                                                       |
-//!       +---------- registration of another incarnation, from any of them -----------------------+
+//!                         -- heartbeat, metadata caught up -->
+//! registration --> fenced                                      active
+//!                    |    <-- timeout, BrokerGone, want_fence --  |
+//!                    +------- want_shut_down --> shut down <------+
 //! ```
 
+pub mod partition;
 pub mod record;
 
 mod allocate_producer_ids;
 mod alter_configs;
+mod alter_partition;
+mod assign_replicas_to_dirs;
 mod broker_heartbeat;
 mod broker_registration;
+mod brokers;
+mod controller_registration;
 mod create_partitions;
 mod create_topics;
 mod decided;
+mod defaults;
 mod delete_topics;
+mod draft;
+mod elect_leaders;
 mod error;
 mod ids;
-mod leadership;
 mod placement;
+mod reassignments;
+mod sessions;
+mod settings;
+mod unregister_broker;
 mod update_features;
 
 use metadata::{Image, ImageError, features};
 use protocol::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterConfigsRequest,
-    AlterConfigsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
-    BrokerRegistrationRequest, BrokerRegistrationResponse, CreatePartitionsRequest,
+    AbortTransactionRecord, AllocateProducerIdsRequest, AllocateProducerIdsResponse,
+    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsResponse, AlterPartitionRequest, AlterPartitionResponse,
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest,
+    BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
+    ControllerRegistrationRequest, ControllerRegistrationResponse, CreatePartitionsRequest,
     CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
-    DeleteTopicsResponse, FeatureLevelRecord, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, Str, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse, FeatureLevelRecord,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, Str,
+    UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
 };
 use state_machine::{Ask, Decision, ReplyTo, StateMachine, Ticket, With};
-use types::{Mono, Now};
+use types::{BrokerId, Mono, Now};
+
+use draft::Draft;
+use sessions::Sessions;
 
 pub use record::Record;
+pub use sessions::BrokerGone;
 
 /// Defines the requests: a name, Kafka's request and response, and the method that decides it.
+/// A method `with sessions` also gets the sessions and the time.
 macro_rules! apis {
-    ($($name:ident($request:ty) -> $response:ty: $decide:ident;)*) => {
+    ($($name:ident($request:ty) -> $response:ty: $decide:ident $(with $soft:ident)?;)*) => {
         state_machine::requests! {
             Controller: $($name($request),)*
         }
@@ -64,10 +88,10 @@ macro_rules! apis {
             type Answer = $response;
 
             fn decide(self, with: With<'_, Controller>, to: ReplyTo<Self>) {
-                let mut records = Vec::new();
-                let response = with.core.$decide(&self, &mut records);
-                let records = records.into_iter().map(Record::new);
-                with.out.records.extend(records);
+                let mut draft = Draft::new(&with.core.image);
+                let response =
+                    with.core.$decide(&self, &mut draft $(, &mut with.soft.$soft, with.now.mono)?);
+                draft.write(&mut with.out.records);
                 with.out.answer(to, response);
             }
         })*
@@ -82,10 +106,31 @@ apis! {
         incremental_alter_configs;
     AlterConfigs(AlterConfigsRequest) -> AlterConfigsResponse: alter_configs;
     UpdateFeatures(UpdateFeaturesRequest) -> UpdateFeaturesResponse: update_features;
-    RegisterBroker(BrokerRegistrationRequest) -> BrokerRegistrationResponse: register_broker;
-    BrokerHeartbeat(BrokerHeartbeatRequest) -> BrokerHeartbeatResponse: broker_heartbeat;
+    RegisterBroker(BrokerRegistrationRequest) -> BrokerRegistrationResponse:
+        register_broker with sessions;
+    BrokerHeartbeat(BrokerHeartbeatRequest) -> BrokerHeartbeatResponse:
+        broker_heartbeat with sessions;
+    BrokerGone(BrokerGone) -> (): broker_gone with sessions;
     AllocateProducerIds(AllocateProducerIdsRequest) -> AllocateProducerIdsResponse:
         allocate_producer_ids;
+    AlterPartition(AlterPartitionRequest) -> AlterPartitionResponse: alter_partition;
+    ElectLeaders(ElectLeadersRequest) -> ElectLeadersResponse: elect_leaders;
+    AlterPartitionReassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse:
+        alter_reassignments;
+    ListPartitionReassignments(ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse:
+        list_reassignments;
+    UnregisterBroker(UnregisterBrokerRequest) -> UnregisterBrokerResponse: unregister_broker;
+    RegisterController(ControllerRegistrationRequest) -> ControllerRegistrationResponse:
+        register_controller;
+    AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse:
+        assign_replicas_to_dirs;
+}
+
+/// What only the active controller knows. The next one starts without it.
+#[derive(Clone, Debug, Default)]
+pub struct Soft {
+    sessions: Sessions,
+    rebalance_at: Option<Mono>,
 }
 
 /// The cluster metadata, and the decisions that change them.
@@ -96,6 +141,7 @@ pub struct Controller {
     image: Image,
     /// The number of replayed records.
     replayed: u64,
+    voters: usize,
     failure: Option<ImageError>,
 }
 
@@ -108,8 +154,15 @@ impl Controller {
             seed,
             image,
             replayed: 0,
+            voters: 1,
             failure: None,
         }
+    }
+
+    /// Sets the size of the quorum. It tells how large a cluster that is still starting will be.
+    #[must_use]
+    pub fn with_voters(self, voters: usize) -> Controller {
+        Controller { voters, ..self }
     }
 
     /// The image with all decisions, also those that are not committed yet.
@@ -124,17 +177,30 @@ impl Controller {
     pub fn failure(&self) -> Option<&ImageError> {
         self.failure.as_ref()
     }
+
+    /// At most the offset of the next record. The controller does not see the quorum's own records.
+    fn next_offset(&self) -> i64 {
+        let (start, _) = self.image.position();
+        start.0.saturating_add_unsigned(self.replayed)
+    }
+
+    /// Whether this broker and this controller are one process, and the whole cluster.
+    fn is_single_node(&self, id: BrokerId) -> bool {
+        id == self.image.node_id() && self.voters <= 1 && !self.image.has_several_brokers()
+    }
 }
 
 impl StateMachine for Controller {
     type Request = Request;
     type Response = Response;
     type Record = Record;
-    type Soft = ();
+    type Soft = Soft;
+
+    const BATCH_RECORDS_MAX: usize = decided::RECORDS_MAX;
 
     fn handle(
         &self,
-        soft: &mut (),
+        soft: &mut Soft,
         now: Now,
         ticket: Ticket,
         request: Request,
@@ -153,24 +219,45 @@ impl StateMachine for Controller {
         request.decide(with, ticket);
     }
 
-    fn tick(&self, _soft: &mut (), _now: Now, _out: &mut Decision<Record, Response>) {}
-
-    fn deadline(&self, _soft: &()) -> Option<Mono> {
-        None
+    fn tick(&self, soft: &mut Soft, now: Now, out: &mut Decision<Record, Response>) {
+        let mut draft = Draft::new(&self.image);
+        self.expire_sessions(&mut draft, &mut soft.sessions, now.mono);
+        if soft.rebalance_at.is_some_and(|at| at <= now.mono) {
+            soft.rebalance_at = self.rebalance(&mut draft, now.mono);
+        }
+        draft.write(&mut out.records);
     }
 
-    /// Writes the features of a new cluster.
-    fn activate(&self, _soft: &mut (), _now: Now, out: &mut Decision<Record, Response>) {
-        if self.image.features().is_empty() {
+    fn deadline(&self, soft: &Soft) -> Option<Mono> {
+        let deadlines = [soft.sessions.deadline(), soft.rebalance_at];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Aborts what the last controller left unfinished, writes the features of a new cluster, and
+    /// gives each active broker a whole session to find this controller.
+    fn activate(&self, soft: &mut Soft, now: Now, out: &mut Decision<Record, Response>) {
+        let mut image = self.image.clone();
+        if image.has_open_transaction() {
+            let abort = AbortTransactionRecord::default().into();
+            image.apply(&abort).expect("a transaction is open");
+            out.record(Record::new(abort));
+        }
+        let mut draft = Draft::new(&image);
+        if image.features().is_empty() {
             for (name, level) in features::BOOTSTRAP {
-                let name = Str::from_static(name);
                 let record = FeatureLevelRecord {
-                    name,
+                    name: Str::from_static(name),
                     feature_level: *level,
                 };
-                out.record(Record::new(record.into()));
+                draft.push(record.into());
             }
         }
+        self.follow_settings(&mut draft);
+        draft.write(&mut out.records);
+        for broker in image.brokers().filter(|broker| !broker.fenced) {
+            self.renew_session(&mut soft.sessions, broker.id, now.mono);
+        }
+        soft.rebalance_at = self.next_rebalance(now.mono);
     }
 
     fn check(&self, records: &[Record]) -> Result<(), String> {

@@ -1,21 +1,57 @@
 //! Chooses the brokers for the replicas of a partition.
 //!
-//! Leaders and followers are spread over the active brokers. The first broker depends on the topic
-//! id. Fenced brokers are used only if there are not enough others. Racks are ignored.
+//! The active brokers form a ring in which racks alternate. Leaders go round the ring, from one topic
+//! to the next. Followers come from the racks that the partition uses least. Their distance from the
+//! leader changes with each round, so that the load of a failed broker spreads over all others.
+//! Drained and fenced brokers are used only if brokers or racks would be missing without them.
 
-use metadata::PartitionRegistration;
-use metadata::topic::DIRECTORY_UNASSIGNED;
-use types::{BrokerId, ErrorCode, Uuid};
+use std::collections::BTreeMap;
+
+use metadata::{BrokerRegistration, Image, PartitionRegistration};
+use types::{BrokerId, ErrorCode};
 
 use crate::Controller;
+use crate::brokers::{Brokers, Status};
 use crate::error::Refused;
 
-impl Controller {
-    /// Chooses replicas for `count` partitions. The first has the number `first`.
-    pub(crate) fn place(
-        &self,
-        topic_id: Uuid,
-        first: i32,
+/// Places the new partitions of one request.
+pub(crate) struct Placer<'a> {
+    brokers: Brokers,
+    /// The brokers with the best status.
+    ring: Vec<&'a BrokerRegistration>,
+    /// The other brokers.
+    spare: Vec<&'a BrokerRegistration>,
+    /// The number of partitions that were placed before.
+    turn: usize,
+}
+
+impl<'a> Placer<'a> {
+    pub fn new(image: &'a Image) -> Placer<'a> {
+        let brokers = Brokers::of(image);
+        let mut in_rack = BTreeMap::new();
+        let mut sorted = BTreeMap::new();
+        for broker in image.brokers() {
+            let status = brokers.status(broker.id);
+            let rank: &mut usize = in_rack.entry((status, &broker.rack)).or_default();
+            *rank += 1;
+            sorted.insert((status, *rank, &broker.rack), &**broker);
+        }
+        let best = sorted.keys().next().map(|(status, ..)| *status);
+        let best = best.filter(|status| *status != Status::Fenced);
+        let (ring, spare) = sorted
+            .into_values()
+            .partition(|it| Some(brokers.status(it.id)) == best);
+        Placer {
+            brokers,
+            ring,
+            spare,
+            turn: image.partition_count(),
+        }
+    }
+
+    /// Chooses replicas for `count` partitions.
+    pub fn place(
+        &mut self,
         count: i32,
         replication_factor: i16,
     ) -> Result<Vec<PartitionRegistration>, Refused> {
@@ -25,13 +61,10 @@ impl Controller {
                 format!("Unable to replicate the partition {replication_factor} time(s): {why}"),
             ))
         };
-        let (active, fenced): (Vec<_>, Vec<_>) = self
-            .image
-            .brokers()
-            .map(|broker| broker.id)
-            .partition(|id| self.image.is_active(*id));
-        let registered = active.len() + fenced.len();
-        let wanted = usize::try_from(replication_factor).unwrap_or(0);
+        let registered = self.ring.len() + self.spare.len();
+        let Ok(wanted @ 1..) = usize::try_from(replication_factor) else {
+            return failed("The replication factor must be positive.");
+        };
         if wanted > registered {
             return failed(&format!(
                 "The target replication factor of {replication_factor} cannot be reached because \
@@ -39,48 +72,47 @@ impl Controller {
                  directories cordoned."
             ));
         }
-        if active.is_empty() {
+        if self.ring.is_empty() {
             return failed("All brokers are currently fenced or in controlled shutdown.");
         }
-        let start = u64::from_be_bytes(topic_id.0[8..].try_into().expect("an id has 16 bytes"));
-        let partitions = (0..count).map(|i| {
-            let turn = (start % active.len() as u64) as usize + (first + i) as usize;
-            let replicas: Vec<BrokerId> = (0..active.len())
-                .map(|j| active[(turn + j) % active.len()])
-                .chain(fenced.iter().copied())
-                .take(wanted)
-                .collect();
-            self.registration(replicas)
-        });
-        Ok(partitions.collect())
+        Ok((0..count).map(|_| self.place_one(wanted)).collect())
     }
 
-    /// A new partition with these replicas. The active ones are its ISR.
-    pub(crate) fn registration(&self, replicas: Vec<BrokerId>) -> PartitionRegistration {
-        let isr = replicas
-            .iter()
-            .copied()
-            .filter(|id| self.image.is_active(*id))
-            .collect();
+    fn place_one(&mut self, wanted: usize) -> PartitionRegistration {
+        let size = self.ring.len();
+        let mut candidates = self.ring.clone();
+        candidates.rotate_left(self.turn % size);
+        candidates[1..].rotate_left(self.turn / size % (size - 1).max(1));
+        candidates.extend(&self.spare);
+        self.turn += 1;
+        let mut chosen: Vec<&BrokerRegistration> = Vec::with_capacity(wanted);
+        while chosen.len() < wanted {
+            let in_same_rack = |at: &usize| {
+                chosen
+                    .iter()
+                    .filter(|it| it.rack == candidates[*at].rack)
+                    .count()
+            };
+            let next = (0..candidates.len()).min_by_key(in_same_rack);
+            chosen.push(candidates.remove(next.expect("there are enough brokers")));
+        }
+        self.registration(chosen.iter().map(|it| it.id).collect())
+    }
+
+    /// A new partition with these replicas. Those that are not fenced are its ISR.
+    pub fn registration(&self, replicas: Vec<BrokerId>) -> PartitionRegistration {
+        let mut isr = replicas.clone();
+        isr.retain(|id| !self.brokers.is_fenced(*id));
+        isr.sort_by_key(|id| self.brokers.status(*id));
         let directories = replicas
             .iter()
-            .map(|id| self.directory_for_new(*id))
+            .map(|id| self.brokers.directory_for_new(*id))
             .collect();
         PartitionRegistration::new(replicas, directories, isr)
     }
+}
 
-    /// If a broker has several directories, it chooses one itself and reports it later.
-    fn directory_for_new(&self, id: BrokerId) -> Uuid {
-        match self
-            .image
-            .broker(id)
-            .map(|broker| broker.log_dirs.as_slice())
-        {
-            Some([only]) => *only,
-            _ => DIRECTORY_UNASSIGNED,
-        }
-    }
-
+impl Controller {
     /// Checks the replicas that a request contains.
     pub(crate) fn check_assignment(
         &self,

@@ -1,15 +1,17 @@
 //! UpdateFeatures (key 57).
 //!
-//! This version supports one level of each feature, so no level can change yet. Setting the current
-//! level succeeds. Everything else is refused.
+//! To upgrade a cluster, restart each node with the new program, and then raise the level. The
+//! controller raises a level only if every registered node supports it, and from then on refuses
+//! brokers that do not. No level can be lowered: the log may contain records that need it.
 
 use metadata::features::SUPPORTED;
 use protocol::update_features_request::FeatureUpdateKey;
 use protocol::update_features_response::UpdatableFeatureResult;
-use protocol::{MetadataRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
+use protocol::{FeatureLevelRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
 use types::ErrorCode;
 
 use crate::Controller;
+use crate::draft::Draft;
 use crate::error::Refused;
 
 /// Kafka's features that this version does not support. Their level is 0.
@@ -27,7 +29,7 @@ impl Controller {
     pub(crate) fn update_features(
         &self,
         request: &UpdateFeaturesRequest,
-        _records: &mut Vec<MetadataRecord>,
+        draft: &mut Draft,
     ) -> UpdateFeaturesResponse {
         let refused = request
             .feature_updates
@@ -40,6 +42,19 @@ impl Controller {
                 error_message,
                 ..Default::default()
             };
+        }
+        for update in request
+            .feature_updates
+            .iter()
+            .filter(|_| !request.validate_only)
+        {
+            if update.max_version_level > draft.image().feature_level(&update.feature) {
+                let record = FeatureLevelRecord {
+                    name: update.feature.detached(),
+                    feature_level: update.max_version_level,
+                };
+                draft.push(record.into());
+            }
         }
         let results = (request.feature_updates.iter())
             .map(|update| UpdatableFeatureResult {
@@ -71,7 +86,9 @@ impl Controller {
         }
         let me = self.image.node_id();
         match SUPPORTED.iter().find(|feature| feature.name == &**name) {
-            Some(f) if (f.level_min..=f.level_max).contains(&level) => Ok(()),
+            Some(f) if (f.level_min..=f.level_max).contains(&level) => {
+                self.check_upgrade(name, level).or_else(refused)
+            }
             Some(f) => refused(format!(
                 "Local controller {me} only supports versions {}-{}",
                 f.level_min, f.level_max
@@ -82,5 +99,27 @@ impl Controller {
                 "Local controller {me} does not support this feature."
             )),
         }
+    }
+
+    fn check_upgrade(&self, name: &str, level: i16) -> Result<(), String> {
+        if level < self.image.feature_level(name) {
+            return Err("A level cannot be lowered.".into());
+        }
+        let brokers = self
+            .image
+            .brokers()
+            .map(|it| ("Broker", it.id, &it.features));
+        let controllers = self
+            .image
+            .controllers()
+            .map(|it| ("Controller", it.id, &it.features));
+        for (role, id, features) in brokers.chain(controllers) {
+            let found = features.iter().find(|(known, ..)| **known == *name);
+            let (min, max) = found.map_or((0, 0), |(_, min, max)| (*min, *max));
+            if !(min..=max).contains(&level) {
+                return Err(format!("{role} {id} only supports versions {min}-{max}"));
+            }
+        }
+        Ok(())
     }
 }

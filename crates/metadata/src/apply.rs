@@ -10,6 +10,7 @@ use types::{BrokerId, Uuid};
 
 use crate::broker::BrokerRegistration;
 use crate::configs::resource::{ConfigResource, ResourceType};
+use crate::controller::ControllerRegistration;
 use crate::features;
 use crate::image::Image;
 use crate::names;
@@ -33,9 +34,7 @@ pub enum ImageError {
 }
 
 impl Image {
-    /// # Errors
-    /// See [`ImageError`]. The image is then unchanged.
-    pub fn apply(&mut self, record: &MetadataRecord) -> Result<(), ImageError> {
+    pub(crate) fn apply_now(&mut self, record: &MetadataRecord) -> Result<(), ImageError> {
         match record {
             MetadataRecord::FeatureLevelRecord(r) => self.set_feature(&r.name, r.feature_level),
             MetadataRecord::RegisterBrokerRecord(r) => self.register_broker(r),
@@ -43,6 +42,14 @@ impl Image {
                 let id = BrokerId(r.broker_id);
                 self.change_broker(id, r.broker_epoch, |_| ())?;
                 self.brokers.remove(&id);
+                self.resolve_all();
+                Ok(())
+            }
+            MetadataRecord::RegisterControllerRecord(r) => {
+                let what = format!("controller {}", r.controller_id);
+                let new = ControllerRegistration::from_record(r)
+                    .map_err(|why| ImageError::Invalid { what, why })?;
+                self.controllers.insert(new.id, Arc::new(new));
                 Ok(())
             }
             MetadataRecord::FenceBrokerRecord(r) => {
@@ -69,6 +76,7 @@ impl Image {
                 Ok(())
             }
             MetadataRecord::NoOpRecord(_) => Ok(()),
+            _ if types::mutant!("CTL-12") => Ok(()),
             other => Err(ImageError::Unsupported {
                 record_type: other.api_key(),
             }),
@@ -102,7 +110,11 @@ impl Image {
         if self.broker(id).is_some_and(is_newer) {
             return Err(ImageError::Stale { what: what() });
         }
+        let had_several = self.has_several_brokers();
         self.brokers.insert(id, Arc::new(registration));
+        if had_several != self.has_several_brokers() {
+            self.resolve_all();
+        }
         Ok(())
     }
 

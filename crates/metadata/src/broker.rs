@@ -50,10 +50,24 @@ pub struct BrokerEndpoint {
     pub security_protocol: SecurityProtocol,
 }
 
+impl BrokerEndpoint {
+    /// # Errors
+    /// The security protocol does not exist.
+    pub fn new(name: &Str, host: &Str, port: u16, protocol: i16) -> Result<BrokerEndpoint, String> {
+        Ok(BrokerEndpoint {
+            name: name.detached(),
+            host: host.detached(),
+            port,
+            security_protocol: SecurityProtocol::from_number(protocol)
+                .ok_or_else(|| format!("security protocol {protocol} does not exist"))?,
+        })
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerRegistration {
     pub id: BrokerId,
-    /// The offset of the registration. It changes with every start of the process.
+    /// At most the offset of the registration. It grows with every start of the process.
     pub epoch: i64,
     /// Changes with every start of the process.
     pub incarnation_id: Uuid,
@@ -70,6 +84,12 @@ pub struct BrokerRegistration {
 }
 
 impl BrokerRegistration {
+    #[must_use]
+    pub fn endpoint(&self, listener_name: &str) -> Option<&BrokerEndpoint> {
+        let mut endpoints = self.endpoints.iter();
+        endpoints.find(|it| it.name.eq_ignore_ascii_case(listener_name))
+    }
+
     /// Whether the broker can lead partitions.
     #[must_use]
     pub fn is_active(&self) -> bool {
@@ -80,17 +100,7 @@ impl BrokerRegistration {
     /// The security protocol does not exist.
     pub fn from_record(record: &RegisterBrokerRecord) -> Result<BrokerRegistration, String> {
         let endpoints = (record.end_points.iter())
-            .map(|endpoint| {
-                let number = endpoint.security_protocol;
-                let security_protocol = SecurityProtocol::from_number(number)
-                    .ok_or_else(|| format!("security protocol {number} does not exist"))?;
-                Ok(BrokerEndpoint {
-                    name: endpoint.name.detached(),
-                    host: endpoint.host.detached(),
-                    port: endpoint.port,
-                    security_protocol,
-                })
-            })
+            .map(|it| BrokerEndpoint::new(&it.name, &it.host, it.port, it.security_protocol))
             .collect::<Result<_, String>>()?;
         Ok(BrokerRegistration {
             id: BrokerId(record.broker_id),

@@ -7,13 +7,16 @@ use protocol::Str;
 use types::{BrokerId, ClusterId, LeaderEpoch, NextOffset, Uuid};
 
 use crate::broker::BrokerRegistration;
+use crate::configs::AGREED_KEYS;
 use crate::configs::broker::BrokerConfig;
 use crate::configs::resolve::{Configs, Layers};
 use crate::configs::resource::{ConfigResource, ResourceType};
 use crate::configs::topic::TopicConfig;
+use crate::controller::ControllerRegistration;
 use crate::names;
 use crate::shared_map::SharedMap;
 use crate::topic::TopicImage;
+use crate::transaction::Transaction;
 
 /// The cluster metadata at one offset of the metadata log, with the final settings of one node.
 ///
@@ -25,6 +28,7 @@ pub struct Image {
     position: (NextOffset, LeaderEpoch),
     pub(crate) features: Arc<BTreeMap<Str, i16>>,
     pub(crate) brokers: SharedMap<BrokerId, Arc<BrokerRegistration>>,
+    pub(crate) controllers: SharedMap<BrokerId, Arc<ControllerRegistration>>,
     pub(crate) topics: SharedMap<Str, Arc<TopicImage>>,
     pub(crate) topic_names: SharedMap<Uuid, Str>,
     /// Topics whose names contain `.` or `_`, sorted by the name with `_` only. Finds colliding
@@ -33,9 +37,12 @@ pub struct Image {
     pub(crate) partition_count: usize,
     pub(crate) configs: SharedMap<ConfigResource, Arc<Configs>>,
     pub(crate) next_producer_id: i64,
+    pub(crate) transaction: Option<Transaction>,
 
     node_id: BrokerId,
     static_configs: Arc<BTreeMap<String, String>>,
+    /// The same without the [`AGREED_KEYS`].
+    static_configs_in_cluster: Arc<BTreeMap<String, String>>,
     broker_config: Arc<BrokerConfig>,
     /// The settings of topics without own settings.
     topic_defaults: Arc<TopicConfig>,
@@ -52,6 +59,7 @@ impl Image {
             broker_config: Arc::new(BrokerConfig::resolve(&layers)),
             topic_defaults: Arc::new(TopicConfig::resolve(&layers, &nothing)),
             static_configs,
+            static_configs_in_cluster: Arc::default(),
             node_id: BrokerId::NONE,
             cluster_id: cluster_id.into(),
             position: (NextOffset(0), LeaderEpoch::NONE),
@@ -63,6 +71,8 @@ impl Image {
             partition_count: 0,
             configs: SharedMap::default(),
             next_producer_id: 0,
+            controllers: SharedMap::default(),
+            transaction: None,
         }
     }
 
@@ -70,6 +80,9 @@ impl Image {
     #[must_use]
     pub fn on_node(mut self, id: BrokerId, static_configs: BTreeMap<String, String>) -> Image {
         self.node_id = id;
+        let mut in_cluster = static_configs.clone();
+        in_cluster.retain(|name, _| !AGREED_KEYS.contains(&name.as_str()));
+        self.static_configs_in_cluster = Arc::new(in_cluster);
         self.static_configs = Arc::new(static_configs);
         self.resolve_all();
         self
@@ -124,6 +137,24 @@ impl Image {
     #[must_use]
     pub fn is_active(&self, id: BrokerId) -> bool {
         self.broker(id).is_some_and(|broker| broker.is_active())
+    }
+
+    #[must_use]
+    pub fn has_several_brokers(&self) -> bool {
+        self.brokers.len() > 1
+    }
+
+    /// Whether `ottla.drained` is set for this broker.
+    #[must_use]
+    pub fn is_drained(&self, id: BrokerId) -> bool {
+        let own = self.configs(&ConfigResource::new(ResourceType::Broker, id.to_string()));
+        own.get("ottla.drained")
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    }
+
+    /// The registered controllers, sorted by id.
+    pub fn controllers(&self) -> impl Iterator<Item = &Arc<ControllerRegistration>> {
+        self.controllers.values()
     }
 
     /// The topics, sorted by name.
@@ -199,8 +230,18 @@ impl Image {
         Layers::new(
             of_broker(self.node_id.to_string()),
             of_broker(String::new()),
-            &self.static_configs,
+            if self.has_several_brokers() {
+                &self.static_configs_in_cluster
+            } else {
+                &self.static_configs
+            },
         )
+    }
+
+    /// A value in this node's `server.properties`, even if it does not count.
+    #[must_use]
+    pub fn static_config(&self, name: &str) -> Option<&str> {
+        self.static_configs.get(name).map(String::as_str)
     }
 
     /// The settings of the topic with this name. The topic need not exist.

@@ -24,17 +24,21 @@ pub mod names;
 pub mod topic;
 
 mod apply;
+mod controller;
 mod delta;
 mod image;
 mod shared_map;
 mod snapshot;
+mod transaction;
 
 pub use apply::ImageError;
 pub use broker::{BrokerEndpoint, BrokerRegistration, SecurityProtocol};
 pub use configs::broker::BrokerConfig;
 pub use configs::compaction::{CleanerConfig, CompactionConfig, Double};
 pub use configs::resource::{ConfigResource, ResourceType};
+pub use configs::throttle::ThrottledReplicas;
 pub use configs::topic::{CleanupPolicy, CompressionType, Durability, TimestampType, TopicConfig};
+pub use controller::ControllerRegistration;
 pub use delta::{Delta, ReplicaChange};
 pub use image::Image;
 pub use shared_map::SharedMap;

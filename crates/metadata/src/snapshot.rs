@@ -44,8 +44,10 @@ impl Image {
         });
         features
             .chain(brokers)
+            .chain(self.controllers().map(|it| it.to_record().into()))
             .chain(configs)
             .chain(topics)
             .chain(producer_ids)
+            .chain(self.transaction.iter().flat_map(|open| open.records()))
     }
 }

@@ -40,11 +40,12 @@ impl TopicImage {
         names::is_internal(&self.name)
     }
 
-    /// The number of replicas of the first partition. 0 if there are no partitions.
+    /// The number of replicas of the first partition, after its reassignment. 0 if there are no
+    /// partitions.
     #[must_use]
     pub fn replication_factor(&self) -> usize {
         let first = self.partitions.values().next();
-        first.map_or(0, |partition| partition.replicas.len())
+        first.map_or(0, |partition| partition.target_replicas().count())
     }
 }
 
@@ -71,7 +72,7 @@ pub struct PartitionRegistration {
     pub adding_replicas: Vec<BrokerId>,
     /// Eligible leader replicas (KIP-966).
     pub elr: Vec<BrokerId>,
-    /// The last members of `elr` before it became empty.
+    /// Replicas that would be in `elr`, but may have lost records.
     pub last_known_elr: Vec<BrokerId>,
     /// The leader, or [`BrokerId::NONE`].
     pub leader: BrokerId,
@@ -86,6 +87,8 @@ pub struct PartitionRegistration {
 pub const DIRECTORY_MIGRATING: Uuid = Uuid::ZERO;
 /// The broker has not chosen a directory yet.
 pub const DIRECTORY_UNASSIGNED: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
+/// The replica may have been in a directory that has failed.
+pub const DIRECTORY_LOST: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2]);
 
 /// The first hundred ids are reserved.
 #[must_use]
@@ -96,11 +99,13 @@ pub fn is_reserved_directory(id: Uuid) -> bool {
 /// In a [`PartitionChangeRecord`]: the leader does not change.
 pub const NO_LEADER_CHANGE: i32 = -2;
 
-fn ids(ids: &[i32]) -> Vec<BrokerId> {
+#[must_use]
+pub fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().map(|id| BrokerId(*id)).collect()
 }
 
-fn numbers(ids: &[BrokerId]) -> Vec<i32> {
+#[must_use]
+pub fn numbers(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.0).collect()
 }
 
@@ -126,6 +131,27 @@ impl PartitionRegistration {
     #[must_use]
     pub fn has_leader(&self) -> bool {
         self.leader != BrokerId::NONE
+    }
+
+    #[must_use]
+    pub fn is_reassigning(&self) -> bool {
+        !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
+    }
+
+    /// The replicas that remain when the reassignment is complete.
+    pub fn target_replicas(&self) -> impl Iterator<Item = BrokerId> {
+        let replicas = self.replicas.iter().copied();
+        replicas.filter(|id| !self.removing_replicas.contains(id))
+    }
+
+    /// Whether the replica on `broker` is in none of `log_dirs`, the broker's working directories.
+    #[must_use]
+    pub fn lacks_directory(&self, broker: BrokerId, log_dirs: &[Uuid]) -> bool {
+        let is_gone = |dir: Uuid| {
+            dir == DIRECTORY_LOST || !is_reserved_directory(dir) && !log_dirs.contains(&dir)
+        };
+        let mut replicas = self.replicas.iter().zip(&self.directories);
+        replicas.any(|(id, dir)| *id == broker && is_gone(*dir))
     }
 
     /// The log directory of a replica. `None` if there is no such replica, or its directory is
@@ -270,9 +296,7 @@ impl PartitionRegistration {
 }
 
 fn has_duplicates(ids: &[BrokerId]) -> bool {
-    let mut sorted = ids.to_vec();
-    sorted.sort_unstable();
-    sorted.windows(2).any(|pair| pair[0] == pair[1])
+    (1..ids.len()).any(|at| ids[..at].contains(&ids[at]))
 }
 
 /// Older records have no directories.

@@ -27,7 +27,7 @@ pub struct Ticket(pub u64);
 /// The result of a decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision<Record, Response> {
-    /// These are written as one batch: all of them or none.
+    /// These are written as one batch, all or none (but see [`StateMachine::BATCH_RECORDS_MAX`]).
     pub records: Vec<Record>,
     /// These are sent when the records, and everything before them, are committed. Each request
     /// gets exactly one answer, either with its own decision or with a later one.
@@ -96,6 +96,10 @@ pub trait StateMachine {
     type Record: LogRecord;
     /// State that is lost when the leader changes.
     type Soft: Default;
+
+    /// A decision with more records is written as several batches. The log may keep only the first
+    /// ones, so the core must mark where such a decision begins and ends.
+    const BATCH_RECORDS_MAX: usize = usize::MAX;
 
     /// Decides on a request. The answer is added to `out` now, or by a later decision.
     fn handle(

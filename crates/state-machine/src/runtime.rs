@@ -227,11 +227,14 @@ impl<M: StateMachine, W> Runtime<M, W> {
     ) {
         let mut end = host.standing().position.log_end;
         if !decision.records.is_empty() {
-            let proposal = Proposal {
-                batch: batch_of(&decision.records, now.wall),
-                records: u32::try_from(decision.records.len()).expect("a decision fits a batch"),
-                at: host.standing().position,
+            let append = |_, records: &[M::Record]| {
+                host.append(Proposal {
+                    batch: batch_of(records, now.wall),
+                    records: u32::try_from(records.len()).expect("the records fit a batch"),
+                    at: host.standing().position,
+                })
             };
+            let mut batches = decision.records.chunks(M::BATCH_RECORDS_MAX);
             let checked = match &self.phase {
                 Phase::Active(active) => active.0.check(&decision.records),
                 _ => Ok(()),
@@ -241,7 +244,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
             }
             let appended = checked
                 .map_err(|_| Refused)
-                .and_then(|()| host.append(proposal));
+                .and_then(|()| batches.try_fold(end, append));
             match (appended, &mut self.phase) {
                 (Ok(appended), Phase::Active(active)) => {
                     end = appended;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use metadata::Image;
-use ottla_controller::{Controller, Record, Request, Response};
+use ottla_controller::{Controller, Record, Request, Response, Soft};
 use protocol::broker_registration_request::{Feature, Listener};
 use protocol::{BrokerHeartbeatRequest, BrokerRegistrationRequest, Str};
 use state_machine::{Decision, LogRecord, StateMachine, Ticket};
@@ -16,6 +16,8 @@ pub const CLUSTER: Uuid = Uuid([7; 16]);
 pub struct Host {
     pub controller: Controller,
     pub log: Vec<Record>,
+    soft: Soft,
+    now: Now,
     seed: u8,
 }
 
@@ -29,6 +31,8 @@ impl Host {
         let mut host = Host {
             controller: controller(&static_configs, 1),
             log: Vec::new(),
+            soft: Soft::default(),
+            now: Now::default(),
             seed: 1,
         };
         host.activate();
@@ -45,7 +49,8 @@ impl Host {
 
     fn activate(&mut self) {
         let mut out = Decision::default();
-        self.controller.activate(&mut (), Now::default(), &mut out);
+        self.soft = Soft::default();
+        self.controller.activate(&mut self.soft, self.now, &mut out);
         self.take(out);
     }
 
@@ -65,7 +70,7 @@ impl Host {
     pub fn ask(&mut self, request: Request) -> (Response, Vec<Record>) {
         let mut out = Decision::default();
         self.controller
-            .handle(&mut (), Now::default(), Ticket(9), request, &mut out);
+            .handle(&mut self.soft, self.now, Ticket(9), request, &mut out);
         let [(Ticket(9), response)] = &out.replies[..] else {
             panic!("{:?}", out.replies)
         };
@@ -90,6 +95,7 @@ impl Host {
         let request = BrokerHeartbeatRequest {
             broker_id,
             broker_epoch,
+            current_metadata_offset: self.log.len() as i64 - 1,
             ..Default::default()
         };
         match self.ask(Request::BrokerHeartbeat(request)).0 {

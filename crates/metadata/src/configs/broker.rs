@@ -3,6 +3,9 @@
 use super::compaction::CleanerConfig;
 use super::resolve::Layers;
 
+/// The only value of `replica.selector.class` that Ottla knows.
+pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
 /// Times are in milliseconds, sizes in bytes. See [`Layers`] for the order in which values take
 /// precedence.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -42,6 +45,28 @@ pub struct BrokerConfig {
     pub offsets_topic_segment_bytes: i32,
     pub metadata_log_max_record_bytes_between_snapshots: i64,
     pub metadata_log_max_snapshot_interval_ms: i64,
+    pub replica_selector_is_rack_aware: bool,
+    pub replica_fetch_max_bytes: i32,
+    pub replica_fetch_response_max_bytes: i32,
+    pub replica_lag_time_max_ms: i64,
+    pub replica_fetch_wait_max_ms: i64,
+    pub replica_fetch_backoff_ms: i64,
+    pub replica_socket_timeout_ms: i64,
+    pub leader_replication_throttled_rate: i64,
+    pub follower_replication_throttled_rate: i64,
+    pub broker_heartbeat_interval_ms: i64,
+    pub broker_session_timeout_ms: i64,
+    pub initial_broker_registration_timeout_ms: i64,
+    pub controller_quorum_election_timeout_ms: i64,
+    pub controller_quorum_election_backoff_max_ms: i64,
+    pub controller_quorum_fetch_timeout_ms: i64,
+    pub controller_quorum_request_timeout_ms: i64,
+    pub controller_quorum_retry_backoff_ms: i64,
+    pub controller_quorum_fetch_max_bytes: i32,
+    pub controller_quorum_fetch_snapshot_max_bytes: i32,
+    pub controlled_shutdown_enable: bool,
+    pub auto_leader_rebalance_enable: bool,
+    pub leader_imbalance_check_interval_ms: i64,
 }
 
 impl BrokerConfig {
@@ -90,6 +115,35 @@ impl BrokerConfig {
                 "metadata.log.max.record.bytes.between.snapshots",
             ),
             metadata_log_max_snapshot_interval_ms: long("metadata.log.max.snapshot.interval.ms"),
+            replica_selector_is_rack_aware: layers
+                .text("replica.selector.class")
+                .is_some_and(|class| class == RACK_AWARE_SELECTOR),
+            replica_fetch_max_bytes: int("replica.fetch.max.bytes"),
+            replica_fetch_response_max_bytes: int("replica.fetch.response.max.bytes"),
+            replica_lag_time_max_ms: long("replica.lag.time.max.ms"),
+            replica_fetch_wait_max_ms: long("replica.fetch.wait.max.ms"),
+            replica_fetch_backoff_ms: long("replica.fetch.backoff.ms"),
+            replica_socket_timeout_ms: long("replica.socket.timeout.ms"),
+            leader_replication_throttled_rate: long("leader.replication.throttled.rate"),
+            follower_replication_throttled_rate: long("follower.replication.throttled.rate"),
+            broker_heartbeat_interval_ms: long("broker.heartbeat.interval.ms"),
+            broker_session_timeout_ms: long("broker.session.timeout.ms"),
+            initial_broker_registration_timeout_ms: long("initial.broker.registration.timeout.ms"),
+            controller_quorum_election_timeout_ms: long("controller.quorum.election.timeout.ms"),
+            controller_quorum_election_backoff_max_ms: long(
+                "controller.quorum.election.backoff.max.ms",
+            ),
+            controller_quorum_fetch_timeout_ms: long("controller.quorum.fetch.timeout.ms"),
+            controller_quorum_request_timeout_ms: long("controller.quorum.request.timeout.ms"),
+            controller_quorum_retry_backoff_ms: long("controller.quorum.retry.backoff.ms"),
+            controller_quorum_fetch_max_bytes: int("controller.quorum.fetch.max.bytes"),
+            controller_quorum_fetch_snapshot_max_bytes: int(
+                "controller.quorum.fetch.snapshot.max.bytes",
+            ),
+            controlled_shutdown_enable: layers.boolean("controlled.shutdown.enable"),
+            auto_leader_rebalance_enable: layers.boolean("auto.leader.rebalance.enable"),
+            leader_imbalance_check_interval_ms: long("leader.imbalance.check.interval.seconds")
+                .saturating_mul(1000),
         }
     }
 }

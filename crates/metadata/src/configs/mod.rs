@@ -21,11 +21,22 @@ pub mod resolve;
 pub mod resource;
 mod suggest;
 mod table;
+pub mod throttle;
 pub mod topic;
 pub mod validate;
 
 pub use key::{ConfigKey, Importance, Kind, Status, Update, Valid, Value};
 pub use suggest::{distance, suggest};
+
+/// Broker keys on which the controller and all leaders must agree. With several brokers, only the
+/// value of a topic and the value for all brokers count.
+pub const AGREED_KEYS: [&str; 3] = [
+    MIN_INSYNC_REPLICAS,
+    "ottla.durability",
+    "unclean.leader.election.enable",
+];
+
+pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// What a key belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -148,6 +148,12 @@ impl<'a> Layers<'a> {
         self.static_configs
     }
 
+    /// Whether somebody has set this broker key.
+    #[must_use]
+    pub fn is_set(&self, name: &str) -> bool {
+        self.set(name).is_some()
+    }
+
     /// The value that was set with this name. Ignores synonyms and defaults.
     fn set(&self, name: &str) -> Option<(&'a str, Source)> {
         let dynamic =

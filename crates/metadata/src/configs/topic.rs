@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::compaction::{CompactionConfig, Double};
 use super::key::Value;
 use super::resolve::{Configs, Layers};
+use super::throttle::ThrottledReplicas;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CleanupPolicy {
@@ -74,6 +75,8 @@ pub struct TopicConfig {
     pub segment_jitter_ms: i64,
     pub segment_ms: i64,
     pub unclean_leader_election_enable: bool,
+    pub leader_throttled_replicas: ThrottledReplicas,
+    pub follower_throttled_replicas: ThrottledReplicas,
 }
 
 impl TopicConfig {
@@ -94,10 +97,12 @@ impl TopicConfig {
             Some(Value::Boolean(b)) => b,
             other => panic!("{name} is not a boolean: {other:?}"),
         };
-        let cleanup = match value("cleanup.policy") {
+        let list = |name: &str| match value(name) {
             Some(Value::List(list)) => list,
-            other => panic!("cleanup.policy is not a list: {other:?}"),
+            other => panic!("{name} is not a list: {other:?}"),
         };
+        let throttled = |name: &str| ThrottledReplicas::parse(&list(name));
+        let cleanup = list("cleanup.policy");
         TopicConfig {
             cleanup_policy: CleanupPolicy {
                 delete: cleanup.iter().any(|part| part == "delete"),
@@ -147,6 +152,8 @@ impl TopicConfig {
             segment_jitter_ms: long("segment.jitter.ms"),
             segment_ms: long("segment.ms"),
             unclean_leader_election_enable: boolean("unclean.leader.election.enable"),
+            leader_throttled_replicas: throttled("leader.replication.throttled.replicas"),
+            follower_throttled_replicas: throttled("follower.replication.throttled.replicas"),
         }
     }
 

@@ -18,7 +18,7 @@ keys! {
     "num.partitions" Int "1" [AtLeast(1)] Medium ReadOnly
         "The number of partitions of a new topic, if the request does not name one." Implemented;
     "default.replication.factor" Int "1" [Any] Medium ReadOnly
-        "The replication factor of a new topic, if the request does not name one." Implemented;
+        "The replication factor of a new topic, if the request does not name one. If it is not set, Ottla takes 3, or the number of brokers in a smaller cluster." Implemented;
     "create.topic.policy.class.name" Class null [Any] Low ReadOnly
         "A Java class that may refuse new topics." Refused(JVM);
     "alter.config.policy.class.name" Class null [Any] Low ReadOnly

@@ -6,13 +6,15 @@ keys! {
     "min.insync.replicas" Int "1" [AtLeast(1)] High ClusterWide
         "How many in-sync replicas a partition needs to accept records with acks=all." Implemented;
     "unclean.leader.election.enable" Boolean "false" [Any] High ClusterWide
-        "Whether a replica that may lack committed records can become leader." NoEffect(ONE);
+        "Whether a replica that may lack committed records can become leader." Implemented;
     hidden "unclean.leader.election.interval.ms" Long "300000" [AtLeast(1)] Medium ReadOnly
-        "How often unclean elections are tried." NoEffect(ONE);
+        "How often unclean elections are tried." NoEffect("Ottla holds an unclean election as soon as it is allowed and needed.");
+    hidden "ottla.drained" Boolean "false" [Any] Medium PerBroker
+        "Whether the broker leads only partitions that no other broker can lead." Partly("It counts only if it is set at runtime, as `ottla cluster drain` does.");
     "auto.leader.rebalance.enable" Boolean "true" [Any] High ReadOnly
-        "Whether leaderships go back to the preferred replicas by themselves." NoEffect(ONE);
+        "Whether leaderships go back to the preferred replicas by themselves." Implemented;
     "leader.imbalance.check.interval.seconds" Long "300" [AtLeast(1)] High ReadOnly
-        "How often the controller looks for leaderships to hand back." NoEffect(ONE);
+        "How often the controller looks for leaderships to hand back." Implemented;
     "num.replica.fetchers" Int "1" [AtLeast(1)] High ClusterWide
         "Threads that copy from each other broker." NoEffect(ONE);
     "num.replica.alter.log.dirs.threads" Int null [Any] High ReadOnly
@@ -54,7 +56,7 @@ keys! {
     "broker.heartbeat.interval.ms" Int "2000" [Any] Medium ReadOnly
         "How often a broker tells the controller that it lives." NoEffect(ONE);
     "broker.session.timeout.ms" Int "9000" [Any] Medium ReadOnly
-        "After how long without a heartbeat a broker is fenced." NoEffect(ONE);
+        "After how long without a heartbeat a broker is fenced." Implemented;
     "initial.broker.registration.timeout.ms" Int "60000" [Any] Medium ReadOnly
         "How long a starting broker tries to register." NoEffect(ONE);
     "controller.socket.timeout.ms" Int "30000" [Any] Medium ReadOnly

@@ -72,5 +72,5 @@ keys! {
     "segment.ms" Long "604800000" [AtLeast(1)] Medium ClusterWide
         "The age at which the log starts a new segment." Implemented;
     "unclean.leader.election.enable" Boolean "false" [Any] Medium ClusterWide
-        "Whether a replica that may lack committed records can become leader." NoEffect(ONE);
+        "Whether a replica that may lack committed records can become leader." Implemented;
 }

@@ -1,0 +1,83 @@
+//! Chooses the leader of a partition.
+
+use types::{BrokerId, ErrorCode};
+
+use super::{Change, Status};
+
+impl Change<'_> {
+    /// Makes the first replica the leader.
+    ///
+    /// # Errors
+    /// It leads already, or it cannot lead.
+    pub fn elect_preferred(&mut self) -> Result<(), ErrorCode> {
+        let preferred = self.after.replicas[0];
+        if self.after.leader == preferred {
+            return Err(ErrorCode::ELECTION_NOT_NEEDED);
+        }
+        if !self.after.isr.contains(&preferred) || self.brokers.status(preferred) != Status::Active
+        {
+            return Err(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE);
+        }
+        self.after.leader = preferred;
+        Ok(())
+    }
+
+    /// Allows one unclean election.
+    ///
+    /// # Errors
+    /// The partition has a leader, or all its brokers are fenced.
+    pub fn elect_unclean(&mut self) -> Result<(), ErrorCode> {
+        if self.after.has_leader() {
+            return Err(ErrorCode::ELECTION_NOT_NEEDED);
+        }
+        self.best(|_| true)
+            .ok_or(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE)?;
+        self.rules.allows_unclean_election = true;
+        Ok(())
+    }
+
+    /// If the ISR is empty, the best replica that may lead becomes its only member.
+    pub(super) fn refill_empty_isr(&mut self) {
+        let after = &self.after;
+        if !after.isr.is_empty() {
+            return;
+        }
+        if let Some(eligible) = self.best(|id| after.elr.contains(&id)) {
+            return self.set_isr(vec![eligible]);
+        }
+        let last_known =
+            self.best(|id| after.last_known_elr.contains(&id) && !self.lacks_directory(id));
+        let chosen = if self.rules.allows_unclean_election {
+            last_known
+                .or_else(|| self.best(|id| !self.lacks_directory(id)))
+                .or_else(|| self.best(|_| true))
+        } else {
+            // A fenced member of the ELR is worth waiting for.
+            last_known.filter(|_| after.elr.is_empty() || types::mutant!("REP-23/b"))
+        };
+        if let Some(chosen) = chosen {
+            self.set_isr(vec![chosen]);
+            // From now on, the log of this replica says what is committed.
+            self.after.elr.clear();
+            self.after.last_known_elr.clear();
+            self.is_unclean = true;
+            self.needs_leader_epoch = true;
+        }
+    }
+
+    /// The leader stays, unless it has left the ISR, or is drained and can be replaced.
+    pub(super) fn choose_leader(&mut self) {
+        let (leader, isr) = (self.after.leader, &self.after.isr);
+        let best = self.best(|id| isr.contains(&id)).unwrap_or(BrokerId::NONE);
+        if !isr.contains(&leader) || self.brokers.status(best) < self.brokers.status(leader) {
+            self.after.leader = best;
+        }
+    }
+
+    /// The first candidate that is active, or else the first that is drained.
+    fn best(&self, is_candidate: impl Fn(BrokerId) -> bool) -> Option<BrokerId> {
+        (self.after.replicas.iter().copied())
+            .filter(|id| is_candidate(*id) && !self.brokers.is_fenced(*id))
+            .min_by_key(|id| self.brokers.status(*id))
+    }
+}

@@ -1,0 +1,237 @@
+//! Every decision about one partition: its leader, its ISR, its ELR and its replicas.
+//!
+//! The caller tells a [`Change`] what has happened. [`Change::finish`] draws the consequences and
+//! returns the record. The models in `specs` step this type.
+//!
+//! | Set | Its members | They lead |
+//! |---|---|---|
+//! | ISR | have every committed record, and are not fenced | first |
+//! | ELR (KIP-966) | left an ISR that is now below its minimum. The high watermark has not moved since, so they have every committed record | if the ISR is empty |
+//! | last known ELR | would be in the ELR, but lost their directory, or crashed with `ottla.durability=replicated` | if the ELR is empty too, and they have their directory |
+//! | other replicas | may lack committed records | only in an unclean election |
+
+mod election;
+mod isr;
+mod reassignment;
+
+use metadata::topic::{DIRECTORY_LOST, NO_LEADER_CHANGE, numbers};
+use metadata::{Durability, PartitionRegistration, TopicConfig};
+use protocol::PartitionChangeRecord;
+use types::{BrokerId, Uuid, mutant};
+
+pub use crate::brokers::{Broker, Brokers, Status};
+pub use isr::IsrRequest;
+
+/// The settings of a topic that elections depend on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Rules {
+    pub min_insync_replicas: usize,
+    pub durability: Durability,
+    pub allows_unclean_election: bool,
+}
+
+impl Rules {
+    pub(crate) fn of(config: &TopicConfig) -> Rules {
+        Rules {
+            min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
+            // `flush.messages=1` does not count here: brokers need not agree on it.
+            durability: config.acks_all,
+            allows_unclean_election: config.unclean_leader_election_enable,
+        }
+    }
+
+    /// With a smaller ISR, the leader does not advance the high watermark.
+    fn min_isr(self, replicas: usize) -> usize {
+        self.min_insync_replicas.min(replicas)
+    }
+}
+
+/// A change of one partition that is being decided.
+#[derive(Debug)]
+pub struct Change<'a> {
+    before: &'a PartitionRegistration,
+    after: PartitionRegistration,
+    rules: Rules,
+    brokers: &'a Brokers,
+    /// In a new leader epoch, the leader forgets what its followers have claimed.
+    needs_leader_epoch: bool,
+    /// In a new partition epoch, the leader cannot change the ISR until it has the new metadata.
+    needs_partition_epoch: bool,
+    is_unclean: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Outcome {
+    /// The caller fills in the topic and the partition.
+    pub record: PartitionChangeRecord,
+    /// The new leader may lack committed records.
+    pub is_unclean: bool,
+}
+
+impl<'a> Change<'a> {
+    /// `rules` and `brokers` already include what has happened.
+    #[must_use]
+    pub fn new(
+        before: &'a PartitionRegistration,
+        rules: Rules,
+        brokers: &'a Brokers,
+    ) -> Change<'a> {
+        Change {
+            before,
+            after: before.clone(),
+            rules,
+            brokers,
+            needs_leader_epoch: false,
+            needs_partition_epoch: false,
+            is_unclean: false,
+        }
+    }
+
+    /// A new process of the broker has registered. `was_clean`: the old one synced all its logs.
+    pub fn restarted(&mut self, id: BrokerId, was_clean: bool) {
+        if !was_clean && self.rules.durability == Durability::Replicated && !mutant!("REP-23") {
+            self.doubt(id);
+        }
+    }
+
+    /// A directory of the broker has failed, or the broker has come back without it.
+    pub fn lost_a_directory(&mut self, id: BrokerId) {
+        if mutant!("OTT-d") {
+            return self.set_directory(id, self.brokers.directory_for_new(id));
+        }
+        if self.after.directory(id).is_none() {
+            self.set_directory(id, DIRECTORY_LOST);
+        }
+        if self.lacks_directory(id) {
+            self.doubt(id);
+            // A running broker keeps its epoch, so its earlier fetches would still count.
+            self.needs_leader_epoch = true;
+        }
+    }
+
+    /// The broker says in which directory its replica is.
+    pub fn assign_directory(&mut self, id: BrokerId, directory: Uuid) {
+        if self.after.directory(id) == Some(directory) {
+            return;
+        }
+        if self.lacks_directory(id) {
+            // This is a new, empty copy.
+            self.disqualify(id);
+        }
+        self.set_directory(id, directory);
+        if self.lacks_directory(id) {
+            self.lost_a_directory(id);
+        }
+    }
+
+    /// The settings of the topic were `old` until now.
+    pub fn rules_changed(&mut self, old: Rules) {
+        // A leader that does not know the higher minimum yet could shrink the ISR below it, and
+        // then commit records that the ELR lacks.
+        let replicas = self.after.replicas.len();
+        self.needs_partition_epoch |=
+            self.rules.min_isr(replicas) > old.min_isr(replicas) && !mutant!("REP-22/raised");
+        if (old.durability, self.rules.durability) == (Durability::Replicated, Durability::Synced) {
+            // These may have crashed already. Their next registration would not count as a loss.
+            for id in &self.before.elr {
+                self.doubt(*id);
+            }
+        }
+    }
+
+    /// Takes fenced brokers out of the ISR, completes the reassignment if it can, and elects a
+    /// leader if one is needed. Returns `None` if nothing changes.
+    #[must_use]
+    pub fn finish(mut self) -> Option<Outcome> {
+        let mut isr = self.after.isr.clone();
+        isr.retain(|id| {
+            !self.brokers.is_fenced(*id) || mutant!("REP-21") && !self.before.isr.contains(id)
+        });
+        self.set_isr(isr);
+        self.refill_empty_isr();
+        self.complete_reassignment();
+        self.choose_leader();
+        if self.after.isr.len() >= self.rules.min_isr(self.after.replicas.len())
+            && !mutant!("REP-22/kept")
+        {
+            self.after.elr.clear();
+            self.after.last_known_elr.clear();
+        }
+        self.outcome()
+    }
+
+    fn outcome(&self) -> Option<Outcome> {
+        let (before, after) = (self.before, &self.after);
+        let is_renewed = self.needs_leader_epoch && after.has_leader() && !mutant!("CTL-04");
+        if before == after && !is_renewed && !self.needs_partition_epoch {
+            return None;
+        }
+        let changed = |old: &[BrokerId], new: &[BrokerId]| (old != new).then(|| numbers(new));
+        let has_moved =
+            before.replicas != after.replicas || before.directories != after.directories;
+        let record = PartitionChangeRecord {
+            leader: if is_renewed || before.leader != after.leader {
+                after.leader.0
+            } else {
+                NO_LEADER_CHANGE
+            },
+            isr: changed(&before.isr, &after.isr),
+            eligible_leader_replicas: changed(&before.elr, &after.elr),
+            last_known_elr: changed(&before.last_known_elr, &after.last_known_elr),
+            replicas: changed(&before.replicas, &after.replicas),
+            adding_replicas: changed(&before.adding_replicas, &after.adding_replicas),
+            removing_replicas: changed(&before.removing_replicas, &after.removing_replicas),
+            directories: has_moved.then(|| after.directories.clone()),
+            ..Default::default()
+        };
+        Some(Outcome {
+            record,
+            is_unclean: self.is_unclean,
+        })
+    }
+
+    /// Replicas that leave the ISR join the ELR. `finish` clears it if the ISR is large enough.
+    fn set_isr(&mut self, isr: Vec<BrokerId>) {
+        for id in &isr {
+            if !self.after.isr.contains(id) && self.lacks_directory(*id) {
+                // The broker has made a new copy.
+                self.set_directory(*id, self.brokers.directory_for_new(*id));
+            }
+        }
+        let after = &mut self.after;
+        after.elr.append(&mut after.isr);
+        after.elr.retain(|id| !isr.contains(id));
+        after.last_known_elr.retain(|id| !isr.contains(id));
+        after.isr = isr;
+    }
+
+    /// The replicas that have every committed record.
+    fn complete_replicas(&self) -> impl Iterator<Item = BrokerId> {
+        self.after.isr.iter().chain(&self.after.elr).copied()
+    }
+
+    /// The replica may have lost committed records.
+    fn doubt(&mut self, id: BrokerId) {
+        if self.complete_replicas().any(|it| it == id) {
+            self.disqualify(id);
+            self.after.last_known_elr.push(id);
+        }
+    }
+
+    /// The replica must catch up with a leader before it can lead.
+    fn disqualify(&mut self, id: BrokerId) {
+        self.after.isr.retain(|it| *it != id);
+        self.after.elr.retain(|it| *it != id);
+        self.after.last_known_elr.retain(|it| *it != id);
+    }
+
+    fn lacks_directory(&self, id: BrokerId) -> bool {
+        self.after.lacks_directory(id, self.brokers.log_dirs(id))
+    }
+
+    fn set_directory(&mut self, id: BrokerId, directory: Uuid) {
+        if let Some(place) = self.after.replicas.iter().position(|it| *it == id) {
+            self.after.directories[place] = directory;
+        }
+    }
+}
