@@ -181,6 +181,7 @@ fn broker_config(scenario: &Scenario) -> BrokerConfig {
     let cluster = &scenario.cluster;
     BrokerConfig {
         node_id: BrokerId(1),
+        cluster: broker::ClusterConfig::default(),
         rack: None,
         listeners: vec![ListenerConfig {
             name: "PLAINTEXT".to_owned(),

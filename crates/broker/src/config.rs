@@ -105,6 +105,44 @@ impl Default for Limits {
     }
 }
 
+/// What a node does in its cluster (`process.roles`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Roles {
+    /// It is a broker and a controller.
+    #[default]
+    Combined,
+    /// It holds partitions and serves clients. It copies the metadata log and never votes.
+    Broker,
+    /// It is a voter of the quorum, or can become one. It holds no partitions.
+    Controller,
+}
+
+/// How a node finds its cluster. The default is a node that founds a cluster of one.
+///
+/// What the metadata log says about the voters takes precedence, once the node has that log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterConfig {
+    /// What the node does.
+    pub roles: Roles,
+    /// The first voters, with host and port of their controller listeners (`controller.quorum.voters`).
+    pub voters: BTreeMap<BrokerId, (String, u16)>,
+    /// Controller listeners of a cluster that exists (`controller.quorum.bootstrap.servers`). A node that has
+    /// these and no `voters` never founds a cluster.
+    pub bootstrap_servers: Vec<(String, u16)>,
+    /// A controller that is not a voter asks to become one when it has caught up
+    /// (`controller.quorum.auto.join.enable`).
+    pub auto_join: bool,
+    /// The listener that serves the quorum and the controller, and nothing else (the first of
+    /// `controller.listener.names`). `None`: the inter-broker listener serves them, too.
+    pub controller_listener: Option<String>,
+    /// The listener that other brokers use (`inter.broker.listener.name`). `None`: the first one that is not the
+    /// controller listener.
+    pub inter_broker_listener: Option<String>,
+    /// The host that other nodes are told for a listener that binds every address and advertises none. Without
+    /// it such a node cannot be part of a cluster of several.
+    pub host_name: Option<String>,
+}
+
 /// A node's configuration.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
@@ -117,6 +155,8 @@ pub struct BrokerConfig {
     /// The cluster that this node belongs to, if it was told; otherwise what its directory says, or a
     /// new one.
     pub cluster_id: Option<ClusterId>,
+    /// How it finds the other nodes.
+    pub cluster: ClusterConfig,
     /// Where its data lie (`log.dirs`).
     pub log_dir: PathBuf,
     /// Tasks that own partitions. One for each core does well.
@@ -127,6 +167,25 @@ pub struct BrokerConfig {
     pub limits: Limits,
     /// Keys of `server.properties` as given, which other settings are resolved from.
     pub static_configs: BTreeMap<String, String>,
+}
+
+impl BrokerConfig {
+    /// The name of the listener that brokers use to reach each other.
+    #[must_use]
+    pub fn inter_broker_listener(&self) -> &str {
+        let cluster = &self.cluster;
+        let mut names = self.listeners.iter().map(|listener| &listener.name);
+        (cluster.inter_broker_listener.as_ref())
+            .or_else(|| names.find(|&name| Some(name) != cluster.controller_listener.as_ref()))
+            .map_or("", String::as_str)
+    }
+
+    /// The name of the listener that serves the quorum.
+    #[must_use]
+    pub fn controller_listener(&self) -> &str {
+        (self.cluster.controller_listener.as_deref())
+            .unwrap_or_else(|| self.inter_broker_listener())
+    }
 }
 
 #[cfg(test)]

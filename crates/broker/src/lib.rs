@@ -52,6 +52,6 @@ mod stopping;
 mod strays;
 mod surplus;
 
-pub use config::{BrokerConfig, Limits, ListenerConfig, OpenFiles};
+pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, OpenFiles, Roles};
 pub use node::{Node, StartError};
 pub use quorum::QuorumError;

@@ -259,6 +259,7 @@ pub async fn start_with_segments(
 ) -> (Node<World>, String) {
     let config = BrokerConfig {
         node_id: BrokerId(1),
+        cluster: ottla_broker::ClusterConfig::default(),
         rack: None,
         listeners: vec![ListenerConfig {
             name: "PLAINTEXT".to_owned(),

@@ -70,6 +70,7 @@ impl Site {
         let settings = settings.iter();
         let config = BrokerConfig {
             node_id: BrokerId(1),
+            cluster: broker::ClusterConfig::default(),
             rack: None,
             listeners: vec![listener(PORT), listener(OTHER_PORT)],
             cluster_id: None,

@@ -84,6 +84,7 @@ pub(crate) fn broker_config(
     }
     Ok(BrokerConfig {
         node_id: BrokerId(node_id),
+        cluster: broker::ClusterConfig::default(),
         rack: settings.get("broker.rack").map(str::to_owned),
         listeners: listeners(settings)?,
         cluster_id,
