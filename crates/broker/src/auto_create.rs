@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use env::Env;
+use metadata::Image;
 use metadata::names::OFFSETS_TOPIC;
-use metadata::{BrokerConfig, Image};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::{CreateTopicsRequest, Str};
 use types::ErrorCode;
@@ -16,6 +16,8 @@ use crate::rejections::Reason;
 /// The highest number of records for one request, as for CreateTopics. A topic needs one record,
 /// and one for each partition.
 const RECORDS_MAX: usize = 10_000;
+
+const REPLICATION_FACTOR: &str = "default.replication.factor";
 
 /// Creates the missing topics if that is allowed, and returns an error for each. As in Kafka, the
 /// error is `UNKNOWN_TOPIC_OR_PARTITION` for a topic that is being created, because clients then
@@ -45,10 +47,13 @@ pub(crate) async fn missing_topics<E: Env>(
         let made = create(context, &valid[..count]).await.unwrap_or_default();
         for (name, error) in made {
             // Clients try again after all other errors.
-            if matches!(
-                error,
-                ErrorCode::INVALID_TOPIC_EXCEPTION | ErrorCode::INVALID_REPLICATION_FACTOR
-            ) {
+            let is_final = match error {
+                ErrorCode::INVALID_TOPIC_EXCEPTION => true,
+                // Without the setting, the error means that the cluster is still starting.
+                ErrorCode::INVALID_REPLICATION_FACTOR => image.layers().is_set(REPLICATION_FACTOR),
+                _ => false,
+            };
+            if is_final {
                 errors.insert(name, error);
             }
         }
@@ -105,9 +110,9 @@ async fn create<E: Env>(
     context: &Arc<Context<E>>,
     names: &[&Str],
 ) -> Result<Vec<(Str, ErrorCode)>, ErrorCode> {
-    let config = context.image().broker_config().clone();
+    let image = context.image();
     let request = CreateTopicsRequest {
-        topics: names.iter().map(|name| new_topic(name, &config)).collect(),
+        topics: names.iter().map(|name| new_topic(name, &image)).collect(),
         timeout_ms: 30_000,
         ..Default::default()
     };
@@ -118,12 +123,25 @@ async fn create<E: Env>(
         .collect())
 }
 
-fn new_topic(name: &Str, config: &BrokerConfig) -> CreatableTopic {
+fn new_topic(name: &Str, image: &Image) -> CreatableTopic {
+    let config = image.broker_config();
+    let short = |factor: i32| i16::try_from(factor).unwrap_or(i16::MAX);
     if **name != *OFFSETS_TOPIC {
+        // As in Kafka, what is set on this broker counts before the defaults of the controller.
+        let if_set = |key, value| {
+            if image.layers().is_set(key) {
+                value
+            } else {
+                -1
+            }
+        };
         return CreatableTopic {
             name: name.clone(),
-            num_partitions: -1,
-            replication_factor: -1,
+            num_partitions: if_set("num.partitions", config.num_partitions),
+            replication_factor: short(if_set(
+                REPLICATION_FACTOR,
+                config.default_replication_factor,
+            )),
             ..Default::default()
         };
     }
@@ -134,8 +152,8 @@ fn new_topic(name: &Str, config: &BrokerConfig) -> CreatableTopic {
     CreatableTopic {
         name: name.clone(),
         num_partitions: config.offsets_topic_num_partitions,
-        // Kafka's default is 3, which a single node cannot have.
-        replication_factor: 1,
+        // The controller lowers it in a small cluster.
+        replication_factor: short(config.offsets_topic_replication_factor),
         configs: vec![
             setting("cleanup.policy", "compact"),
             setting("compression.type", "producer"),

@@ -62,7 +62,10 @@ where
         return Vec::new();
     };
     let mut asked = Vec::with_capacity(topic.partitions.len());
-    for index in topic.partitions.keys() {
+    for (index, registration) in topic.partitions.iter() {
+        if registration.leader != context.config.node_id && !types::mutant!("OTT-j") {
+            continue;
+        }
         let partition = TopicPartition {
             topic_id: topic.id,
             partition: PartitionIndex(*index),

@@ -15,7 +15,7 @@ use crate::configs::topic::TopicConfig;
 use crate::controller::ControllerRegistration;
 use crate::names;
 use crate::shared_map::SharedMap;
-use crate::topic::TopicImage;
+use crate::topic::{PartitionRegistration, TopicImage};
 use crate::transaction::Transaction;
 
 /// The cluster metadata at one offset of the metadata log, with the final settings of one node.
@@ -150,6 +150,21 @@ impl Image {
         let own = self.configs(&ConfigResource::new(ResourceType::Broker, id.to_string()));
         own.get("ottla.drained")
             .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    }
+
+    /// The replicas whose broker is fenced or unknown, or whose directory is gone.
+    #[must_use]
+    pub fn offline_replicas(&self, partition: &PartitionRegistration) -> Vec<BrokerId> {
+        let is_offline = |id: &BrokerId| {
+            self.broker(*id)
+                .is_none_or(|it| it.fenced || partition.lacks_directory(*id, &it.log_dirs))
+        };
+        partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(is_offline)
+            .collect()
     }
 
     /// The registered controllers, sorted by id.

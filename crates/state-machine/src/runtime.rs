@@ -245,6 +245,11 @@ impl<M: StateMachine, W> Runtime<M, W> {
             let appended = checked
                 .map_err(|_| Refused)
                 .and_then(|()| batches.try_fold(end, append));
+            let appended = if mutant!("OTT-g") {
+                appended.or(Ok(end))
+            } else {
+                appended
+            };
             match (appended, &mut self.phase) {
                 (Ok(appended), Phase::Active(active)) => {
                     end = appended;
@@ -359,6 +364,9 @@ impl<M: StateMachine, W> Runtime<M, W> {
     /// Drops the core and all answers that are not committed.
     fn drop_core(&mut self, phase: Phase<M>) {
         self.phase = phase;
+        if mutant!("OTT-e") {
+            return;
+        }
         self.parked.clear();
         self.waiting = LookupMap::new();
     }

@@ -31,19 +31,20 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeClusterRe
         };
         return call.to.now(&response);
     }
-    let (host, port) = call.endpoint();
-    let me = call.context.config.node_id.0;
+    let image = call.context.image();
+    let brokers = call.brokers(&image, request.include_fenced_brokers);
+    let brokers = brokers.map(|(broker, (host, port))| DescribeClusterBroker {
+        broker_id: broker.id.0,
+        host,
+        port,
+        rack: broker.rack.clone(),
+        is_fenced: broker.fenced,
+    });
     let response = DescribeClusterResponse {
         endpoint_type: BROKERS,
-        cluster_id: Str::from(call.context.image().cluster_id().as_str()),
-        controller_id: me,
-        brokers: vec![DescribeClusterBroker {
-            broker_id: me,
-            host,
-            port,
-            rack: call.context.config.rack.as_deref().map(Str::from),
-            is_fenced: false,
-        }],
+        cluster_id: Str::from(image.cluster_id().as_str()),
+        controller_id: call.controller_id(&image),
+        brokers: brokers.collect(),
         cluster_authorized_operations: authorized_operations(
             request.include_cluster_authorized_operations,
             operations::CLUSTER,

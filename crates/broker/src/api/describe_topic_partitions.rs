@@ -99,8 +99,8 @@ pub(crate) async fn handle<E: Env>(
                         replica_nodes: ids(&registration.replicas),
                         isr_nodes: ids(&registration.isr),
                         eligible_leader_replicas: Some(ids(&registration.elr)),
-                        last_known_elr: Some(Vec::new()),
-                        offline_replicas: Vec::new(),
+                        last_known_elr: Some(ids(&registration.last_known_elr)),
+                        offline_replicas: ids(&image.offline_replicas(registration)),
                     },
                 )
                 .collect(),

@@ -3,16 +3,20 @@
 use env::Env;
 use protocol::find_coordinator_response::Coordinator;
 use protocol::{FindCoordinatorRequest, FindCoordinatorResponse, Str};
-use types::ErrorCode;
+use types::{BrokerId, ErrorCode};
 
 use super::Call;
 use super::repeats::Repeats;
 use crate::answer::Reply;
-use crate::auto_create;
+use crate::rejections::Reason;
+use crate::{auto_create, coordinators};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
+
+const TOO_FEW_BROKERS: &str = "there are too few brokers for the topic of committed offsets: start \
+                               the others, or lower offsets.topic.replication.factor";
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRequest) -> Reply {
     let version = call.to.version;
@@ -24,6 +28,12 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
     let error = match request.key_type {
         GROUP => match auto_create::offsets_topic(call.context).await {
             Ok(()) => None,
+            Err(ErrorCode::INVALID_REPLICATION_FACTOR) => {
+                if call.context.rejections.count(Reason::AutoCreate) {
+                    tracing::warn!("{TOO_FEW_BROKERS}");
+                }
+                Some((ErrorCode::COORDINATOR_NOT_AVAILABLE, Some(TOO_FEW_BROKERS)))
+            }
             Err(error) => {
                 tracing::warn!(%error, "the topic of committed offsets cannot be made");
                 Some((ErrorCode::COORDINATOR_NOT_AVAILABLE, None))
@@ -41,18 +51,20 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
         )),
         _ => Some((ErrorCode::INVALID_REQUEST, None)),
     };
-    let (host, port) = call.endpoint();
-    let me = call.context.config.node_id.0;
-    let answer = |key: Str| match &error {
-        None => Coordinator {
+    let find = |key: &str| match error {
+        Some(error) => Err(error),
+        None => coordinator_of(&call, key).ok_or((ErrorCode::COORDINATOR_NOT_AVAILABLE, None)),
+    };
+    let answer = |key: Str| match find(&key) {
+        Ok((id, (host, port))) => Coordinator {
             key,
-            node_id: me,
-            host: host.clone(),
+            node_id: id.0,
+            host,
             port,
             error_code: 0,
             error_message: Some(Str::from(if version < 4 { "NONE" } else { "" })),
         },
-        Some((code, message)) => Coordinator {
+        Err((code, message)) => Coordinator {
             key,
             node_id: -1,
             host: Str::default(),
@@ -84,4 +96,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
         }
     };
     call.to.now(&response)
+}
+
+/// The leader of the group's partition, and its address.
+fn coordinator_of<E: Env>(call: &Call<'_, E>, group_id: &str) -> Option<(BrokerId, (Str, i32))> {
+    let id = coordinators::partition_of(call.context, group_id).ok()?;
+    let image = call.context.image();
+    let partition = image.topic_by_id(id.topic_id)?.partition(id.partition.0)?;
+    let leader = image.broker(partition.leader)?;
+    Some((leader.id, call.address_of(leader)?))
 }

@@ -4,6 +4,7 @@ use env::Env;
 use futures_util::future::join_all;
 use group::ListGroups;
 use protocol::{ListGroupsRequest, ListGroupsResponse};
+use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
@@ -23,7 +24,11 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListGroupsRequest
                 // If one coordinator fails, the whole request fails. A partial list would look as
                 // if groups did not exist.
                 Err(error) => {
-                    response.error_code = error.0;
+                    response.error_code = match error {
+                        // The partition is changing its leader. After this code, clients ask again.
+                        ErrorCode::NOT_COORDINATOR => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.0,
+                        other => other.0,
+                    };
                     response.groups.clear();
                     break;
                 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use env::Env;
-use metadata::TopicImage;
+use metadata::topic::numbers;
+use metadata::{Image, PartitionRegistration, TopicImage};
 use protocol::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -39,19 +40,30 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
         _ => image.topics().map(|topic| topic.partitions.len()).sum(),
     };
     call.reserve_answer(partitions * PARTITION_BYTES).await;
+    let brokers: Vec<_> = call
+        .brokers(&image, false)
+        .map(|(broker, (host, port))| MetadataResponseBroker {
+            node_id: broker.id.0,
+            host,
+            port,
+            rack: broker.rack.clone(),
+        })
+        .collect();
+    let described = |topic: &TopicImage| MetadataResponseTopic {
+        error_code: 0,
+        name: Some(topic.name.clone()),
+        topic_id: topic.id,
+        is_internal: topic.is_internal(),
+        partitions: (topic.partitions.iter())
+            .map(|(index, it)| describe_partition(&image, &brokers, version, *index, it))
+            .collect(),
+        topic_authorized_operations: topic_operations,
+    };
     match request.topics {
         // Version 0 has no null: an empty list asks for all topics, as null does later.
-        None => topics.extend(
-            image
-                .topics()
-                .map(|topic| described(topic, topic_operations)),
-        ),
+        None => topics.extend(image.topics().map(|topic| described(topic))),
         Some(wanted) if version == 0 && wanted.is_empty() => {
-            topics.extend(
-                image
-                    .topics()
-                    .map(|topic| described(topic, topic_operations)),
-            );
+            topics.extend(image.topics().map(|topic| described(topic)));
         }
         Some(wanted) => {
             let mut missing: Vec<Str> = Vec::new();
@@ -66,7 +78,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
                     let found = image.topic_by_id(topic.topic_id);
                     names.extend(found.map(|found| found.name.clone()));
                     topics.push(match found {
-                        Some(found) => described(found, topic_operations),
+                        Some(found) => described(found),
                         None => MetadataResponseTopic {
                             error_code: ErrorCode::UNKNOWN_TOPIC_ID.0,
                             name: None,
@@ -82,7 +94,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
                     continue;
                 }
                 match image.topic(&name) {
-                    Some(found) => topics.push(described(found, topic_operations)),
+                    Some(found) => topics.push(described(found)),
                     None => missing.push(name),
                 }
             }
@@ -99,17 +111,10 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
             }));
         }
     }
-    let (host, port) = call.endpoint();
     let response = MetadataResponse {
-        brokers: vec![MetadataResponseBroker {
-            node_id: call.context.config.node_id.0,
-            host,
-            port,
-            rack: call.context.config.rack.as_deref().map(Str::from),
-        }],
+        brokers,
         cluster_id: Some(Str::from(image.cluster_id().as_str())),
-        // Clients send admin requests to the broker named here; any broker forwards them.
-        controller_id: call.context.config.node_id.0,
+        controller_id: call.controller_id(&image),
         topics,
         cluster_authorized_operations: authorized_operations(
             request.include_cluster_authorized_operations,
@@ -147,30 +152,28 @@ fn refuse_ids(request: &MetadataRequest) -> MetadataResponse {
     }
 }
 
-fn described(topic: &TopicImage, topic_authorized_operations: i32) -> MetadataResponseTopic {
-    let ids = |brokers: &[types::BrokerId]| brokers.iter().map(|b| b.0).collect::<Vec<_>>();
-    MetadataResponseTopic {
-        error_code: 0,
-        name: Some(topic.name.clone()),
-        topic_id: topic.id,
-        is_internal: topic.is_internal(),
-        partitions: topic
-            .partitions
-            .iter()
-            .map(|(index, registration)| MetadataResponsePartition {
-                error_code: if registration.leader.0 < 0 {
-                    ErrorCode::LEADER_NOT_AVAILABLE.0
-                } else {
-                    0
-                },
-                partition_index: *index,
-                leader_id: registration.leader.0,
-                leader_epoch: registration.leader_epoch.0,
-                replica_nodes: ids(&registration.replicas),
-                isr_nodes: ids(&registration.isr),
-                offline_replicas: Vec::new(),
-            })
-            .collect(),
-        topic_authorized_operations,
+fn describe_partition(
+    image: &Image,
+    brokers: &[MetadataResponseBroker],
+    version: i16,
+    index: i32,
+    partition: &PartitionRegistration,
+) -> MetadataResponsePartition {
+    let leader = partition.leader;
+    let (error, leader_id) = if brokers.iter().any(|it| it.node_id == leader.0) {
+        (ErrorCode::NONE, leader.0)
+    } else if image.is_active(leader) && version >= 6 {
+        (ErrorCode::LISTENER_NOT_FOUND, -1)
+    } else {
+        (ErrorCode::LEADER_NOT_AVAILABLE, -1)
+    };
+    MetadataResponsePartition {
+        error_code: error.0,
+        partition_index: index,
+        leader_id,
+        leader_epoch: partition.leader_epoch.0,
+        replica_nodes: numbers(&partition.replicas),
+        isr_nodes: numbers(&partition.isr),
+        offline_replicas: numbers(&image.offline_replicas(partition)),
     }
 }

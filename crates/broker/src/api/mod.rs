@@ -1,10 +1,12 @@
 //! One file per API. Each says what it asks of whom; none decides what is committed.
 
 pub(crate) mod acls;
+mod addresses;
 pub(crate) mod alter_configs;
 pub(crate) mod api_versions;
 mod ask_owners;
 
+pub(crate) mod cluster_admin;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
 

@@ -1,0 +1,65 @@
+//! ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments, UpdateFeatures and
+//! UnregisterBroker (keys 43, 45, 46, 57, 64). The controller decides.
+//!
+//! Without a controller, or if its disk is full, the whole response has that error.
+
+use env::Env;
+use protocol::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
+use protocol::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ElectLeadersRequest,
+    ElectLeadersResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+    UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
+};
+
+use super::Call;
+use crate::answer::Reply;
+
+macro_rules! handlers {
+    ($($name:ident($request:ty) -> $response:ident;)*) => {$(
+        pub(crate) async fn $name<E: Env>(call: Call<'_, E>, request: $request) -> Reply {
+            let controller = call.context.controller.clone();
+            call.to.later(async move {
+                controller.ask(request).await.unwrap_or_else(|error| $response {
+                    error_code: error.0,
+                    error_message: None,
+                    ..Default::default()
+                })
+            })
+        }
+    )*};
+}
+
+handlers! {
+    alter_reassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse;
+    list_reassignments(ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse;
+    update_features(UpdateFeaturesRequest) -> UpdateFeaturesResponse;
+    unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse;
+}
+
+pub(crate) async fn elect_leaders<E: Env>(
+    call: Call<'_, E>,
+    request: ElectLeadersRequest,
+) -> Reply {
+    let (version, controller) = (call.to.version, call.context.controller.clone());
+    let topics = request.topic_partitions.clone().unwrap_or_default();
+    call.to.later(async move {
+        controller.ask(request).await.unwrap_or_else(|error| {
+            let refused = |partition_id| PartitionResult {
+                partition_id,
+                error_code: error.0,
+                error_message: None,
+            };
+            let results = topics.into_iter().map(|it| ReplicaElectionResult {
+                topic: it.topic,
+                partition_result: it.partitions.into_iter().map(refused).collect(),
+            });
+            ElectLeadersResponse {
+                throttle_time_ms: 0,
+                // Version 0 has errors only for partitions.
+                error_code: if version == 0 { 0 } else { error.0 },
+                replica_election_results: results.collect(),
+            }
+        })
+    })
+}
