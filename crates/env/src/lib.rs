@@ -62,7 +62,7 @@ pub trait Env: Clone + Send + Sync + 'static {
 
     /// Whether to take the rare path at `site`, which the simulator makes common. Always `false` in production.
     #[inline]
-    fn buggify(&self, _site: u32) -> bool {
+    fn buggify(&self, _site: &str) -> bool {
         false
     }
 

@@ -45,7 +45,7 @@ impl<E: Env, D: Disk> Env for WithDisk<E, D> {
         self.world.spawner()
     }
 
-    fn buggify(&self, site: u32) -> bool {
+    fn buggify(&self, site: &str) -> bool {
         self.world.buggify(site)
     }
 

@@ -95,7 +95,7 @@ impl Env for SimEnv {
         &self.0.spawner
     }
 
-    fn buggify(&self, site: u32) -> bool {
+    fn buggify(&self, site: &str) -> bool {
         let core = self.0.handle.lock();
         if !core.buggify {
             return false;

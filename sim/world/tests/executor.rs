@@ -389,7 +389,7 @@ fn buggify_is_off_in_calm_worlds_and_uneven_in_others() {
         let node = world.start_node("node", |_| std::future::pending());
         let env = world.env(node);
         (0..100u32)
-            .map(|site| (0..100).filter(|_| env.buggify(site)).count())
+            .map(|site| (0..100).filter(|_| env.buggify(&format!("{site}"))).count())
             .collect::<Vec<_>>()
     };
     assert!(fires(1, false).iter().all(|count| *count == 0));
