@@ -9,7 +9,6 @@ use types::mutant;
 use crate::closed_segments::write_index_files;
 use crate::epochs;
 use crate::error::StorageError;
-use crate::job::{self, JobError};
 use crate::log::{Health, Log};
 use crate::names;
 use crate::state::CleanMarker;
@@ -34,17 +33,7 @@ impl<D: Disk> Log<D> {
         // This limits how many logs have open files while all logs are closed.
         let dir = self.dir.clone();
         let _turn = dir.turn().await;
-        // There can be more data than fits into one job.
-        while let Some(plan) = self.plan_job(true) {
-            let outcome = self.finish_job(job::run(plan).await);
-            if let Some(error) = outcome.error {
-                let error = match error {
-                    JobError::Full(shortage) => shortage.as_io_error(),
-                    JobError::Failed { kind, .. } => kind.into(),
-                };
-                return Err(StorageError::io(self.dir())(error));
-            }
-        }
+        self.flush().await?;
         let sound = self.health() == Health::Online && self.progress.durable() == self.tail.mark();
         if !sound && !mutant!("STO-07") {
             let kind = std::io::ErrorKind::Other;
@@ -52,6 +41,9 @@ impl<D: Disk> Log<D> {
         }
         if self.housekeeping.has_clean_marker() {
             // Nothing was written since the last clean stop.
+            if self.high_watermark != self.high_watermark_at_open {
+                self.write_state(&state.epochs).await?;
+            }
             return Ok(());
         }
         let end = self.tail.place();

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use env::Disk;
@@ -25,6 +26,7 @@ pub(crate) struct Directory<D> {
     lease: Option<Lease>,
     /// Limits how many jobs of the node have open files.
     turns: Option<Arc<Semaphore>>,
+    is_outdated: AtomicBool,
 }
 
 impl<D: Disk> Directory<D> {
@@ -37,6 +39,7 @@ impl<D: Disk> Directory<D> {
             seed,
             lease: None,
             turns: None,
+            is_outdated: AtomicBool::new(false),
         }
     }
 
@@ -50,6 +53,16 @@ impl<D: Disk> Directory<D> {
     pub(crate) fn for_reads(&self) -> Directory<D> {
         let (disk, path) = (self.disk.clone(), self.path.clone());
         Directory::new(disk, path, self.identity.clone())
+    }
+
+    /// A truncation begins. Even files that are already open can get other content.
+    pub(crate) fn outdate(&self) {
+        self.is_outdated.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether a reader must discard its result. It asks after it has read.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Ordering::SeqCst)
     }
 
     /// Waits until this job may open files. The permit ends when it is dropped.

@@ -108,8 +108,8 @@ pub enum ReadError {
     /// The segment was deleted after the read was planned. Plan it again.
     #[error("the segment was removed meanwhile")]
     Gone,
-    /// The segment was compacted after the read was planned. Plan it again. No records are missing.
-    #[error("the segment was compacted meanwhile")]
+    /// The segment was compacted or truncated after the read was planned. Plan it again.
+    #[error("the segment was compacted or truncated meanwhile")]
     Replaced,
     /// The disk failed. The records may still exist. If the error remains, treat it like
     /// [`ReadError::Faulty`].

@@ -11,6 +11,8 @@ use crate::state::{Mark, SegmentRow};
 #[derive(Default)]
 pub(crate) struct Housekeeping {
     state_changed: bool,
+    /// The file `log-start` must allow a gap before the next batches are written.
+    new_gap: bool,
     /// The file `clean-shutdown` exists. It must be deleted before any other change.
     clean_marker: bool,
     /// The directory must be synced.
@@ -38,6 +40,16 @@ impl Housekeeping {
 
     pub(crate) fn state_changed(&mut self) {
         self.state_changed = true;
+    }
+
+    pub(crate) fn new_gap(&mut self) {
+        self.new_gap = true;
+        self.state_changed = true;
+    }
+
+    /// Called by the job that replaces `log-start`.
+    pub(crate) fn take_new_gap(&mut self) -> bool {
+        std::mem::take(&mut self.new_gap)
     }
 
     pub(crate) fn look_for_room(&mut self) {

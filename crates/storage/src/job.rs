@@ -86,7 +86,7 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) snapshots: Vec<(PathBuf, Bytes)>,
     /// Segments from compaction.
     pub(crate) swaps: Vec<Swap>,
-    /// The new file `log-start` for them.
+    /// The new file `log-start`, if these segments or the new batches have gaps.
     pub(crate) gaps_copy: Option<Bytes>,
     pub(crate) removals: Vec<PathBuf>,
     /// Whether to check only if there is free space.
@@ -285,8 +285,8 @@ async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Fa
         done.writer = None;
     }
     done.cut_done = true;
-    if !plan.swaps.is_empty() {
-        prepare_swaps(&plan).await?;
+    if let Some(copy) = &plan.gaps_copy {
+        prepare_gaps(&plan, copy).await?;
     }
     for step in &plan.steps {
         match step {
@@ -338,12 +338,10 @@ async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Fa
     Ok(())
 }
 
-/// Before `log-state` names segments from compaction, their names must be durable, and the old tags
-/// durably deleted.
-async fn prepare_swaps<D: Disk>(plan: &Plan<D>) -> Result<(), Failure> {
-    if let Some(copy) = &plan.gaps_copy {
-        replace(plan, names::START, copy).await?;
-    }
+/// Tells recovery that the gaps of this job are not damage. Before `log-state` names segments from
+/// compaction, their names must also be durable, and the old tags durably deleted.
+async fn prepare_gaps<D: Disk>(plan: &Plan<D>, copy: &Bytes) -> Result<(), Failure> {
+    replace(plan, names::START, copy).await?;
     for swap in &plan.swaps {
         let tags = plan.dir.segment_file(swap.row.base, names::TAGS);
         files::remove(plan.dir.disk(), &tags)

@@ -7,6 +7,7 @@ use env::Disk;
 use types::{NextOffset, mutant};
 
 use crate::epochs;
+use crate::error::StorageError;
 use crate::job::{self, Failure, JobDone, JobError, JobOutcome, Plan, Seal, Step};
 use crate::log::{Health, Log};
 use crate::log_start;
@@ -35,6 +36,19 @@ impl<D: Disk> Log<D> {
             let _turn = dir.turn().await;
             job::run(plan).await
         })
+    }
+
+    /// Runs jobs until all appends are durable, or the log refuses writes. The caller has a turn.
+    pub(crate) async fn flush(&mut self) -> Result<(), StorageError> {
+        while let Some(plan) = self.plan_job(true) {
+            let error = match self.finish_job(job::run(plan).await).error {
+                None => continue,
+                Some(JobError::Full(shortage)) => shortage.as_io_error(),
+                Some(JobError::Failed { kind, .. }) => kind.into(),
+            };
+            return Err(StorageError::io(self.dir())(error));
+        }
+        Ok(())
     }
 
     /// Plans the next job, which then counts as running.
@@ -101,7 +115,7 @@ impl<D: Disk> Log<D> {
             start_copy: (self.start.wanted() > self.start.offset())
                 .then(|| log_start::encode(self.start.wanted(), self.compacted.gaps_to())),
             snapshots,
-            gaps_copy: (!swaps.is_empty())
+            gaps_copy: (self.housekeeping.take_new_gap() || !swaps.is_empty())
                 .then(|| log_start::encode(self.start.offset(), self.compacted.gaps_to())),
             swaps,
             removals,
@@ -136,8 +150,8 @@ impl<D: Disk> Log<D> {
                 break;
             }
             let index = segment.index().get().cloned();
-            let next = self.segment_start(row.next);
-            let epochs = &self.segments.start_of(row.next).epochs;
+            let next = self.segment_start(self.segments.base_after(row.base));
+            let epochs = &self.segments.start_of(next.mark.segment).epochs;
             let is_new = *epochs != segment.start().epochs;
             steps.push(Step::Seal(Seal {
                 row,
@@ -257,6 +271,9 @@ impl<D: Disk> Log<D> {
         }
         // The job may not have replaced the file.
         self.housekeeping.state_changed();
+        if self.compacted.gaps_to().0 > self.progress.written().mark.segment {
+            self.housekeeping.new_gap();
+        }
         self.roll_back()
     }
 

@@ -16,6 +16,7 @@
 //! | [`read`], [`read_ahead`], [`time_lookup`] | reads by offset, in advance, and by time |
 //! | [`transactions`] | the index of aborted transactions |
 //! | [`retention`] | deletes old segments |
+//! | `truncation` | removes the end of the log, or all of it |
 //! | [`compaction`] | keeps the newest record of each key |
 //! | [`recovery`], `closed_segments`, `producer_recovery`, [`batch_meta`], `close` | create, open and close a log |
 //! | [`torn_tail`], `expectation`, `scan`, `source` | tell a torn tail from damage |
@@ -59,6 +60,7 @@ pub mod transactions;
 
 pub mod compaction;
 pub mod retention;
+mod truncation;
 
 mod close;
 mod closed_segments;

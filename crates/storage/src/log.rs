@@ -60,6 +60,9 @@ pub struct Log<D: Disk> {
     pub(crate) outputs: Outputs<D>,
     pub(crate) under_way: UnderWay,
     pub(crate) compacted: Compacted,
+    pub(crate) high_watermark: Option<NextOffset>,
+    /// The high watermark in `log-state` when the log was opened.
+    pub(crate) high_watermark_at_open: Option<NextOffset>,
 }
 
 /// The position of a batch.
@@ -93,6 +96,12 @@ impl<D: Disk> Log<D> {
     /// Changes the settings. The I/O mode changes with the next segment.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
+    }
+
+    /// Notes the high watermark, without I/O. It is stored when `log-state` is replaced for another
+    /// reason, and when the log is closed.
+    pub fn set_high_watermark(&mut self, high_watermark: NextOffset) {
+        self.high_watermark = Some(high_watermark);
     }
 
     /// The first offset of the log.
@@ -172,32 +181,83 @@ impl<D: Disk> Log<D> {
         aborted: Option<AbortedTransaction>,
         now: Wall,
     ) -> Result<Appended, AppendError> {
-        let size = batch.len();
-        assert_eq!(size, header.total_size(), "the header is that of the batch");
-        self.check_append(size, base_offset)?;
-        let mut head = [0u8; HEADER_SIZE];
-        head.copy_from_slice(&batch[..HEADER_SIZE]);
-        let rest = &batch[HEADER_SIZE..];
-        layout::set_base_offset(&mut head, base_offset);
-        layout::set_leader_epoch(&mut head, leader_epoch);
+        // The topic's own limit is checked earlier. Here the batch must only fit into a segment.
+        self.check_append(batch.len(), self.config.segment_bytes as usize)?;
+        let (expected, got) = (self.log_end_offset(), base_offset);
+        if got != expected.position() && !mutant!("STO-20") {
+            return Err(AppendError::OutOfOrder { expected, got });
+        }
         let placed = BatchHeader {
             base_offset,
             leader_epoch,
             ..*header
         };
-        let (end, aborted) = (self.tail.mark(), aborted.map(Into::into));
-        let active = self.segments.active_mut();
-        let place = active.append(&placed, end, now, aborted);
-        self.tail.append(&head, rest, place);
-        Ok(Appended {
-            base_offset,
-            next_offset: place.mark.offset,
-            max_timestamp: placed.max_timestamp,
-            crc: placed.crc,
-        })
+        Ok(self.push(batch, &placed, aborted, now))
     }
 
-    fn check_append(&mut self, size: usize, base_offset: Offset) -> Result<(), AppendError> {
+    /// Appends a batch from the leader, with the offset and leader epoch that it has. The leader may
+    /// have compacted its log or used other settings. So the batch can follow a gap, be empty, or
+    /// be larger than `segment.bytes`. Check [`Log::must_roll`] before.
+    ///
+    /// # Errors
+    /// The log did not change.
+    ///
+    /// # Panics
+    /// As for [`Log::append`].
+    pub fn append_replicated(
+        &mut self,
+        batch: &Bytes,
+        header: &BatchHeader,
+        aborted: Option<AbortedTransaction>,
+        now: Wall,
+    ) -> Result<Appended, AppendError> {
+        self.check_append(batch.len(), i32::MAX as usize)?;
+        let (end, got) = (self.tail.mark(), header.base_offset);
+        if got.is_before(end.offset) {
+            let expected = end.offset;
+            return Err(AppendError::OutOfOrder { expected, got });
+        }
+        if !self.segments.active().can_index(header) {
+            let (seed, interval) = (self.dir.seed(), self.config.index_interval_bytes);
+            let builder = IndexBuilder::new(got.0, seed, interval);
+            self.segments.skip_to(end, got.0, builder, now);
+            self.tail.roll(self.segment_start(got.0));
+        }
+        if got > end.offset.position() && !mutant!("STO-27/b") {
+            self.allow_gap(end.segment, got.end_before());
+        }
+        Ok(self.push(batch, header, aborted, now))
+    }
+
+    /// Copies a batch to the tail, with the offset and leader epoch of `header`.
+    fn push(
+        &mut self,
+        batch: &Bytes,
+        header: &BatchHeader,
+        aborted: Option<AbortedTransaction>,
+        now: Wall,
+    ) -> Appended {
+        assert_eq!(
+            batch.len(),
+            header.total_size(),
+            "the header is that of the batch"
+        );
+        let mut head = [0u8; HEADER_SIZE];
+        head.copy_from_slice(&batch[..HEADER_SIZE]);
+        layout::set_base_offset(&mut head, header.base_offset);
+        layout::set_leader_epoch(&mut head, header.leader_epoch);
+        let (end, aborted) = (self.tail.mark(), aborted.map(Into::into));
+        let place = self.segments.active_mut().append(header, end, now, aborted);
+        self.tail.append(&head, &batch[HEADER_SIZE..], place);
+        Appended {
+            base_offset: header.base_offset,
+            next_offset: place.mark.offset,
+            max_timestamp: header.max_timestamp,
+            crc: header.crc,
+        }
+    }
+
+    fn check_append(&mut self, size: usize, max: usize) -> Result<(), AppendError> {
         match self.health {
             Health::Online => {}
             Health::Offline if mutant!("STO-13") => {}
@@ -207,21 +267,12 @@ impl<D: Disk> Log<D> {
                 return Err(AppendError::Full);
             }
         }
-        // The topic's own limit is checked earlier. Here the batch must only fit into a segment.
-        let max = self.config.segment_bytes as usize;
         if size > max {
             return Err(AppendError::TooLarge { size, max });
         }
         let pending = self.tail.pending_bytes();
         if pending > 0 && pending + size > self.config.pending_bytes_max {
             return Err(AppendError::Busy);
-        }
-        let expected = self.log_end_offset();
-        if base_offset != expected.position() && !mutant!("STO-20") {
-            return Err(AppendError::OutOfOrder {
-                expected,
-                got: base_offset,
-            });
         }
         Ok(())
     }
@@ -232,7 +283,8 @@ impl<D: Disk> Log<D> {
     pub fn must_roll(&self, next: &BatchHeader, now: Wall) -> bool {
         let end = self.tail.mark();
         let next = BatchHeader {
-            base_offset: end.offset.position(),
+            // The batch of a producer has the offset 0. That of a leader can follow a gap.
+            base_offset: next.base_offset.max(end.offset.position()),
             ..*next
         };
         let active = self.segments.active();
@@ -294,6 +346,8 @@ impl<D: Disk> Log<D> {
             faulty: self.damage.ranges().to_vec(),
             compacted: self.compacted.to(),
             gaps_to: self.compacted.gaps_to(),
+            high_watermark: self.high_watermark.map(|end| end.min(recovery.offset)),
+            truncation: None,
         }
     }
 

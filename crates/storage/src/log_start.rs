@@ -3,11 +3,10 @@
 //!
 //! Everything else in `log-state` can be found by reading the whole log, but not these two. Without
 //! the start, records that DeleteRecords deleted could return, because they are still in the files.
-//! Without the other, gaps would count as damage. So both are stored twice. The copy is read only
-//! if `log-state` is damaged or missing. It is written after `log-state` when the start advances,
-//! before anybody is told. It is written before compaction makes gaps. A log without gaps that
+//! Without the other, gaps would count as damage. So both are stored twice. The copy is written
+//! after `log-state` when the start advances, before anybody is told. It is written before a gap
+//! gets to the disk, by compaction or from a compacted leader. A log without gaps that
 //! starts at its first segment has no copy.
-//! segment does needs no copy.
 
 use std::fmt::Write as _;
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use env::{Disk, Wall};
 use tokio::sync::{Mutex, Semaphore};
-use types::{Offset, Uuid, mutant};
+use types::{NextOffset, Offset, Uuid, mutant};
 
 use crate::config::{LogConfig, LogIdentity};
 use crate::dir::remove_dir;
@@ -86,28 +86,81 @@ impl<D: Disk> Logs<D> {
         config: LogConfig,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
-        // With the planted bug, nobody waits.
-        let place = match mutant!("STO-22/f") {
-            true => format!("{} {}", identity.dir_name(), identity.topic_id),
-            false => identity.dir_name(),
-        };
-        let lease = self.in_use.take(place).await;
+        let dir = self.lease(identity).await;
         let _one_of_few = self.opens.acquire().await;
-        let path = self.path.join(identity.dir_name());
-        let dir = Arc::new(
-            Directory::new(self.disk.clone(), path, identity).owned(lease, self.turns.clone()),
-        );
-        let turn_of = dir.clone();
-        let _turn = turn_of.turn().await;
+        let _turn = dir.turn().await;
         if dir.is_there().await? {
             match Log::open_in(dir.clone(), config.clone(), now).await {
                 Err(StorageError::Identity { found, .. }) => self.make_way(&dir, found).await?,
                 opened => return opened,
             }
         }
-        let log = Log::create_in(dir, config, Offset(0), now).await?;
-        let found = Recovered::nothing(&log);
-        Ok((log, found))
+        create(dir.clone(), config, now).await
+    }
+
+    /// Replaces a log that cannot be opened with an empty one at offset 0, which the replica then
+    /// fills from its leader. The old directory is renamed, and takes the place of an earlier such copy.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub async fn replace(
+        &self,
+        identity: LogIdentity,
+        config: LogConfig,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
+        let dir = self.lease(identity).await;
+        let _turn = dir.turn().await;
+        let only_one = self.renames.lock().await;
+        if dir.is_there().await? {
+            self.delete_stray(dir.identity()).await?;
+            let to = set_aside(&self.disk, dir.path(), Some(dir.identity().topic_id)).await?;
+            tracing::warn!(from = %dir.path().display(), to = %to.display(),
+                "the log cannot be opened and was renamed: delete it when the replica is in sync again");
+        }
+        drop(only_one);
+        create(dir.clone(), config, now).await
+    }
+
+    /// Runs [`Log::truncate`] within the memory limit for opening logs.
+    ///
+    /// # Errors
+    /// The disk fails. Open the log again.
+    pub async fn truncate(
+        &self,
+        log: Log<D>,
+        to: NextOffset,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
+        let _one_of_few = self.opens.acquire().await;
+        log.truncate(to, now).await
+    }
+
+    /// Runs [`Log::restart_at`] within the memory limit for opening logs.
+    ///
+    /// # Errors
+    /// The disk fails. Open the log again.
+    pub async fn restart_at(
+        &self,
+        log: Log<D>,
+        start: Offset,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
+        let _one_of_few = self.opens.acquire().await;
+        log.restart_at(start, now).await
+    }
+
+    /// Waits until no other log uses the directory.
+    async fn lease(&self, identity: LogIdentity) -> Arc<Directory<D>> {
+        // With the planted bug, nobody waits.
+        let place = match mutant!("STO-22/f") {
+            true => format!("{} {}", identity.dir_name(), identity.topic_id),
+            false => identity.dir_name(),
+        };
+        let lease = self.in_use.take(place).await;
+        let path = self.path.join(identity.dir_name());
+        let dir = Directory::new(self.disk.clone(), path, identity);
+        Arc::new(dir.owned(lease, self.turns.clone()))
     }
 
     /// Renames the directory of a deleted topic that is in the place of a new one.
@@ -154,10 +207,25 @@ impl<D: Disk> Logs<D> {
             remove_dir(&self.disk, &path, &name, id).await?;
         }
         // A new topic with the same name may have renamed it.
+        self.delete_stray(identity).await
+    }
+
+    async fn delete_stray(&self, identity: &LogIdentity) -> Result<(), StorageError> {
+        let (name, id) = (identity.dir_name(), identity.topic_id);
         let stray = self.path.join(stray_name(&name, Some(id)));
         if self.disk.list(&stray).await.is_ok() {
             remove_dir(&self.disk, &stray, &name, id).await?;
         }
         Ok(())
     }
+}
+
+async fn create<D: Disk>(
+    dir: Arc<Directory<D>>,
+    config: LogConfig,
+    now: Wall,
+) -> Result<(Log<D>, Recovered), StorageError> {
+    let log = Log::create_in(dir, config, Offset(0), now).await?;
+    let found = Recovered::nothing(&log);
+    Ok((log, found))
 }

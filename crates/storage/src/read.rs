@@ -304,7 +304,15 @@ impl<D: Disk> FilePlan<D> {
         }
     }
 
-    pub(crate) async fn open(&self) -> Result<D::File, ReadError> {
+    /// After a truncation, neither the bytes nor the errors of a read mean anything.
+    fn unless_truncated<T>(&self, read: Result<T, ReadError>) -> Result<T, ReadError> {
+        if self.dir.is_outdated() && !mutant!("STO-25/c") {
+            return Err(ReadError::Replaced);
+        }
+        read
+    }
+
+    async fn open(&self) -> Result<D::File, ReadError> {
         if let Some(file) = self.file.get() {
             return Ok(file.clone());
         }
@@ -325,6 +333,10 @@ impl<D: Disk> FilePlan<D> {
 
     /// The indexes of the closed segment. They are loaded, or rebuilt if they are missing.
     pub(crate) async fn index(&self) -> Result<Arc<SegmentIndex>, ReadError> {
+        self.unless_truncated(self.load_index().await)
+    }
+
+    async fn load_index(&self) -> Result<Arc<SegmentIndex>, ReadError> {
         if let Some(index) = self.index.get() {
             return Ok(Arc::clone(index));
         }
@@ -360,6 +372,10 @@ impl<D: Disk> FilePlan<D> {
 
     /// Reads the batches in `span`.
     pub(crate) async fn read_span(&self, span: &Span) -> Result<Checked, ReadError> {
+        self.unless_truncated(self.read_with_retry(span).await)
+    }
+
+    async fn read_with_retry(&self, span: &Span) -> Result<Checked, ReadError> {
         let file = self.open().await?;
         match self.look(&file, span).await {
             // Try again with direct I/O, because the page cache can have an older version of the

@@ -57,6 +57,8 @@ pub struct Recovered {
     pub log_start: Offset,
     /// The end of the log. Everything before is durable.
     pub log_end: NextOffset,
+    /// A lower bound of the high watermark, if one was stored.
+    pub high_watermark: Option<NextOffset>,
     /// The size of the torn tail that was cut off.
     pub torn_bytes: u64,
     /// The damaged ranges.
@@ -74,6 +76,7 @@ impl Recovered {
             clean: true,
             log_start: log.log_start_offset(),
             log_end: log.log_end_offset(),
+            high_watermark: None,
             torn_bytes: 0,
             faulty: Vec::new(),
             state: LogState::default(),
@@ -169,7 +172,7 @@ impl<D: Disk> Log<D> {
         config: LogConfig,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
-        let listing = list(dir.disk(), dir.path()).await?;
+        let mut listing = list(dir.disk(), dir.path()).await?;
         let found_id = read_metadata(dir.disk(), dir.path()).await;
         let mut log = Log::empty(dir, config, Offset(0), now);
         let mut alarms = Vec::new();
@@ -204,6 +207,10 @@ impl<D: Disk> Log<D> {
             log.write_metadata().await?;
         }
         log.place_compacted(&listing, file.as_ref()).await?;
+        if let Some(file) = file.as_ref().filter(|file| file.truncation.is_some()) {
+            log.finish_truncation(&listing, file).await?;
+            listing = list(log.dir.disk(), log.dir()).await?;
+        }
         let floor = file.as_ref().map_or(0, |file| file.claims_floor);
         let claims = log.read_claims(&listing, floor, &mut alarms).await?;
         let closed_in_order = match &file {
@@ -240,6 +247,7 @@ impl<D: Disk> Log<D> {
             clean,
             log_start: log.start.offset(),
             log_end: log.log_end_offset(),
+            high_watermark: log.high_watermark,
             torn_bytes,
             faulty: log.faulty().to_vec(),
             state,
@@ -270,6 +278,8 @@ impl<D: Disk> Log<D> {
             outputs: Outputs::new(None),
             under_way: UnderWay::default(),
             compacted: Compacted::default(),
+            high_watermark: None,
+            high_watermark_at_open: None,
         }
     }
 
@@ -366,6 +376,8 @@ impl<D: Disk> Log<D> {
         self.segments.adopt(&state.segments);
         self.damage = Damage::new(&state.faulty);
         self.compacted = Compacted::new(state.compacted, state.gaps_to);
+        self.high_watermark = state.high_watermark;
+        self.high_watermark_at_open = state.high_watermark;
     }
 
     /// Opens the log without a scan, if the marker and everything else match.
@@ -468,6 +480,13 @@ impl<D: Disk> Log<D> {
         alarms: &mut Vec<String>,
     ) -> Result<(LogState, u64), StorageError> {
         self.adopt(state);
+        // A job announces a gap in `log-start` first, and in `log-state` after the batches.
+        let gaps_to = match self.read_start().await {
+            Ok(Some((_, gaps_to))) => gaps_to.max(state.gaps_to),
+            Err(error) if error.is_starved() => return Err(error),
+            Ok(None) | Err(_) => state.gaps_to,
+        };
+        self.compacted = Compacted::new(state.compacted, gaps_to);
         let base = state.recovery.segment;
         self.check_sealed(listing, base, alarms).await?;
         for stray in listing.segments.iter().filter(|segment| **segment > base) {
@@ -493,7 +512,7 @@ impl<D: Disk> Log<D> {
             claims,
             recovery: state.recovery,
             epoch: epoch.unwrap_or(LeaderEpoch::NONE),
-            dense: NextOffset(base) >= state.gaps_to,
+            dense: NextOffset(base) >= gaps_to,
             next_base: None,
             faulty: &state.faulty,
         };
@@ -646,7 +665,8 @@ impl<D: Disk> Log<D> {
             .map_err(StorageError::io(&path))
     }
 
-    async fn trim(&self, path: &Path, size: u32) -> Result<(), StorageError> {
+    /// Durably sets the size of a file.
+    pub(crate) async fn trim(&self, path: &Path, size: u32) -> Result<(), StorageError> {
         let options = OpenOptions {
             write: true,
             ..OpenOptions::READ

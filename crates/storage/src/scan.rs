@@ -148,6 +148,14 @@ impl<D: Disk> Scan<'_, D> {
         let meta = meta.unwrap_or_else(|| batch_meta::of_header(header));
         let out = &mut self.out;
         let (epoch, base) = (header.leader_epoch, header.base_offset);
+        if let Some(latest) = out.state.epochs.latest()
+            && latest.epoch > epoch
+            && latest.start <= base
+        {
+            // This replica led an epoch without records, and then fetched records of an older one.
+            let epochs = &mut out.state.epochs;
+            epochs.truncate_from_end(latest.start.end_before(), header.next_offset());
+        }
         let applied = out.state.apply(Mono::default(), epoch, base, &meta);
         if self.damage.is_none_or(|damage| at - damage > WRITE_MAX) {
             self.damage = None;

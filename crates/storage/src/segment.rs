@@ -288,7 +288,12 @@ impl<D: Disk> Active<D> {
         size > u64::from(config.segment_bytes)
             || waited > config.segment_ms
             || self.builder.index_bytes() + 8 > config.index_max_bytes as usize
-            || batch.last_offset().0 - self.base > i64::from(i32::MAX)
+            || !self.can_index(batch)
+    }
+
+    /// Whether the offsets of the batch are close enough to the base for the 32 bits of an index.
+    pub(crate) fn can_index(&self, batch: &BatchHeader) -> bool {
+        batch.last_offset().0 - self.base <= i64::from(i32::MAX)
     }
 
     /// The row of the segment if it ended at `end`.

@@ -142,6 +142,20 @@ impl<D: Disk> Segments<D> {
         self.closed.push(old.close(end, base, now));
     }
 
+    /// Closes the empty active segment in memory. The next one starts at `base`, after a gap.
+    pub(crate) fn skip_to(&mut self, end: Mark, base: i64, builder: IndexBuilder, now: Wall) {
+        assert_eq!(end.position, 0, "the log was rolled before this batch");
+        let next = Active::new(base, builder, -1, now, self.active.start().clone());
+        let old = std::mem::replace(&mut self.active, next);
+        self.closed.push(old.close(end, end.offset.0, now));
+    }
+
+    /// The base offset of the segment after the closed one at `base`.
+    pub(crate) fn base_after(&self, base: i64) -> i64 {
+        let at = self.position(base).expect("a closed segment starts there");
+        self.first_offset(at + 1).0
+    }
+
     /// Rolls back to `place`, and removes later segments.
     ///
     /// # Panics

@@ -91,8 +91,21 @@ pub struct StateFile {
     pub faulty: Vec<FaultyRange>,
     /// All records before this offset are compacted.
     pub compacted: Offset,
-    /// Missing records before this offset are not damage.
+    /// In segments that start before this offset, missing offsets are not damage.
     pub gaps_to: NextOffset,
+    /// All records before this offset are committed. It is not after `recovery`.
+    pub high_watermark: Option<NextOffset>,
+    /// A truncation that recovery must finish.
+    pub truncation: Option<Truncation>,
+}
+
+/// What the files still contain, although it was removed from the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Truncation {
+    /// Everything after the recovery point.
+    End,
+    /// All segments and producer snapshots.
+    All,
 }
 
 const MAGIC: &str = "ottla-log-state 1";
@@ -120,6 +133,14 @@ impl StateFile {
         let _ = writeln!(out, "claims-floor {}", self.claims_floor);
         if (self.compacted, self.gaps_to) != Default::default() {
             let _ = writeln!(out, "compacted {} {}", self.compacted, self.gaps_to);
+        }
+        if let Some(high_watermark) = self.high_watermark {
+            let _ = writeln!(out, "high-watermark {high_watermark}");
+        }
+        match self.truncation {
+            Some(Truncation::End) => out.push_str("truncate end\n"),
+            Some(Truncation::All) => out.push_str("truncate all\n"),
+            None => {}
         }
         for row in &self.segments {
             let _ = writeln!(
@@ -181,6 +202,8 @@ impl StateFile {
             faulty: Vec::new(),
             compacted: Offset(0),
             gaps_to: NextOffset(0),
+            high_watermark: None,
+            truncation: None,
         };
         for line in lines {
             state
@@ -219,6 +242,14 @@ impl StateFile {
             "compacted" => {
                 self.compacted = Offset(number(&mut words)?);
                 self.gaps_to = NextOffset(number(&mut words)?);
+            }
+            "high-watermark" => self.high_watermark = Some(NextOffset(number(&mut words)?)),
+            "truncate" => {
+                self.truncation = Some(match words.next()? {
+                    "end" => Truncation::End,
+                    "all" => Truncation::All,
+                    _ => return None,
+                });
             }
             "segment" => {
                 let base = number(&mut words)?;
@@ -393,6 +424,8 @@ mod tests {
             }],
             compacted: Offset(9),
             gaps_to: NextOffset(10),
+            high_watermark: Some(NextOffset(7)),
+            truncation: Some(Truncation::End),
         }
     }
 

@@ -57,7 +57,7 @@ pub trait Pace: Sync {
 /// Why a pass ended early. Segments that were replaced before stay replaced.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactionError {
-    /// [`Pace`] stopped the pass.
+    /// [`Pace`] stopped the pass, or the log was truncated.
     #[error("the pass was stopped")]
     Stopped,
     /// The disk is full or failed. A later pass can succeed.

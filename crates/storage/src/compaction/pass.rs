@@ -32,6 +32,7 @@ const SOURCES_MAX: usize = 64;
 
 pub struct Pass<D: Disk> {
     pub(crate) dir: Arc<Directory<D>>,
+    pub(crate) dir_for_reads: Arc<Directory<D>>,
     pub(crate) limits: Limits,
     /// The size of a read.
     pub(crate) piece_bytes: usize,
@@ -67,6 +68,7 @@ pub struct Stats {
 
 /// Closed segments and the new segment that replaces them. `None` if no records are left.
 pub struct Replacement<D: Disk> {
+    pub(crate) read_from: Arc<Directory<D>>,
     pub(crate) sources: Vec<SegmentRow>,
     pub(crate) segment: Option<NewSegment<D>>,
 }
@@ -86,6 +88,17 @@ impl<D: Disk> Pass<D> {
     /// # Errors
     /// The pass has ended. Only the replacements that it returned before have an effect.
     pub async fn next(
+        &mut self,
+        pace: &impl Pace,
+    ) -> Result<Option<Replacement<D>>, CompactionError> {
+        let reached = self.advance(pace).await;
+        if self.dir_for_reads.is_outdated() {
+            return Err(CompactionError::Stopped);
+        }
+        reached
+    }
+
+    async fn advance(
         &mut self,
         pace: &impl Pace,
     ) -> Result<Option<Replacement<D>>, CompactionError> {
@@ -202,7 +215,11 @@ impl<D: Disk> Pass<D> {
             Finished::Empty => None,
             Finished::Written(file) => Some(NewSegment { row, index, file }),
         };
-        Ok(Some(Replacement { sources, segment }))
+        Ok(Some(Replacement {
+            read_from: self.dir_for_reads.clone(),
+            sources,
+            segment,
+        }))
     }
 
     /// The next old segment, if it can be merged into the new one.
@@ -250,7 +267,7 @@ impl<D: Disk> Pass<D> {
         let Some(piece) = piece else {
             return Ok(None);
         };
-        if !pace.allow(piece.len()).await {
+        if !pace.allow(piece.len()).await || self.dir_for_reads.is_outdated() {
             return Err(CompactionError::Stopped);
         }
         self.stats.bytes_read += piece.len() as u64;

@@ -88,6 +88,15 @@ impl Compacted {
 }
 
 impl<D: Disk> Log<D> {
+    /// A batch from a compacted leader leaves a gap up to `to` in the segment at `base`.
+    pub(crate) fn allow_gap(&mut self, base: i64, to: NextOffset) {
+        // Recovery allows gaps for whole segments, so only the first gap of each costs a write.
+        if self.compacted.gaps_to.0 <= base {
+            self.housekeeping.new_gap();
+        }
+        self.compacted.gaps_to = self.compacted.gaps_to.max(to);
+    }
+
     /// What a pass would do now. Records before `stable` are committed, and their transactions have
     /// ended.
     #[must_use]
@@ -128,6 +137,7 @@ impl<D: Disk> Log<D> {
         };
         Some(Pass {
             dir: self.dir.clone(),
+            dir_for_reads: self.dir_for_reads.clone(),
             limits: Limits {
                 segment_bytes: self.config.segment_bytes,
                 index_bytes: self.config.index_max_bytes,
@@ -143,15 +153,21 @@ impl<D: Disk> Log<D> {
     }
 
     /// Takes over the result of a pass. The next job puts the new segment in place. Returns false
-    /// if some of the old segments do not exist any more.
+    /// if some of the old segments do not exist any more, or if the log was truncated.
     pub fn replace_segments(&mut self, replacement: Replacement<D>) -> bool {
-        let Replacement { sources, segment } = replacement;
+        let Replacement {
+            read_from,
+            sources,
+            segment,
+        } = replacement;
         let row = segment.as_ref().map(|segment| segment.row);
         let index = segment
             .as_ref()
             .map(|segment| Arc::new(segment.index.clone()));
         let new = segment.map(|new| Segment::compacted(new.row, new.index, new.file));
-        let is_done = self.segments.replace(&sources, new);
+        // A truncation can have removed the records that made older ones obsolete.
+        let is_current = !read_from.is_outdated() || mutant!("STO-30");
+        let is_done = is_current && self.segments.replace(&sources, new);
         if !is_done && !mutant!("CMP-18") {
             let unused = row.map(|row| self.dir.file(&names::of_compacted(&row)));
             self.housekeeping.remove(unused);

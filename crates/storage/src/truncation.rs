@@ -1,0 +1,229 @@
+//! Removes the end of a log, or all of it. A follower does this when it differs from its leader.
+//!
+//! Recovery reports missing durable records as damage. So a truncation changes `log-state` before
+//! it changes a segment:
+//!
+//! 1. Write and sync all appends, and find the new end in its segment.
+//! 2. Replace `log-state`. It has the new end as its recovery point, outdates all claims, and says
+//!    that a truncation is unfinished. After a crash before this step, the log is complete.
+//! 3. Open the log. Recovery deletes everything after the new end, and continues as after a crash.
+//!    Its `log-state` no longer mentions the truncation.
+//!
+//! A start after a crash runs the same step 3. Indexes, leader epochs and producers are rebuilt by
+//! recovery, so no other code has to take them back. The price: the segment with the new end is
+//! read twice.
+
+use bytes::Bytes;
+use env::{Disk, Wall};
+use types::{NextOffset, Offset, mutant};
+
+use crate::closed_segments::each_batch;
+use crate::error::StorageError;
+use crate::index;
+use crate::log::{Health, Log};
+use crate::names;
+use crate::recovery::{Listing, Recovered};
+use crate::state::{FaultyRange, Mark, SegmentRow, StateFile, Truncation};
+
+impl<D: Disk> Log<D> {
+    /// Removes all batches with records at or after `to`, also damaged ones. The log ends before
+    /// `to` if that is inside a batch or a gap. If `to` is before the start, the log restarts there.
+    ///
+    /// The result is like a log that was just opened. Planned reads of files fail with
+    /// [`crate::ReadError::Replaced`], and a compaction pass stops.
+    ///
+    /// # Errors
+    /// The disk fails. Open the log again: it is truncated completely or not at all.
+    ///
+    /// # Panics
+    /// If a job or a sync is running.
+    pub async fn truncate(
+        self,
+        to: NextOffset,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
+        let dir = self.dir.clone();
+        let _turn = dir.turn().await;
+        let mut log = self.match_files(now).await?;
+        let end = log.find_end(to.min(log.log_end_offset())).await?;
+        let start = log.log_start_offset();
+        let state = if end.offset < start.end_before() {
+            log.state_after_restart(start.min(to.position()))
+        } else {
+            log.state_after_truncation(end)
+        };
+        log.reopen_with(&state, now).await
+    }
+
+    /// Removes all records and producers. The empty log starts at `start`, which can be any offset.
+    ///
+    /// # Errors
+    /// As for [`Log::truncate`].
+    ///
+    /// # Panics
+    /// If a job or a sync is running.
+    pub async fn restart_at(
+        self,
+        start: Offset,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
+        assert!(self.under_way.is_idle(), "no job or sync is running");
+        let dir = self.dir.clone();
+        let _turn = dir.turn().await;
+        self.dir_for_reads.outdate();
+        let state = self.state_after_restart(start);
+        self.reopen_with(&state, now).await
+    }
+
+    /// Ends all reads. Returns a log whose state in memory is the durable state of its files.
+    async fn match_files(mut self, now: Wall) -> Result<Log<D>, StorageError> {
+        assert!(self.under_way.is_idle(), "no job or sync is running");
+        self.dir_for_reads.outdate();
+        if self.health != Health::Online {
+            return Ok(self.reopen(now).await?.0);
+        }
+        self.flush().await?;
+        Ok(self)
+    }
+
+    /// The end of the log without the batches that have records at or after `to`.
+    async fn find_end(&mut self, to: NextOffset) -> Result<Mark, StorageError> {
+        let number = self.segments.number_of(to.position());
+        let row = match self.segments.closed().get(number) {
+            Some(segment) => *segment.row(),
+            None => self.segments.active().row(self.tail.mark()),
+        };
+        if row.base < to.0 {
+            let end = self.find_end_in(&row, to).await?;
+            if end.position > 0 {
+                return Ok(end);
+            }
+        }
+        // The log must not end in a gap between segments, because no reader could reach its end.
+        let before = self.segments.rows().take(number).last();
+        let base = before.map_or(row.base.min(to.0), |before| before.next);
+        Ok(self.segment_start(base).mark)
+    }
+
+    async fn find_end_in(
+        &mut self,
+        row: &SegmentRow,
+        to: NextOffset,
+    ) -> Result<Mark, StorageError> {
+        let mut end = self.segment_start(row.base).mark;
+        let (mut chain, mut bytes, mut first_removed) = (end.chain, 0, None);
+        let mut source = self.source(row.base).await?;
+        let walked = each_batch(&mut source, row, |position, header, _, _| {
+            chain = index::chain(chain, header);
+            bytes += header.total_size() as u64;
+            if header.next_offset() <= to {
+                end.offset = header.next_offset();
+                end.position = row
+                    .size
+                    .min(position.saturating_add(header.total_size() as u32));
+                end.chain = chain;
+            } else {
+                first_removed.get_or_insert(position);
+            }
+        });
+        let path = self.dir.segment_file(row.base, names::LOG);
+        walked.await.map_err(StorageError::io(&path))?;
+
+        let is_as_written = chain == row.chain;
+        if !is_as_written && bytes == u64::from(row.size) && !self.damage.meets(row) {
+            // Some batch is not the one that was written, and only the old chain shows it.
+            let from = Offset(row.base).max(self.log_start_offset());
+            self.damage.add(FaultyRange { from, to });
+        }
+        if end.offset < to && !(is_as_written && first_removed.is_some()) {
+            // The records just before `to` are damaged, and damage never makes a log shorter. With
+            // a mark after the last good batch, recovery misses them and reports it.
+            let after_good = end.position.saturating_add(1);
+            end.position = first_removed.unwrap_or(row.size).max(after_good);
+            end.offset = to;
+        }
+        Ok(end)
+    }
+
+    fn state_after_truncation(&self, end: Mark) -> StateFile {
+        let epochs = self.segments.active().start().epochs.clone();
+        let mut state = self.state_file(end, epochs);
+        state.truncation = Some(Truncation::End);
+        if !mutant!("REP-30/b") {
+            let epochs = &mut state.epochs;
+            epochs.retain(|entry| entry.start.is_before(end.offset));
+        }
+        state.faulty.retain_mut(|range| {
+            range.to = range.to.min(end.offset);
+            range.from.is_before(range.to)
+        });
+        if !mutant!("CMP-06") {
+            state.compacted = state.compacted.min(end.offset.position());
+        }
+        if mutant!("STO-25/b") {
+            state.claims_floor = 0;
+        }
+        state
+    }
+
+    fn state_after_restart(&self, start: Offset) -> StateFile {
+        StateFile {
+            identity: self.identity().clone(),
+            log_start: start,
+            recovery: self.segment_start(start.0).mark,
+            // A sync that failed can have written one more claim.
+            claims_floor: self.progress.last_claim() + 1,
+            segments: Vec::new(),
+            epochs: Vec::new(),
+            faulty: Vec::new(),
+            compacted: Offset(0),
+            gaps_to: NextOffset(0),
+            high_watermark: None,
+            truncation: Some(Truncation::All),
+        }
+    }
+
+    async fn reopen_with(
+        self,
+        state: &StateFile,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
+        let state = Bytes::from(state.encode());
+        self.dir.replace(names::STATE, state).await?;
+        self.reopen(now).await
+    }
+
+    async fn reopen(self, now: Wall) -> Result<(Log<D>, Recovered), StorageError> {
+        let config = self.config.clone();
+        Box::pin(Log::open_in(self.into_directory(), config, now)).await
+    }
+
+    /// Durably deletes everything after the recovery point of `state`.
+    pub(crate) async fn finish_truncation(
+        &self,
+        listing: &Listing,
+        state: &StateFile,
+    ) -> Result<(), StorageError> {
+        if !mutant!("STO-33/b") {
+            // The new `log-state` must be durable before any record is gone.
+            self.dir.sync().await?;
+        }
+        let (end, is_all) = (state.recovery, state.truncation == Some(Truncation::All));
+        self.dir.remove(names::CLEAN).await?;
+        let last = names::segment_file(end.segment, names::LOG);
+        for (base, name) in listing.side_files.iter().rev() {
+            if *name == last && end.position > 0 {
+                self.trim(&self.dir.file(name), end.position).await?;
+            } else if is_all || *base >= end.segment {
+                self.dir.remove(name).await?;
+            }
+        }
+        for at in &listing.snapshots {
+            if is_all || *at > end.offset.0 {
+                let name = names::segment_file(*at, names::SNAPSHOT);
+                self.dir.remove(&name).await?;
+            }
+        }
+        self.dir.sync().await
+    }
+}
