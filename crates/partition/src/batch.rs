@@ -89,6 +89,11 @@ impl BatchMeta {
         self.base_sequence.plus(self.last_offset_delta)
     }
 
+    /// Whether the batch has valid offsets if it starts at `base_offset`.
+    pub(crate) fn fits_at(&self, base_offset: Offset) -> bool {
+        self.last_offset_delta >= 0 && (0..=i64::MAX - (1 << 32)).contains(&base_offset.0)
+    }
+
     #[must_use]
     pub fn last_offset(&self, base_offset: Offset) -> Offset {
         base_offset.plus(i64::from(self.last_offset_delta))

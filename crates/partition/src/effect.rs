@@ -5,6 +5,7 @@ use std::fmt;
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TimestampMs};
 
 use crate::input::Fence;
+use crate::isr::IsrChange;
 use crate::producer_state::AbortedTransaction;
 
 /// Carry out effects in their order.
@@ -45,7 +46,7 @@ pub enum Effect {
     /// The log start offset has changed.
     LogStartMoved {
         to: Offset,
-        /// True if an admin client asked for it, false for retention.
+        /// True if an admin client asked for it, false for retention and on followers.
         by_request: bool,
     },
     /// Answer an append.
@@ -60,8 +61,22 @@ pub enum Effect {
         /// The new log start offset, or an error.
         result: Result<Offset, ErrorCode>,
     },
+    /// Send this to the controller. Unless the controller accepts it, send
+    /// [`Input::IsrChangeFailed`](crate::Input::IsrChangeFailed) after a pause.
+    ChangeIsr(IsrChange),
+    /// Cut the log. This replica has ended: create a new one from what is left.
+    Cut(Cut),
     /// The replica has failed. The host can reopen the log and create a new replica.
     WentOffline { reason: OfflineReason },
+}
+
+/// How a follower makes its log agree with the leader's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Cut {
+    /// Drop the batches that end after `to`.
+    Truncate { to: NextOffset },
+    /// Drop everything. The empty log starts at `at`.
+    Restart { at: Offset },
 }
 
 /// The position of a batch.

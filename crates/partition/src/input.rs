@@ -3,6 +3,8 @@
 use types::{BrokerId, LeaderEpoch, LogPosition, NextOffset, Offset, PartitionEpoch};
 
 use crate::batch::{Acks, BatchMeta, Origin};
+use crate::follower::{FetchPosition, LeaderAnswer};
+use crate::isr::Follower;
 use crate::replica::Durability;
 
 /// Identifies the state of the log for which a disk operation was started. The replica ignores
@@ -29,13 +31,12 @@ pub enum Input {
         leader_epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
     },
-    /// A change of the ISR was sent to the controller. Until the next partition epoch, the high
-    /// watermark also waits for the proposed replicas, because the controller may already have
-    /// accepted them (KIP-497).
-    IsrProposed {
-        /// The partition epoch on which the proposal is based.
-        partition_epoch: PartitionEpoch,
-        isr: Vec<BrokerId>,
+    /// The controller refused [`Effect::ChangeIsr`](crate::Effect::ChangeIsr), or did not answer.
+    IsrChangeFailed { partition_epoch: PartitionEpoch },
+    /// Propose an ISR without the followers that lag. Send this about once a second.
+    CheckFollowers {
+        /// The log end `replica.lag.time.max.ms` ago. `None` if the leader epoch is younger.
+        required: Option<NextOffset>,
     },
     /// The replica is removed, or the broker stops. No more requests are accepted.
     Stop,
@@ -95,15 +96,22 @@ pub enum Input {
     },
     /// A follower has fetched. This shows how much of the log it has.
     FollowerFetched {
-        from: BrokerId,
-        /// The leader epoch that the follower knows.
+        follower: Follower,
+        at: FetchPosition,
+    },
+    /// The leader has answered a fetch of this replica.
+    LeaderAnswered {
+        asked: FetchPosition,
+        answer: LeaderAnswer,
+    },
+    /// Append a batch from the leader's answer.
+    Replicate {
+        /// The leader epoch of the fetch, and the end of the batch before (or the fetch offset).
+        at: LogPosition,
+        /// The epoch in which the batch was written.
         leader_epoch: LeaderEpoch,
-        /// The epoch of its last record, if it has one.
-        last_fetched_epoch: Option<LeaderEpoch>,
-        /// The next offset that it needs.
-        fetch_offset: Offset,
-        /// The end of its synced log. With [`Durability::Replicated`], the end of its written log.
-        durable_end: NextOffset,
+        base_offset: Offset,
+        batch: BatchMeta,
     },
     /// The request with this token has timed out.
     TimedOut { token: u64 },

@@ -5,20 +5,19 @@
 //! list of waiting requests change together. [`Input::AppendFailed`](crate::Input::AppendFailed)
 //! undoes this.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use types::{
-    BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionEpoch,
-    TimestampMs, mutant,
+    BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, Offset, PartitionEpoch, TimestampMs,
+    mutant,
 };
 
 use crate::batch::{Acks, BatchMeta, Origin};
 use crate::effect::{Appended, Effect, OfflineReason};
-use crate::high_watermark::InSync;
+use crate::isr::InSync;
 use crate::producer_entry::BatchSpan;
 use crate::producer_state::Verdict;
-use crate::read::{Isolation, Readable};
-use crate::replica::{Durability, LastAppend, Replica, Role};
+use crate::replica::{LastAppend, Replica, Role};
 use crate::waiting::Until;
 
 impl Replica {
@@ -31,25 +30,27 @@ impl Replica {
         out: &mut Vec<Effect>,
     ) {
         let stale = (leader_epoch, partition_epoch) <= self.registration() && !mutant!("REP-35");
-        if self.is_offline() || stale {
+        if self.has_ended() || stale {
             return;
         }
         let new_epoch = leader_epoch != self.leader_epoch || !self.is_leader();
         self.role = Role::Leader;
+        self.agreed = None;
         self.leader_epoch = leader_epoch;
         self.partition_epoch = partition_epoch;
         let replicas: BTreeSet<BrokerId> = replicas.into_iter().collect();
         // In a new epoch, a follower may have truncated its log. In the same epoch it can only have
         // more. Forget replicas that were removed.
-        let mut followers: BTreeMap<BrokerId, NextOffset> =
-            std::mem::take(&mut self.in_sync.followers);
+        let mut followers = std::mem::take(&mut self.in_sync.followers);
         if new_epoch && !mutant!("REP-44") {
             followers.clear();
         }
         followers.retain(|broker, _| replicas.contains(broker));
         self.in_sync = InSync {
             isr: isr.into_iter().collect(),
-            proposed: BTreeSet::new(),
+            is_changing: false,
+            joining: None,
+            required: self.in_sync.required.filter(|_| !new_epoch),
             replicas,
             followers,
         };
@@ -60,21 +61,20 @@ impl Replica {
                 self.log.epochs.assign(leader_epoch, start);
             }
         }
-        self.after_config_or_isr(out);
-    }
-
-    pub(crate) fn propose_isr(&mut self, partition_epoch: PartitionEpoch, isr: Vec<BrokerId>) {
-        if self.is_leader() && partition_epoch == self.partition_epoch {
-            self.in_sync.proposed = isr.into_iter().collect();
+        if new_epoch || !mutant!("REP-17") {
+            self.after_config_or_isr(out);
         }
     }
 
     /// The high watermark may advance now, or it can no longer advance.
     pub(crate) fn after_config_or_isr(&mut self, out: &mut Vec<Effect>) {
+        if self.is_follower() {
+            self.want_sync(out);
+        }
         if !self.is_leader() {
             return;
         }
-        if !self.in_sync.enough(self.config.min_insync_replicas) {
+        if !self.has_min_isr() {
             // The high watermark cannot advance, so these requests would time out (as in Kafka).
             // Instead, answer now that the outcome is unknown.
             let error = ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND;
@@ -82,15 +82,7 @@ impl Replica {
         }
         self.want_sync(out);
         self.advance_high_watermark(out);
-    }
-
-    fn want_sync(&mut self, out: &mut Vec<Effect>) {
-        if self.config.durability == Durability::Synced && self.durable_end < self.log_end {
-            out.push(Effect::Sync {
-                upto: self.log_end,
-                fence: self.fence,
-            });
-        }
+        self.answer_deleted(out);
     }
 
     #[allow(
@@ -113,7 +105,7 @@ impl Replica {
                 result: Err(error),
             }),
             Ok(Verdict::Duplicate(span)) => self.repeat(token, span, acks, out),
-            Ok(Verdict::New) => self.place(now, token, batch, acks, out),
+            Ok(Verdict::New) => self.accept(now, token, batch, acks, out),
         }
     }
 
@@ -130,7 +122,7 @@ impl Replica {
             // Another record was appended since the decision, so it may be wrong now.
             return Err(ErrorCode::OPERATION_NOT_ATTEMPTED);
         }
-        if batch.last_offset_delta < 0 || self.log_end.0 > i64::MAX - (1 << 32) {
+        if !batch.fits_at(self.log_end.position()) {
             return Err(ErrorCode::INVALID_RECORD);
         }
         let verdict = self.log.producers.check(batch, origin);
@@ -138,7 +130,7 @@ impl Replica {
             let epoch = self.leader_epoch;
             self.log.apply(now, epoch, self.log_end.position(), batch);
         }
-        if acks == Acks::All && !self.in_sync.enough(self.config.min_insync_replicas) {
+        if acks == Acks::All && !self.has_min_isr() {
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }
         verdict
@@ -174,7 +166,7 @@ impl Replica {
         );
     }
 
-    fn place(
+    fn accept(
         &mut self,
         now: Mono,
         token: u64,
@@ -183,20 +175,7 @@ impl Replica {
         out: &mut Vec<Effect>,
     ) {
         let base_offset = self.log_end.position();
-        let applied = self.log.apply(now, self.leader_epoch, base_offset, batch);
-        self.log_end = batch.last_offset(base_offset).next();
-        self.last_append = Some(LastAppend {
-            token,
-            base_offset,
-            applied,
-        });
-        out.push(Effect::Append {
-            token,
-            base_offset,
-            leader_epoch: self.leader_epoch,
-            fence: self.fence,
-            aborted: applied.aborted,
-        });
+        self.place(now, token, self.leader_epoch, base_offset, batch, out);
         let log_append_time = if batch.log_append_time {
             batch.max_timestamp
         } else {
@@ -258,61 +237,18 @@ impl Replica {
             return;
         };
         self.log.take_back(last.applied);
-        self.log_end = last.base_offset.end_before();
+        self.log_end = last.log_end_before;
         self.waiting.refuse(token, error, out);
-    }
-
-    pub(crate) fn follower_fetched(
-        &mut self,
-        from: BrokerId,
-        leader_epoch: LeaderEpoch,
-        last_fetched_epoch: Option<LeaderEpoch>,
-        fetch_offset: Offset,
-        durable_end: NextOffset,
-        out: &mut Vec<Effect>,
-    ) {
-        let current = leader_epoch == self.leader_epoch || mutant!("REP-04");
-        let replica = self.in_sync.replicas.contains(&from);
-        // If the log of the follower differs, the fetch response says so, and its position does not
-        // count.
-        let position = self.readable(Isolation::LogEnd, None, last_fetched_epoch, fetch_offset);
-        let agrees = match position {
-            Ok(Readable::UpTo(_)) => true,
-            Ok(Readable::Diverging(_)) => mutant!("REP-10"),
-            Err(_) => false,
-        };
-        if !current || !replica || !agrees || durable_end > self.log_end {
-            return;
-        }
-        self.in_sync.followers.insert(from, durable_end);
-        self.advance_high_watermark(out);
     }
 
     /// Commits everything that all replicas in the ISR have, if the ISR is large enough (KIP-966).
     pub(crate) fn advance_high_watermark(&mut self, out: &mut Vec<Effect>) {
-        let enough = self.in_sync.enough(self.config.min_insync_replicas) || mutant!("REP-22");
+        let enough = self.has_min_isr() || mutant!("REP-22");
         if !self.is_leader() || !enough {
             return;
         }
-        let own_end = match self.config.durability {
-            Durability::Synced => self.durable_end,
-            Durability::Replicated => self.written_end,
-        };
-        let Some(held) = self.in_sync.held_by_all(self.config.me, own_end) else {
-            return;
-        };
-        if held <= self.high_watermark {
-            return;
-        }
-        self.high_watermark = held;
-        self.log.producers.committed_upto(held);
-        out.push(Effect::HighWatermarkMoved {
-            high_watermark: held,
-            last_stable_offset: self.last_stable_offset(),
-        });
-        while let Some((token, appended)) = self.waiting.next_due(Until::Committed, held) {
-            let result = Ok(appended);
-            out.push(Effect::Appended { token, result });
+        if let Some(held) = self.in_sync.held_by_all(self.config.me, self.held_end()) {
+            self.commit(held, out);
         }
     }
 
@@ -332,16 +268,19 @@ impl Replica {
         if to < Offset(0) || to.end_before() > self.high_watermark {
             return out.push(refuse(ErrorCode::OFFSET_OUT_OF_RANGE));
         }
-        if to <= self.log_start {
-            let result = Ok(self.log_start);
-            out.push(Effect::Deleted { token, result });
-            return;
-        }
         self.waiting.delete(token, to);
-        if to > self.log_start_asked {
-            self.log_start_asked = to;
-            let fence = self.fence;
-            out.push(Effect::MoveLogStart { to, fence });
+        self.move_log_start(to, out);
+        self.answer_deleted(out);
+    }
+
+    /// Answers the deletions that all replicas in the ISR have carried out.
+    pub(crate) fn answer_deleted(&mut self, out: &mut Vec<Effect>) {
+        let Some(low) = self.in_sync.low_watermark(self.config.me, self.log_start) else {
+            return;
+        };
+        while let Some(token) = self.waiting.next_deleted(low) {
+            let result = Ok(low);
+            out.push(Effect::Deleted { token, result });
         }
     }
 }

@@ -5,6 +5,8 @@
 //! [`Effect::Append`], and gets inputs such as [`Input::Written`] and [`Input::Synced`]. So a test
 //! can insert a new leader, a crash or a disk error anywhere in between.
 //!
+//! `leader` and `isr` are the role of the leader, `follower` is that of the other replicas.
+//!
 //! The replica does not store records, does not validate batches (see `records`), and does not
 //! elect leaders. `storage` stores the log.
 //!
@@ -18,10 +20,12 @@
 //!   (`acks=1`).
 
 mod batch;
+mod defect;
 mod effect;
 mod epoch_cache;
-mod high_watermark;
+mod follower;
 mod input;
+mod isr;
 mod leader;
 mod log_state;
 mod producer_entry;
@@ -31,9 +35,12 @@ mod replica;
 mod waiting;
 
 pub use batch::{Acks, BatchMeta, Control, Marker, Origin};
-pub use effect::{Appended, Effect, OfflineReason};
+pub use defect::{Defect, Membership, Remedy};
+pub use effect::{Appended, Cut, Effect, OfflineReason};
 pub use epoch_cache::{EpochCache, EpochEnd, EpochEntry};
+pub use follower::{FetchPosition, LeaderAnswer, LeaderOffsets};
 pub use input::{Fence, Input};
+pub use isr::{Follower, IsrChange};
 pub use log_state::{Applied, LogState};
 pub use producer_entry::{BatchSpan, ProducerEntry, SEQUENCES_KEPT};
 pub use producer_state::{

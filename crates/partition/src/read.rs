@@ -33,7 +33,7 @@ impl Replica {
     pub fn check_leader(&self, expected_epoch: Option<LeaderEpoch>) -> Result<(), ErrorCode> {
         match &self.role {
             Role::Offline { .. } => return Err(ErrorCode::KAFKA_STORAGE_ERROR),
-            Role::Idle => return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            Role::Idle | Role::Cutting => return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             Role::Leader | Role::Follower { .. } => {}
         }
         if let Some(expected) = expected_epoch.filter(|epoch| *epoch != LeaderEpoch::NONE) {
@@ -81,10 +81,30 @@ impl Replica {
         } else {
             self.log_end
         };
-        if from < self.log_start || from > end.position() {
+        // A follower with an empty log gets the first batch, which can begin before the log start.
+        let gets_first = isolation == Isolation::LogEnd
+            && last_fetched_epoch.is_none()
+            && self.log_start.is_before(end)
+            && !types::mutant!("REP-41");
+        if (from < self.log_start && !gets_first) || from > end.position() {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
         Ok(Readable::UpTo(self.end_for(isolation)))
+    }
+
+    /// The end of what a consumer at `from` can read on this follower (KIP-392). `None` if it must
+    /// ask the leader.
+    #[must_use]
+    pub fn readable_on_follower(
+        &self,
+        isolation: Isolation,
+        current_leader_epoch: Option<LeaderEpoch>,
+        from: Offset,
+    ) -> Option<NextOffset> {
+        let leader = self.agreed.filter(|_| self.is_follower())?;
+        let offsets = self.log_start.max(leader.log_start)..=self.log_end.position();
+        let is_current = current_leader_epoch.is_none_or(|epoch| epoch == self.leader_epoch);
+        (is_current && offsets.contains(&from)).then(|| self.end_for(isolation))
     }
 
     #[must_use]

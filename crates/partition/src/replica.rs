@@ -2,18 +2,20 @@
 //!
 //! Changes of the role: the controller makes a replica `Leader` or `Follower`, each time with a
 //! higher leader epoch. [`Input::Stop`] makes it `Idle`. A disk error or a mistake of the host
-//! makes it `Offline` for ever; then the host reopens the log and creates a new replica with
-//! another [`Fence`].
+//! makes it `Offline` for ever, and a log that differs from the leader's makes it `Cutting`. Then
+//! the host reopens the log and creates a new replica with another [`Fence`].
 
 use types::{
     BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionEpoch,
     TopicPartition, mutant,
 };
 
+use crate::batch::BatchMeta;
 use crate::effect::{Effect, OfflineReason};
 use crate::epoch_cache::EpochCache;
-use crate::high_watermark::InSync;
+use crate::follower::LeaderOffsets;
 use crate::input::{Fence, Input};
+use crate::isr::InSync;
 use crate::log_state::{Applied, LogState};
 use crate::producer_state::ProducerState;
 use crate::waiting::{Until, Waiting};
@@ -57,6 +59,8 @@ pub enum Role {
     Follower {
         leader: BrokerId,
     },
+    /// The replica has ended with [`Effect::Cut`].
+    Cutting,
     /// The replica has failed.
     Offline {
         reason: OfflineReason,
@@ -67,7 +71,7 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct LastAppend {
     pub(crate) token: u64,
-    pub(crate) base_offset: Offset,
+    pub(crate) log_end_before: NextOffset,
     pub(crate) applied: Applied,
 }
 
@@ -81,8 +85,10 @@ pub struct Replica {
     /// The log end when this replica became leader in this epoch.
     pub(crate) epoch_start: NextOffset,
     pub(crate) in_sync: InSync,
+    /// The leader's last answer, once it has found in this epoch that the logs agree.
+    pub(crate) agreed: Option<LeaderOffsets>,
     pub(crate) log_start: Offset,
-    /// The highest log start offset that an admin client requested.
+    /// The highest log start offset that an admin client or the leader requested.
     pub(crate) log_start_asked: Offset,
     pub(crate) log_end: NextOffset,
     pub(crate) written_end: NextOffset,
@@ -137,6 +143,7 @@ impl Replica {
             partition_epoch: PartitionEpoch(-1),
             epoch_start: log_end,
             in_sync: InSync::default(),
+            agreed: None,
             log_start,
             log_start_asked: log_start,
             log_end,
@@ -169,10 +176,10 @@ impl Replica {
                 leader_epoch,
                 partition_epoch,
             } => self.become_follower(leader, leader_epoch, partition_epoch, out),
-            Input::IsrProposed {
-                partition_epoch,
-                isr,
-            } => self.propose_isr(partition_epoch, isr),
+            Input::IsrChangeFailed { partition_epoch } => {
+                self.isr_change_failed(partition_epoch, out)
+            }
+            Input::CheckFollowers { required } => self.check_followers(required, out),
             Input::Stop => self.stop(out),
             Input::Append {
                 token,
@@ -203,20 +210,14 @@ impl Replica {
                 self.config.producer_id_expiration_ms = producer_id_expiration_ms;
                 self.after_config_or_isr(out);
             }
-            Input::FollowerFetched {
-                from,
+            Input::FollowerFetched { follower, at } => self.follower_fetched(follower, at, out),
+            Input::LeaderAnswered { asked, answer } => self.leader_answered(asked, answer, out),
+            Input::Replicate {
+                at,
                 leader_epoch,
-                last_fetched_epoch,
-                fetch_offset,
-                durable_end,
-            } => self.follower_fetched(
-                from,
-                leader_epoch,
-                last_fetched_epoch,
-                fetch_offset,
-                durable_end,
-                out,
-            ),
+                base_offset,
+                batch,
+            } => self.replicate(now, at, (leader_epoch, base_offset), &batch, out),
             Input::TimedOut { token } => {
                 let error = ErrorCode::REQUEST_TIMED_OUT;
                 self.waiting.refuse(token, error, out);
@@ -230,26 +231,76 @@ impl Replica {
         self.check();
     }
 
-    fn become_follower(
+    /// Puts a batch at the end of the log.
+    pub(crate) fn place(
         &mut self,
-        leader: BrokerId,
+        now: Mono,
+        token: u64,
         leader_epoch: LeaderEpoch,
-        partition_epoch: PartitionEpoch,
+        base_offset: Offset,
+        batch: &BatchMeta,
         out: &mut Vec<Effect>,
     ) {
-        if self.is_offline() || (leader_epoch, partition_epoch) <= self.registration() {
+        let applied = self.log.apply(now, leader_epoch, base_offset, batch);
+        self.last_append = Some(LastAppend {
+            token,
+            log_end_before: self.log_end,
+            applied,
+        });
+        self.log_end = batch.last_offset(base_offset).next();
+        out.push(Effect::Append {
+            token,
+            base_offset,
+            leader_epoch,
+            fence: self.fence,
+            aborted: applied.aborted,
+        });
+    }
+
+    pub(crate) fn want_sync(&mut self, out: &mut Vec<Effect>) {
+        if self.config.durability == Durability::Synced && self.durable_end < self.log_end {
+            out.push(Effect::Sync {
+                upto: self.log_end,
+                fence: self.fence,
+            });
+        }
+    }
+
+    /// The end of the records that are as safe on this replica as the topic demands.
+    pub(crate) fn held_end(&self) -> NextOffset {
+        match self.config.durability {
+            Durability::Synced => self.durable_end,
+            Durability::Replicated => self.written_end,
+        }
+    }
+
+    /// Advances the high watermark, and answers those who waited for it.
+    pub(crate) fn commit(&mut self, upto: NextOffset, out: &mut Vec<Effect>) {
+        if upto <= self.high_watermark {
             return;
         }
-        self.role = Role::Follower { leader };
-        self.leader_epoch = leader_epoch;
-        self.partition_epoch = partition_epoch;
-        self.in_sync = InSync::default();
-        self.waiting
-            .refuse_all(ErrorCode::NOT_LEADER_OR_FOLLOWER, out);
+        self.high_watermark = upto;
+        self.log.producers.committed_upto(upto);
+        out.push(Effect::HighWatermarkMoved {
+            high_watermark: upto,
+            last_stable_offset: self.last_stable_offset(),
+        });
+        while let Some((token, appended)) = self.waiting.next_due(Until::Committed, upto) {
+            let result = Ok(appended);
+            out.push(Effect::Appended { token, result });
+        }
+    }
+
+    pub(crate) fn move_log_start(&mut self, to: Offset, out: &mut Vec<Effect>) {
+        if to > self.log_start_asked.max(self.log_start) {
+            self.log_start_asked = to;
+            let fence = self.fence;
+            out.push(Effect::MoveLogStart { to, fence });
+        }
     }
 
     fn stop(&mut self, out: &mut Vec<Effect>) {
-        if !self.is_offline() {
+        if !self.has_ended() {
             self.role = Role::Idle;
             self.in_sync = InSync::default();
             // The batches are in the log and will be written. So do not report that they are
@@ -268,6 +319,7 @@ impl Replica {
         }
         self.answer_written(out);
         self.advance_high_watermark(out);
+        self.follow_offsets(out);
     }
 
     fn synced(&mut self, fence: Fence, upto: NextOffset, out: &mut Vec<Effect>) {
@@ -283,6 +335,7 @@ impl Replica {
         self.written_end = self.written_end.max(upto);
         self.answer_written(out);
         self.advance_high_watermark(out);
+        self.follow_offsets(out);
     }
 
     fn heeds(&self, fence: Fence) -> bool {
@@ -322,12 +375,9 @@ impl Replica {
         self.log.epochs.truncate_from_start(to);
         out.push(Effect::LogStartMoved {
             to,
-            by_request: to <= self.log_start_asked,
+            by_request: self.is_leader() && to <= self.log_start_asked,
         });
-        while let Some(token) = self.waiting.next_deleted(to) {
-            let result = Ok(to);
-            out.push(Effect::Deleted { token, result });
-        }
+        self.answer_deleted(out);
     }
 
     pub(crate) fn go_offline(&mut self, reason: OfflineReason, out: &mut Vec<Effect>) {
@@ -367,6 +417,16 @@ impl Replica {
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.role == Role::Leader
+    }
+
+    #[must_use]
+    pub fn is_follower(&self) -> bool {
+        matches!(self.role, Role::Follower { .. })
+    }
+
+    /// Whether it can never get a role again.
+    pub(crate) fn has_ended(&self) -> bool {
+        matches!(self.role, Role::Cutting | Role::Offline { .. })
     }
 
     #[must_use]

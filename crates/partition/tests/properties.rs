@@ -13,8 +13,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_partition::{
-    Acks, Appended, BatchMeta, Control, Durability, Effect, EpochCache, Fence, Input, LogState,
-    Marker, Origin, ProducerState, Recovered, Replica, ReplicaConfig,
+    Acks, Appended, BatchMeta, Control, Durability, Effect, EpochCache, Fence, FetchPosition,
+    Follower, Input, LogState, Marker, Origin, ProducerState, Recovered, Replica, ReplicaConfig,
 };
 use proptest::prelude::*;
 use types::{
@@ -44,7 +44,7 @@ enum Op {
     Written(u8),
     Synced(u8),
     Isr(Vec<i32>),
-    Propose(Vec<i32>),
+    CheckFollowers,
     Fetched {
         from: i32,
         part: u8,
@@ -85,7 +85,7 @@ fn op() -> impl Strategy<Value = Op> {
         4 => any::<u8>().prop_map(Op::Written),
         6 => any::<u8>().prop_map(Op::Synced),
         1 => brokers().prop_map(Op::Isr),
-        1 => brokers().prop_map(Op::Propose),
+        1 => Just(Op::CheckFollowers),
         3 => (1..5i32, any::<u8>(), any::<bool>()).prop_map(|(from, part, stale)| Op::Fetched {
             from,
             part,
@@ -466,18 +466,23 @@ impl World {
                 self.isr = isr;
                 self.lead(false);
             }
-            Op::Propose(isr) => self.step(Input::IsrProposed {
-                partition_epoch: PartitionEpoch(self.partition_epoch),
-                isr: isr.into_iter().map(BrokerId).collect(),
+            Op::CheckFollowers => self.step(Input::CheckFollowers {
+                required: Some(self.replica.log_end()),
             }),
             Op::Fetched { from, part, stale } => {
                 let durable_end = self.part(self.replica.log_end(), part);
                 self.step(Input::FollowerFetched {
-                    from: BrokerId(from),
-                    leader_epoch: LeaderEpoch(self.epoch - i32::from(stale)),
-                    last_fetched_epoch: self.replica.epochs().epoch_at(Offset(durable_end.0 - 1)),
-                    fetch_offset: durable_end.position(),
-                    durable_end,
+                    follower: Follower {
+                        id: BrokerId(from),
+                        broker_epoch: 1,
+                        is_active: true,
+                    },
+                    at: FetchPosition {
+                        leader_epoch: LeaderEpoch(self.epoch - i32::from(stale)),
+                        log_start: self.replica.log_start(),
+                        log_end: durable_end,
+                        last_epoch: self.replica.epochs().epoch_at(Offset(durable_end.0 - 1)),
+                    },
                 });
             }
             Op::NextEpoch => self.lead(true),

@@ -34,6 +34,8 @@ transcripts! {
     expiry
     failed_append
     followers
+    following
+    isr_changes
     fences
     min_insync_replicas
     producer_epochs

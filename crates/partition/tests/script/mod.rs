@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use ottla_partition::{
-    Acks, Appended, BatchMeta, Control, Durability, Effect, EpochCache, EpochEntry, Fence, Input,
-    Isolation, LogState, Marker, Origin, ProducerState, Readable, Recovered, Replica,
-    ReplicaConfig, Role,
+    Acks, Appended, BatchMeta, Control, Cut, Durability, Effect, EpochCache, EpochEnd, EpochEntry,
+    Fence, FetchPosition, Follower, Input, Isolation, LeaderAnswer, LeaderOffsets, LogState,
+    Marker, Origin, ProducerState, Readable, Recovered, Replica, ReplicaConfig, Role,
 };
 use types::{
     BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionEpoch,
@@ -67,6 +67,30 @@ impl<'a> Args<'a> {
         self.opt(name).map(|epoch| LeaderEpoch(epoch as i32))
     }
 
+    fn fetch_position(&self) -> FetchPosition {
+        FetchPosition {
+            leader_epoch: LeaderEpoch(self.must("epoch") as i32),
+            log_start: Offset(self.or("start", 0)),
+            log_end: NextOffset(self.must("at")),
+            last_epoch: self.epoch("last"),
+        }
+    }
+
+    fn answer(&self) -> LeaderAnswer {
+        let log_start = Offset(self.or("leader-start", 0));
+        match self.epoch("diverging") {
+            Some(epoch) => LeaderAnswer::Diverging(EpochEnd {
+                epoch,
+                end: NextOffset(self.must("ends")),
+            }),
+            None if self.has("out-of-range") => LeaderAnswer::OutOfRange { log_start },
+            None => LeaderAnswer::Agreed(LeaderOffsets {
+                log_start,
+                high_watermark: NextOffset(self.must("hw")),
+            }),
+        }
+    }
+
     fn fence(&self) -> Fence {
         Fence(self.or("fence", 0) as u64)
     }
@@ -92,6 +116,13 @@ pub fn run(script: &str) -> String {
             "producers" => producers(&replica, &mut transcript),
             "read" => read(&replica, &args, &mut transcript),
             "epoch-end" => epoch_end(&replica, &args, &mut transcript),
+            "next-fetch" => match replica.fetch_position() {
+                Some(at) => {
+                    let last = at.last_epoch.unwrap_or(LeaderEpoch::NONE);
+                    writeln!(transcript, "at {} after epoch {last}", at.log_end).unwrap();
+                }
+                None => writeln!(transcript, "none").unwrap(),
+            },
             "owed" => match replica.owed_to_readers() {
                 Some(end) => writeln!(transcript, "readers wait for {end}").unwrap(),
                 None => writeln!(transcript, "nothing").unwrap(),
@@ -210,9 +241,11 @@ fn input(command: &str, args: &Args<'_>) -> Input {
             leader_epoch: LeaderEpoch(args.must("epoch") as i32),
             partition_epoch: PartitionEpoch(args.or("partition-epoch", 0) as i32),
         },
-        "propose-isr" => Input::IsrProposed {
+        "isr-change-failed" => Input::IsrChangeFailed {
             partition_epoch: PartitionEpoch(args.or("partition-epoch", 0) as i32),
-            isr: args.list("isr"),
+        },
+        "check-followers" => Input::CheckFollowers {
+            required: args.opt("required").map(NextOffset),
         },
         "stop" => Input::Stop,
         "append" => Input::Append {
@@ -286,11 +319,25 @@ fn input(command: &str, args: &Args<'_>) -> Input {
             producer_id_expiration_ms: args.or("expiration", 1000),
         },
         "fetched" => Input::FollowerFetched {
-            from: BrokerId(args.must("from") as i32),
-            leader_epoch: LeaderEpoch(args.must("epoch") as i32),
-            last_fetched_epoch: args.epoch("last"),
-            fetch_offset: Offset(args.must("at")),
-            durable_end: NextOffset(args.or("durable", args.must("at"))),
+            follower: Follower {
+                id: BrokerId(args.must("from") as i32),
+                broker_epoch: args.or("broker-epoch", 1),
+                is_active: !args.has("fenced"),
+            },
+            at: args.fetch_position(),
+        },
+        "answered" => Input::LeaderAnswered {
+            asked: args.fetch_position(),
+            answer: args.answer(),
+        },
+        "replicate" => Input::Replicate {
+            at: LogPosition {
+                leader_epoch: LeaderEpoch(args.must("epoch") as i32),
+                log_end: NextOffset(args.must("at")),
+            },
+            leader_epoch: LeaderEpoch(args.or("of", args.must("epoch")) as i32),
+            base_offset: Offset(args.or("base", args.must("at"))),
+            batch: batch(args),
         },
         "timed-out" => Input::TimedOut { token },
         "expire" => Input::ExpireProducers,
@@ -307,7 +354,11 @@ fn effect_text(effect: &Effect) -> String {
             aborted,
             ..
         } => {
-            let append = format!("append t={token} at {base_offset} in epoch {leader_epoch}");
+            let what = match *token {
+                u64::MAX => "copy".to_string(),
+                token => format!("append t={token}"),
+            };
+            let append = format!("{what} at {base_offset} in epoch {leader_epoch}");
             match aborted {
                 None => append,
                 Some(txn) => format!(
@@ -335,6 +386,17 @@ fn effect_text(effect: &Effect) -> String {
             let text = result.map_or_else(|error| error.to_string(), text);
             format!("reply t={token} {text}")
         }
+        Effect::ChangeIsr(change) => {
+            let staying: Vec<i32> = change.staying.iter().map(|id| id.0).collect();
+            match change.joining {
+                Some((id, epoch)) => {
+                    format!("propose {staying:?} and {id} of broker epoch {epoch}")
+                }
+                None => format!("propose {staying:?}"),
+            }
+        }
+        Effect::Cut(Cut::Truncate { to }) => format!("truncate to {to}"),
+        Effect::Cut(Cut::Restart { at }) => format!("restart at {at}"),
         Effect::WentOffline { reason } => format!("offline: {reason}"),
     }
 }
@@ -353,6 +415,7 @@ fn place(appended: &Appended) -> String {
 fn state(replica: &Replica, transcript: &mut String) {
     let role = match replica.role() {
         Role::Idle => "idle".to_string(),
+        Role::Cutting => "cutting".to_string(),
         Role::Leader => format!("leader of epoch {}", replica.leader_epoch()),
         Role::Follower { leader } => format!("follower of {leader}"),
         Role::Offline { .. } => "offline".to_string(),

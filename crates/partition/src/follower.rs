@@ -1,0 +1,213 @@
+//! The follower: copies the log of the leader.
+//!
+//! ```text
+//! fetch at the log end --> the logs agree  --> append, sync --> fetch again
+//!                      --> the logs differ --> cut the log  --> a new replica fetches again
+//! ```
+//!
+//! The offset of a fetch tells the leader what the follower has. So the follower fetches again only
+//! when its whole log is as safe as the topic's durability demands.
+//!
+//! **Source** KIP-101, KIP-279, KIP-320; the check of the last fetched epoch is from KIP-595.
+
+use types::{
+    BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionEpoch, mutant,
+};
+
+use crate::batch::BatchMeta;
+use crate::effect::{Cut, Effect};
+use crate::epoch_cache::EpochEnd;
+use crate::isr::InSync;
+use crate::replica::{Replica, Role};
+
+/// The token of appends that copy the leader. Nobody waits for them.
+const NO_TOKEN: u64 = u64::MAX;
+
+/// What a follower says about its log in a fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct FetchPosition {
+    /// The current leader epoch, as the follower knows it.
+    pub leader_epoch: LeaderEpoch,
+    pub log_start: Offset,
+    pub log_end: NextOffset,
+    /// The epoch of the last record. `None` if the log is empty.
+    pub last_epoch: Option<LeaderEpoch>,
+}
+
+impl FetchPosition {
+    /// A fetch that only reads. It does not say that the follower has the log before `from`.
+    #[must_use]
+    pub fn without_claim(leader_epoch: LeaderEpoch, from: NextOffset) -> FetchPosition {
+        FetchPosition {
+            leader_epoch,
+            log_start: Offset(-1),
+            log_end: from,
+            last_epoch: None,
+        }
+    }
+
+    pub(crate) fn is_claim(&self) -> bool {
+        self.log_start >= Offset(0)
+    }
+}
+
+/// The leader's answer to a fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum LeaderAnswer {
+    /// The logs agree. Each batch follows as [`Input::Replicate`](crate::Input::Replicate).
+    Agreed(LeaderOffsets),
+    Diverging(EpochEnd),
+    /// The leader's log does not contain the offset.
+    OutOfRange {
+        log_start: Offset,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LeaderOffsets {
+    pub log_start: Offset,
+    pub high_watermark: NextOffset,
+}
+
+impl Replica {
+    /// What to fetch next. `None` if this is no follower, or if it waits for its disk.
+    #[must_use]
+    pub fn fetch_position(&self) -> Option<FetchPosition> {
+        let is_held = self.held_end() == self.log_end || mutant!("OTT-i");
+        let is_ready = self.is_follower() && is_held && self.log_start >= self.log_start_asked;
+        is_ready.then(|| FetchPosition {
+            leader_epoch: self.leader_epoch,
+            log_start: self.log_start,
+            log_end: self.log_end,
+            last_epoch: self.last_epoch().filter(|_| !mutant!("REP-12")),
+        })
+    }
+
+    fn last_epoch(&self) -> Option<LeaderEpoch> {
+        self.log.epochs.epoch_at(Offset(self.log_end.0 - 1))
+    }
+
+    fn is_empty(&self) -> bool {
+        !self.log_start.is_before(self.log_end)
+    }
+
+    pub(crate) fn become_follower(
+        &mut self,
+        leader: BrokerId,
+        leader_epoch: LeaderEpoch,
+        partition_epoch: PartitionEpoch,
+        out: &mut Vec<Effect>,
+    ) {
+        if self.has_ended() || (leader_epoch, partition_epoch) <= self.registration() {
+            return;
+        }
+        if leader_epoch != self.leader_epoch {
+            self.agreed = None;
+        }
+        self.role = Role::Follower { leader };
+        self.leader_epoch = leader_epoch;
+        self.partition_epoch = partition_epoch;
+        self.in_sync = InSync::default();
+        // It may have led an epoch without records.
+        (self.log.epochs).truncate_from_end(self.log_end, self.log_end);
+        // The new leader may have these batches, so the error must leave the outcome open.
+        let error = match mutant!("OTT-m") {
+            true => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            false => ErrorCode::REQUEST_TIMED_OUT,
+        };
+        self.waiting.refuse_all(error, out);
+        self.want_sync(out);
+        if mutant!("REP-01") && self.high_watermark < self.log_end {
+            self.cut(self.high_watermark, out);
+        }
+    }
+
+    pub(crate) fn leader_answered(
+        &mut self,
+        asked: FetchPosition,
+        answer: LeaderAnswer,
+        out: &mut Vec<Effect>,
+    ) {
+        let is_current = self.fetch_position() == Some(asked);
+        if !(is_current || mutant!("REP-08") && self.is_follower()) {
+            return;
+        }
+        match answer {
+            LeaderAnswer::Agreed(offsets) => {
+                self.agreed = Some(offsets);
+                self.follow_offsets(out);
+            }
+            LeaderAnswer::Diverging(leader) => {
+                let own = self.log.epochs.end_offset_for(leader.epoch, self.log_end);
+                let to = own.map_or(leader.end, |own| own.end.min(leader.end));
+                if (NextOffset(0)..self.log_end).contains(&to) {
+                    self.cut(to, out);
+                }
+            }
+            LeaderAnswer::OutOfRange { log_start } => {
+                // An empty log can end after the leader's, if the election was unclean.
+                let is_useless = self.log_end.position() < log_start || self.is_empty();
+                let is_news = log_start >= Offset(0) && log_start != self.log_start;
+                if is_useless && is_news && !mutant!("REP-29") {
+                    self.end_with(Cut::Restart { at: log_start }, out);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn replicate(
+        &mut self,
+        now: Mono,
+        at: LogPosition,
+        (leader_epoch, base_offset): (LeaderEpoch, Offset),
+        batch: &BatchMeta,
+        out: &mut Vec<Effect>,
+    ) {
+        let is_next = self.is_follower() && at == self.position();
+        let Some(leader) = self.agreed.filter(|_| is_next) else {
+            return;
+        };
+        let epochs = self.last_epoch().unwrap_or(LeaderEpoch::NONE)..=self.leader_epoch;
+        if !epochs.contains(&leader_epoch) || !batch.fits_at(base_offset) {
+            return;
+        }
+        // The leader's log can start inside its first batch.
+        let start = base_offset.min(leader.log_start);
+        if base_offset.is_before(self.log_end) {
+            self.cut(base_offset.end_before(), out);
+        } else if self.log_end.position() < start {
+            self.end_with(Cut::Restart { at: start }, out);
+        } else {
+            self.place(now, NO_TOKEN, leader_epoch, base_offset, batch, out);
+            self.want_sync(out);
+        }
+    }
+
+    /// Takes over the leader's high watermark and log start, as far as this log has the records.
+    pub(crate) fn follow_offsets(&mut self, out: &mut Vec<Effect>) {
+        let Some(leader) = self.agreed.filter(|_| self.is_follower()) else {
+            return;
+        };
+        self.commit(leader.high_watermark.min(self.held_end()), out);
+        self.move_log_start(leader.log_start.min(self.high_watermark.position()), out);
+    }
+
+    fn cut(&mut self, to: NextOffset, out: &mut Vec<Effect>) {
+        if to < self.high_watermark {
+            tracing::warn!(
+                partition = ?self.config.partition, from = to.0, to = self.high_watermark.0,
+                "committed records are dropped, because the leader does not have them"
+            );
+        }
+        let cut = match to.position() < self.log_start {
+            true => Cut::Restart { at: to.position() },
+            false => Cut::Truncate { to },
+        };
+        self.end_with(cut, out);
+    }
+
+    fn end_with(&mut self, cut: Cut, out: &mut Vec<Effect>) {
+        self.role = Role::Cutting;
+        out.push(Effect::Cut(cut));
+    }
+}

@@ -1,0 +1,197 @@
+//! The leader's view of its followers: what they have, and who belongs in the ISR.
+//!
+//! The controller owns the ISR. The leader proposes changes, and learns the result only from the
+//! metadata. A proposal is valid for one partition epoch, and the controller can accept it at any
+//! time during that epoch. So until the next partition epoch, the high watermark waits for every
+//! replica that is in the ISR or was proposed for it (KIP-497).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset, PartitionEpoch, mutant};
+
+use crate::effect::Effect;
+use crate::follower::FetchPosition;
+use crate::read::{Isolation, Readable};
+use crate::replica::Replica;
+
+/// The sender of a fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Follower {
+    pub id: BrokerId,
+    pub broker_epoch: i64,
+    /// Whether the metadata has this broker epoch, neither fenced nor shutting down (KIP-841).
+    pub is_active: bool,
+}
+
+/// A request to the controller (AlterPartition).
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct IsrChange {
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: PartitionEpoch,
+    /// The members that stay.
+    pub staying: Vec<BrokerId>,
+    /// A new member, with the broker epoch in which it has caught up (KIP-903).
+    pub joining: Option<(BrokerId, i64)>,
+}
+
+/// What the last fetch of a follower showed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Progress {
+    broker_epoch: i64,
+    log_start: Offset,
+    log_end: NextOffset,
+    /// Outside the ISR: the leader's log end at the time of the fetch.
+    aim: Option<NextOffset>,
+    /// It is outside the ISR, but only one fetch behind. The high watermark waits for it, because
+    /// under steady load it could never reach a moving high watermark.
+    is_close: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct InSync {
+    /// The ISR of the latest partition epoch.
+    pub(crate) isr: BTreeSet<BrokerId>,
+    pub(crate) replicas: BTreeSet<BrokerId>,
+    /// Whether a change was proposed in this partition epoch.
+    pub(crate) is_changing: bool,
+    /// The replica that was proposed as a new member in this partition epoch.
+    pub(crate) joining: Option<BrokerId>,
+    /// Followers that have not fetched in this leader epoch are missing.
+    pub(crate) followers: BTreeMap<BrokerId, Progress>,
+    /// Followers whose logs end before this offset lag too much.
+    pub(crate) required: Option<NextOffset>,
+}
+
+impl InSync {
+    /// The followers that the controller can elect. `None` stands for one that has not fetched.
+    fn electable(&self, me: BrokerId) -> impl Iterator<Item = Option<&Progress>> {
+        let joining = self.joining.iter().filter(|_| !mutant!("REP-15"));
+        let others = self.isr.iter().chain(joining).filter(move |id| **id != me);
+        others.map(|id| self.followers.get(id))
+    }
+
+    /// The offset up to which all replicas that count have the log.
+    pub(crate) fn held_by_all(&self, me: BrokerId, own_end: NextOffset) -> Option<NextOffset> {
+        let close = self.followers.values().filter(|follower| follower.is_close);
+        let mut all = self.electable(me).chain(close.map(Some));
+        all.try_fold(own_end, |held, follower| Some(held.min(follower?.log_end)))
+    }
+
+    /// The offset before which all replicas in the ISR have deleted the log.
+    pub(crate) fn low_watermark(&self, me: BrokerId, own_start: Offset) -> Option<Offset> {
+        let mut all = self.electable(me);
+        all.try_fold(own_start, |low, it| Some(low.min(it?.log_start)))
+    }
+
+    fn lags(&self, id: BrokerId) -> bool {
+        self.followers.get(&id).map(|follower| follower.log_end) < self.required
+    }
+}
+
+impl Replica {
+    /// Whether the ISR is large enough for `min.insync.replicas`. As in Kafka, the number of
+    /// replicas is sufficient.
+    #[must_use]
+    pub fn has_min_isr(&self) -> bool {
+        let wanted = usize::try_from(self.config.min_insync_replicas).unwrap_or(0);
+        self.in_sync.isr.len() >= wanted.min(self.in_sync.replicas.len())
+    }
+
+    /// The followers in the ISR from which a consumer can read at `offset` (KIP-392).
+    pub fn followers_with(&self, offset: Offset) -> impl Iterator<Item = BrokerId> {
+        let has_it = move |it: &Progress| (it.log_start..=it.log_end.position()).contains(&offset);
+        let isr = self.in_sync.isr.iter().copied();
+        isr.filter(move |id| self.in_sync.followers.get(id).is_some_and(has_it))
+    }
+
+    pub(crate) fn follower_fetched(
+        &mut self,
+        follower: Follower,
+        at: FetchPosition,
+        out: &mut Vec<Effect>,
+    ) {
+        let before = self.in_sync.followers.get(&follower.id).copied();
+        let is_old_process = before.is_some_and(|it| follower.broker_epoch < it.broker_epoch);
+        if is_old_process || !at.is_claim() || !self.counts(follower.id, &at) {
+            return;
+        }
+        let is_outside = !self.in_sync.isr.contains(&follower.id);
+        let may_join = is_outside && (follower.is_active || mutant!("REP-21"));
+        let aim = before.and_then(|before| before.aim);
+        let progress = Progress {
+            broker_epoch: follower.broker_epoch,
+            log_start: at.log_start,
+            log_end: at.log_end,
+            aim: is_outside.then_some(self.log_end),
+            is_close: may_join && aim.is_some_and(|aim| aim <= at.log_end),
+        };
+        self.in_sync.followers.insert(follower.id, progress);
+        if may_join && !self.in_sync.is_changing && self.has_caught_up(follower.id, &at) {
+            self.in_sync.joining = Some(follower.id);
+            self.propose(Some((follower.id, follower.broker_epoch)), out);
+        }
+        self.advance_high_watermark(out);
+        self.answer_deleted(out);
+    }
+
+    /// Whether a fetch comes from a replica of this epoch whose log agrees with this one.
+    fn counts(&self, id: BrokerId, at: &FetchPosition) -> bool {
+        let epoch_is_current = at.leader_epoch == self.leader_epoch || mutant!("REP-04");
+        let from = at.log_end.position();
+        let agrees = match self.readable(Isolation::LogEnd, None, at.last_epoch, from) {
+            Ok(Readable::UpTo(_)) => true,
+            Ok(Readable::Diverging(_)) => mutant!("REP-10"),
+            Err(_) => false,
+        };
+        epoch_is_current && agrees && id != self.config.me && self.in_sync.replicas.contains(&id)
+    }
+
+    fn has_caught_up(&self, id: BrokerId, at: &FetchPosition) -> bool {
+        // An earlier leader may have committed everything before the start of this epoch.
+        let has_older = at.log_end >= self.epoch_start || mutant!("REP-05");
+        let has_committed = at.log_end >= self.high_watermark || mutant!("REP-45");
+        // Records before the leader's log start could not be compared.
+        let is_compared = at.log_start >= self.log_start;
+        has_older && has_committed && is_compared && !self.in_sync.lags(id)
+    }
+
+    pub(crate) fn check_followers(&mut self, required: Option<NextOffset>, out: &mut Vec<Effect>) {
+        if !self.is_leader() {
+            return;
+        }
+        self.in_sync.required = required;
+        for follower in self.in_sync.followers.values_mut() {
+            follower.is_close = false;
+        }
+        if !self.in_sync.is_changing && self.staying().count() < self.in_sync.isr.len() {
+            self.propose(None, out);
+        }
+        self.advance_high_watermark(out);
+    }
+
+    /// The failed request may still reach the controller. Only a new partition epoch ends that
+    /// doubt, so the leader proposes a change that the controller has no reason to refuse.
+    pub(crate) fn isr_change_failed(&mut self, epoch: PartitionEpoch, out: &mut Vec<Effect>) {
+        if self.is_leader() && epoch == self.partition_epoch && self.in_sync.is_changing {
+            if mutant!("REP-16") {
+                self.in_sync.joining = None;
+            }
+            self.propose(None, out);
+        }
+    }
+
+    fn staying(&self) -> impl Iterator<Item = BrokerId> {
+        let isr = self.in_sync.isr.iter().copied();
+        isr.filter(|id| *id == self.config.me || !self.in_sync.lags(*id))
+    }
+
+    fn propose(&mut self, joining: Option<(BrokerId, i64)>, out: &mut Vec<Effect>) {
+        self.in_sync.is_changing = true;
+        out.push(Effect::ChangeIsr(IsrChange {
+            leader_epoch: self.leader_epoch,
+            partition_epoch: self.partition_epoch,
+            staying: self.staying().collect(),
+            joining,
+        }));
+    }
+}
