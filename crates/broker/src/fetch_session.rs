@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use protocol::Str;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use types::{ErrorCode, Uuid};
 
 /// Sessions of one connection. Clients have one; whoever opens more loses the one that was not used for longest, and
@@ -25,6 +25,9 @@ pub(crate) struct Wanted {
     pub bytes_max: i32,
     pub current_leader_epoch: i32,
     pub last_fetched_epoch: i32,
+    /// The log start and the high watermark of a follower.
+    pub log_start: i64,
+    pub high_watermark: i64,
 }
 
 /// A partition's identity within a session: by id or by name, whichever the client speaks.
@@ -94,6 +97,8 @@ pub(crate) struct Sessions {
     slots: Slots,
     /// By id, the one that was used last at the end.
     open: Vec<(i32, Arc<Mutex<Session>>)>,
+    /// Dropping this ends the wait of the connection's last fetch, if a follower has sent it.
+    pub parked: Option<oneshot::Sender<()>>,
 }
 
 /// How a fetch is to be answered.
@@ -111,7 +116,8 @@ pub(crate) enum Kind {
 pub(crate) struct Answered {
     pub error: ErrorCode,
     pub has_records: bool,
-    pub diverging: bool,
+    /// Whether it tells the reader to do something else: to truncate, or to ask another replica.
+    pub redirects: bool,
     pub high_watermark: i64,
     pub log_start: i64,
 }
@@ -122,6 +128,7 @@ impl Sessions {
         Sessions {
             slots,
             open: Vec::new(),
+            parked: None,
         }
     }
 
@@ -241,6 +248,9 @@ impl Session {
     fn want(&mut self, mut wanted: Wanted) {
         if let Some(cached) = self.partitions.get_mut(&Key::of(&wanted)) {
             wanted.topic = cached.wanted.topic.clone();
+            if wanted.current_leader_epoch != cached.wanted.current_leader_epoch {
+                cached.high_watermark = -1;
+            }
             cached.wanted = wanted;
             return;
         }
@@ -292,12 +302,15 @@ impl Session {
         let Some(cached) = self.partitions.get_mut(&key) else {
             return false;
         };
-        let mut must = answered.has_records || answered.diverging;
+        let mut must = answered.has_records;
         must |= cached.high_watermark != answered.high_watermark;
+        // A follower is told the offsets until it has taken them over.
+        must |= wanted.high_watermark < answered.high_watermark;
+        must |= (0..answered.log_start).contains(&wanted.log_start);
         must |= cached.log_start != answered.log_start;
         cached.high_watermark = answered.high_watermark;
         cached.log_start = answered.log_start;
-        if !answered.error.is_none() {
+        if !answered.error.is_none() || answered.redirects {
             // So that the first good answer after the error is sent, whatever it says.
             cached.high_watermark = -1;
             must = true;
@@ -325,6 +338,8 @@ mod tests {
             bytes_max: 100,
             current_leader_epoch: -1,
             last_fetched_epoch: -1,
+            log_start: -1,
+            high_watermark: i64::MAX,
         }
     }
 
@@ -332,7 +347,7 @@ mod tests {
         Answered {
             error: ErrorCode::NONE,
             has_records: false,
-            diverging: false,
+            redirects: false,
             high_watermark,
             log_start: 0,
         }

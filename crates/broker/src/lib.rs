@@ -11,6 +11,7 @@
 //! | `api` | one file for each API |
 //! | `fetch_session` | incremental fetches |
 //! | `shard` | owns partitions with their replicas, logs and coordinators |
+//! | `replication`, `link` | fetches from other brokers, and ISR changes |
 //! | `log_driver` | writes and syncs a log for its owner |
 //! | `quorum`, `publish` | the metadata log and its controller; publish metadata to the node |
 //!
@@ -43,6 +44,7 @@ mod policy;
 mod producer_ids;
 
 mod log_driver;
+mod replication;
 mod shard;
 
 mod publish;

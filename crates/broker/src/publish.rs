@@ -27,6 +27,8 @@ impl<D: Disk> Publisher<D> {
         let delta = Delta::between(&self.image.borrow().clone(), &new);
         for change in delta.replicas_of(new.node_id()) {
             match change {
+                ReplicaChange::Remove(it)
+                    if types::mutant!("OTT-a") && new.topic_by_id(it.topic_id).is_some() => {}
                 ReplicaChange::Remove(partition) => {
                     self.tell(&partition, ShardMessage::Delete(partition)).await;
                 }
@@ -42,11 +44,7 @@ impl<D: Disk> Publisher<D> {
                     let install = Install {
                         partition,
                         topic: topic.name.clone(),
-                        leader: registration.leader,
-                        leader_epoch: registration.leader_epoch,
-                        partition_epoch: registration.partition_epoch,
-                        replicas: registration.replicas.clone(),
-                        isr: registration.isr.clone(),
+                        registration,
                         config: topic.config.clone(),
                     };
                     self.tell(&partition, ShardMessage::Install(install)).await;

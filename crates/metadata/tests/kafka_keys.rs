@@ -82,6 +82,10 @@ fn every_key_of_kafka_is_there_as_it_is_there() {
         match name {
             // Kafka's default is a temporary directory.
             "log.dir" => kafka[2] = "data".to_owned(),
+            // Ottla cannot load other classes.
+            "replica.selector.class" => {
+                kafka[3] = "[org.apache.kafka.common.replica.RackAwareReplicaSelector]".to_owned()
+            }
             // Kafka describes these ranges in other words, or not at all.
             "authorizer.class.name" => kafka[3] = String::new(),
             "controller.quorum.voters" | "controller.quorum.bootstrap.servers" => {

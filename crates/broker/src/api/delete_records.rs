@@ -3,10 +3,10 @@
 use env::Env;
 use protocol::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use protocol::{DeleteRecordsRequest, DeleteRecordsResponse};
-use types::{ErrorCode, PartitionIndex, TopicPartition};
+use tokio::sync::oneshot;
+use types::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 
 use super::Call;
-use super::ask_owners::ask_owners;
 use crate::answer::Reply;
 use crate::shard::{DeleteRecords, ShardMessage};
 
@@ -37,33 +37,38 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteRecordsRequ
                     result.error_code = ErrorCode::POLICY_VIOLATION.0;
                 }
                 Some(found) => {
+                    let (reply, answer) = oneshot::channel();
                     orders.push(DeleteRecords {
-                        index: places.len(),
                         partition: TopicPartition {
                             topic_id: found.id,
                             partition: PartitionIndex(index),
                         },
-                        before: partition.offset,
+                        before: Offset(partition.offset),
+                        timeout_ms: request.timeout_ms,
+                        reply,
                     });
-                    places.push((response.topics.len(), out.partitions.len()));
+                    places.push((response.topics.len(), out.partitions.len(), answer));
                 }
             }
             out.partitions.push(result);
         }
         response.topics.push(out);
     }
-    let key = |order: &DeleteRecords| (order.partition, order.index);
-    let asked = ask_owners(call.context, orders, key, ShardMessage::DeleteRecords).await;
+    for (shard, orders) in call.context.by_shard(orders, |order| order.partition) {
+        // If the shard has stopped, the message is dropped, and the reply channels with it.
+        let _ = call.context.shards[shard]
+            .send(ShardMessage::DeleteRecords(orders))
+            .await;
+    }
     call.to.later(async move {
-        for (index, answer) in asked.answers(|answer| answer.index).await {
-            let (topic, partition) = places[index];
+        for (topic, partition, answer) in places {
             let out = &mut response.topics[topic].partitions[partition];
-            match answer {
-                None => out.error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER.0,
-                Some(answer) => {
-                    out.error_code = answer.error.0;
-                    out.low_watermark = answer.low_watermark;
-                }
+            match answer
+                .await
+                .unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))
+            {
+                Ok(low_watermark) => out.low_watermark = low_watermark.0,
+                Err(error) => out.error_code = error.0,
             }
         }
         response

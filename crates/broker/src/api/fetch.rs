@@ -8,9 +8,11 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use env::{Clock, Disk, Entropy, Env};
+use partition::Follower;
 use protocol::fetch_request::FetchTopic;
 use protocol::fetch_response::{
-    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, PartitionData,
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
+    PartitionData,
 };
 use protocol::{FetchRequest, FetchResponse, Records, Str};
 use rand_core::Rng;
@@ -18,13 +20,16 @@ use storage::ReadAhead;
 use storage::error::ReadError;
 use storage::read::{ReadPlan, ReadResult};
 use storage::transactions::AbortedPlan;
-use types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
+use tokio::sync::oneshot;
+use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
 
 use self::long_poll::Poll;
 use super::Call;
+use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
+use crate::context::Context;
 use crate::fetch_session::{Answered, Kind, Wanted};
-use crate::shard::{FetchAnswer, Isolation, ShardMessage, read_error};
+use crate::shard::{FetchAnswer, Isolation, Reader, ShardMessage, read_error};
 
 /// How long unused read-ahead data stays in memory, at least.
 const IDLE_MS: i64 = 5_000;
@@ -33,7 +38,11 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     let version = call.to.version;
     let uses_topic_ids = version >= 13;
     let arrived = call.context.env.clock().mono();
-    let wanted = wanted(std::mem::take(&mut request.topics));
+    let reader = reader(call.context, &request);
+    let is_follower = matches!(reader, Reader::Follower(_));
+    let (parked, superseded) = is_follower.then(oneshot::channel).unzip();
+    call.peer.sessions.parked = parked;
+    let wanted = wanted(std::mem::take(&mut request.topics), is_follower);
     let forgotten: Vec<(Str, Uuid, i32)> = request
         .forgotten_topics_data
         .iter()
@@ -78,11 +87,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     let poll = Poll {
         context: call.context.clone(),
         version,
-        isolation: match request.isolation_level {
-            1 => Isolation::Committed,
-            _ => Isolation::Uncommitted,
-        },
-        is_replica: request.replica_id >= 0 || request.replica_state.replica_id >= 0,
+        listener: call.peer.listener,
+        reader,
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
         bytes_max: usize::try_from(request.max_bytes)
             .unwrap_or(0)
@@ -94,12 +100,31 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     };
     let to = call.to;
     Reply::InTurn(Box::pin(async move {
-        let (answers, held) = poll.run().await;
-        match to.frame(&respond(kind, answers)) {
+        let (response, held) = poll.run(kind, superseded).await;
+        match to.frame(&response) {
             Outcome::Frame(chunks) => Outcome::Held(chunks, held),
             other => other,
         }
     }))
+}
+
+fn reader<E: Env>(context: &Context<E>, request: &FetchRequest) -> Reader {
+    let id = BrokerId(request.replica_id.max(request.replica_state.replica_id));
+    if id.0 < 0 {
+        let isolation = match request.isolation_level {
+            1 => Isolation::Committed,
+            _ => Isolation::Uncommitted,
+        };
+        let rack = request.rack_id.clone();
+        return Reader::Consumer { isolation, rack };
+    }
+    let (image, broker_epoch) = (context.image(), request.replica_state.replica_epoch);
+    let broker = image.broker(id).filter(|it| it.epoch == broker_epoch);
+    Reader::Follower(Follower {
+        id,
+        broker_epoch,
+        is_active: broker.is_some_and(|broker| broker.is_active()),
+    })
 }
 
 /// Frees unused read-ahead data from time to time.
@@ -112,11 +137,15 @@ pub(crate) async fn forget_idle<E: Env>(env: E, ahead: ReadAhead<E::Disk>) {
 }
 
 /// The partitions of a request. If it names a partition repeatedly, the last time counts, as in Kafka.
-fn wanted(topics: Vec<FetchTopic>) -> Vec<Wanted> {
+fn wanted(topics: Vec<FetchTopic>, is_follower: bool) -> Vec<Wanted> {
     let mut all = Vec::new();
     let mut places = BTreeMap::new();
     for topic in &topics {
         for partition in &topic.partitions {
+            let (log_start, high_watermark) = match is_follower {
+                true => (partition.log_start_offset, partition.high_watermark),
+                false => (-1, i64::MAX),
+            };
             let wanted = Wanted {
                 topic: topic.topic.clone(),
                 topic_id: topic.topic_id,
@@ -125,6 +154,8 @@ fn wanted(topics: Vec<FetchTopic>) -> Vec<Wanted> {
                 bytes_max: partition.partition_max_bytes,
                 current_leader_epoch: partition.current_leader_epoch,
                 last_fetched_epoch: partition.last_fetched_epoch,
+                log_start,
+                high_watermark,
             };
             match places.entry((partition.partition, topic.topic_id, &topic.topic)) {
                 Entry::Occupied(place) => all[*place.get()] = wanted,
@@ -160,23 +191,15 @@ impl<E: Env> Poll<E> {
         })
     }
 
-    /// The current leader, for a client that must ask another broker (KIP-951).
-    fn current_leader(&self, wanted: &Wanted) -> LeaderIdAndEpoch {
-        let image = self.context.image();
-        let topic = if self.version >= 13 {
-            image.topic_by_id(wanted.topic_id)
-        } else {
-            image.topic(&wanted.topic)
-        };
-        topic
-            .and_then(|topic| topic.partitions.get(&wanted.partition))
-            .map_or_else(LeaderIdAndEpoch::default, |registration| LeaderIdAndEpoch {
-                leader_id: registration.leader.0,
-                leader_epoch: registration.leader_epoch.0,
-            })
-    }
-
-    async fn read(self, answers: Vec<FetchAnswer<E::Disk>>) -> Vec<(Wanted, PartitionData)> {
+    async fn read(self, kind: Kind, answers: Vec<FetchAnswer<E::Disk>>) -> FetchResponse {
+        let mut hints = LeaderHints::new(&self.context, self.listener);
+        let reads_committed = matches!(
+            self.reader,
+            Reader::Consumer {
+                isolation: Isolation::Committed,
+                ..
+            }
+        );
         let mut out = Vec::with_capacity(answers.len());
         for answer in answers {
             let wanted = self.wanted[answer.index].clone();
@@ -186,7 +209,7 @@ impl<E: Env> Poll<E> {
                 high_watermark: answer.high_watermark.0,
                 last_stable_offset: answer.last_stable_offset.0,
                 log_start_offset: answer.log_start.0,
-                preferred_read_replica: -1,
+                preferred_read_replica: answer.preferred_replica.map_or(-1, |id| id.0),
                 records: Some(Records::default()),
                 ..Default::default()
             };
@@ -196,12 +219,15 @@ impl<E: Env> Poll<E> {
                     end_offset: end.0,
                 };
             }
-            let moved = [
-                ErrorCode::FENCED_LEADER_EPOCH,
-                ErrorCode::NOT_LEADER_OR_FOLLOWER,
-            ];
-            if self.version >= 16 && moved.contains(&answer.error) {
-                data.current_leader = self.current_leader(&wanted);
+            if self.version >= 16
+                && !answer.error.is_none()
+                && let Some(partition) = self.partition_of(&wanted)
+                && let Some((id, epoch)) = hints.after(answer.error, partition)
+            {
+                data.current_leader = LeaderIdAndEpoch {
+                    leader_id: id.0,
+                    leader_epoch: epoch.0,
+                };
             }
             // `null` with `read_uncommitted`, a list with `read_committed` and for unknown topics
             // and partitions.
@@ -210,8 +236,7 @@ impl<E: Env> Poll<E> {
                 ErrorCode::UNKNOWN_TOPIC_ID,
             ]
             .contains(&answer.error);
-            data.aborted_transactions =
-                (failed || self.isolation == Isolation::Committed).then(Vec::new);
+            data.aborted_transactions = (failed || reads_committed).then(Vec::new);
             if let Some(plan) = answer.plan {
                 match read_with_aborted(plan, answer.aborted, &self.context.read_ahead).await {
                     Ok((read, aborted)) => {
@@ -220,27 +245,47 @@ impl<E: Env> Poll<E> {
                             *list = aborted;
                         }
                     }
-                    // The segment was compacted meanwhile. The next request finds the new one.
-                    Err(ReadError::Replaced) => {}
+                    // The segment was compacted, cut or deleted meanwhile. The next request finds out.
+                    Err(ReadError::Replaced | ReadError::Gone) => {}
                     Err(error) => {
                         tracing::error!(
                             topic = self.topic_name(&wanted), partition = wanted.partition, %error,
                             "a read failed"
                         );
-                        if let ReadError::Faulty { from, to, .. } = error
-                            && let Some(partition) = self.partition_of(&wanted)
-                        {
+                        if let Some(partition) = self.partition_of(&wanted) {
                             let shard = self.context.shard_of(&partition);
-                            let found = ShardMessage::Faulty(partition, from, to);
+                            let found = ShardMessage::ReadFailed(partition, error.clone());
                             let _ = self.context.shards[shard].send(found).await;
                         }
                         data.error_code = read_error(&error).0;
                     }
                 }
             }
+            if data.error_code == ErrorCode::CORRUPT_MESSAGE.0 && self.has_other_copy(&wanted) {
+                // Consumers give up after a corrupt message. Here another replica will take over.
+                data.error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
+            }
             out.push((wanted, data));
         }
-        out
+        let nodes = hints.nodes.into_iter().map(|(node_id, node)| NodeEndpoint {
+            node_id,
+            host: node.host,
+            port: node.port,
+            rack: node.rack,
+        });
+        FetchResponse {
+            node_endpoints: nodes.collect(),
+            ..respond(kind, out)
+        }
+    }
+
+    fn has_other_copy(&self, wanted: &Wanted) -> bool {
+        let image = self.context.image();
+        let topic = self
+            .partition_of(wanted)
+            .and_then(|it| image.topic_by_id(it.topic_id));
+        let registration = topic.and_then(|topic| topic.partition(wanted.partition));
+        registration.is_some_and(|it| it.isr.iter().any(|id| *id != image.node_id()))
     }
 }
 
@@ -283,7 +328,7 @@ fn respond(kind: Kind, answers: Vec<(Wanted, PartitionData)>) -> FetchResponse {
                     .records
                     .as_ref()
                     .is_some_and(|records| !records.is_empty()),
-                diverging: data.diverging_epoch.epoch >= 0,
+                redirects: data.diverging_epoch.epoch >= 0 || data.preferred_read_replica >= 0,
                 high_watermark: data.high_watermark,
                 log_start: data.log_start_offset,
             };

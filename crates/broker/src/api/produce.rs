@@ -4,28 +4,28 @@
 //! (`records::validate`) and then by the replica that leads the partition. Nothing is copied: the batch is
 //! a slice of the request's frame until it lands in the log's tail buffer.
 //!
-//! The room before: `dispatch`. The rooms after: `records/validate`, `shard`.
+//! The module before: `dispatch`. The modules after: `records/validate`, `shard`.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use env::{Clock, Env};
-use futures_util::future::join_all;
 use metadata::TopicImage;
 use partition::Acks;
 use protocol::produce_response::{
-    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    TopicProduceResponse,
 };
 use protocol::{ProduceRequest, ProduceResponse, Str};
 use tokio::sync::oneshot;
-use types::{ErrorCode, PartitionIndex, TimestampMs, TopicPartition};
+use types::{ErrorCode, PartitionIndex, TopicPartition};
 
 use super::Call;
+use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
 use crate::policy;
 use crate::rejections::{Closing, Reason};
-use crate::shard::{Produce, ProduceAnswer, ShardMessage};
+use crate::shard::{Produce, Produced, ShardMessage};
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -> Reply {
     let context = call.context;
@@ -38,9 +38,10 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
     };
     let now = context.env.clock().wall();
     let mut response = ProduceResponse::default();
-    let mut accepted: Vec<(TopicPartition, records::Validated)> = Vec::new();
-    // Where the answer of each accepted batch goes.
-    let mut places: BTreeMap<TopicPartition, (usize, usize)> = BTreeMap::new();
+    let held = Arc::new(call.held.take());
+    let (mut accepted, mut named) = (Vec::new(), BTreeSet::new());
+    // The result of each accepted batch, and its place in the response.
+    let mut waiting = Vec::new();
     for topic_data in request.topic_data {
         let topic = if call.to.version >= 13 {
             image.topic_by_id(topic_data.topic_id)
@@ -62,19 +63,25 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
             };
             let judged = judge(&call, topic, data.index, data.records, acks, now);
             match judged {
+                // The same partition twice: the first is served, the second refused.
+                Ok((partition, _)) if !named.insert(partition) => {
+                    out.error_code = ErrorCode::INVALID_REQUEST.0
+                }
                 Ok((partition, batch)) => {
                     let place = (
                         response.responses.len(),
                         topic_response.partition_responses.len(),
                     );
-                    match places.entry(partition) {
-                        // The same partition twice: the first is served, the second refused.
-                        Entry::Occupied(_) => out.error_code = ErrorCode::INVALID_REQUEST.0,
-                        Entry::Vacant(entry) => {
-                            entry.insert(place);
-                            accepted.push((partition, batch));
-                        }
-                    }
+                    let (reply, result) = oneshot::channel();
+                    waiting.push((partition, place, result));
+                    accepted.push(Produce {
+                        partition,
+                        batch,
+                        acks: acks.expect("batches are accepted only with valid acks"),
+                        timeout_ms: request.timeout_ms,
+                        held: held.clone(),
+                        reply,
+                    });
                 }
                 Err(refusal) => {
                     out.error_code = refusal.code.0;
@@ -95,42 +102,50 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
             response.responses.push(topic_response);
         }
     }
-    let held = Arc::new(call.held.take());
-    let mut waiting = Vec::new();
-    for (shard, batches) in context.by_shard(accepted, |(partition, _)| *partition) {
-        let (reply, answers) = oneshot::channel();
-        let partitions: Vec<TopicPartition> = batches.iter().map(|(p, _)| *p).collect();
-        let message = ShardMessage::Produce(Produce {
-            acks: acks.expect("batches are accepted only with valid acks"),
-            timeout_ms: request.timeout_ms,
-            batches,
-            held: held.clone(),
-            reply,
-        });
-        let is_taken = context.shards[shard].send(message).await.is_ok();
-        waiting.push(async move { (partitions, is_taken, answers.await.ok()) });
+    for (shard, batches) in context.by_shard(accepted, |it| it.partition) {
+        match context.shards[shard].reserve().await {
+            Ok(place) => place.send(ShardMessage::Produce(batches)),
+            Err(_) => {
+                for batch in batches {
+                    batch.refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+                }
+            }
+        }
     }
-    let to = call.to;
+    let (to, context, listener) = (call.to, context.clone(), call.peer.listener);
     let finish = async move {
         // The answer's names lie in the request's frame.
         let _held = held;
-        for (partitions, is_taken, answers) in join_all(waiting).await {
-            let Some(answers) = came_of(partitions, is_taken, answers) else {
+        let mut hints = LeaderHints::new(&context, listener);
+        for (partition, place, result) in waiting {
+            // Only a connection that ends says neither that the batch is appended nor that it is not.
+            let Ok(result) = result.await else {
                 let why = "a shard is gone, and nobody knows what became of a batch";
                 return Outcome::Close(Closing::internal(why));
             };
-            for answer in answers {
-                let mut place = places.get(&answer.partition);
-                if types::mutant!("WIR-07") {
-                    place = places.values().next();
-                }
-                let (topic, partition) = *place.expect("only what was asked for is answered");
-                place_answer(
-                    &mut response.responses[topic].partition_responses[partition],
-                    answer,
-                );
+            let (topic, index) = if types::mutant!("WIR-07") {
+                (0, 0)
+            } else {
+                place
+            };
+            let out = &mut response.responses[topic].partition_responses[index];
+            place_result(out, result);
+            if to.version >= 10
+                && let Some((id, epoch)) = hints.after(ErrorCode(out.error_code), partition)
+            {
+                out.current_leader = LeaderIdAndEpoch {
+                    leader_id: id.0,
+                    leader_epoch: epoch.0,
+                };
             }
         }
+        let nodes = hints.nodes.into_iter().map(|(node_id, node)| NodeEndpoint {
+            node_id,
+            host: node.host,
+            port: node.port,
+            rack: node.rack,
+        });
+        response.node_endpoints = nodes.collect();
         if acks == Some(Acks::None) {
             let failed = response
                 .responses
@@ -238,53 +253,16 @@ fn refused(rejection: records::Rejection) -> Refusal {
     }
 }
 
-/// What came of the batches that a shard was sent. Those that it did not take are not appended, and the client is
-/// told. Of those that it took and said nothing of nobody knows; every code would say that they are appended or
-/// that they are not, and only a connection that ends says neither.
-fn came_of(
-    partitions: Vec<TopicPartition>,
-    is_taken: bool,
-    answers: Option<Vec<ProduceAnswer>>,
-) -> Option<Vec<ProduceAnswer>> {
-    let not_taken = |partition| ProduceAnswer {
-        partition,
-        error: ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        message: None,
-        base_offset: types::Offset(-1),
-        log_append_time: TimestampMs::NONE,
-        log_start: types::Offset(-1),
-    };
-    match answers {
-        None if !is_taken => Some(partitions.into_iter().map(not_taken).collect()),
-        answers => answers,
-    }
-}
-
-fn place_answer(out: &mut PartitionProduceResponse, answer: ProduceAnswer) {
-    out.error_code = answer.error.0;
-    out.error_message = answer.message.map(Str::from);
-    out.base_offset = answer.base_offset.0;
-    out.log_append_time_ms = answer.log_append_time.0;
-    out.log_start_offset = answer.log_start.0;
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_nobody_knows_is_not_said() {
-        let partition = TopicPartition {
-            topic_id: types::Uuid::ZERO,
-            partition: PartitionIndex(0),
-        };
-        let refused = came_of(vec![partition], false, None).expect("nothing was appended");
-        assert_eq!(refused.len(), 1);
-        assert_eq!(refused[0].error, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        assert_eq!(came_of(vec![partition], true, None), None);
-        assert_eq!(
-            came_of(vec![partition], true, Some(refused.clone())),
-            Some(refused)
-        );
+fn place_result(out: &mut PartitionProduceResponse, result: Result<Produced, ErrorCode>) {
+    match result {
+        Ok(Produced {
+            appended,
+            log_start,
+        }) => {
+            out.base_offset = appended.base_offset.0;
+            out.log_append_time_ms = appended.log_append_time.0;
+            out.log_start_offset = log_start.0;
+        }
+        Err(error) => out.error_code = error.0,
     }
 }

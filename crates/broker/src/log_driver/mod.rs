@@ -25,7 +25,7 @@ use partition::{AbortedTransaction, Fence};
 use records::BatchHeader;
 use storage::error::AppendError;
 use storage::job::{JobDone, JobError};
-use storage::log::{Health, Log};
+use storage::log::{Appended, Health, Log};
 use storage::sync::SyncDone;
 use tokio::sync::Notify;
 use types::{LeaderEpoch, Mono, NextOffset, Offset, TopicPartition, Wall};
@@ -124,15 +124,35 @@ impl<E: Env> LogDriver<E> {
             aborted,
         } = place;
         let appended = (self.log).append(batch, header, base_offset, leader_epoch, aborted, now)?;
+        self.appended(env, fence, leader_epoch, appended);
+        Ok(())
+    }
+
+    /// Appends a batch of the leader, which keeps its offset and its epoch.
+    ///
+    /// # Errors
+    /// As for [`Log::append_replicated`].
+    pub fn append_replicated(
+        &mut self,
+        env: &E,
+        (batch, header): (&bytes::Bytes, &BatchHeader),
+        place: Place,
+        now: Wall,
+    ) -> Result<(), AppendError> {
+        let appended = (self.log).append_replicated(batch, header, place.aborted, now)?;
+        self.appended(env, place.fence, place.leader_epoch, appended);
+        Ok(())
+    }
+
+    fn appended(&mut self, env: &E, fence: Fence, leader_epoch: LeaderEpoch, batch: Appended) {
         self.fence = fence;
         env.observe(Seen::Appended {
             partition: self.partition,
             leader_epoch,
-            base_offset,
-            next_offset: appended.next_offset,
-            crc: header.crc,
+            base_offset: batch.base_offset,
+            next_offset: batch.next_offset,
+            crc: batch.crc,
         });
-        Ok(())
     }
 
     /// Syncs everything up to `upto` as soon as possible.
@@ -147,7 +167,7 @@ impl<E: Env> LogDriver<E> {
 
     /// Starts a delayed sync as soon as possible. Returns whether there was one.
     pub fn sync_put_off(&mut self) -> bool {
-        self.syncs.hurry(self.log.durable_end())
+        self.syncs.make_urgent(self.log.durable_end())
     }
 
     /// The log must be opened again when no operation is running.

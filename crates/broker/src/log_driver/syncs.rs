@@ -35,7 +35,7 @@ impl Syncs {
     }
 
     /// Makes a delayed sync urgent. Returns whether there was one that is still needed.
-    pub fn hurry(&mut self, durable: NextOffset) -> bool {
+    pub fn make_urgent(&mut self, durable: NextOffset) -> bool {
         let Some(put_off) = self.put_off.take() else {
             return false;
         };
@@ -103,8 +103,8 @@ mod tests {
         assert_eq!(syncs.deadline(), None);
 
         let mut syncs = put_off();
-        assert!(syncs.hurry(START));
+        assert!(syncs.make_urgent(START));
         assert!(syncs.is_due(NextOffset(6), 0));
-        assert!(!syncs.hurry(START));
+        assert!(!syncs.make_urgent(START));
     }
 }

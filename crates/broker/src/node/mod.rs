@@ -34,6 +34,7 @@ use crate::publish::Publisher;
 use crate::quorum::QuorumError;
 use crate::registration;
 use crate::rejections::{self, Rejections};
+use crate::replication::{Replication, send_isr_changes};
 use crate::shard::say;
 use crate::stopping::{Stop, stop};
 use crate::surplus::SurplusReports;
@@ -97,7 +98,15 @@ impl<E: Env> Node<E> {
         let (image_sender, published) = watch::channel(Arc::new(image.clone()));
         let open_files_max = config.limits.open_files.logs;
         let logs = Logs::new(env.disk().clone(), config.log_dir.clone(), open_files_max);
-        let shards = Shards::start(&env, &logs, &config, &published, &disk.ran_out);
+        let replication = Replication::new(&config, published.clone(), disk.is_low.clone());
+        let shards = Shards::start(
+            &env,
+            &logs,
+            &config,
+            &published,
+            &disk.ran_out,
+            &replication,
+        );
         let publisher = Publisher {
             shards: shards.queues.clone(),
             image: image_sender,
@@ -154,6 +163,8 @@ impl<E: Env> Node<E> {
         observers.push(env.spawner().spawn("rejections", report));
         let forgetting = forget_idle(env.clone(), read_ahead);
         observers.push(env.spawner().spawn("read-ahead", forgetting));
+        let isr_changes = send_isr_changes(context.clone(), replication);
+        observers.push(env.spawner().spawn("isr-changes", isr_changes));
         let per_address = PerAddress::default();
         for (index, listener) in listeners.into_iter().enumerate() {
             let accept =

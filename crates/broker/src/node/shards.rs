@@ -11,6 +11,7 @@ use types::Mono;
 
 use crate::cleaner::Cleaner;
 use crate::config::BrokerConfig;
+use crate::replication::Replication;
 use crate::shard::{Shard, ShardConfig, ShardMessage};
 
 /// The highest number of messages that wait for a shard.
@@ -29,6 +30,7 @@ impl<E: Env> Shards<E> {
         config: &BrokerConfig,
         image: &watch::Receiver<Arc<Image>>,
         ran_out: &Arc<Notify>,
+        replication: &Arc<Replication>,
     ) -> Shards<E> {
         let cleaner = Cleaner::new(image.clone());
         let image = image.borrow().clone();
@@ -44,6 +46,8 @@ impl<E: Env> Shards<E> {
             group: Arc::new(group_config(settings)),
             ran_out: ran_out.clone(),
             cleaner,
+            replication: replication.clone(),
+            followers_serve: settings.replica_selector_is_rack_aware,
         };
         let (queues, tasks) = (0..config.shards.max(1))
             .map(|_| {

@@ -2,31 +2,29 @@
 
 use env::{Env, Seen};
 use partition::{Acks, Appended, Input, Origin};
-use records::{BatchHeader, Validated};
+use records::BatchHeader;
 use state_machine::{Proposal, Refused};
 use storage::batch_meta;
 use storage::error::AppendError;
 use types::{ErrorCode, NextOffset, Offset};
 
-use super::message::{DeleteRecords, DeleteRecordsAnswer};
+use super::message::{DeleteRecords, Produce, Produced};
 use super::partition::Partition;
-use super::work::{Waiting, Work};
+use super::waiting::Request;
+use super::work::Work;
 
 impl<E: Env> Partition<E> {
-    pub fn produce(
-        &mut self,
-        work: &mut Work<E>,
-        request: u64,
-        index: usize,
-        batch: Validated,
-        acks: Acks,
-    ) {
-        let token = work.token(Waiting::Produce {
-            request,
-            index,
+    pub fn produce(&mut self, work: &mut Work<E>, produce: Produce) {
+        let Produce {
+            batch, acks, reply, ..
+        } = produce;
+        let deadline = (acks == Acks::All).then(|| work.deadline(produce.timeout_ms.into()));
+        let request = Request::Produce {
             acks,
-        });
-        work.produces.wait(request, index, token);
+            reply,
+            _held: produce.held,
+        };
+        let token = self.requests.add(request, deadline);
         let input = Input::Append {
             token,
             batch: batch_meta::of_batch(&batch.header, &batch.bytes),
@@ -34,7 +32,7 @@ impl<E: Env> Partition<E> {
             origin: Origin::Client,
             expected: None,
         };
-        self.step(work, input, Some(&batch));
+        self.step(work, input, Some((&batch.bytes, &batch.header)));
     }
 
     /// Appends records of a coordinator. The coordinator checks itself when they are committed.
@@ -44,32 +42,24 @@ impl<E: Env> Partition<E> {
         proposal: Proposal,
     ) -> Result<NextOffset, Refused> {
         let header = BatchHeader::parse(&proposal.batch).expect("it was built just now");
-        let batch = Validated {
-            bytes: proposal.batch,
-            header,
-            max_timestamp_offset_delta: None,
-            log_append_time: None,
-        };
-        let token = work.token(Waiting::Nobody);
         let input = Input::Append {
-            token,
-            batch: batch_meta::of_batch(&batch.header, &batch.bytes),
+            token: self.requests.token(),
+            batch: batch_meta::of_batch(&header, &proposal.batch),
             acks: Acks::All,
             origin: Origin::Coordinator,
             expected: Some(proposal.at),
         };
-        self.step(work, input, Some(&batch));
+        self.step(work, input, Some((&proposal.batch, &header)));
         let end = self.replica.log_end();
         (end > proposal.at.log_end).then_some(end).ok_or(Refused)
     }
 
     /// Advances the start of the log for a DeleteRecords request.
-    pub fn delete_records(&mut self, work: &mut Work<E>, request: u64, order: &DeleteRecords) {
-        let token = work.token(Waiting::Deletion {
-            request,
-            index: order.index,
-        });
-        let before = Offset(order.before);
+    pub fn delete_records(&mut self, work: &mut Work<E>, order: DeleteRecords) {
+        let has_followers = self.registration.replicas.len() > 1;
+        let deadline = has_followers.then(|| work.deadline(order.timeout_ms.into()));
+        let token = self.requests.add(Request::Deletion(order.reply), deadline);
+        let before = order.before;
         self.step(work, Input::DeleteRecords { token, before }, None);
     }
 
@@ -80,12 +70,7 @@ impl<E: Env> Partition<E> {
         token: u64,
         result: Result<Appended, ErrorCode>,
     ) {
-        let Some(Waiting::Produce {
-            request,
-            index,
-            acks,
-        }) = work.redeem(token)
-        else {
+        let Some(Request::Produce { acks, reply, .. }) = self.requests.take(token) else {
             return;
         };
         if let Ok(appended) = &result {
@@ -104,18 +89,16 @@ impl<E: Env> Partition<E> {
             });
         }
         let log_start = self.replica.log_start();
-        work.produces.replied(request, index, result, log_start);
+        let _ = reply.send(result.map(|appended| Produced {
+            appended,
+            log_start,
+        }));
     }
 
     /// The replica has the result of a deletion.
-    pub fn deleted(&mut self, work: &mut Work<E>, token: u64, result: Result<Offset, ErrorCode>) {
-        if let Some(Waiting::Deletion { request, index }) = work.redeem(token) {
-            let answer = DeleteRecordsAnswer {
-                index,
-                error: result.err().unwrap_or(ErrorCode::NONE),
-                low_watermark: result.map_or(-1, |low_watermark| low_watermark.0),
-            };
-            work.deletions.answer(request, answer);
+    pub fn deleted(&mut self, token: u64, result: Result<Offset, ErrorCode>) {
+        if let Some(Request::Deletion(reply)) = self.requests.take(token) {
+            let _ = reply.send(result);
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::any::Any;
 
-use env::{Entropy, Env};
+use env::{Clock, Entropy, Env};
 use group::GroupCoordinator;
 use partition::Fence;
 use state_machine::{Host, Proposal, Refused, Runtime, Standing, StateMachine, Unavailable};
@@ -40,9 +40,9 @@ impl Coordinates for GroupCoordinator {
     const TOPIC: &'static str = metadata::names::OFFSETS_TOPIC;
 
     fn new<E: Env>(env: &E, config: &ShardConfig, partition: TopicPartition) -> GroupCoordinator {
-        let random = env
-            .entropy()
-            .stream("member-ids", partition.partition.0 as u64);
+        // Each load needs other member ids.
+        let load = env.clock().mono().0 ^ (partition.partition.0 as u64).reverse_bits();
+        let random = env.entropy().stream("member-ids", load);
         GroupCoordinator::new((*config.group).clone(), random)
     }
 
@@ -148,6 +148,9 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
                 // The segment was compacted meanwhile.
                 Err(ReadError::Replaced) => runtime.read_again(now, load, &mut host),
                 batches => {
+                    if let Err(error) = &batches {
+                        host.partition.read_failed(host.work, error);
+                    }
                     let batches = batches.map_err(|error| error.to_string());
                     runtime.replay(now, load, batches, &mut host);
                 }
@@ -183,7 +186,8 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
     fn standing(&self) -> Standing {
         let replica = &self.partition.replica;
         Standing {
-            leads: replica.is_leader(),
+            // Below min ISR nothing commits, and each refused append would load the core again.
+            leads: replica.is_leader() && (replica.has_min_isr() || types::mutant!("OTT-l")),
             position: replica.position(),
             high_watermark: replica.high_watermark(),
         }
@@ -222,7 +226,7 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
         let answer = answer.map_err(|why| match why {
             Unavailable::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
             Unavailable::Failed => ErrorCode::COORDINATOR_NOT_AVAILABLE,
-            Unavailable::NotLeader if self.partition.replica.is_offline() => {
+            Unavailable::NotLeader if self.partition.registration.leader == self.work.config.me => {
                 ErrorCode::COORDINATOR_NOT_AVAILABLE
             }
             Unavailable::NotLeader => ErrorCode::NOT_COORDINATOR,

@@ -14,8 +14,12 @@ impl<E: Env> Partition<E> {
         if !self.driver.is_busy() && self.replica.written_end() == self.replica.log_end() {
             self.driver.log.release_idle();
         }
-        let (state, high_watermark) = (self.replica.log_state(), self.replica.high_watermark());
-        (self.driver.log).apply_retention(state, high_watermark, now.wall);
+        // The leader decides what is deleted. Followers only free the space.
+        let upto = match self.replica.is_leader() {
+            true => self.replica.high_watermark(),
+            false => self.replica.log_start().end_before(),
+        };
+        (self.driver.log).apply_retention(self.replica.log_state(), upto, now.wall);
     }
 
     /// Closes the log's files if nobody uses them. Returns the number of closed files.

@@ -9,9 +9,10 @@ use std::sync::{Arc, Weak};
 use super::coordinator::Question;
 use super::recovery::Tally;
 use crate::memory::Held;
-use metadata::TopicConfig;
-use partition::Acks;
+use metadata::{PartitionRegistration, TopicConfig};
+use partition::{Acks, Appended, Follower};
 use protocol::Str;
+use storage::error::ReadError;
 use storage::read::ReadPlan;
 use storage::time_lookup::{MaxTimePlan, TimePlan};
 use storage::transactions::AbortedPlan;
@@ -24,20 +25,19 @@ use types::{
 pub(crate) enum ShardMessage<D: env::Disk> {
     /// This node hosts a partition, or its description has changed.
     Install(Install),
-    /// The topic was deleted. Delete the data of the partition.
+    /// This node does not host the partition any more. Delete its data.
     Delete(TopicPartition),
     /// The settings of the topic have changed.
     Configure(TopicPartition, Arc<TopicConfig>),
-    Produce(Produce),
+    Produce(Vec<Produce>),
     Fetch(Fetch<D>),
     ListOffsets(Vec<OffsetQuery>, oneshot::Sender<Vec<OffsetAnswer<D>>>),
     /// The end offsets of leader epochs.
     EpochEnds(Vec<EpochQuery>, oneshot::Sender<Vec<EpochAnswer>>),
     /// Advances the starts of logs.
-    DeleteRecords(
-        Vec<DeleteRecords>,
-        oneshot::Sender<Vec<DeleteRecordsAnswer>>,
-    ),
+    DeleteRecords(Vec<DeleteRecords>),
+    /// The controller has not confirmed the ISR change of this partition epoch.
+    IsrChangeFailed(TopicPartition, PartitionEpoch),
     /// The sizes of the logs.
     Describe(oneshot::Sender<Vec<LogDescription>>),
     /// The idempotent producers of partitions.
@@ -52,8 +52,7 @@ pub(crate) enum ShardMessage<D: env::Disk> {
     ),
     /// A request to the coordinator of this partition.
     Ask(TopicPartition, Box<dyn Question>),
-    /// A read found that these records are damaged.
-    Faulty(TopicPartition, Offset, NextOffset),
+    ReadFailed(TopicPartition, ReadError),
     /// Returns what recovery found, when all partitions that were installed before are open and
     /// replayed.
     Recovered(oneshot::Sender<Tally>),
@@ -66,32 +65,32 @@ pub(crate) enum ShardMessage<D: env::Disk> {
 pub(crate) struct Install {
     pub partition: TopicPartition,
     pub topic: Str,
-    pub leader: BrokerId,
-    pub leader_epoch: LeaderEpoch,
-    pub partition_epoch: PartitionEpoch,
-    pub replicas: Vec<BrokerId>,
-    pub isr: Vec<BrokerId>,
+    pub registration: Arc<PartitionRegistration>,
     pub config: Arc<TopicConfig>,
 }
 
-/// The part of a produce request for one shard.
+/// Where the result for one partition goes. The receiver may have gone.
+pub(crate) type Reply<T> = oneshot::Sender<Result<T, ErrorCode>>;
+
+/// A batch of a produce request.
 pub(crate) struct Produce {
+    pub partition: TopicPartition,
+    pub batch: records::Validated,
     pub acks: Acks,
     pub timeout_ms: i32,
-    pub batches: Vec<(TopicPartition, records::Validated)>,
-    /// The memory of the batches. It is held even if nobody waits for the answer any more.
+    /// The memory of the request.
     pub held: Arc<Held>,
-    pub reply: oneshot::Sender<Vec<ProduceAnswer>>,
+    pub reply: Reply<Produced>,
 }
 
-/// The result for one batch.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ProduceAnswer {
-    pub partition: TopicPartition,
-    pub error: ErrorCode,
-    pub message: Option<String>,
-    pub base_offset: Offset,
-    pub log_append_time: TimestampMs,
+impl Produce {
+    pub fn refuse(self, error: ErrorCode) {
+        let _ = self.reply.send(Err(error));
+    }
+}
+
+pub(crate) struct Produced {
+    pub appended: Appended,
     pub log_start: Offset,
 }
 
@@ -104,12 +103,38 @@ pub(crate) enum Isolation {
     Committed,
 }
 
+/// The sender of a fetch.
+#[derive(Clone, Debug)]
+pub(crate) enum Reader {
+    Consumer {
+        isolation: Isolation,
+        /// Empty if the consumer names none.
+        rack: Str,
+    },
+    Follower(Follower),
+}
+
+/// How much a fetch may still read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Budget {
+    pub bytes: usize,
+    /// Whether the next batch may exceed the limits, because it is the first.
+    pub min_one: bool,
+}
+
+impl Budget {
+    pub fn spend(&mut self, bytes: usize) {
+        self.bytes = self.bytes.saturating_sub(bytes);
+        self.min_one &= bytes == 0;
+    }
+}
+
 /// The part of a fetch request for one shard.
 pub(crate) struct Fetch<D: env::Disk> {
-    pub isolation: Isolation,
-    pub bytes_max: usize,
-    /// Whether the first batch may exceed the limits. Only the first shard may do that.
-    pub min_one: bool,
+    pub reader: Reader,
+    /// False if the request has waited and looks again.
+    pub is_new: bool,
+    pub budget: Budget,
     pub partitions: Vec<FetchPartition>,
     /// Notified when one of the partitions has new records. Weak, because the fetch may be answered
     /// before.
@@ -126,6 +151,9 @@ pub(crate) struct FetchPartition {
     pub bytes_max: usize,
     pub current_leader_epoch: Option<LeaderEpoch>,
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// The log start and the high watermark of a follower.
+    pub log_start: Offset,
+    pub high_watermark: NextOffset,
 }
 
 pub(crate) struct FetchAnswer<D: env::Disk> {
@@ -135,6 +163,9 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     pub last_stable_offset: NextOffset,
     pub log_start: Offset,
     pub diverging: Option<(LeaderEpoch, NextOffset)>,
+    pub preferred_replica: Option<BrokerId>,
+    /// Whether the reader needs this answer at once, even without records.
+    pub has_news: bool,
     /// The aborted transactions in the records, for `Isolation::Committed`.
     pub aborted: Option<AbortedPlan<D>>,
     pub plan: Option<ReadPlan<D>>,
@@ -194,19 +225,13 @@ pub(crate) struct EpochAnswer {
     pub end_offset: NextOffset,
 }
 
-#[derive(Clone, Copy, Debug)]
 pub(crate) struct DeleteRecords {
-    pub index: usize,
     pub partition: TopicPartition,
     /// -1 for the high watermark.
-    pub before: i64,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct DeleteRecordsAnswer {
-    pub index: usize,
-    pub error: ErrorCode,
-    pub low_watermark: i64,
+    pub before: Offset,
+    pub timeout_ms: i32,
+    /// Gets the low watermark.
+    pub reply: Reply<Offset>,
 }
 
 #[derive(Clone, Debug)]
@@ -217,6 +242,11 @@ pub(crate) struct LogDescription {
 }
 
 impl<D: env::Disk> FetchAnswer<D> {
+    /// The bytes that are to be read, at most.
+    pub fn size_hint(&self) -> usize {
+        self.plan.as_ref().map_or(0, ReadPlan::size_hint)
+    }
+
     pub fn failed(index: usize, error: ErrorCode) -> FetchAnswer<D> {
         FetchAnswer {
             index,
@@ -225,6 +255,8 @@ impl<D: env::Disk> FetchAnswer<D> {
             last_stable_offset: NextOffset(-1),
             log_start: Offset(-1),
             diverging: None,
+            preferred_replica: None,
+            has_news: false,
             aborted: None,
             plan: None,
         }

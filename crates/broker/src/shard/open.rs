@@ -2,18 +2,17 @@
 
 use env::{Clock, Env, OpenMode};
 use metadata::TopicConfig;
-use partition::Fence;
-use protocol::Str;
+use partition::{Cut, Fence};
 use storage::error::StorageError;
 use storage::log::Log;
 use storage::recovery::Recovered;
-use storage::{LogConfig, LogIdentity, Logs};
+use storage::{LogConfig, LogIdentity};
 use types::{Mono, TopicPartition};
 
 use super::ShardConfig;
 use super::message::Install;
 use super::recovery::Tally;
-use super::work::Job;
+use super::work::{Job, Work};
 use crate::log_driver::RETRY_MS;
 
 /// An open log, with what recovery found.
@@ -24,55 +23,48 @@ pub(crate) struct OpenLog<E: Env> {
     pub tally: Tally,
 }
 
-/// The result of an attempt to open a log.
-pub(crate) struct Opened<E: Env> {
-    pub partition: TopicPartition,
-    pub topic: Str,
-    pub result: Result<OpenLog<E>, StorageError>,
-    /// Whether this was the first attempt.
-    pub is_first: bool,
+/// Where an open log comes from.
+pub(crate) enum Source<E: Env> {
+    Disk,
+    /// What is left of this log after the cut.
+    Cut(Box<Log<E::Disk>>, Cut),
+    /// If the log cannot be opened, it is set aside and an empty one takes its place.
+    DiskOrEmpty,
 }
 
 /// The longest pause after a log could not be opened because of a lack of descriptors or memory.
-const REST_MS_MAX: i64 = 8_000;
+const PAUSE_MS_MAX: i64 = 8_000;
 /// How often to log that logs cannot be opened.
-const SAY_MS: i64 = 60_000;
+const REPORT_MS: i64 = 60_000;
 
 /// The pause after this number of failures.
-pub(crate) fn rest_ms(failures: u32) -> i64 {
+pub(crate) fn pause_ms(failures: u32) -> i64 {
     RETRY_MS
         .saturating_mul(1 << failures.min(8))
-        .min(REST_MS_MAX)
+        .min(PAUSE_MS_MAX)
 }
 
 /// Logs that cannot be opened now. This is logged when it starts, each minute while it lasts, and
 /// when it is over.
 #[derive(Default)]
-pub(crate) struct OpenTrouble {
+pub(crate) struct OpenFailures {
     waiting: usize,
-    said: Mono,
+    reported: Mono,
 }
 
-impl OpenTrouble {
+impl OpenFailures {
     /// A log could not be opened.
-    pub fn one_more(
-        &mut self,
-        now: Mono,
-        is_new: bool,
-        topic: &str,
-        partition: TopicPartition,
-        error: &StorageError,
-    ) {
+    pub fn add(&mut self, now: Mono, is_new: bool, install: &Install, error: &StorageError) {
         self.waiting += usize::from(is_new);
-        if (is_new && self.waiting == 1) || now >= self.said.after_ms(SAY_MS) {
-            self.said = now;
-            tracing::warn!(topic, partition = partition.partition.0, %error, waiting = self.waiting,
-                "logs cannot be opened for now: trying again");
+        if (is_new && self.waiting == 1) || now >= self.reported.after_ms(REPORT_MS) {
+            self.reported = now;
+            tracing::warn!(topic = &*install.topic, partition = install.partition.partition.0, %error,
+                waiting = self.waiting, "logs cannot be opened for now: trying again");
         }
     }
 
     /// A log could be opened now, or is not needed any more.
-    pub fn one_less(&mut self) {
+    pub fn remove(&mut self) {
         self.waiting -= 1;
         if self.waiting == 0 {
             tracing::info!("every log that could not be opened is open");
@@ -130,22 +122,33 @@ pub(crate) fn identity(
     }
 }
 
-/// Opens the log of a partition.
-pub(crate) fn open<E: Env>(
-    env: &E,
-    logs: Logs<E::Disk>,
-    config: &ShardConfig,
-    fence: Fence,
-    install: Install,
-    is_first: bool,
-) -> impl Future<Output = Job<E>> + Send + use<E> {
-    let identity = identity(config, install.partition, &install.topic);
+/// Starts to open the log of a partition.
+pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source<E>) {
+    let (fence, config, partition) = (work.next_fence(), &work.config, install.partition);
+    let identity = identity(config, partition, &install.topic);
     let settings = log_config(&install.config, config.open_mode, config.segment_bytes_max);
-    let env = env.clone();
-    let (partition, topic) = (install.partition, install.topic);
-    async move {
-        let wall = env.clock().wall();
-        let result = logs.open(identity, settings, wall).await;
+    let (env, logs) = (work.env.clone(), work.logs.clone());
+    work.jobs.push(Box::pin(async move {
+        let clock = env.clock();
+        if env.buggify("log opens late") {
+            clock.sleep_until(clock.mono().after_ms(100)).await;
+        }
+        let wall = clock.wall();
+        let result = match source {
+            Source::Disk => logs.open(identity, settings, wall).await,
+            Source::Cut(log, Cut::Truncate { to }) => logs.truncate(*log, to, wall).await,
+            Source::Cut(log, Cut::Restart { at }) => logs.restart_at(*log, at, wall).await,
+            Source::DiskOrEmpty => {
+                match logs.open(identity.clone(), settings.clone(), wall).await {
+                    Err(error) if !error.is_full() && !error.is_starved() => {
+                        let to = types::NextOffset(0);
+                        env.observe(env::Seen::Truncated { partition, to });
+                        logs.replace(identity, settings, wall).await
+                    }
+                    opened => opened,
+                }
+            }
+        };
         let result = result.map(|(log, found)| {
             env.observe(env::Seen::LogOpened {
                 partition,
@@ -173,13 +176,8 @@ pub(crate) fn open<E: Env>(
                 recovered: recovered(env.clock().mono(), fence, found),
             }
         });
-        Job::Opened(Box::new(Opened {
-            partition,
-            topic,
-            result,
-            is_first,
-        }))
-    }
+        Job::Opened(partition, Box::new(result))
+    }));
 }
 
 /// The input for the replica.
@@ -190,25 +188,20 @@ fn recovered(now: Mono, fence: Fence, mut found: Recovered) -> partition::Recove
         log_start: found.log_start,
         log_end: found.log_end,
         durable_end: found.log_end,
-        high_watermark: None,
+        high_watermark: found.high_watermark,
         log: found.state,
     }
 }
 
-/// Deletes the log of a deleted topic.
-pub(crate) async fn delete<E: Env>(
-    logs: Logs<E::Disk>,
-    partition: TopicPartition,
-    log: Log<E::Disk>,
-) -> Job<E> {
-    Job::Deleted(partition, logs.delete(log).await)
-}
-
-/// Deletes the log of a deleted topic that is not open.
-pub(crate) async fn delete_closed<E: Env>(logs: Logs<E::Disk>, identity: LogIdentity) -> Job<E> {
-    let partition = TopicPartition {
-        topic_id: identity.topic_id,
-        partition: identity.partition,
-    };
-    Job::Deleted(partition, logs.delete_closed(&identity).await)
+/// Starts to delete the log of a partition. `log` is `None` if it is not open.
+pub(crate) fn delete<E: Env>(work: &mut Work<E>, install: &Install, log: Option<Log<E::Disk>>) {
+    let (logs, partition) = (work.logs.clone(), install.partition);
+    let identity = identity(&work.config, partition, &install.topic);
+    work.jobs.push(Box::pin(async move {
+        let result = match log {
+            Some(log) => logs.delete(log).await,
+            None => logs.delete_closed(&identity).await,
+        };
+        Job::Deleted(partition, result)
+    }));
 }

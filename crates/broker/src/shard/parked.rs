@@ -42,7 +42,7 @@ fn read_by<D: Disk>(
 ) -> Vec<TopicPartition> {
     let is_among = |partition: &TopicPartition| among.contains(partition);
     match message {
-        ShardMessage::Fetch(fetch) => {
+        ShardMessage::Fetch(fetch) if matches!(fetch.reader, super::Reader::Consumer { .. }) => {
             let read = fetch.partitions.iter().map(|it| it.partition);
             read.filter(is_among).collect()
         }
@@ -53,7 +53,7 @@ fn read_by<D: Disk>(
             let read = queries.iter().filter(|it| !is_start(it));
             read.map(|it| it.partition).filter(is_among).collect()
         }
-        ShardMessage::DeleteRecords(orders, _) => {
+        ShardMessage::DeleteRecords(orders) => {
             let read = orders.iter().map(|it| it.partition);
             read.filter(is_among).collect()
         }

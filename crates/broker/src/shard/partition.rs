@@ -1,22 +1,26 @@
 //! An open partition: its replica and its log.
 //!
 //! Everything that happens is an input of the replica ([`Partition::step`]), which returns effects.
-//! `appends`, `reads` and `housekeeping` have the rest.
+//! `appends`, `reads`, `leading`, `following`, `repair` and `housekeeping` have the rest.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
+use bytes::Bytes;
 use env::{Env, Seen, watch};
-use metadata::TopicConfig;
-use partition::{Acks, Effect, Input, Replica, ReplicaConfig};
+use metadata::{PartitionRegistration, TopicConfig};
+use partition::{Acks, Cut, Effect, Input, Replica, ReplicaConfig};
 use protocol::Str;
-use records::Validated;
-use tokio::sync::Notify;
-use types::TopicPartition;
+use records::BatchHeader;
+use types::{LeaderEpoch, Offset, TopicPartition};
 
 use super::appends::append_error;
+use super::following::Following;
+use super::leading::PastEnds;
 use super::message::Install;
 use super::open::{OpenLog, log_config};
+use super::repair::Damage;
 use super::timers::{Alarm, Timer};
+use super::waiting::{Fetches, Requests};
 use super::work::{Job, Work};
 use crate::log_driver::{Done, LogDriver, Place};
 use crate::policy;
@@ -38,15 +42,31 @@ pub(crate) struct Partition<E: Env> {
     /// Dropping this stops the running compaction pass.
     pub compaction: Option<watch::Sender<()>>,
     /// The last state from the controller.
-    install: Install,
+    pub registration: Arc<PartitionRegistration>,
     alarm: Alarm,
-    /// Fetches that wait for new records.
-    pub waiters: Vec<Weak<Notify>>,
+    pub requests: Requests,
+    pub consumers: Fetches,
+    pub followers: Fetches,
+    pub past_ends: PastEnds,
+    pub following: Following,
+    /// The log is cut as soon as none of its operations is running.
+    pub cut: Option<Cut>,
+    pub damage: Option<Damage>,
+    /// The offset of the last read that the disk refused, and how often it did.
+    pub unreadable: Option<(Offset, u32)>,
+    /// See [`partition::Defect::DroppedAppends`].
+    pub dropped_appends_in: Option<LeaderEpoch>,
 }
 
 impl<E: Env> Partition<E> {
     /// A partition whose log was just opened. It is neither leader nor follower yet.
-    pub fn new(work: &Work<E>, install: &Install, open: OpenLog<E>) -> Partition<E> {
+    pub fn new(work: &Work<E>, install: &Install, mut open: OpenLog<E>) -> Partition<E> {
+        // The settings may have changed while the log was being opened.
+        open.log.set_config(log_config(
+            &install.config,
+            work.config.open_mode,
+            work.config.segment_bytes_max,
+        ));
         let config = ReplicaConfig {
             me: work.config.me,
             partition: install.partition,
@@ -62,42 +82,83 @@ impl<E: Env> Partition<E> {
             replica: Replica::new(config, open.recovered),
             driver: LogDriver::new(install.partition, open.log, fence),
             compaction: None,
-            install: install.clone(),
+            registration: install.registration.clone(),
             alarm: Alarm::default(),
-            waiters: Vec::new(),
+            requests: Requests::default(),
+            consumers: Fetches::default(),
+            followers: Fetches::default(),
+            past_ends: PastEnds::default(),
+            following: Following::default(),
+            cut: None,
+            damage: None,
+            unreadable: None,
+            dropped_appends_in: None,
         }
     }
 
     /// Applies the leader and the settings from the controller.
-    pub fn install(&mut self, work: &mut Work<E>, install: &Install) {
-        self.install = install.clone();
-        if !Arc::ptr_eq(&self.config, &install.config) {
+    pub fn install(&mut self, work: &mut Work<E>, install: Install) {
+        // The settings and the ISR are one change. In between, the stricter min ISR must apply.
+        let is_stricter = install.config.min_insync_replicas >= self.config.min_insync_replicas;
+        if is_stricter {
             self.configure(work, install.config.clone());
         }
-        if install.leader != work.config.me {
-            let input = Input::BecomeFollower {
-                leader: install.leader,
-                leader_epoch: install.leader_epoch,
-                partition_epoch: install.partition_epoch,
-            };
-            return self.step(work, input, None);
+        self.registration = install.registration;
+        self.take_role(work);
+        self.configure(work, install.config);
+        self.treat_defects(work);
+    }
+
+    fn take_role(&mut self, work: &mut Work<E>) {
+        let PartitionRegistration {
+            leader,
+            leader_epoch,
+            partition_epoch,
+            ..
+        } = *self.registration;
+        self.dropped_appends_in
+            .take_if(|epoch| *epoch < leader_epoch);
+        if self.dropped_appends_in.is_some() || self.cut.is_some() {
+            return;
+        }
+        let is_new_epoch = leader_epoch > self.replica.leader_epoch();
+        if is_new_epoch {
+            self.past_ends = PastEnds::default();
+            self.following.resume();
+            self.wake_fetches();
+        }
+        if leader != work.config.me {
+            return self.step(
+                work,
+                Input::BecomeFollower {
+                    leader,
+                    leader_epoch,
+                    partition_epoch,
+                },
+                None,
+            );
+        }
+        if is_new_epoch && !self.replica.is_offline() {
+            work.env.observe(Seen::BecameLeader {
+                partition: self.id,
+                leader_epoch,
+                log_end: self.replica.log_end(),
+            });
         }
         let input = Input::BecomeLeader {
-            leader_epoch: install.leader_epoch,
-            partition_epoch: install.partition_epoch,
-            isr: install.isr.clone(),
-            replicas: install.replicas.clone(),
+            leader_epoch,
+            partition_epoch,
+            isr: self.registration.isr.clone(),
+            replicas: self.registration.replicas.clone(),
         };
         self.step(work, input, None);
-        work.env.observe(Seen::BecameLeader {
-            partition: self.id,
-            leader_epoch: install.leader_epoch,
-            log_end: self.replica.log_end(),
-        });
     }
 
     /// Applies new settings of the topic.
     pub fn configure(&mut self, work: &mut Work<E>, config: Arc<TopicConfig>) {
+        if Arc::ptr_eq(&self.config, &config) {
+            return;
+        }
         self.driver.log.set_config(log_config(
             &config,
             work.config.open_mode,
@@ -113,7 +174,12 @@ impl<E: Env> Partition<E> {
     }
 
     /// Steps the replica and carries out its effects. `batch` is the batch to append.
-    pub fn step(&mut self, work: &mut Work<E>, input: Input, batch: Option<&Validated>) {
+    pub fn step(
+        &mut self,
+        work: &mut Work<E>,
+        input: Input,
+        batch: Option<(&Bytes, &BatchHeader)>,
+    ) {
         let now = work.now();
         let mut effects = std::mem::take(&mut work.effects);
         // Only a consumer could wait for the sync of such a batch.
@@ -124,14 +190,21 @@ impl<E: Env> Partition<E> {
                 ..
             }
         );
+        // These arrive for idle partitions, too, and mostly change nothing.
+        let is_routine = matches!(
+            input,
+            Input::FollowerFetched { .. } | Input::CheckFollowers { .. }
+        );
+        let is_copy = matches!(input, Input::Replicate { .. });
         let log = &mut self.driver.log;
-        if batch.is_some_and(|batch| log.must_roll(&batch.header, now.wall)) {
+        if batch.is_some_and(|(_, header)| log.must_roll(header, now.wall)) {
             log.roll(self.replica.log_state(), now.wall);
         }
         self.replica.step(now.mono, input, &mut effects);
-        work.dirty.push(self.id);
+        if !is_routine || !effects.is_empty() {
+            work.dirty.push(self.id);
+        }
         let mut failed = None;
-        let mut has_news = false;
         for effect in effects.drain(..) {
             match effect {
                 Effect::Append {
@@ -148,109 +221,128 @@ impl<E: Env> Partition<E> {
                         fence,
                         aborted,
                     };
-                    let batch = (&batch.bytes, &batch.header);
-                    let appended = self.driver.append(&work.env, batch, place, now.wall);
+                    let appended = match is_copy {
+                        true => self
+                            .driver
+                            .append_replicated(&work.env, batch, place, now.wall),
+                        false => self.driver.append(&work.env, batch, place, now.wall),
+                    };
                     if let Err(error) = appended {
                         failed = Some((token, append_error(&error)));
                         break;
                     }
+                    self.followers.wake();
+                    self.schedule_flush(work);
                 }
                 Effect::Sync { upto, .. } => {
-                    if is_content_with_written && !self.has_waiters() {
+                    if is_content_with_written && self.consumers.is_empty() {
                         let at = now.mono.after_ms(SYNC_DELAY_MS);
                         self.driver.sync_by(upto, at, SYNC_BYTES);
                     } else {
                         self.driver.sync(upto);
                     }
                 }
-                Effect::MoveLogStart { to, .. } => {
-                    self.driver.log.delete_records_before(to);
-                }
-                Effect::HighWatermarkMoved { high_watermark, .. } => {
-                    has_news = true;
-                    work.env.observe(Seen::HighWatermark {
-                        partition: self.id,
-                        high_watermark,
-                    });
-                }
-                Effect::LogStartMoved { to, by_request } => {
-                    work.env.observe(Seen::LogStart {
-                        partition: self.id,
-                        log_start: to,
-                        by_request,
-                    });
-                }
-                Effect::Appended { token, result } => self.appended(work, token, result),
-                Effect::Deleted { token, result } => self.deleted(work, token, result),
-                Effect::WentOffline { reason } => {
-                    tracing::error!(topic = &*self.topic, partition = self.id.partition.0,
-                        %reason, "a partition went offline");
-                    work.env.observe(Seen::WentOffline { partition: self.id });
-                    has_news = true;
-                }
+                effect => self.carry_out(work, effect),
             }
         }
-        effects.clear();
         work.effects = effects;
-        if batch.is_some() && failed.is_none() {
-            self.schedule_flush(work);
-        }
         if let Some((token, error)) = failed {
             self.step(work, Input::AppendFailed { token, error }, None);
         }
-        if has_news {
-            self.wake_waiters();
+    }
+
+    fn carry_out(&mut self, work: &mut Work<E>, effect: Effect) {
+        let partition = self.id;
+        match effect {
+            // They depend on the input, so `step` has carried them out.
+            Effect::Append { .. } | Effect::Sync { .. } => {}
+            Effect::MoveLogStart { to, .. } => {
+                self.driver.log.delete_records_before(to);
+            }
+            Effect::HighWatermarkMoved { high_watermark, .. } => {
+                work.env.observe(Seen::HighWatermark {
+                    partition,
+                    high_watermark,
+                });
+                self.driver.log.set_high_watermark(high_watermark);
+                self.consumers.wake();
+                if work.config.followers_serve {
+                    self.followers.wake();
+                }
+            }
+            Effect::LogStartMoved { to, by_request } => {
+                work.env.observe(Seen::LogStart {
+                    partition,
+                    log_start: to,
+                    by_request,
+                });
+                self.followers.wake();
+            }
+            Effect::Appended { token, result } => self.appended(work, token, result),
+            Effect::Deleted { token, result } => self.deleted(token, result),
+            Effect::ChangeIsr(change) => work.config.replication.isr_changes.add(partition, change),
+            Effect::Cut(cut) => self.cut = Some(cut),
+            Effect::WentOffline { reason } => {
+                tracing::error!(topic = &*self.topic, partition = partition.partition.0,
+                    %reason, "a partition went offline");
+                work.env.observe(Seen::WentOffline { partition });
+                self.wake_fetches();
+                self.treat_defects(work);
+            }
         }
     }
 
-    /// Starts the disk operations that are needed.
-    pub fn start_jobs(&mut self, work: &mut Work<E>) {
-        let id = self.id;
-        self.driver
-            .start(&mut work.jobs, move |done| Job::Log(id, done));
-        let deadline = self.driver.deadline();
-        work.timers.set(&mut self.alarm, deadline, Timer::Log(id));
+    fn wake_fetches(&mut self) {
+        self.consumers.wake();
+        self.followers.wake();
     }
 
-    /// A disk operation has ended. Returns whether the log must be opened again.
-    pub fn finish_job(&mut self, work: &mut Work<E>, done: Done<E>) -> bool {
+    /// Starts the disk operations and the fetch that are needed.
+    pub fn start_jobs(&mut self, work: &mut Work<E>) {
+        let id = self.id;
+        if self.cut.is_none() {
+            (self.driver).start(&mut work.jobs, move |done| Job::Log(id, done));
+        }
+        self.update_fetcher(work);
+        let deadlines = [
+            self.driver.deadline(),
+            self.requests.next_check,
+            self.following.paused_until,
+        ];
+        let deadline = deadlines.into_iter().flatten().min();
+        (work.timers).set(&mut self.alarm, deadline, Timer::Partition(id));
+    }
+
+    /// A disk operation has ended.
+    pub fn finish_job(&mut self, work: &mut Work<E>, done: Done<E>) {
         for event in self.driver.finish(&work.env, &work.config.ran_out, done) {
             self.step(work, event.into(), None);
         }
         work.dirty.push(self.id);
-        self.driver.is_to_be_reopened()
     }
 
-    /// The log's timer has fired.
+    /// The partition's timer has fired.
     pub fn tick(&mut self, work: &mut Work<E>) {
         let now = work.now().mono;
         self.alarm.rang(now);
         self.driver.tick(now);
+        self.following.paused_until.take_if(|at| *at <= now);
+        for token in self.requests.overdue(now) {
+            self.step(work, Input::TimedOut { token }, None);
+        }
         work.dirty.push(self.id);
     }
 
-    /// Stops the partition, so that it can be opened again.
-    pub fn into_install(mut self, work: &mut Work<E>) -> Install {
+    /// Answers all who wait, and stops fetching. Returns what is needed to open the partition again.
+    pub fn stop(&mut self, work: &mut Work<E>) -> Install {
         self.step(work, Input::Stop, None);
+        self.update_fetcher(work);
+        self.wake_fetches();
         Install {
-            config: self.config,
-            ..self.install
+            partition: self.id,
+            topic: self.topic.clone(),
+            registration: self.registration.clone(),
+            config: self.config.clone(),
         }
-    }
-
-    /// Closes the log cleanly.
-    pub fn close(mut self, work: &mut Work<E>) {
-        self.step(work, Input::Stop, None);
-        let (id, log, replica) = (self.id, self.driver.log, self.replica);
-        work.jobs.push(Box::pin(async move {
-            Job::Closed(id, log.close(replica.log_state()).await)
-        }));
-    }
-
-    /// Deletes the log.
-    pub fn delete(mut self, work: &mut Work<E>) {
-        self.step(work, Input::Stop, None);
-        let job = super::open::delete(work.logs.clone(), self.id, self.driver.log);
-        work.jobs.push(Box::pin(job));
     }
 }

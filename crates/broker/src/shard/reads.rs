@@ -1,37 +1,95 @@
-//! Reads of a partition: records, offsets, leader epochs and sizes. Also the fetches that wait for
-//! records.
+//! Reads of a partition: records, offsets, leader epochs and sizes.
 
-use std::sync::Weak;
-
-use env::{Env, Seen};
+use env::Env;
 use partition::{ProducerRow, Readable};
 use storage::error::ReadError;
-use tokio::sync::Notify;
-use types::{ErrorCode, LeaderEpoch, NextOffset, Offset};
+use types::{ErrorCode, LeaderEpoch, NextOffset};
 
 use super::message::{
-    EpochAnswer, EpochQuery, FetchAnswer, FetchPartition, Isolation, LogDescription, OffsetFound,
-    OffsetQuery, OffsetSpec,
+    Budget, EpochAnswer, EpochQuery, Fetch, FetchAnswer, FetchPartition, Isolation, LogDescription,
+    OffsetFound, OffsetQuery, OffsetSpec, Reader,
 };
 use super::partition::Partition;
 use super::work::Work;
 
 impl<E: Env> Partition<E> {
-    /// Plans the read for a fetch.
-    pub fn read(
+    /// Plans the read for a fetch, and remembers the fetch for news.
+    pub fn fetch(
+        &mut self,
+        work: &mut Work<E>,
+        fetch: &Fetch<E::Disk>,
+        wanted: &FetchPartition,
+        budget: Budget,
+    ) -> FetchAnswer<E::Disk> {
+        match &fetch.reader {
+            Reader::Follower(follower) => {
+                if fetch.is_new {
+                    self.follower_fetched(work, *follower, wanted);
+                }
+                self.followers.add(&fetch.waiter);
+                self.read_for_follower(work, follower.id, wanted, budget)
+            }
+            Reader::Consumer { isolation, rack } => {
+                // The records may already be there and only need a sync.
+                self.sync_for_readers(work);
+                self.consumers.add(&fetch.waiter);
+                match work.config.followers_serve && !rack.is_empty() {
+                    true => self.read_by_rack(work, rack, wanted, (*isolation).into(), budget),
+                    false => self.read_as_leader(wanted, (*isolation).into(), budget),
+                }
+            }
+        }
+    }
+
+    /// A follower in the ISR serves the consumer. The leader sends it to a follower in its rack.
+    fn read_by_rack(
+        &mut self,
+        work: &Work<E>,
+        rack: &str,
+        wanted: &FetchPartition,
+        isolation: partition::Isolation,
+        budget: Budget,
+    ) -> FetchAnswer<E::Disk> {
+        let (epoch, from) = (wanted.current_leader_epoch, wanted.offset);
+        if self.registration.isr.contains(&work.config.me)
+            && let Some(end) = self.replica.readable_on_follower(isolation, epoch, from)
+        {
+            return self.read(wanted, Ok(Readable::UpTo(end)), isolation, budget);
+        }
+        let Some(follower) = self.follower_in_rack(work, rack, from) else {
+            return self.read_as_leader(wanted, isolation, budget);
+        };
+        let answer = self.read_as_leader(wanted, isolation, Budget::default());
+        FetchAnswer {
+            preferred_replica: answer.error.is_none().then_some(follower),
+            has_news: true,
+            ..answer
+        }
+    }
+
+    pub fn read_as_leader(
         &mut self,
         wanted: &FetchPartition,
-        isolation: Isolation,
-        bytes_max: usize,
-        min_one: bool,
+        isolation: partition::Isolation,
+        budget: Budget,
     ) -> FetchAnswer<E::Disk> {
-        let mut answer = FetchAnswer::failed(wanted.index, ErrorCode::NONE);
         let readable = self.replica.readable(
-            isolation.into(),
+            isolation,
             wanted.current_leader_epoch,
             wanted.last_fetched_epoch,
             wanted.offset,
         );
+        self.read(wanted, readable, isolation, budget)
+    }
+
+    fn read(
+        &mut self,
+        wanted: &FetchPartition,
+        readable: Result<Readable, ErrorCode>,
+        isolation: partition::Isolation,
+        budget: Budget,
+    ) -> FetchAnswer<E::Disk> {
+        let mut answer = FetchAnswer::failed(wanted.index, ErrorCode::NONE);
         let end = match readable {
             Ok(Readable::UpTo(end)) => Some(end),
             Ok(Readable::Diverging(end)) => {
@@ -46,14 +104,15 @@ impl<E: Env> Partition<E> {
         let Some(end) = end.filter(|end| wanted.offset.is_before(*end)) else {
             return answer;
         };
-        if bytes_max == 0 && !min_one {
+        if budget.bytes == 0 && !budget.min_one {
             return answer;
         }
-        let bytes_max = bytes_max.min(wanted.bytes_max);
+        let from = wanted.offset.max(answer.log_start);
+        let bytes_max = budget.bytes.min(wanted.bytes_max);
         self.driver.is_used = true;
-        match (self.driver.log).read(wanted.offset, end, bytes_max, min_one) {
+        match (self.driver.log).read(from, end, bytes_max, budget.min_one) {
             Ok(plan) => {
-                answer.aborted = (isolation == Isolation::Committed).then(|| {
+                answer.aborted = (isolation == partition::Isolation::LastStable).then(|| {
                     // Transactions that start after the read are not needed.
                     let upto = plan.end_max().map_or(end, |read| read.min(end));
                     self.driver.log.aborted_between(wanted.offset, upto)
@@ -71,31 +130,6 @@ impl<E: Env> Partition<E> {
     pub fn owed_to_readers(&self) -> Option<NextOffset> {
         let owed = self.replica.owed_to_readers();
         owed.filter(|_| self.driver.is_sound())
-    }
-
-    /// Adds a fetch that waits for new records. Removes fetches that were answered.
-    pub fn remember_waiter(&mut self, work: &mut Work<E>, waiter: &Weak<Notify>) {
-        // The records may already be there and only need a sync.
-        self.sync_for_readers(work);
-        if self.waiters.len() == self.waiters.capacity() {
-            self.waiters.retain(|waiter| waiter.strong_count() > 0);
-        }
-        if !self.waiters.iter().any(|known| known.ptr_eq(waiter)) {
-            self.waiters.push(waiter.clone());
-        }
-    }
-
-    pub fn has_waiters(&self) -> bool {
-        let waits = |waiter: &Weak<Notify>| waiter.strong_count() > 0;
-        self.waiters.iter().any(waits)
-    }
-
-    pub fn wake_waiters(&mut self) {
-        for waiter in self.waiters.drain(..) {
-            if let Some(waiter) = waiter.upgrade() {
-                waiter.notify_one();
-            }
-        }
     }
 
     /// Finds an offset for ListOffsets.
@@ -160,17 +194,6 @@ impl<E: Env> Partition<E> {
 
     pub fn producers(&self) -> Vec<ProducerRow> {
         self.replica.producers().newest_rows().collect()
-    }
-
-    /// A read found damaged records. They are not returned any more.
-    pub fn mark_faulty(&mut self, work: &mut Work<E>, from: Offset, to: NextOffset) {
-        self.driver.log.mark_faulty(from, to);
-        work.env.observe(Seen::Faulty {
-            partition: self.id,
-            from,
-            to,
-        });
-        work.dirty.push(self.id);
     }
 }
 

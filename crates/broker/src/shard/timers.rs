@@ -7,14 +7,16 @@ use types::{Mono, TopicPartition};
 /// What to do when a timer fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Timer {
-    /// Check the deadlines of produce requests.
-    ProduceTimeouts,
+    /// Start fetches from leaders.
+    Fetchers,
+    /// Look for followers that lag, and for replicas with a defect.
+    Replicas,
     /// Step a coordinator.
     Coordinator(TopicPartition),
     /// Check waiting readers.
     Parked,
-    /// Start disk operations of a log.
-    Log(TopicPartition),
+    /// Check the deadlines of a partition: for syncs, requests and pauses.
+    Partition(TopicPartition),
     /// Try again to open a log.
     Open(TopicPartition),
     /// Delete old records and producers.

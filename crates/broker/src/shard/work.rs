@@ -1,4 +1,4 @@
-//! The state that all partitions of a shard share: timers, tokens, and requests in progress.
+//! The state that all partitions of a shard share: timers, fetchers, and jobs to start.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -6,48 +6,40 @@ use std::future::Future;
 use env::{Clock, Env};
 use futures_util::future::BoxFuture;
 use storage::Logs;
-use types::{LookupMap, Mono, Now, TopicPartition};
+use storage::error::StorageError;
+use types::{Mono, Now, TopicPartition};
 
 use super::ShardConfig;
 use super::compaction::Step;
 use super::coordinator::ReadLog;
-use super::open::Opened;
-use super::produce::{Deletions, Produces};
+use super::open::OpenLog;
 use super::recovery::Tally;
 use super::timers::{Timer, Timers};
 use crate::log_driver::Done;
+use crate::replication::{Fetched, Fetchers};
+
+/// The timeout of a request is meant for other replicas. The sync of the own disk gets at least this
+/// time. Otherwise a timeout of 0 would fail here, but not in Kafka, which does not sync.
+const SYNC_PATIENCE_MS: i64 = 1_000;
 
 /// A finished operation.
 pub(crate) enum Job<E: Env> {
     /// An attempt to open a log has ended.
-    Opened(Box<Opened<E>>),
+    Opened(TopicPartition, Box<Result<OpenLog<E>, StorageError>>),
+    /// A fetch from a leader has ended.
+    Fetched(Box<Fetched<E>>),
     /// A disk operation of a log has ended.
     Log(TopicPartition, Done<E>),
     /// A coordinator's read of its log has ended.
     Replay(TopicPartition, ReadLog),
     /// A compaction pass has a result for its log.
     Compacted(Box<Step<E>>),
-    Closed(TopicPartition, Result<(), storage::error::StorageError>),
-    Deleted(TopicPartition, Result<(), storage::error::StorageError>),
+    Closed(TopicPartition, Result<(), StorageError>),
+    Deleted(TopicPartition, Result<(), StorageError>),
 }
 
 /// A running operation.
 pub(crate) type JobFuture<E> = BoxFuture<'static, Job<E>>;
-
-/// Who waits for an answer of a replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Waiting {
-    /// A batch of a produce request.
-    Produce {
-        request: u64,
-        index: usize,
-        acks: partition::Acks,
-    },
-    /// A partition of a DeleteRecords request.
-    Deletion { request: u64, index: usize },
-    /// Nobody. The coordinator of the partition checks itself what is committed.
-    Nobody,
-}
 
 /// The shared state.
 pub(crate) struct Work<E: Env> {
@@ -57,8 +49,7 @@ pub(crate) struct Work<E: Env> {
     pub timers: Timers,
     /// Operations to start at the end of this turn.
     pub jobs: Vec<JobFuture<E>>,
-    pub produces: Produces,
-    pub deletions: Deletions,
+    pub fetchers: Fetchers<E>,
     /// What recovery has found so far.
     pub tally: Tally,
     /// How many logs and coordinators of the start are not ready yet.
@@ -70,8 +61,6 @@ pub(crate) struct Work<E: Env> {
     pub ahead: BTreeSet<TopicPartition>,
     /// Reused memory for the effects of a step.
     pub effects: Vec<partition::Effect>,
-    tokens: LookupMap<u64, Waiting>,
-    next_token: u64,
     fences: u64,
     sleep: Option<(Mono, BoxFuture<'static, ()>)>,
 }
@@ -84,15 +73,12 @@ impl<E: Env> Work<E> {
             config,
             timers: Timers::default(),
             jobs: Vec::new(),
-            produces: Produces::default(),
-            deletions: Deletions::default(),
+            fetchers: Fetchers::new(),
             tally: Tally::default(),
             recovering: 0,
             dirty: Vec::new(),
             ahead: BTreeSet::new(),
             effects: Vec::new(),
-            tokens: LookupMap::new(),
-            next_token: 0,
             fences: 0,
             sleep: None,
         }
@@ -119,16 +105,10 @@ impl<E: Env> Work<E> {
         self.timers.add(at, Timer::Open(partition));
     }
 
-    /// A new token for somebody who waits.
-    pub fn token(&mut self, waiting: Waiting) -> u64 {
-        self.next_token += 1;
-        self.tokens.insert(self.next_token, waiting);
-        self.next_token
-    }
-
-    /// Removes a token. Returns who waits for it.
-    pub fn redeem(&mut self, token: u64) -> Option<Waiting> {
-        self.tokens.remove(&token)
+    /// When a request with this timeout has waited too long.
+    pub fn deadline(&self, timeout_ms: i64) -> Mono {
+        let now = self.env.clock().mono();
+        now.after_ms(timeout_ms.max(SYNC_PATIENCE_MS))
     }
 
     /// Waits for the next timer. The future is kept between turns, because the next timer rarely

@@ -1,21 +1,22 @@
 //! Long poll: the shards say what there is and remember the fetch (weakly); when one of its partitions moves, the
 //! fetch asks again, until there are `min_bytes`, or something other than records to tell, or `max_wait_ms` are
-//! over. It waits no longer if its connection blocks others that wait for memory.
+//! over. It waits no longer if its connection blocks others that wait for memory, or if a follower sends
+//! its next fetch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use env::{Clock, Disk, Either, Env, race};
+use env::{Clock, Disk, Either3, Env, race3};
+use protocol::FetchResponse;
 use protocol::fetch_response::PartitionData;
-use storage::read::ReadPlan;
 use tokio::sync::{Notify, oneshot};
-use types::{ErrorCode, Mono, Offset, PartitionIndex, TopicPartition};
+use types::{ErrorCode, Mono, NextOffset, Offset, PartitionIndex, TopicPartition};
 
 use crate::api::epoch_if_known;
 use crate::context::Context;
-use crate::fetch_session::Wanted;
+use crate::fetch_session::{Kind, Wanted};
 use crate::memory::Held;
-use crate::shard::{Fetch, FetchAnswer, FetchPartition, Isolation, ShardMessage};
+use crate::shard::{Budget, Fetch, FetchAnswer, FetchPartition, Reader, ShardMessage};
 
 /// How often a waiting fetch checks whether its connection blocks others, if the connection uses the pool of memory.
 const CHECK_MS: i64 = 100;
@@ -28,8 +29,8 @@ const BYTES_MAX_WHEN_SHORT: usize = 1024 * 1024;
 pub(super) struct Poll<E: Env> {
     pub(super) context: Arc<Context<E>>,
     pub(super) version: i16,
-    pub(super) isolation: Isolation,
-    pub(super) is_replica: bool,
+    pub(super) listener: usize,
+    pub(super) reader: Reader,
     pub(super) bytes_min: usize,
     pub(super) bytes_max: usize,
     pub(super) deadline: Mono,
@@ -49,13 +50,24 @@ impl<E: Env> Poll<E> {
         + size_of::<(Wanted, PartitionData)>();
 
     /// Waits for records and reads them. Returns them with the memory that they hold.
-    pub(super) async fn run(mut self) -> (Vec<(Wanted, PartitionData)>, Held) {
+    pub(super) async fn run(
+        mut self,
+        kind: Kind,
+        superseded: Option<oneshot::Receiver<()>>,
+    ) -> (FetchResponse, Held) {
+        let mut superseded = std::pin::pin!(async {
+            match superseded {
+                Some(dropped) => drop(dropped.await),
+                None => std::future::pending().await,
+            }
+        });
+        let mut is_new = true;
         let waiter = Arc::new(Notify::new());
         let answers = loop {
-            let answers = self.ask(&waiter).await;
+            let answers = self.ask(&waiter, std::mem::take(&mut is_new)).await;
             let urgent = answers
                 .iter()
-                .any(|a| !a.error.is_none() || a.diverging.is_some());
+                .any(|a| !a.error.is_none() || a.diverging.is_some() || a.has_news);
             if !self.may_wait
                 || self.wanted.is_empty()
                 || urgent
@@ -63,7 +75,8 @@ impl<E: Env> Poll<E> {
             {
                 break answers;
             }
-            if let Either::Second(()) = race(waiter.notified(), self.waited_enough()).await {
+            let woken = race3(waiter.notified(), &mut superseded, self.waited_enough()).await;
+            if !matches!(woken, Either3::First(())) {
                 // The last look is what the client gets, however little.
                 break answers;
             }
@@ -72,7 +85,7 @@ impl<E: Env> Poll<E> {
         let request_bytes = self.held.bytes();
         self.held.grow(request_bytes + bytes(&answers)).await;
         let held = self.held.take();
-        (self.read(answers).await, held)
+        (self.read(kind, answers).await, held)
     }
 
     /// Waits until `max_wait_ms` are over, or until the connection blocks others.
@@ -89,7 +102,7 @@ impl<E: Env> Poll<E> {
     }
 
     /// Asks every shard concerned, one after another, so that the byte limit is kept over all of them.
-    async fn ask(&self, waiter: &Arc<Notify>) -> Vec<FetchAnswer<E::Disk>> {
+    async fn ask(&self, waiter: &Arc<Notify>, is_new: bool) -> Vec<FetchAnswer<E::Disk>> {
         let image = self.context.image();
         let mut answers: Vec<FetchAnswer<E::Disk>> = Vec::with_capacity(self.wanted.len());
         let mut asked = Vec::with_capacity(self.wanted.len());
@@ -111,8 +124,6 @@ impl<E: Env> Poll<E> {
                 Some(topic) if !topic.partitions.contains_key(&wanted.partition) => {
                     Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
                 }
-                // Only a broker that the controller lists as a replica may fetch as one.
-                Some(_) if self.is_replica => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
                 Some(topic) if self.version < 10 && topic.config.is_zstd() => {
                     Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE)
                 }
@@ -129,6 +140,8 @@ impl<E: Env> Poll<E> {
                     bytes_max: usize::try_from(wanted.bytes_max).unwrap_or(0),
                     current_leader_epoch: epoch_if_known(wanted.current_leader_epoch),
                     last_fetched_epoch: epoch_if_known(wanted.last_fetched_epoch),
+                    log_start: Offset(wanted.log_start),
+                    high_watermark: NextOffset(wanted.high_watermark),
                 }),
                 Err(error) => {
                     nowhere.insert(index);
@@ -136,18 +149,21 @@ impl<E: Env> Poll<E> {
                 }
             }
         }
-        let mut left = match self.context.memory.is_short() {
+        let bytes_max = match self.context.memory.is_short() {
             true => self.bytes_max.min(BYTES_MAX_WHEN_SHORT),
             false => self.bytes_max,
         };
-        let mut min_one = true;
+        let mut budget = Budget {
+            bytes: bytes_max,
+            min_one: true,
+        };
         for (shard, partitions) in self.context.by_shard(asked, |p| p.partition) {
             let (reply, answer) = oneshot::channel();
             let indices: Vec<usize> = partitions.iter().map(|p| p.index).collect();
             let message = ShardMessage::Fetch(Fetch {
-                isolation: self.isolation,
-                bytes_max: left,
-                min_one,
+                reader: self.reader.clone(),
+                is_new,
+                budget,
                 partitions,
                 waiter: Arc::downgrade(waiter),
                 reply,
@@ -159,9 +175,7 @@ impl<E: Env> Poll<E> {
                     .map(|index| FetchAnswer::failed(index, ErrorCode::NOT_LEADER_OR_FOLLOWER))
                     .collect()
             });
-            let read = bytes(&batch);
-            left = left.saturating_sub(read);
-            min_one &= read == 0;
+            budget.spend(bytes(&batch));
             answers.extend(batch);
         }
         // Partitions that nobody knows come last, as in Kafka.
@@ -172,6 +186,5 @@ impl<E: Env> Poll<E> {
 
 /// Bytes that are to be read, at most.
 fn bytes<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
-    let plans = answers.iter().filter_map(|answer| answer.plan.as_ref());
-    plans.map(ReadPlan::size_hint).sum()
+    answers.iter().map(FetchAnswer::size_hint).sum()
 }

@@ -16,41 +16,41 @@ keys! {
     "leader.imbalance.check.interval.seconds" Long "300" [AtLeast(1)] High ReadOnly
         "How often the controller looks for leaderships to hand back." Implemented;
     "num.replica.fetchers" Int "1" [AtLeast(1)] High ClusterWide
-        "Threads that copy from each other broker." NoEffect(ONE);
+        "Threads that copy from each other broker." NoEffect("Each shard has one fetcher for each leader.");
     "num.replica.alter.log.dirs.threads" Int null [Any] High ReadOnly
         "Threads that move replicas between directories." NoEffect(LATER);
     "replica.fetch.backoff.ms" Int "1000" [AtLeast(0)] Medium ReadOnly
-        "How long a follower waits after a failed fetch." NoEffect(ONE);
+        "How long a follower waits after a failed fetch." Partly("It is the longest pause. The first pauses are shorter.");
     "replica.fetch.max.bytes" Int "1048576" [AtLeast(0)] Medium ReadOnly
-        "How much a follower asks for per partition." NoEffect(ONE);
+        "How much a follower asks for per partition." Implemented;
     "replica.fetch.min.bytes" Int "1" [Any] High ReadOnly
-        "How much a follower waits for." NoEffect(ONE);
+        "How much a follower waits for." NoEffect("A follower gets records at once, because producers wait for it.");
     "replica.fetch.response.max.bytes" Int "10485760" [AtLeast(0)] Medium ReadOnly
-        "How much a follower asks for in all." NoEffect(ONE);
+        "How much a follower asks for in all." Implemented;
     "replica.fetch.wait.max.ms" Int "500" [Any] High ReadOnly
-        "How long a follower's fetch may wait." NoEffect(ONE);
+        "How long a follower's fetch may wait." Implemented;
     "replica.high.watermark.checkpoint.interval.ms" Long "5000" [Any] High ReadOnly
         "How often high watermarks are noted on the disk." NoEffect(CHECKPOINT);
     "replica.lag.time.max.ms" Long "30000" [Any] High ReadOnly
-        "How long a follower may lag before it leaves the in-sync replicas." NoEffect(ONE);
-    "replica.selector.class" String null [Any] Medium ReadOnly
-        "A Java class that chooses the replica a consumer reads from." Refused(JVM);
+        "How long a follower may lag before it leaves the in-sync replicas." Implemented;
+    "replica.selector.class" String null [OneOf(&[crate::configs::broker::RACK_AWARE_SELECTOR])] Medium ReadOnly
+        "Lets consumers read from a follower in their rack." Implemented;
     "replica.socket.receive.buffer.bytes" Int "65536" [Any] High ReadOnly
-        "The receive buffer of a follower's socket." NoEffect(ONE);
+        "The receive buffer of a follower's socket." NoEffect("The operating system sizes the buffer.");
     "replica.socket.timeout.ms" Int "30000" [Any] High ReadOnly
-        "How long a follower waits for an answer." NoEffect(ONE);
+        "How long a follower waits for an answer." Implemented;
     "replication.quota.window.num" Int "11" [AtLeast(1)] Low ReadOnly
-        "How many samples the replication quota is averaged over." NoEffect(QUOTA);
+        "How many samples the replication quota is averaged over." NoEffect("The throttle averages over one second.");
     "replication.quota.window.size.seconds" Int "1" [AtLeast(1)] Low ReadOnly
-        "The length of a sample of the replication quota." NoEffect(QUOTA);
+        "The length of a sample of the replication quota." NoEffect("The throttle averages over one second.");
     "alter.log.dirs.replication.quota.window.num" Int "11" [AtLeast(1)] Low ReadOnly
         "How many samples the quota of moves between directories is averaged over." NoEffect(QUOTA);
     "alter.log.dirs.replication.quota.window.size.seconds" Int "1" [AtLeast(1)] Low ReadOnly
         "The length of a sample of the quota of moves between directories." NoEffect(QUOTA);
     hidden "leader.replication.throttled.rate" Long "9223372036854775807" [AtLeast(0)] Medium ClusterWide
-        "Bytes a second that a leader may send for throttled replicas." NoEffect(QUOTA);
+        "Bytes a second that a leader may send for throttled replicas." Implemented;
     hidden "follower.replication.throttled.rate" Long "9223372036854775807" [AtLeast(0)] Medium ClusterWide
-        "Bytes a second that a follower may fetch for throttled replicas." NoEffect(QUOTA);
+        "Bytes a second that a follower may fetch for throttled replicas." Implemented;
     hidden "replica.alter.log.dirs.io.max.bytes.per.second" Long "9223372036854775807" [AtLeast(0)] Medium ClusterWide
         "Bytes a second for moves between directories." NoEffect(QUOTA);
     "broker.heartbeat.interval.ms" Int "2000" [Any] Medium ReadOnly

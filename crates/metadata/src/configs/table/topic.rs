@@ -22,13 +22,13 @@ keys! {
     "flush.ms" Long "9223372036854775807" [AtLeast(0)] Medium ClusterWide
         "After how many milliseconds records are synced, with ottla.durability=replicated. Acknowledgements do not wait for it." Implemented;
     "follower.replication.throttled.replicas" List "" [ThrottledReplicas] Medium ClusterWide
-        "Which replicas fetch no faster than follower.replication.throttled.rate, as partition:broker." NoEffect(QUOTA);
+        "Which replicas fetch no faster than follower.replication.throttled.rate, as partition:broker." Implemented;
     "index.interval.bytes" Int "4096" [AtLeast(0)] Medium ClusterWide
         "How many bytes of records lie between two entries of the offset index." Implemented;
     hidden "internal.segment.bytes" Int null [Any] Medium ClusterWide
         "A segment size below the lower bound, for Kafka's own tests." Refused(TEST);
     "leader.replication.throttled.replicas" List "" [ThrottledReplicas] Medium ClusterWide
-        "Which replicas are sent no faster than leader.replication.throttled.rate, as partition:broker." NoEffect(QUOTA);
+        "Which replicas are sent no faster than leader.replication.throttled.rate, as partition:broker." Implemented;
     "local.retention.bytes" Long "-2" [AtLeast(-2)] Medium ClusterWide
         "How much of a tiered log stays on the local disk; -2 follows retention.bytes." NoEffect(TIER);
     "local.retention.ms" Long "-2" [AtLeast(-2)] Medium ClusterWide

@@ -1,0 +1,179 @@
+//! A partition as a follower: what it asks the leader for, and what it does with the answers.
+
+use bytes::Bytes;
+use env::Env;
+use partition::{EpochEnd, FetchPosition, Input, LeaderAnswer, LeaderOffsets, Role};
+use protocol::fetch_response::PartitionData;
+use records::Batches;
+use storage::batch_meta;
+use types::{BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset};
+
+use super::partition::Partition;
+use super::work::Work;
+use crate::replication::{Ask, Demand, backoff_ms};
+
+/// How often a paused follower checks whether the throttle or the disk lets it go on.
+const RECHECK_MS: i64 = 500;
+/// A partition that cannot be copied is logged after so many failures in a row.
+const FAILURES_TO_REPORT: u32 = 12;
+
+#[derive(Default)]
+pub(crate) struct Following {
+    /// The leader whose fetcher has this partition.
+    leader: Option<BrokerId>,
+    pub paused_until: Option<Mono>,
+    failures: u32,
+}
+
+impl Following {
+    /// Fetches again without a pause.
+    pub fn resume(&mut self) {
+        (self.paused_until, self.failures) = (None, 0);
+    }
+}
+
+impl<E: Env> Partition<E> {
+    /// Tells the fetchers what this partition needs now.
+    pub fn update_fetcher(&mut self, work: &mut Work<E>) {
+        let leader = match self.replica.role() {
+            Role::Follower { leader } if *leader != BrokerId::NONE => Some(*leader),
+            _ => None,
+        };
+        let before = std::mem::replace(&mut self.following.leader, leader);
+        if let Some(before) = before.filter(|before| Some(*before) != leader) {
+            work.fetchers.remove(before, self.id);
+        }
+        if let Some(leader) = leader {
+            let demand = self.demand(work);
+            work.fetchers.set(leader, self.id, demand);
+        }
+    }
+
+    fn demand(&mut self, work: &Work<E>) -> Demand {
+        if self.following.paused_until.is_none() {
+            self.following.paused_until = self.held_back_until(work);
+        }
+        if self.following.paused_until.is_some() {
+            Demand::Paused
+        } else if self.damage.is_some() {
+            // A trial needs an answer even if there are no records, so it names no high watermark.
+            let high_watermark = NextOffset(-1);
+            let trial = self.trial_position().map(|at| Ask { at, high_watermark });
+            trial.map_or(Demand::Paused, Demand::Fetch)
+        } else if let Some(at) = self.replica.fetch_position() {
+            let high_watermark = self.replica.high_watermark();
+            Demand::Fetch(Ask { at, high_watermark })
+        } else if self.driver.is_sound() {
+            Demand::Syncing
+        } else {
+            Demand::Paused
+        }
+    }
+
+    fn held_back_until(&self, work: &Work<E>) -> Option<Mono> {
+        let shared = &work.config.replication;
+        // The rest of the disk is for the metadata and for committed offsets.
+        if *shared.disk_low.borrow() && !metadata::names::is_internal(&self.topic) {
+            return Some(work.now().mono.after_ms(RECHECK_MS));
+        }
+        self.follower_rate(work)?;
+        let now = work.now().mono;
+        let opens = shared.follower_throttle.closed_until(now)?;
+        Some(opens.min(now.after_ms(RECHECK_MS)))
+    }
+
+    /// The limit in bytes per second, if this replica is throttled.
+    fn follower_rate(&self, work: &Work<E>) -> Option<u64> {
+        let me = work.config.me;
+        let throttled = &self.config.follower_throttled_replicas;
+        if self.registration.isr.contains(&me) || !throttled.contains(self.id.partition.0, me) {
+            return None;
+        }
+        let image = work.config.replication.image();
+        u64::try_from(image.broker_config().follower_replication_throttled_rate).ok()
+    }
+
+    /// The leader has answered a fetch at `asked`.
+    pub fn fetched(&mut self, work: &mut Work<E>, asked: FetchPosition, mut data: PartitionData) {
+        work.dirty.push(self.id);
+        let records = data.records.take().unwrap_or_default().into_bytes();
+        if let Some(rate) = self.follower_rate(work) {
+            let throttle = &work.config.replication.follower_throttle;
+            throttle.charge(work.now().mono, records.len(), rate);
+        }
+        let result = leader_answer(&data).and_then(|answer| match self.damage {
+            Some(_) => self.trial_answered(asked, answer, records),
+            None => self.copy(work, asked, answer, records),
+        });
+        let following = &mut self.following;
+        match result {
+            _ if asked.leader_epoch != self.replica.leader_epoch() => {}
+            Ok(()) => following.failures = 0,
+            Err(error) => {
+                let pause_ms = backoff_ms(following.failures, &work.config.replication.image());
+                following.paused_until = Some(work.now().mono.after_ms(pause_ms));
+                following.failures = following.failures.saturating_add(1);
+                if following.failures == FAILURES_TO_REPORT {
+                    tracing::warn!(topic = &*self.topic, partition = self.id.partition.0,
+                        offset = asked.log_end.0, %error, "cannot copy the leader's log: trying again");
+                }
+            }
+        }
+    }
+
+    fn copy(
+        &mut self,
+        work: &mut Work<E>,
+        asked: FetchPosition,
+        answer: LeaderAnswer,
+        records: Bytes,
+    ) -> Result<(), ErrorCode> {
+        self.step(work, Input::LeaderAnswered { asked, answer }, None);
+        if !matches!(answer, LeaderAnswer::Agreed(_)) {
+            return self.cut.map(drop).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE);
+        }
+        let mut at = LogPosition {
+            leader_epoch: asked.leader_epoch,
+            log_end: asked.log_end,
+        };
+        for batch in Batches::new(records) {
+            let batch = batch.and_then(|batch| batch.verify_crc().map(|()| batch));
+            let batch = batch.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
+            let (bytes, header) = (batch.bytes(), batch.header());
+            let input = Input::Replicate {
+                at,
+                leader_epoch: header.leader_epoch,
+                base_offset: header.base_offset,
+                batch: batch_meta::of_batch(header, bytes),
+            };
+            let before = self.replica.log_end();
+            self.step(work, input, Some((bytes, header)));
+            at.log_end = self.replica.log_end();
+            if at.log_end == before {
+                return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+            }
+            if work.env.buggify("copy a part of the answer") {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn leader_answer(data: &PartitionData) -> Result<LeaderAnswer, ErrorCode> {
+    let log_start = Offset(data.log_start_offset);
+    match ErrorCode(data.error_code) {
+        ErrorCode::NONE if data.diverging_epoch.epoch >= 0 => {
+            Ok(LeaderAnswer::Diverging(EpochEnd {
+                epoch: LeaderEpoch(data.diverging_epoch.epoch),
+                end: NextOffset(data.diverging_epoch.end_offset),
+            }))
+        }
+        ErrorCode::NONE => Ok(LeaderAnswer::Agreed(LeaderOffsets {
+            log_start,
+            high_watermark: NextOffset(data.high_watermark),
+        })),
+        ErrorCode::OFFSET_OUT_OF_RANGE => Ok(LeaderAnswer::OutOfRange { log_start }),
+        error => Err(error),
+    }
+}

@@ -1,0 +1,109 @@
+//! A partition as a leader: the fetches of its followers, and how far they lag.
+
+use env::Env;
+use partition::{FetchPosition, Follower, Input, Isolation};
+use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, Offset};
+
+use super::message::{Budget, FetchAnswer, FetchPartition};
+use super::partition::Partition;
+use super::work::Work;
+
+/// Earlier log ends of this leader epoch, the newest first, half of `replica.lag.time.max.ms` apart.
+///
+/// They shift once per check. So a leader that was paused does not blame its followers for the pause.
+#[derive(Default)]
+pub(crate) struct PastEnds {
+    ends: [Option<NextOffset>; 3],
+    next_shift: Mono,
+}
+
+impl<E: Env> Partition<E> {
+    /// Asks for an ISR without the followers that lag.
+    pub fn check_followers(&mut self, work: &mut Work<E>, lag_ms_max: i64) {
+        if !self.replica.is_leader() {
+            return;
+        }
+        let (now, past) = (work.now().mono, &mut self.past_ends);
+        if now >= past.next_shift {
+            past.ends = [Some(self.replica.log_end()), past.ends[0], past.ends[1]];
+            past.next_shift = now.after_ms(lag_ms_max / 2);
+        }
+        let required = past.ends[2];
+        self.step(work, Input::CheckFollowers { required }, None);
+    }
+
+    /// Tells the replica how far a follower is.
+    pub fn follower_fetched(
+        &mut self,
+        work: &mut Work<E>,
+        follower: Follower,
+        wanted: &FetchPartition,
+    ) {
+        let at = FetchPosition {
+            leader_epoch: wanted.current_leader_epoch.unwrap_or(LeaderEpoch::NONE),
+            log_start: wanted.log_start,
+            log_end: wanted.offset.end_before(),
+            last_epoch: wanted.last_fetched_epoch,
+        };
+        self.step(work, Input::FollowerFetched { follower, at }, None);
+    }
+
+    /// Plans the read for a follower. It gets records before they are written here, so that all
+    /// replicas sync at the same time.
+    pub fn read_for_follower(
+        &mut self,
+        work: &Work<E>,
+        follower: BrokerId,
+        wanted: &FetchPartition,
+        mut budget: Budget,
+    ) -> FetchAnswer<E::Disk> {
+        if follower == work.config.me || !self.registration.replicas.contains(&follower) {
+            return FetchAnswer::failed(wanted.index, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        let throttle = &work.config.replication.leader_throttle;
+        let rate = self.leader_rate(work, follower);
+        if let Some(rate) = rate {
+            budget.bytes = budget
+                .bytes
+                .min(usize::try_from(rate).unwrap_or(usize::MAX));
+            if throttle.closed_until(work.now().mono).is_some() {
+                budget = Budget::default();
+            }
+        }
+        let mut answer = self.read_as_leader(wanted, Isolation::LogEnd, budget);
+        if let Some(rate) = rate {
+            throttle.charge(work.now().mono, answer.size_hint(), rate);
+        }
+        // A follower that is out of range starts anew there.
+        answer.log_start = self.replica.log_start();
+        let committed = answer.high_watermark.min(wanted.offset.end_before());
+        answer.has_news = (Offset(0)..answer.log_start.min(wanted.offset))
+            .contains(&wanted.log_start)
+            || (work.config.followers_serve
+                && (NextOffset(0)..committed).contains(&wanted.high_watermark));
+        answer
+    }
+
+    /// The limit in bytes per second, if this follower is throttled.
+    fn leader_rate(&self, work: &Work<E>, follower: BrokerId) -> Option<u64> {
+        let throttled = &self.config.leader_throttled_replicas;
+        if self.registration.isr.contains(&follower)
+            || !throttled.contains(self.id.partition.0, work.config.me)
+        {
+            return None;
+        }
+        let image = work.config.replication.image();
+        u64::try_from(image.broker_config().leader_replication_throttled_rate).ok()
+    }
+
+    /// A follower in the consumer's rack, unless this broker is in it (KIP-392).
+    pub fn follower_in_rack(&self, work: &Work<E>, rack: &str, offset: Offset) -> Option<BrokerId> {
+        let image = work.config.replication.image();
+        let is_near = |id: &BrokerId| {
+            let broker = image.broker(*id).filter(|broker| broker.is_active());
+            broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
+        };
+        let follower = self.replica.followers_with(offset).find(is_near);
+        follower.filter(|_| !is_near(&work.config.me))
+    }
+}

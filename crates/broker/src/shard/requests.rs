@@ -1,0 +1,155 @@
+//! Hands the messages of a shard to its partitions.
+
+use env::Env;
+use partition::Input;
+use types::{ErrorCode, TopicPartition};
+
+use super::Shard;
+use super::coordinator::{Event, Question};
+use super::message::{
+    EpochAnswer, EpochQuery, Fetch, FetchAnswer, OffsetAnswer, OffsetFound, OffsetQuery, Produce,
+    ShardMessage,
+};
+use super::partition::Partition;
+use super::slots::Slot;
+use super::work::Work;
+
+impl<E: Env> Shard<E> {
+    pub(super) fn serve(&mut self, message: ShardMessage<E::Disk>) {
+        match message {
+            ShardMessage::Install(install) => self.install(install),
+            ShardMessage::Delete(partition) => self.delete(partition),
+            ShardMessage::Configure(partition, config) => match self.slots.get_mut(&partition) {
+                Some(Slot::Open(hosted)) => hosted.partition.configure(&mut self.work, config),
+                Some(Slot::Opening(opening)) => opening.install.config = config,
+                Some(Slot::Offline(install, _) | Slot::Deleting(Some(install))) => {
+                    install.config = config
+                }
+                Some(Slot::Deleting(None)) | None => {}
+            },
+            ShardMessage::Produce(batches) => batches.into_iter().for_each(|it| self.produce(it)),
+            ShardMessage::Fetch(fetch) => self.fetch(fetch),
+            ShardMessage::ListOffsets(queries, reply) => {
+                let answers = queries.iter().map(|query| self.look_up(query)).collect();
+                let _ = reply.send(answers);
+            }
+            ShardMessage::EpochEnds(queries, reply) => {
+                let answers = queries.iter().map(|query| self.epoch_end(query)).collect();
+                let _ = reply.send(answers);
+            }
+            ShardMessage::DeleteRecords(orders) => {
+                for order in orders {
+                    match self.open_slot(&order.partition) {
+                        Ok((partition, work)) => partition.delete_records(work, order),
+                        Err(error) => drop(order.reply.send(Err(error))),
+                    }
+                }
+            }
+            ShardMessage::IsrChangeFailed(partition, partition_epoch) => {
+                if let Ok((partition, work)) = self.open_slot(&partition) {
+                    partition.step(work, Input::IsrChangeFailed { partition_epoch }, None);
+                }
+            }
+            ShardMessage::Describe(reply) => {
+                let open = self.slots.values().filter_map(|slot| match slot {
+                    Slot::Open(hosted) => Some(hosted.partition.describe()),
+                    _ => None,
+                });
+                let _ = reply.send(open.collect());
+            }
+            ShardMessage::Producers(partitions, reply) => {
+                let rows = partitions.into_iter().map(|partition| {
+                    let rows = self
+                        .open_slot(&partition)
+                        .map(|(partition, _)| partition.producers());
+                    (partition, rows)
+                });
+                let rows = rows.collect();
+                let _ = reply.send(rows);
+            }
+            ShardMessage::Ask(partition, question) => self.ask(&partition, question),
+            ShardMessage::ReadFailed(partition, error) => {
+                if let Ok((partition, work)) = self.open_slot(&partition) {
+                    partition.read_failed(work, &error);
+                }
+            }
+            ShardMessage::Recovered(reply) => self.recovered = Some(reply),
+            ShardMessage::Stop(reply) => self.stop(reply),
+        }
+    }
+
+    fn ask(&mut self, partition: &TopicPartition, question: Box<dyn Question>) {
+        let error = match self.slots.get_mut(partition) {
+            Some(Slot::Open(hosted)) if hosted.coordinator.is_some() => {
+                return hosted.tell_coordinator(&mut self.work, Event::Asked(question));
+            }
+            Some(Slot::Opening(opening))
+                if opening.install.registration.leader == self.work.config.me =>
+            {
+                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+            }
+            Some(Slot::Offline(..)) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+            _ => ErrorCode::NOT_COORDINATOR,
+        };
+        question.refuse(error);
+    }
+
+    /// The partition if it is open, with the shared state. Otherwise the error for the client.
+    pub(super) fn open_slot(
+        &mut self,
+        partition: &TopicPartition,
+    ) -> Result<(&mut Partition<E>, &mut Work<E>), ErrorCode> {
+        match self.slots.get_mut(partition) {
+            Some(Slot::Open(hosted)) => Ok((&mut hosted.partition, &mut self.work)),
+            // Kafka returns the same error if it is not the leader yet. Java's consumer does not
+            // know another suitable error in fetch responses, and fails after an unknown one.
+            Some(Slot::Opening(_) | Slot::Deleting(_)) | None => {
+                Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+            }
+            Some(Slot::Offline(..)) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
+        }
+    }
+
+    fn produce(&mut self, produce: Produce) {
+        if let Some(Slot::Opening(opening)) = self.slots.get_mut(&produce.partition) {
+            return opening.keep(&mut self.work, produce);
+        }
+        match self.open_slot(&produce.partition) {
+            Ok((partition, work)) => partition.produce(work, produce),
+            Err(error) => produce.refuse(error),
+        }
+    }
+
+    fn fetch(&mut self, fetch: Fetch<E::Disk>) {
+        let mut budget = fetch.budget;
+        let mut answers = Vec::with_capacity(fetch.partitions.len());
+        for wanted in &fetch.partitions {
+            let answer = match self.open_slot(&wanted.partition) {
+                Ok((partition, work)) => partition.fetch(work, &fetch, wanted, budget),
+                Err(error) => FetchAnswer::failed(wanted.index, error),
+            };
+            budget.spend(answer.size_hint());
+            answers.push(answer);
+        }
+        let _ = fetch.reply.send(answers);
+    }
+
+    fn look_up(&mut self, query: &OffsetQuery) -> OffsetAnswer<E::Disk> {
+        let found = self.open_slot(&query.partition);
+        let found = found.and_then(|(partition, work)| {
+            partition.look_up(query, work.config.decompressed_bytes_max)
+        });
+        let found = found.unwrap_or_else(OffsetFound::Error);
+        OffsetAnswer {
+            index: query.index,
+            found,
+        }
+    }
+
+    fn epoch_end(&mut self, query: &EpochQuery) -> EpochAnswer {
+        match self.open_slot(&query.partition) {
+            Ok((partition, _)) => partition.epoch_end(query),
+            Err(error) => EpochAnswer::failed(query.index, error),
+        }
+    }
+}

@@ -1,0 +1,315 @@
+//! The life of a partition in its shard.
+//!
+//! ```text
+//!                      +--- the log is cut, or a full disk dropped appends ---+
+//!                      v                                                      |
+//! installed ------> Opening ----------------------------------------------> Open
+//!                      |                                                      |
+//!                      +--- it cannot be opened ---> Offline --- removed ---> Deleting
+//! ```
+//!
+//! Only one operation at a time opens, cuts or deletes the log of a partition.
+
+use env::{Env, Seen};
+use partition::{Cut, Defect};
+use storage::error::StorageError;
+use types::{ErrorCode, LeaderEpoch, Mono, TopicPartition, mutant};
+
+use super::Shard;
+use super::coordinator::{self, Coordinator, Event};
+use super::message::{Install, Produce};
+use super::open::{self, OpenLog, Source};
+use super::partition::Partition;
+use super::timers::Timer;
+use super::work::{Job, Work};
+use crate::log_driver::RETRY_MS;
+
+/// How long a batch waits for a log that is being opened. After a crash this can take minutes, and
+/// producers send the batch again.
+const OPENING_PATIENCE_MS: i64 = 30_000;
+
+pub(super) enum Slot<E: Env> {
+    Opening(Box<Opening>),
+    Open(Box<Hosted<E>>),
+    /// The log cannot be opened. The reason was logged.
+    Offline(Box<Install>, Defect),
+    /// The log is being deleted. The partition may have been assigned to this node again meanwhile.
+    Deleting(Option<Box<Install>>),
+}
+
+pub(super) struct Opening {
+    pub install: Install,
+    /// Batches wait in order, each until its deadline. Otherwise, if a producer has sent two, the
+    /// first could be refused and the second accepted.
+    batches: Vec<(Produce, Mono)>,
+    /// After a failed attempt no batches wait, because it can take long.
+    pub failures: u32,
+    is_under_way: bool,
+    /// Whether the summary of the node's start waits for this attempt.
+    is_first: bool,
+    is_removed: bool,
+    is_replacement: bool,
+    dropped_appends_in: Option<LeaderEpoch>,
+}
+
+impl Opening {
+    fn new(install: Install) -> Box<Opening> {
+        Box::new(Opening {
+            install,
+            batches: Vec::new(),
+            failures: 0,
+            is_under_way: false,
+            is_first: false,
+            is_removed: false,
+            is_replacement: false,
+            dropped_appends_in: None,
+        })
+    }
+
+    pub fn start<E: Env>(&mut self, work: &mut Work<E>, source: Source<E>) {
+        // A timer from before the log was closed can still exist.
+        if !std::mem::replace(&mut self.is_under_way, true) {
+            open::open(work, &self.install, source);
+        }
+    }
+
+    pub fn keep<E: Env>(&mut self, work: &mut Work<E>, produce: Produce) {
+        if self.is_removed || self.install.registration.leader != work.config.me {
+            produce.refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        } else if self.failures > 0 {
+            produce.refuse(ErrorCode::KAFKA_STORAGE_ERROR);
+        } else {
+            let deadline = work.deadline(i64::from(produce.timeout_ms).min(OPENING_PATIENCE_MS));
+            work.timers
+                .add(deadline, Timer::Partition(produce.partition));
+            self.batches.push((produce, deadline));
+        }
+    }
+
+    pub fn refuse_overdue(&mut self, now: Mono) {
+        for (produce, _) in self.batches.extract_if(.., |(_, at)| *at <= now) {
+            produce.refuse(ErrorCode::REQUEST_TIMED_OUT);
+        }
+    }
+
+    fn refuse_all(&mut self, error: ErrorCode) {
+        for (produce, _) in self.batches.drain(..) {
+            produce.refuse(error);
+        }
+    }
+}
+
+/// An open partition with its coordinator, if any.
+pub(super) struct Hosted<E: Env> {
+    pub partition: Partition<E>,
+    pub coordinator: Option<Box<dyn Coordinator<E>>>,
+}
+
+impl<E: Env> Hosted<E> {
+    pub fn tell_coordinator(&mut self, work: &mut Work<E>, event: Event) {
+        if let Some(coordinator) = &mut self.coordinator {
+            coordinator.step(&mut self.partition, work, event);
+        }
+    }
+
+    fn install(&mut self, work: &mut Work<E>, install: Install) {
+        self.partition.install(work, install);
+        self.tell_coordinator(work, Event::Partition);
+    }
+}
+
+impl<E: Env> Shard<E> {
+    pub(super) fn install(&mut self, install: Install) {
+        if install.registration.replicas.len() > 1 {
+            self.check_replicas_later();
+        }
+        match self.slots.get_mut(&install.partition) {
+            Some(Slot::Open(hosted)) => hosted.install(&mut self.work, install),
+            Some(Slot::Opening(opening)) => {
+                (opening.install, opening.is_removed) = (install, false)
+            }
+            Some(Slot::Offline(known, _)) => **known = install,
+            Some(Slot::Deleting(next)) => *next = Some(Box::new(install)),
+            None if self.stopped.is_some() => {}
+            None => {
+                let (partition, mut opening) = (install.partition, Opening::new(install));
+                opening.is_first = true;
+                self.work.recovering += 1;
+                opening.start(&mut self.work, Source::Disk);
+                self.slots.insert(partition, Slot::Opening(opening));
+            }
+        }
+    }
+
+    /// An attempt to open a log has ended.
+    pub(super) fn opened(
+        &mut self,
+        partition: TopicPartition,
+        result: Result<OpenLog<E>, StorageError>,
+    ) {
+        let Some(Slot::Opening(mut opening)) = self.slots.remove(&partition) else {
+            unreachable!("a slot stays while its log is being opened");
+        };
+        opening.is_under_way = false;
+        self.work.recovering -= usize::from(std::mem::take(&mut opening.is_first));
+        let is_passing = |error: &StorageError| error.is_full() || error.is_starved();
+        let tries_again = !opening.is_removed && result.as_ref().is_err_and(is_passing);
+        if opening.failures > 0 && !tries_again {
+            self.open_failures.remove();
+        }
+        let slot = match result {
+            result if opening.is_removed => {
+                open::delete(
+                    &mut self.work,
+                    &opening.install,
+                    result.ok().map(|it| it.log),
+                );
+                Slot::Deleting(None)
+            }
+            Ok(log) => self.host(*opening, log),
+            Err(error) if tries_again => self.open_later(opening, &error),
+            Err(error) => {
+                tracing::error!(topic = &*opening.install.topic, partition = partition.partition.0,
+                    %error, "a log cannot be opened: the partition is offline");
+                self.work.env.observe(Seen::WentOffline { partition });
+                opening.refuse_all(ErrorCode::KAFKA_STORAGE_ERROR);
+                let defect = match opening.is_replacement {
+                    true => Defect::Unusable,
+                    false => Defect::Damaged(opening.install.registration.leader_epoch),
+                };
+                Slot::Offline(Box::new(opening.install), defect)
+            }
+        };
+        self.slots.insert(partition, slot);
+        self.work.dirty.push(partition);
+    }
+
+    fn host(&mut self, opening: Opening, log: OpenLog<E>) -> Slot<E> {
+        let (work, install) = (&mut self.work, opening.install);
+        work.tally += log.tally;
+        let mut hosted = Box::new(Hosted {
+            coordinator: coordinator::on_topic(
+                &install.topic,
+                install.partition,
+                log.recovered.fence,
+            ),
+            partition: Partition::new(work, &install, log),
+        });
+        hosted.partition.dropped_appends_in = opening.dropped_appends_in;
+        hosted.install(work, install);
+        for (produce, _) in opening.batches {
+            hosted.partition.produce(work, produce);
+        }
+        Slot::Open(hosted)
+    }
+
+    /// The disk is full, or there are no file descriptors.
+    fn open_later(&mut self, mut opening: Box<Opening>, error: &StorageError) -> Slot<E> {
+        opening.refuse_all(ErrorCode::KAFKA_STORAGE_ERROR);
+        let (now, install) = (self.work.now().mono, &opening.install);
+        (self.open_failures).add(now, opening.failures == 0, install, error);
+        // A full disk often has space again soon. A lack of descriptors can last, and each attempt
+        // needs some that others could use.
+        let pause_ms = if error.is_full() {
+            self.work.config.ran_out.notify_one();
+            RETRY_MS
+        } else {
+            open::pause_ms(opening.failures)
+        };
+        self.work.open_in(install.partition, pause_ms);
+        opening.failures = opening.failures.saturating_add(1);
+        Slot::Opening(opening)
+    }
+
+    /// Replaces a log that cannot be opened by an empty one, which the leader will fill.
+    pub(super) fn replace(&mut self, install: Install) {
+        let (partition, mut opening) = (install.partition, Opening::new(install));
+        opening.is_replacement = true;
+        opening.start(&mut self.work, Source::DiskOrEmpty);
+        self.slots.insert(partition, Slot::Opening(opening));
+    }
+
+    /// Closes, cuts or reopens a log if that is due and none of its operations is running.
+    pub(super) fn close_if_due(&mut self, id: TopicPartition) {
+        let is_stopping = self.stopped.is_some();
+        let is_due = match self.slots.get(&id) {
+            Some(Slot::Open(hosted)) => {
+                let Partition { driver, cut, .. } = &hosted.partition;
+                !driver.is_busy() && (is_stopping || cut.is_some() || driver.is_to_be_reopened())
+            }
+            Some(Slot::Opening(opening)) => is_stopping && !opening.is_under_way,
+            Some(Slot::Offline(..)) => is_stopping,
+            Some(Slot::Deleting(_)) | None => false,
+        };
+        if is_due && let Some(Slot::Open(hosted)) = self.slots.remove(&id) {
+            self.close(hosted.partition);
+        }
+    }
+
+    fn close(&mut self, mut partition: Partition<E>) {
+        let (work, id) = (&mut self.work, partition.id);
+        let mut opening = Opening::new(partition.stop(work));
+        if partition.driver.is_to_be_reopened() {
+            let registration = &partition.registration;
+            let has_followers =
+                registration.leader == work.config.me && registration.replicas.len() > 1;
+            opening.dropped_appends_in =
+                (has_followers && !mutant!("OTT-c")).then_some(registration.leader_epoch);
+            work.open_in(id, RETRY_MS);
+        } else if let Some(cut) = partition.cut {
+            let to = match cut {
+                Cut::Truncate { to } => to,
+                Cut::Restart { at } => at.end_before(),
+            };
+            tracing::info!(
+                topic = &*partition.topic,
+                partition = id.partition.0,
+                from = partition.replica.log_end().0,
+                to = to.0,
+                "moving the end of a follower's log"
+            );
+            work.env.observe(Seen::Truncated { partition: id, to });
+            opening.start(work, Source::Cut(Box::new(partition.driver.log), cut));
+        } else {
+            let (log, replica) = (partition.driver.log, partition.replica);
+            let closing = async move { Job::Closed(id, log.close(replica.log_state()).await) };
+            return work.jobs.push(Box::pin(closing));
+        }
+        self.slots.insert(id, Slot::Opening(opening));
+        self.work.dirty.push(id);
+    }
+
+    /// The topic was deleted, or the partition has moved to other brokers.
+    pub(super) fn delete(&mut self, partition: TopicPartition) {
+        let work = &mut self.work;
+        work.ahead.remove(&partition);
+        match self.slots.remove(&partition) {
+            Some(Slot::Open(mut hosted)) => {
+                let install = hosted.partition.stop(work);
+                open::delete(work, &install, Some(hosted.partition.driver.log));
+            }
+            Some(Slot::Opening(mut opening)) => {
+                opening.refuse_all(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+                if opening.is_under_way {
+                    opening.is_removed = true;
+                    self.slots.insert(partition, Slot::Opening(opening));
+                    return;
+                }
+                if opening.failures > 0 {
+                    self.open_failures.remove();
+                }
+                open::delete(work, &opening.install, None);
+            }
+            Some(Slot::Offline(install, _)) => open::delete(work, &install, None),
+            Some(Slot::Deleting(_)) => {}
+            None => return,
+        }
+        self.slots.insert(partition, Slot::Deleting(None));
+    }
+
+    pub(super) fn deleted(&mut self, partition: TopicPartition) {
+        if let Some(Slot::Deleting(Some(install))) = self.slots.remove(&partition) {
+            self.install(*install);
+        }
+    }
+}
