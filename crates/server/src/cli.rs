@@ -102,6 +102,7 @@ Examples:
   ottla serve --listen 0.0.0.0:9092 --data /var/lib/ottla
   ottla serve --listen localhost:0 --output json
   ottla serve --nodes 3
+  ottla serve --node-id 4 --listen broker-4:9092 --data /var/lib/ottla --join broker-1:9092
   ottla serve --config server.properties -X num.partitions=6
 
 Replaces: kafka-server-start.sh")]
@@ -114,6 +115,13 @@ pub(crate) struct Serve {
     /// Data directory. Same as -X log.dirs=DIR.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
+    /// Id of this node [default: 1]. Same as -X node.id=N.
+    #[arg(long, value_name = "N", conflicts_with = "nodes")]
+    pub node_id: Option<u16>,
+    /// Join the cluster of these controllers, as a broker and a voter. With -X process.roles=broker the node does not
+    /// vote.
+    #[arg(long, value_name = "HOST:PORT,...", conflicts_with = "nodes")]
+    pub join: Option<String>,
     /// Start a cluster of N nodes on this machine, to try it out. Each node is a process with its own port, counted up
     /// from that of --listen, and its own folder in --data. A node that ends is started again after 5 seconds.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=9))]

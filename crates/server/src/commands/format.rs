@@ -1,30 +1,37 @@
 //! `ottla format`
 
+use std::fs::File;
+use std::io::Write;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use broker::BrokerConfig;
 use clap::Args;
 use env::{Entropy, Env};
 use env_tokio::TokioEnv;
 use rand_core::Rng;
+use storage::StorageError;
 use storage::dir::LogDir;
 use types::{ClusterId, Uuid};
 
 use crate::connect;
 use crate::exit::{self, Exit, Failure};
 use crate::output::{self, Output, rows};
+use crate::settings::cluster::{VOTERS, address, is_wildcard};
 use crate::settings::machine::Machine;
-use crate::settings::{Sources, node};
+use crate::settings::{FORMATTED_FILE, Sources, node};
 
 /// Format a data directory: store the ids of its cluster and its node.
 ///
-/// `ottla serve` formats an empty directory itself. Use this command to choose the cluster id. It never changes a
-/// directory that is already formatted.
+/// `ottla serve` formats an empty directory itself. Use this command to choose the cluster id, or to found a cluster
+/// of several nodes: run it on each with the same --cluster-id and --voters. It never changes a directory that is
+/// already formatted.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   ottla format --random-id
   ottla format --data /var/lib/ottla --cluster-id MkU3OEVBNTcwNTJENDM2Qk --node-id 1
+  ottla format --data /var/lib/ottla -t MkU3OEVBNTcwNTJENDM2Qk --node-id 2 --voters 1@a:9092,2@b:9092,3@c:9092
   ottla format --config server.properties --ignore-formatted
 
 Replaces: kafka-storage.sh format, kafka-storage.sh random-uuid")]
@@ -38,6 +45,12 @@ pub(crate) struct Format {
     /// Node id [default: node.id of the configuration, or 1].
     #[arg(long, value_name = "N")]
     node_id: Option<u16>,
+    /// The first voters of a new cluster [default: controller.quorum.voters of the configuration].
+    #[arg(long, value_name = "ID@HOST:PORT,...")]
+    voters: Option<String>,
+    /// This node founds the cluster as its only voter, although controller.quorum.bootstrap.servers is set.
+    #[arg(short, long, conflicts_with = "voters")]
+    standalone: bool,
     /// Succeed if the directory is already formatted.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
@@ -80,6 +93,7 @@ pub(crate) fn run(args: &Format, output: Output) -> Result<Exit> {
         ("log.dirs", data.map(|dir| dir.display().to_string())),
         ("node.id", args.node_id.map(|id| id.to_string())),
         ("cluster.id", args.cluster_id.map(|id| id.to_string())),
+        (VOTERS, args.voters.clone()),
     ])?;
     settings.check(false).map_err(exit::configuration)?;
     let config = node::broker_config(&settings, 1, Machine::this()).map_err(exit::configuration)?;
@@ -92,6 +106,9 @@ pub(crate) fn run(args: &Format, output: Output) -> Result<Exit> {
         );
         let next = "`--ignore-formatted` accepts that; to format it again, delete its files first";
         return Err(Failure::new(Exit::Precondition, text).next(next).into());
+    }
+    if !before {
+        store_voters(args, &config)?;
     }
     let formatted = connect::run(None, async |env, _| {
         let opened = LogDir::open(
@@ -123,6 +140,49 @@ pub(crate) fn run(args: &Format, output: Output) -> Result<Exit> {
     );
     output::value(output, &formatted, &text)?;
     Ok(Exit::Ok)
+}
+
+/// Stores the voters before the ids: a directory with ids and without voters would found a cluster of one.
+fn store_voters(args: &Format, config: &BrokerConfig) -> Result<()> {
+    let cluster = &config.cluster;
+    let has_others = cluster.voters.keys().any(|id| *id != config.node_id)
+        || !(args.standalone || cluster.bootstrap_servers.is_empty());
+    if has_others && config.cluster_id.is_none() {
+        let next = "add `--cluster-id ID`; `ottla format --random-id` prints one for a new cluster";
+        return Err(
+            Failure::usage("all nodes of a cluster need the same cluster id")
+                .next(next)
+                .into(),
+        );
+    }
+    let voters = match &args.voters {
+        Some(voters) => voters.clone(),
+        None if args.standalone => format!("{}@{}", config.node_id, controller_address(config)?),
+        None => return Ok(()),
+    };
+    let dir = &config.log_dir;
+    let store = || {
+        std::fs::create_dir_all(dir)?;
+        let mut file = File::create(dir.join(FORMATTED_FILE))?;
+        writeln!(file, "node.id={}\n{VOTERS}={voters}", config.node_id)?;
+        file.sync_all()?;
+        File::open(dir)?.sync_all()
+    };
+    let stored = store().map_err(StorageError::io(dir));
+    Ok(stored.map_err(|error| Failure::storage("cannot format the directory", error))?)
+}
+
+/// Where other nodes reach the controller of this node.
+fn controller_address(config: &BrokerConfig) -> Result<String> {
+    let mut listeners = config.listeners.iter();
+    let own = listeners.find(|listener| listener.name == config.controller_listener());
+    let own =
+        own.ok_or_else(|| Failure::usage("--standalone needs a node that is a controller"))?;
+    Ok(match (&own.advertised, &config.cluster.host_name) {
+        (Some((host, port)), _) => address(host, *port),
+        (None, Some(name)) if is_wildcard(&own.host) => address(name, own.port),
+        (None, _) => address(&own.host, own.port),
+    })
 }
 
 /// New random ids.

@@ -115,6 +115,13 @@ fn limits(root: &Path, line: &str) -> Vec<u64> {
         .collect()
 }
 
+pub(super) fn host_name() -> String {
+    rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,9 +1,10 @@
 //! The configuration of a node, with Kafka's keys.
 //!
 //! Precedence, highest first: `-X key=value`, `OTTLA_*` variables, `KAFKA_*` variables (mapped as Kafka's container image
-//! does), the configuration file, the default. [`Settings`] keeps all values, so that `ottla config explain` can show
-//! where they come from.
+//! does), the configuration file, what `ottla format` stored, the default. [`Settings`] keeps all values, so that
+//! `ottla config explain` can show where they come from.
 
+pub(crate) mod cluster;
 pub(crate) mod environment;
 pub(crate) mod machine;
 pub(crate) mod node;
@@ -20,6 +21,9 @@ use metadata::configs::validate::{self, Problem};
 
 use crate::cli::key_value;
 use crate::exit;
+
+/// The file in the data directory in which `ottla format` stores the first voters.
+pub(crate) const FORMATTED_FILE: &str = "cluster.properties";
 
 /// The options of every command that reads a node's configuration.
 #[derive(Clone, Debug, Args)]
@@ -62,6 +66,7 @@ impl Sources {
             .and_then(|variables| {
                 Settings::gather(self.config.as_deref(), variables, &command_line)
             })
+            .and_then(Settings::with_formatted)
             .map_err(exit::configuration)
     }
 }
@@ -110,6 +115,18 @@ impl Settings {
             settings.add(Origin::CommandLine, key.clone(), value.clone());
         }
         Ok(settings)
+    }
+
+    /// Adds what `ottla format` stored, with the lowest precedence.
+    fn with_formatted(mut self) -> Result<Settings> {
+        let path = node::log_dir(&self).map(|dir| dir.join(FORMATTED_FILE));
+        if let Some(path) = path.ok().filter(|path| path.exists()) {
+            for (key, value) in read_file(&path)? {
+                let values = self.values.entry(key).or_default();
+                values.insert(0, (Origin::File(path.clone()), value));
+            }
+        }
+        Ok(self)
     }
 
     /// Adds a value that takes precedence over those before it.

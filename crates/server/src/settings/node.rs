@@ -7,8 +7,8 @@ use broker::{BrokerConfig, Limits, ListenerConfig};
 use env::OpenMode;
 use types::{BrokerId, ClusterId, Uuid};
 
-use super::Settings;
 use super::machine::{self, Machine};
+use super::{Settings, cluster};
 
 /// Keys that Kafka does not have.
 pub(crate) const OWN_KEYS: &[&str] = &["cluster.id"];
@@ -32,18 +32,7 @@ pub(crate) fn broker_config(
     cores: usize,
     machine: Machine,
 ) -> Result<BrokerConfig> {
-    let node_id = match settings
-        .get("node.id")
-        .or_else(|| settings.get("broker.id"))
-    {
-        None => 1,
-        Some(text) => text
-            .trim()
-            .parse::<i32>()
-            .ok()
-            .filter(|id| *id >= 0)
-            .with_context(|| format!("node.id={text}: write a number, 0 or higher"))?,
-    };
+    let node_id = node_id(settings)?;
     let cluster_id = match settings.get("cluster.id") {
         None => None,
         Some(text) => Some(
@@ -52,22 +41,15 @@ pub(crate) fn broker_config(
                 .with_context(|| format!("cluster.id={text}"))?,
         ),
     };
-    let roles = settings.get("process.roles").unwrap_or("broker,controller");
-    let mut roles: Vec<&str> = roles.split(',').map(str::trim).collect();
-    roles.sort_unstable();
-    if roles != ["broker", "controller"] {
-        bail!(
-            "process.roles={}: this version supports only broker,controller",
-            roles.join(",")
-        );
-    }
+    let listeners = listeners(settings)?;
+    let cluster = cluster::config(settings, node_id, &listeners)?;
     let mut static_configs = settings.effective();
     for key in OWN_DEFAULTS {
         if let Some((value, _)) = own_default(key, settings, machine) {
             static_configs.insert((*key).to_owned(), value);
         }
     }
-    let image = metadata::Image::new(Uuid::ZERO).on_node(BrokerId(node_id), static_configs.clone());
+    let image = metadata::Image::new(Uuid::ZERO).on_node(node_id, static_configs.clone());
     let broker = image.broker_config();
     let positive = |number: i32| usize::try_from(number).unwrap_or(0);
     let connections_max = positive(broker.max_connections);
@@ -83,10 +65,10 @@ pub(crate) fn broker_config(
         static_configs.insert("max.connections".to_owned(), served);
     }
     Ok(BrokerConfig {
-        node_id: BrokerId(node_id),
-        cluster: broker::ClusterConfig::default(),
+        node_id,
+        cluster,
         rack: settings.get("broker.rack").map(str::to_owned),
-        listeners: listeners(settings)?,
+        listeners,
         cluster_id,
         log_dir: log_dir(settings)?,
         open_mode: match settings.get("ottla.disk.direct") {
@@ -130,13 +112,13 @@ pub(crate) fn own_default(
     }
     let fixed = |value: &str| Some((value.to_owned(), "default".to_owned()));
     match key {
-        "listeners" => fixed(DEFAULT_LISTENERS),
+        "listeners" => fixed(&default_listeners(settings)),
         "log.dirs" => fixed(DEFAULT_DIR),
         key => machine::default_of(key, machine).map(|(value, how)| (value.to_string(), how)),
     }
 }
 
-fn log_dir(settings: &Settings) -> Result<PathBuf> {
+pub(super) fn log_dir(settings: &Settings) -> Result<PathBuf> {
     let text = settings
         .get("log.dirs")
         .or_else(|| settings.get("log.dir"))
@@ -151,63 +133,86 @@ fn log_dir(settings: &Settings) -> Result<PathBuf> {
     std::path::absolute(text).with_context(|| format!("log.dirs={text}"))
 }
 
+/// A voter listens where the others look for it.
+fn default_listeners(settings: &Settings) -> String {
+    let voters = cluster::voters(settings).unwrap_or_default();
+    let own = node_id(settings).ok().and_then(|id| voters.get(&id));
+    match own {
+        Some((host, port)) => format!("PLAINTEXT://{}", cluster::address(host, *port)),
+        None => DEFAULT_LISTENERS.to_owned(),
+    }
+}
+
+fn node_id(settings: &Settings) -> Result<BrokerId> {
+    let text = settings
+        .get("node.id")
+        .or(settings.get("broker.id"))
+        .unwrap_or("1");
+    let id = text.trim().parse().ok().filter(|id| *id >= 0);
+    id.map(BrokerId)
+        .with_context(|| format!("node.id={text}: write a number, 0 or higher"))
+}
+
+/// The listeners, those for clients first.
 fn listeners(settings: &Settings) -> Result<Vec<ListenerConfig>> {
-    let text = settings.get("listeners").unwrap_or(DEFAULT_LISTENERS);
-    let controllers: Vec<&str> = settings
-        .get("controller.listener.names")
-        .unwrap_or("CONTROLLER")
-        .split(',')
-        .map(str::trim)
-        .collect();
+    let default = default_listeners(settings);
+    let text = settings.get("listeners").unwrap_or(&default);
+    let controller = cluster::controller_listener(settings);
     let advertised = settings
         .get("advertised.listeners")
         .map(parse_listeners)
         .transpose()?;
     let mut out = Vec::new();
     for (name, host, port) in parse_listeners(text)? {
-        // In a node with both roles, the broker reaches the controller without a connection.
-        if controllers.contains(&name.as_str()) {
-            continue;
-        }
-        let protocol = protocol_of(settings, &name);
+        let unmapped = if name == controller {
+            "PLAINTEXT"
+        } else {
+            &name
+        };
+        let protocol = protocol_of(settings, &name).unwrap_or(unmapped);
         if protocol != "PLAINTEXT" {
             bail!(
                 "listeners={text}: the listener {name} uses {protocol}; this version supports only PLAINTEXT"
             );
         }
         let own = advertised.iter().flatten().find(|(n, _, _)| *n == name);
+        let advertised = match own {
+            // Kafka reads an empty host as the name of the machine.
+            Some((_, host, port)) if host.is_empty() => Some((machine::host_name(), *port)),
+            Some((_, host, _)) if cluster::is_wildcard(host) => bail!(
+                "advertised.listeners: nobody can connect to {host}; write a name or address of this machine"
+            ),
+            own => own.map(|(_, host, port)| (host.clone(), *port)),
+        };
         out.push(ListenerConfig {
-            advertised: own.map(|(_, host, port)| (host.clone(), *port)),
+            advertised,
             name,
             host,
             port,
         });
     }
-    if out.is_empty() {
-        bail!("listeners={text}: there is no listener for clients");
-    }
+    out.sort_by_key(|listener| listener.name == controller);
     Ok(out)
 }
 
-fn protocol_of(settings: &Settings, name: &str) -> String {
+fn protocol_of<'a>(settings: &'a Settings, name: &str) -> Option<&'a str> {
     let map = settings
         .get("listener.security.protocol.map")
         .unwrap_or_default();
     map.split(',')
         .filter_map(|pair| pair.trim().split_once(':'))
-        .find(|(listener, _)| *listener == name)
-        .map_or_else(|| name.to_owned(), |(_, protocol)| protocol.to_owned())
+        .find(|(listener, _)| listener.eq_ignore_ascii_case(name))
+        .map(|(_, protocol)| protocol)
 }
 
-/// Parses `NAME://host:port,...`. The host may be empty, and an IPv6 address in brackets.
+/// Parses `NAME://host:port,...`.
 fn parse_listeners(text: &str) -> Result<Vec<(String, String, u16)>> {
     text.split(',')
         .map(|one| {
             let one = one.trim();
             let parsed = one.split_once("://").and_then(|(name, address)| {
-                let (host, port) = address.rsplit_once(':')?;
-                let host = host.trim_start_matches('[').trim_end_matches(']');
-                Some((name.to_uppercase(), host.to_owned(), port.parse().ok()?))
+let (host, port) = cluster::parse_address(address)?;
+Some((name.to_uppercase(), host, port))
             });
             parsed.with_context(|| {
                 format!(
@@ -281,6 +286,7 @@ mod tests {
             &settings(&[
                 ("process.roles", "broker,controller"),
                 ("node.id", "7"),
+                ("controller.quorum.bootstrap.servers", "localhost:9093"),
                 ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
                 (
                     "advertised.listeners",
@@ -295,12 +301,26 @@ mod tests {
             1,
         )
         .unwrap();
-        assert_eq!(config.listeners.len(), 1);
+        assert_eq!(config.controller_listener(), "CONTROLLER");
+        assert_eq!(config.inter_broker_listener(), "PLAINTEXT");
+        assert_eq!(config.cluster.bootstrap_servers, []);
         assert_eq!(config.listeners[0].host, "");
         assert_eq!(
             config.listeners[0].advertised,
             Some(("example.org".to_owned(), 19092))
         );
+    }
+
+    #[test]
+    fn a_voter_listens_where_the_others_look_for_it() {
+        let pairs = [
+            ("node.id", "2"),
+            (cluster::VOTERS, "1@a:9092, 2@[::1]:9094"),
+        ];
+        let config = broker_config(&settings(&pairs), 1).unwrap();
+        assert_eq!(config.static_configs["listeners"], "PLAINTEXT://[::1]:9094");
+        assert_eq!(config.listeners[0].port, 9094);
+        assert_eq!(config.cluster.controller_listener, None);
     }
 
     #[test]
@@ -311,12 +331,17 @@ mod tests {
             ("listeners", "CONTROLLER://:9093"),
             ("log.dirs", "/a,/b"),
             ("node.id", "one"),
-            ("process.roles", "controller"),
+            ("process.roles", "broker"),
+            ("process.roles", "observer"),
+            ("controller.quorum.voters", "1@0.0.0.0:9093"),
+            ("controller.quorum.bootstrap.servers", "nowhere"),
+            ("inter.broker.listener.name", "INTERNAL"),
+            ("advertised.listeners", "PLAINTEXT://0.0.0.0:9092"),
             ("cluster.id", "two words"),
         ] {
             let error = broker_config(&settings(&[(key, value)]), 1).unwrap_err();
             assert!(
-                format!("{error:#}").contains(value) || key == "listeners",
+                format!("{error:#}").contains(value) || key.ends_with("listeners"),
                 "{error:#}"
             );
         }

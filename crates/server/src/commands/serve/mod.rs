@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use broker::Node;
-use env::{Either3, Env as _, race3};
+use env::{Either, Either3, Env as _, race, race3};
 use env_tokio::{Runtime, RuntimeOptions, Signals, TokioEnv, Workers};
 
 use storage::StorageError;
@@ -16,6 +16,7 @@ use crate::cli::Serve;
 use crate::exit::{self, Exit, Failure};
 use crate::output::{self, Output, rows};
 use crate::progress::bytes;
+use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, address, is_loopback};
 use crate::settings::machine::Machine;
 use crate::settings::node;
 
@@ -39,7 +40,21 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     let settings = args.sources.gather(&[
         ("listeners", listen.map(|at| format!("PLAINTEXT://{at}"))),
         ("log.dirs", data.map(|dir| dir.display().to_string())),
+        ("node.id", args.node_id.map(|id| id.to_string())),
+        (BOOTSTRAP_SERVERS, args.join.clone()),
+        (AUTO_JOIN, args.join.as_ref().map(|_| "true".to_owned())),
     ])?;
+    if args.join.is_some()
+        && settings
+            .get("node.id")
+            .or(settings.get("broker.id"))
+            .is_none()
+    {
+        let next = "add `--node-id N`, with a number that `ottla cluster nodes` does not list";
+        return Err(Failure::usage("a node that joins needs an id of its own")
+            .next(next)
+            .into());
+    }
     for warning in settings.check(args.lenient).map_err(exit::configuration)? {
         tracing::warn!("{warning}");
     }
@@ -65,9 +80,14 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     let end = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
         let panicked = fatal_panic(runtime.env());
-        let node = Node::start(runtime.env().clone(), config)
-            .await
-            .map_err(Failure::start)?;
+        // A node waits here until a majority of the voters runs.
+        let node = match race(Node::start(runtime.env().clone(), config), signals.next()).await {
+            Either::First(node) => node.map_err(Failure::start)?,
+            Either::Second(signal) => {
+                tracing::info!(?signal, "stopping before the node was ready");
+                return Ok(Exit::Ok);
+            }
+        };
         let addresses: Vec<String> = listeners
             .iter()
             .zip(node.ports())
@@ -83,10 +103,9 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
             })
             .collect();
         for listener in &listeners {
-            let is_local = matches!(listener.host.as_str(), "localhost" | "127.0.0.1" | "::1");
             if let Some((host, _)) = &listener.advertised
                 && host == "localhost"
-                && !is_local
+                && !is_loopback(&listener.host)
             {
                 tracing::warn!(
                     listener = listener.name,
@@ -161,14 +180,6 @@ rows! {
         data: String,
         /// Start-up time in milliseconds.
         took_ms: f64,
-    }
-}
-
-fn address(host: &str, port: u16) -> String {
-    match host {
-        "" => format!("0.0.0.0:{port}"),
-        host if host.contains(':') => format!("[{host}]:{port}"),
-        host => format!("{host}:{port}"),
     }
 }
 

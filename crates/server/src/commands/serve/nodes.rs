@@ -19,8 +19,9 @@ use types::Mono;
 
 use crate::cli::Serve;
 use crate::commands::format::fresh;
-use crate::exit::{Exit, Failure};
+use crate::exit::{self, Exit, Failure};
 use crate::output::{self, Output, rows, table, tell};
+use crate::settings::cluster::is_wildcard;
 
 /// How long a node stays down after it has ended.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -91,6 +92,7 @@ pub(super) fn run(
 ) -> Result<Exit> {
     let started = Instant::now();
     let settings = args.sources.gather(&[])?;
+    settings.check(args.lenient).map_err(exit::configuration)?;
     if let Some(key) = CHOSEN.iter().find(|key| settings.get(key).is_some()) {
         return Err(Failure::usage(format!("--nodes chooses {key} itself"))
             .next(format!(
@@ -116,7 +118,7 @@ pub(super) fn run(
         let env = runtime.env();
         let cluster_id = match settings.get("cluster.id") {
             Some(id) => id.to_owned(),
-            None => cluster_id(env, &data).await?,
+            None => cluster_id(env, &data, count).await?,
         };
         let plans = plans(args, &data, &addresses, &cluster_id);
         let signals = Signals::listen().context("cannot listen for signals")?;
@@ -148,6 +150,12 @@ pub(super) fn run(
 /// The addresses of the nodes: `first` and the ports after it, or free ports if its port is 0.
 fn addresses(first: &str, count: u16) -> Result<Vec<String>> {
     let (host, port) = first.rsplit_once(':').context("an address has a port")?;
+    if is_wildcard(host.trim_matches(['[', ']'])) {
+        let text = format!("--listen {first}: the nodes cannot connect to this address");
+        return Err(Failure::usage(text)
+            .next("write a name or address of this machine")
+            .into());
+    }
     let port: u16 = port.parse().context("a port is a number")?;
     if port > 0 {
         let last = port.checked_add(count - 1);
@@ -156,7 +164,7 @@ fn addresses(first: &str, count: u16) -> Result<Vec<String>> {
                 "--listen {first}: there are not {count} ports from {port} on"
             ))
         })?;
-        return Ok((port..port + count)
+        return Ok((port..=port + (count - 1))
             .map(|port| format!("{host}:{port}"))
             .collect());
     }
@@ -169,14 +177,15 @@ fn addresses(first: &str, count: u16) -> Result<Vec<String>> {
 }
 
 /// The cluster of the existing nodes in `data`, or a new one.
-async fn cluster_id(env: &TokioEnv, data: &Path) -> Result<String> {
-    let first = node_dir(data, 1);
-    let found = LogDir::cluster_of(env.disk(), &first).await;
-    let found = found.map_err(|error| Failure::storage("cannot read the data of node 1", error))?;
-    Ok(match found {
-        Some(id) => id.to_string(),
-        None => fresh::<1>(env)[0].to_string(),
-    })
+async fn cluster_id(env: &TokioEnv, data: &Path, count: u16) -> Result<String> {
+    for id in 1..=count {
+        let found = LogDir::cluster_of(env.disk(), &node_dir(data, id)).await;
+        let what = format!("cannot read the data of node {id}");
+        if let Some(cluster) = found.map_err(|error| Failure::storage(&what, error))? {
+            return Ok(cluster.to_string());
+        }
+    }
+    Ok(fresh::<1>(env)[0].to_string())
 }
 
 fn node_dir(data: &Path, id: u16) -> PathBuf {
@@ -286,7 +295,8 @@ impl Cluster {
                     let is_ready =
                         |state: &State| matches!(state, State::Running { is_ready: true, .. });
                     if was_ready {
-                        tell!("node {} is ready again", self.plans[index].id);
+                        let NodeReady { node, pid, .. } = self.rows()[index];
+                        tell!("node {node} is ready again, as process {pid}");
                     } else if self.states.iter().all(is_ready) {
                         was_ready = true;
                         ready(self)?;
