@@ -13,21 +13,20 @@ use protocol::{FindCoordinatorRequest, MetadataRequest, Request, Str};
 use rand_core::Rng;
 use types::{ErrorCode, Mono};
 
+use crate::any_broker::AnyBroker;
 use crate::connection::Connection;
 use crate::metadata::{Metadata, TopicPartition};
 use crate::options::ClientOptions;
 use crate::{Error, Outcome, Result};
 
 /// Each lane has its own connection to a broker. A broker answers the requests of a connection in
-/// order, so a long poll would delay a heartbeat.
+/// order, so a waiting join would delay a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// Short requests.
     Main,
     /// Requests of group members. A join waits for other members.
     Group,
-    /// Fetches.
-    Fetch,
 }
 
 /// Whether to send a request again after an error.
@@ -68,7 +67,7 @@ pub struct Cluster<E: Env> {
     options: ClientOptions,
     metadata: Metadata,
     connections: BTreeMap<(Lane, i32), Connection<E>>,
-    bootstrap: Option<Connection<E>>,
+    any: AnyBroker<E>,
     coordinators: BTreeMap<(CoordinatorKind, Str), i32>,
     rng: ChaCha8Rng,
     allow_auto_create: bool,
@@ -111,7 +110,7 @@ impl<E: Env> Cluster<E> {
             options,
             metadata: Metadata::default(),
             connections: BTreeMap::new(),
-            bootstrap: None,
+            any: AnyBroker::new(),
             coordinators: BTreeMap::new(),
             allow_auto_create: false,
         }
@@ -174,6 +173,7 @@ impl<E: Env> Cluster<E> {
     pub async fn pause(&mut self, backoff: &mut Backoff, error: Error) -> Result<()> {
         let pause = pause_ms(&self.options, backoff.tries, &mut self.rng);
         backoff.tries += 1;
+        self.change_broker();
         let at = self.now().after_ms(pause);
         if at >= backoff.deadline {
             return Err(error.after(backoff.last.take()));
@@ -190,39 +190,21 @@ impl<E: Env> Cluster<E> {
     /// # Errors
     /// No broker answers.
     pub async fn any(&mut self, deadline: Mono) -> Result<Connection<E>> {
-        let open = |c: &&Connection<E>| !c.is_closed();
-        let mains = self
-            .connections
-            .iter()
-            .filter(|((l, _), _)| *l == Lane::Main);
-        if let Some(connection) = mains.map(|(_, c)| c).find(open) {
-            return Ok(connection.clone());
-        }
-        if let Some(connection) = self.bootstrap.as_ref().filter(open) {
-            return Ok(connection.clone());
-        }
-        let mut nodes: Vec<i32> = self.metadata.nodes().map(|n| n.id).collect();
-        rotate(&mut nodes, &mut self.rng);
-        let mut failed = None;
-        for node in nodes {
-            match self.node(Lane::Main, node, deadline).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => failed = Some(error),
-            }
-        }
-        let mut addresses = self.options.bootstrap.clone();
-        rotate(&mut addresses, &mut self.rng);
-        for (host, port) in addresses {
-            let connect = Connection::connect(&self.env, &self.options, &host, port, deadline);
-            match connect.await {
-                Ok(connection) => {
-                    self.bootstrap = Some(connection.clone());
-                    return Ok(connection);
-                }
-                Err(error) => failed = Some(error),
-            }
-        }
-        Err(failed.unwrap_or_else(|| Error::Invalid("no bootstrap address".to_owned())))
+        let connect = (self.any).connect(
+            &self.env,
+            &self.options,
+            &self.metadata,
+            &mut self.rng,
+            deadline,
+        );
+        let connection = connect.await?;
+        self.any.keep(connection.clone());
+        Ok(connection)
+    }
+
+    /// Asks another broker for metadata and coordinators from now on.
+    pub fn change_broker(&mut self) {
+        self.any.change(&self.options, &self.metadata);
     }
 
     /// Returns a connection to the broker with this id.
@@ -370,6 +352,8 @@ impl<E: Env> Cluster<E> {
                 Err(error) if may_repeat(&error, repeat) => self.pause(&mut backoff, error).await?,
                 Err(error) => return Err(error),
             }
+            // The broker may have another address now. If this fails, the next try says why.
+            let _ = self.refresh(Topics::None, deadline).await;
         }
     }
 
@@ -395,11 +379,13 @@ impl<E: Env> Cluster<E> {
             let connection = self.coordinator(kind, key, Lane::Main, deadline).await;
             match self.call_once(connection, deadline, &build, &check).await {
                 Ok(response) => return Ok(response),
-                Err(error) if may_repeat(&error, repeat) => {
+                Err(error) => {
                     self.note_coordinator_error(kind, key, &error);
+                    if !may_repeat(&error, repeat) {
+                        return Err(error);
+                    }
                     self.pause(&mut backoff, error).await?;
                 }
-                Err(error) => return Err(error),
             }
         }
     }
@@ -408,10 +394,16 @@ impl<E: Env> Cluster<E> {
     pub fn note_coordinator_error(&mut self, kind: CoordinatorKind, key: &Str, error: &Error) {
         let moved = matches!(
             error.code(),
-            Some(ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE)
+            Some(
+                ErrorCode::NOT_COORDINATOR
+                    | ErrorCode::COORDINATOR_NOT_AVAILABLE
+                    | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+                    | ErrorCode::REQUEST_TIMED_OUT
+            )
         );
         if moved || error.is_connection() {
             self.coordinators.remove(&(kind, key.clone()));
+            self.change_broker();
         }
     }
 
@@ -482,9 +474,8 @@ impl<E: Env> Cluster<E> {
         let port = u16::try_from(port).map_err(|_| {
             Error::protocol(connection.peer(), "the coordinator has an invalid port")
         })?;
-        if self.metadata.node(id).is_none() {
-            self.metadata.set_node(id, host, port, None);
-        }
+        let rack = self.metadata.node(id).and_then(|node| node.rack.clone());
+        self.metadata.set_node(id, host, port, rack.as_deref());
         Ok(id)
     }
 }
@@ -561,6 +552,7 @@ impl<E: Env> Cluster<E> {
             for (at, error) in failed {
                 if error.is_retriable() {
                     self.metadata.forget_leader(&at);
+                    self.change_broker();
                 }
                 if may_repeat(&error, how.repeat) && left.contains_key(&at) {
                     last_error = Some(error.clone());
@@ -650,14 +642,6 @@ pub(crate) fn pause_ms(options: &ClientOptions, tries: u32, rng: &mut ChaCha8Rng
     let fifth = pause / 5;
     let jitter = i64::from(rng.next_u32()) % (2 * fifth + 1);
     pause - fifth + jitter
-}
-
-/// Starts at a random item, so that not every client asks the first broker.
-pub(crate) fn rotate<T>(items: &mut [T], rng: &mut ChaCha8Rng) {
-    if items.len() > 1 {
-        let at = rng.next_u32() as usize % items.len();
-        items.rotate_left(at);
-    }
 }
 
 pub(crate) fn metadata_request(topics: Topics<'_>, allow: bool, version: i16) -> MetadataRequest {

@@ -158,6 +158,13 @@ impl<E: Env, R: Request> Pending<E, R> {
     }
 }
 
+pub(crate) fn peer_name(host: &str, port: u16) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
+}
+
 fn closed(peer: &str, sent: bool) -> Error {
     Error::Closed {
         peer: peer.to_owned(),
@@ -177,11 +184,7 @@ impl<E: Env> Connection<E> {
         port: u16,
         deadline: Mono,
     ) -> Result<Connection<E>> {
-        let peer = if host.contains(':') {
-            format!("[{host}]:{port}")
-        } else {
-            format!("{host}:{port}")
-        };
+        let peer = peer_name(host, port);
         let deadline = deadline.min(env.clock().mono().after(options.connect_timeout));
         let open = Self::open(env, options, host, port, &peer);
         match race(open, env.clock().sleep_until(deadline)).await {

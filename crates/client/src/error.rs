@@ -248,6 +248,10 @@ impl Error {
                     | ErrorCode::OFFSET_NOT_AVAILABLE
                     | ErrorCode::KAFKA_STORAGE_ERROR
                     | ErrorCode::NOT_CONTROLLER
+                    // A leader that is cut off does not learn that it was replaced.
+                    | ErrorCode::REQUEST_TIMED_OUT
+                    | ErrorCode::NOT_ENOUGH_REPLICAS
+                    | ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND
             ),
             other => other.is_connection(),
         }

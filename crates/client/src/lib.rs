@@ -24,6 +24,7 @@
 #![warn(missing_docs)]
 
 pub mod admin;
+mod any_broker;
 pub mod cluster;
 pub mod connection;
 pub mod consumer;

@@ -1,6 +1,6 @@
 //! The consumer reads records from partitions.
 //!
-//! There is at most one fetch per leader at a time. Fetches continue between calls of
+//! There is at most one fetch per broker at a time. Fetches continue between calls of
 //! [`Consumer::poll`], and a poll can be cancelled. The position of a partition is the offset after
 //! the last record that was *returned*; this is the offset to commit.
 //!
@@ -23,8 +23,9 @@ use protocol::fetch_response::PartitionData;
 use protocol::{FetchRequest, FetchResponse, Records, Str};
 use types::{ErrorCode, LeaderEpoch, Mono, Offset, Uuid, mutant};
 
-use crate::cluster::{Cluster, Lane, QUIET_TRIES, Repeat, Topics, pause_ms};
-use crate::metadata::TopicPartition;
+use crate::cluster::{Cluster, QUIET_TRIES, Repeat, Topics, pause_ms};
+use crate::connection::Connection;
+use crate::metadata::{Metadata, TopicPartition};
 use crate::offsets::{Isolation, OffsetSpec};
 use crate::options::ClientOptions;
 use crate::{Error, Result};
@@ -139,11 +140,14 @@ struct Assigned {
     /// The error of the last try.
     trouble: Option<Error>,
     log: Option<LogState>,
+    /// The replica that the leader has named (KIP-392), and when to ask the leader again.
+    preferred: Option<(i32, Mono)>,
 }
 
 #[derive(Debug, Default)]
-struct Leader {
+struct Broker {
     session: Session,
+    /// Whether a fetch or an attempt to connect is under way.
     in_flight: bool,
     not_before: Mono,
     tries: u32,
@@ -162,23 +166,29 @@ struct Chunk {
 struct Asked {
     token: u64,
     position: Offset,
+    is_leader: bool,
 }
 
 struct Fetched {
-    leader: i32,
+    broker: i32,
     asked: BTreeMap<TopicPartition, Asked>,
     result: Result<FetchResponse>,
 }
 
-type Fetch = Pin<Box<dyn Future<Output = Fetched> + Send>>;
+enum Event<E: Env> {
+    Connected(i32, Vec<TopicPartition>, Result<Connection<E>>),
+    Fetched(Fetched),
+}
 
 /// Reads records from partitions.
 pub struct Consumer<E: Env> {
     cluster: Cluster<E>,
     options: ConsumerOptions,
     partitions: BTreeMap<TopicPartition, Assigned>,
-    leaders: BTreeMap<i32, Leader>,
-    fetches: FuturesUnordered<Fetch>,
+    brokers: BTreeMap<i32, Broker>,
+    /// Fetches wait, so they have connections of their own.
+    connections: BTreeMap<i32, Connection<E>>,
+    fetches: FuturesUnordered<Pin<Box<dyn Future<Output = Event<E>> + Send>>>,
     chunks: VecDeque<Chunk>,
     next_token: u64,
     metadata_not_before: Mono,
@@ -195,7 +205,8 @@ impl<E: Env> Consumer<E> {
             cluster: Cluster::new(env, client),
             options,
             partitions: BTreeMap::new(),
-            leaders: BTreeMap::new(),
+            brokers: BTreeMap::new(),
+            connections: BTreeMap::new(),
             fetches: FuturesUnordered::new(),
             chunks: VecDeque::new(),
             next_token: 0,
@@ -236,6 +247,7 @@ impl<E: Env> Consumer<E> {
                 tries: 0,
                 trouble: None,
                 log: None,
+                preferred: None,
             };
             self.partitions.insert(at, assigned);
         }
@@ -334,7 +346,10 @@ impl<E: Env> Consumer<E> {
                 }
             };
             match race(event, sleep).await {
-                Either::First(fetched) => self.on_fetched(fetched)?,
+                Either::First(Event::Fetched(fetched)) => self.on_fetched(fetched)?,
+                Either::First(Event::Connected(id, partitions, result)) => {
+                    self.on_connected(id, &partitions, result)?
+                }
                 Either::Second(()) if self.cluster.now() >= until => return Ok(Vec::new()),
                 Either::Second(()) => {}
             }
@@ -345,8 +360,8 @@ impl<E: Env> Consumer<E> {
     fn wake(&self, until: Mono) -> Mono {
         let now = self.cluster.now();
         let partitions = self.partitions.values().map(|p| p.not_before);
-        let leaders = self.leaders.values().map(|l| l.not_before);
-        let others = partitions.chain(leaders).chain([self.metadata_not_before]);
+        let brokers = self.brokers.values().map(|l| l.not_before);
+        let others = partitions.chain(brokers).chain([self.metadata_not_before]);
         let next = others.filter(|at| *at > now).min();
         next.map_or(until, |at| at.min(until))
     }
@@ -455,7 +470,7 @@ impl<E: Env> Consumer<E> {
         }
     }
 
-    /// Sends a fetch to each leader that has none in flight, if a partition needs one.
+    /// Sends a fetch to each broker that has none in flight, if a partition needs one.
     async fn start_fetches(&mut self, until: Mono) -> Result<()> {
         self.find_leaders(until).await?;
         let now = self.cluster.now();
@@ -465,36 +480,82 @@ impl<E: Env> Consumer<E> {
             if idle || matches!(assigned.start, Start::Place(_)) {
                 continue;
             }
-            if let Ok((leader, _)) = self.cluster.metadata().leader(at) {
-                wanted.entry(leader).or_default().push(at.clone());
+            if let Some(id) = assigned.source(at, self.cluster.metadata(), now) {
+                wanted.entry(id).or_default().push(at.clone());
             }
         }
         for (id, partitions) in wanted {
-            let leader = self.leaders.entry(id).or_default();
-            if leader.in_flight || leader.not_before > now {
+            let broker = self.brokers.entry(id).or_default();
+            if broker.in_flight || broker.not_before > now {
                 continue;
             }
-            if let Err(error) = self.start_fetch(id, &partitions).await {
-                tracing::debug!(id, %error, "cannot fetch");
-                self.leader_failed(id, &partitions);
-                if !error.is_retriable() {
-                    return Err(error);
-                }
+            let open = self.connections.get(&id).filter(|open| !open.is_closed());
+            let Some(connection) = open.cloned() else {
+                self.connect(id, partitions);
+                continue;
+            };
+            if let Err(error) = self.start_fetch(id, &connection, &partitions) {
+                self.broker_failed(id, &partitions, error)?;
             }
         }
         Ok(())
     }
 
-    fn leader_failed(&mut self, id: i32, partitions: &[TopicPartition]) {
+    /// Connects beside the fetches, so that a silent broker delays only its own partitions.
+    fn connect(&mut self, id: i32, partitions: Vec<TopicPartition>) {
+        let Some(node) = self.cluster.metadata().node(id).cloned() else {
+            return;
+        };
+        self.brokers.entry(id).or_default().in_flight = true;
+        let (env, options) = (self.cluster.env().clone(), self.cluster.options().clone());
+        let deadline = self.cluster.deadline();
+        self.fetches.push(Box::pin(async move {
+            let connect = Connection::connect(&env, &options, &node.host, node.port, deadline);
+            Event::Connected(id, partitions, connect.await)
+        }));
+    }
+
+    fn on_connected(
+        &mut self,
+        id: i32,
+        partitions: &[TopicPartition],
+        result: Result<Connection<E>>,
+    ) -> Result<()> {
+        self.brokers.entry(id).or_default().in_flight = false;
+        match result {
+            Ok(connection) => {
+                self.connections.insert(id, connection);
+                Ok(())
+            }
+            Err(error) => self.broker_failed(id, partitions, error),
+        }
+    }
+
+    /// Returns the error if it is not temporary.
+    fn broker_failed(
+        &mut self,
+        id: i32,
+        partitions: &[TopicPartition],
+        error: Error,
+    ) -> Result<()> {
+        tracing::debug!(id, %error, "cannot fetch");
         let now = self.cluster.now();
-        if let Some(leader) = self.leaders.get_mut(&id) {
-            leader.session.lost();
-            let pause = self.cluster.pause_ms(leader.tries);
-            leader.tries += 1;
-            leader.not_before = now.after_ms(pause);
+        if let Some(broker) = self.brokers.get_mut(&id) {
+            broker.session.lost();
+            let pause = self.cluster.pause_ms(broker.tries);
+            broker.tries += 1;
+            broker.not_before = now.after_ms(pause);
         }
         for at in partitions {
             self.cluster.metadata_mut().forget_leader(at);
+            if let Some(assigned) = self.partitions.get_mut(at) {
+                assigned.preferred = None;
+            }
+        }
+        if error.is_retriable() {
+            Ok(())
+        } else {
+            Err(error)
         }
     }
 
@@ -521,6 +582,8 @@ impl<E: Env> Consumer<E> {
         let least = now.after(self.cluster.options().connect_timeout);
         let deadline = until.max(least);
         let result = self.cluster.refresh(Topics::Named(&topics), deadline).await;
+        // If metadata are needed again, this broker may have given old ones.
+        self.cluster.change_broker();
         let pause = self.cluster.pause_ms(self.metadata_tries);
         self.metadata_not_before = self.cluster.now().after_ms(pause);
         self.metadata_tries += 1;
@@ -550,12 +613,12 @@ impl<E: Env> Consumer<E> {
         missing.map_or(Ok(()), Err)
     }
 
-    async fn start_fetch(&mut self, id: i32, partitions: &[TopicPartition]) -> Result<()> {
-        let deadline = self
-            .cluster
-            .now()
-            .after(self.cluster.options().connect_timeout);
-        let connection = self.cluster.node(Lane::Fetch, id, deadline).await?;
+    fn start_fetch(
+        &mut self,
+        id: i32,
+        connection: &Connection<E>,
+        partitions: &[TopicPartition],
+    ) -> Result<()> {
         let metadata = self.cluster.metadata();
         let id_of = |at: &TopicPartition| metadata.topic(&at.topic).map_or(Uuid::ZERO, |t| t.id);
         let by_id = partitions.iter().all(|at| !id_of(at).is_zero());
@@ -570,7 +633,7 @@ impl<E: Env> Consumer<E> {
             let Start::Offset(position, last_epoch) = assigned.start else {
                 continue;
             };
-            let leader_epoch = metadata.leader(at).map_or(-1, |(_, epoch)| epoch);
+            let (leader_id, leader_epoch) = metadata.leader(at)?;
             let last_epoch = last_epoch.filter(|_| version >= 12);
             let partition = FetchPartition {
                 partition: at.partition,
@@ -589,11 +652,18 @@ impl<E: Env> Consumer<E> {
                 },
             );
             let token = assigned.token;
-            asked.insert(at.clone(), Asked { token, position });
+            asked.insert(
+                at.clone(),
+                Asked {
+                    token,
+                    position,
+                    is_leader: id == leader_id,
+                },
+            );
         }
         let sessions = self.options.sessions && version >= 7;
-        let leader = self.leaders.entry(id).or_default();
-        let session = leader.session.next_request(wanted, sessions);
+        let broker = self.brokers.entry(id).or_default();
+        let session = broker.session.next_request(wanted, sessions);
         let request = FetchRequest {
             max_wait_ms: i32::try_from(self.options.fetch_wait.as_millis()).unwrap_or(i32::MAX),
             min_bytes: self.options.fetch_bytes_min,
@@ -607,46 +677,40 @@ impl<E: Env> Consumer<E> {
             ..FetchRequest::default()
         };
         let pending = connection.send(&request, version)?;
-        leader.in_flight = true;
+        broker.in_flight = true;
         let allowed = self.cluster.options().request_timeout + self.options.fetch_wait;
         let deadline = self.cluster.now().after(allowed);
         self.fetches.push(Box::pin(async move {
-            Fetched {
-                leader: id,
+            Event::Fetched(Fetched {
+                broker: id,
                 asked,
                 result: pending.answer(deadline).await,
-            }
+            })
         }));
         Ok(())
     }
 
     fn on_fetched(&mut self, fetched: Fetched) -> Result<()> {
         let Fetched {
-            leader: id,
+            broker: id,
             asked,
             result,
         } = fetched;
-        let leader = self.leaders.entry(id).or_default();
-        leader.in_flight = false;
+        let broker = self.brokers.entry(id).or_default();
+        broker.in_flight = false;
         let response = match result {
             Ok(response) => response,
             Err(error) => {
-                tracing::debug!(id, %error, "a fetch failed");
                 let partitions: Vec<TopicPartition> = asked.into_keys().collect();
-                self.leader_failed(id, &partitions);
-                return if error.is_retriable() {
-                    Ok(())
-                } else {
-                    Err(error)
-                };
+                return self.broker_failed(id, &partitions, error);
             }
         };
         let code = ErrorCode(response.error_code);
         if !code.is_none() {
-            let mended = leader.session.refused(code);
-            let pause = self.cluster.pause_ms(leader.tries);
-            leader.tries += 1;
-            leader.not_before = self.cluster.now().after_ms(pause);
+            let mended = broker.session.refused(code);
+            let pause = self.cluster.pause_ms(broker.tries);
+            broker.tries += 1;
+            broker.not_before = self.cluster.now().after_ms(pause);
             let passes = mended || code.is_retriable();
             return if passes {
                 Ok(())
@@ -654,9 +718,9 @@ impl<E: Env> Consumer<E> {
                 Err(Error::server(code))
             };
         }
-        leader.tries = 0;
+        broker.tries = 0;
         if self.options.sessions {
-            leader.session.answered(response.session_id);
+            broker.session.answered(response.session_id);
         }
         for node in &response.node_endpoints {
             if let Ok(port) = u16::try_from(node.port) {
@@ -668,8 +732,8 @@ impl<E: Env> Consumer<E> {
         let mut failed = None;
         for topic in response.responses {
             let name = if topic.topic.is_empty() {
-                let leader = self.leaders.entry(id).or_default();
-                match leader.session.name_of(topic.topic_id) {
+                let broker = self.brokers.entry(id).or_default();
+                match broker.session.name_of(topic.topic_id) {
                     Some(name) => name.clone(),
                     None => continue,
                 }
@@ -697,19 +761,27 @@ impl<E: Env> Consumer<E> {
         data: PartitionData,
     ) -> Result<()> {
         let current = self.partitions.get_mut(at);
-        let Some(assigned) = current.filter(|a| a.token == asked.token) else {
+        let Some(assigned) = current.filter(|a| a.waits_for(asked)) else {
             return Ok(());
         };
         let code = ErrorCode(data.error_code);
+        if !asked.is_leader && (!code.is_none() || data.diverging_epoch.end_offset >= 0) {
+            // A follower can lag. Only the leader can say that a position is wrong.
+            assigned.preferred = None;
+            self.hold_back(at, None);
+            return Ok(());
+        }
         if code == ErrorCode::OFFSET_OUT_OF_RANGE {
             return self.out_of_range(at, asked.position);
         }
         if !code.is_none() {
             let hint = data.current_leader;
             let metadata = self.cluster.metadata_mut();
-            let moved = metadata.set_leader(at, hint.leader_id, hint.leader_epoch);
+            if metadata.set_leader(at, hint.leader_id, hint.leader_epoch) {
+                return Ok(());
+            }
             let error = Error::server_with(code, Some(&format!("{at}: {}", code.message())));
-            if error.wants_metadata() && !moved {
+            if error.wants_metadata() {
                 metadata.forget_leader(at);
             }
             self.hold_back(at, Some(&error));
@@ -735,6 +807,23 @@ impl<E: Env> Consumer<E> {
                 ));
             }
             return self.seek(at, Start::Offset(end, None));
+        }
+        if data.preferred_read_replica >= 0 && !mutant!("OTT-n") {
+            let until = self
+                .cluster
+                .now()
+                .after(self.cluster.options().metadata_max_age);
+            assigned.preferred = Some((data.preferred_read_replica, until));
+            if self
+                .cluster
+                .metadata()
+                .node(data.preferred_read_replica)
+                .is_none()
+            {
+                // New metadata contain its address.
+                self.cluster.metadata_mut().forget_leader(at);
+            }
+            return Ok(());
         }
         assigned.tries = 0;
         assigned.trouble = None;
@@ -807,6 +896,22 @@ impl<E: Env> Consumer<E> {
 }
 
 impl Assigned {
+    /// The broker to fetch from.
+    fn source(&self, at: &TopicPartition, metadata: &Metadata, now: Mono) -> Option<i32> {
+        let (leader_id, _) = metadata.leader(at).ok()?;
+        Some(match self.preferred {
+            Some((id, until)) if now < until && metadata.node(id).is_some() => id,
+            _ => leader_id,
+        })
+    }
+
+    /// After a change of the leader, two brokers can answer for one position. Only the first counts.
+    fn waits_for(&self, asked: Asked) -> bool {
+        let is_there =
+            matches!(self.start, Start::Offset(position, _) if position == asked.position);
+        self.token == asked.token && is_there && !self.buffered
+    }
+
     fn seek(&mut self, start: Start, token: u64) {
         self.start = start;
         self.token = token;

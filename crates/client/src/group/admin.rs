@@ -8,11 +8,11 @@ use protocol::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
     DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest, OffsetDeleteRequest, Str,
 };
-use types::ErrorCode;
+use types::{ErrorCode, Mono};
 
 use super::offsets::{CommittedOffset, Committer};
 use super::protocol_data::{PROTOCOL_TYPE, decode_assignment};
-use crate::cluster::{CoordinatorKind, Lane, Repeat, Topics};
+use crate::cluster::{Backoff, CoordinatorKind, Lane, Repeat, Topics};
 use crate::metadata::{TopicPartition, by_topic};
 use crate::{Admin, Error, Result};
 
@@ -59,7 +59,25 @@ impl<E: Env> Admin<E> {
     /// A broker does not answer, so the list would be incomplete.
     pub async fn list_groups(&mut self, states: &[Str], types: &[Str]) -> Result<Vec<ListedGroup>> {
         let deadline = self.cluster().deadline();
-        self.cluster().refresh_until(Topics::None, deadline).await?;
+        // The groups of a broker that fails move to others, so all must be asked again.
+        let mut backoff = Backoff::new(deadline);
+        loop {
+            match self.list_groups_once(states, types, deadline).await {
+                Err(error) if error.is_retriable() => {
+                    self.cluster().pause(&mut backoff, error).await?
+                }
+                listed => return listed,
+            }
+        }
+    }
+
+    async fn list_groups_once(
+        &mut self,
+        states: &[Str],
+        types: &[Str],
+        deadline: Mono,
+    ) -> Result<Vec<ListedGroup>> {
+        self.cluster().refresh(Topics::None, deadline).await?;
         let nodes: Vec<i32> = self.cluster().metadata().nodes().map(|n| n.id).collect();
         let mut groups = BTreeMap::new();
         for node in nodes {
@@ -78,7 +96,7 @@ impl<E: Env> Admin<E> {
             let check = |r: &protocol::ListGroupsResponse| Error::check(r.error_code, None);
             let call = self
                 .cluster()
-                .call_node(node, Repeat::Always, deadline, build, check);
+                .call_node(node, Repeat::Never, deadline, build, check);
             for group in call.await?.groups {
                 groups.insert(group.group_id.clone(), group);
             }

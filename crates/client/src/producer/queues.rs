@@ -344,6 +344,13 @@ impl Queues {
         Failed::ForGood
     }
 
+    /// The new leader is known, so the next try need not wait (KIP-951).
+    pub fn end_pause(&mut self, at: &TopicPartition) {
+        if let Some(queue) = self.partitions.get_mut(at) {
+            queue.not_before = Mono(0);
+        }
+    }
+
     /// The broker refused a batch because of some of its records. `messages` has its message for
     /// each of these, by their index. The other records are not written either.
     pub fn refused(

@@ -21,7 +21,8 @@ use types::{ErrorCode, Mono, Offset, ProducerId, TimestampMs, Uuid};
 use super::partitioner::{Sticky, partition_of_key};
 use super::queues::{Failed, Queues};
 use super::{Accepted, Acks, Command, ProducerOptions};
-use crate::cluster::{Topics, metadata_request, pause_ms, rotate};
+use crate::any_broker::AnyBroker;
+use crate::cluster::{Topics, metadata_request, pause_ms};
 use crate::connection::Connection;
 use crate::metadata::{Metadata, TopicPartition};
 use crate::options::ClientOptions;
@@ -94,7 +95,7 @@ pub(super) struct Sender<E: Env> {
     unplaced: BTreeMap<Str, VecDeque<Accepted>>,
     unplaced_count: usize,
     brokers: BTreeMap<i32, Broker<E>>,
-    spare: Option<Connection<E>>,
+    any: AnyBroker<E>,
     flushes: Vec<oneshot::Sender<()>>,
     rng: ChaCha8Rng,
 }
@@ -125,7 +126,7 @@ impl<E: Env> Sender<E> {
             unplaced: BTreeMap::new(),
             unplaced_count: 0,
             brokers: BTreeMap::new(),
-            spare: None,
+            any: AnyBroker::new(),
             flushes: Vec::new(),
             rng: env.entropy().stream("producer backoff", id),
             client,
@@ -327,7 +328,7 @@ impl<E: Env> Sender<E> {
             }
             Event::Metadata(result) => {
                 let result = result.and_then(|(connection, response)| {
-                    self.spare = Some(connection);
+                    self.any.keep(connection);
                     self.metadata.apply(&response, false, now)
                 });
                 let asking = &mut self.metadata_asking;
@@ -355,7 +356,7 @@ impl<E: Env> Sender<E> {
             }
             Event::Identity(result) => {
                 let result = result.and_then(|(connection, response)| {
-                    self.spare = Some(connection);
+                    self.any.keep(connection);
                     Error::check(response.error_code, None)?;
                     Ok(ProducerId(response.producer_id))
                 });
@@ -365,6 +366,7 @@ impl<E: Env> Sender<E> {
                     Ok(id) => self.queues.set_identity(id),
                     Err(error) if error.is_retriable() => {
                         tracing::debug!(%error, "no producer id");
+                        self.any.change(&self.client, &self.metadata);
                     }
                     Err(error) => {
                         self.queues.fail_waiting(None, &error);
@@ -451,10 +453,11 @@ impl<E: Env> Sender<E> {
                         }
                         let hint = p.current_leader;
                         let metadata = &mut self.metadata;
-                        if metadata.set_leader(&at, hint.leader_id, hint.leader_epoch) {
-                            tracing::debug!(%at, hint.leader_id, "the leader moved");
-                        }
+                        let has_moved = metadata.set_leader(&at, hint.leader_id, hint.leader_epoch);
                         self.batch_failed(&at, number, error);
+                        if has_moved {
+                            self.queues.end_pause(&at);
+                        }
                     }
                 }
                 for (at, number) in sent.batches {
@@ -669,6 +672,8 @@ impl<E: Env> Sender<E> {
             return;
         }
         self.metadata_asking.under_way = true;
+        // The last answer was not enough, or is out of date.
+        self.any.change(&self.client, &self.metadata);
         let in_use = self.queues.partitions().map(|at| at.topic.clone());
         let topics: BTreeSet<Str> = in_use.chain(self.unplaced.keys().cloned()).collect();
         let topics: Vec<Str> = topics.into_iter().collect();
@@ -679,8 +684,6 @@ impl<E: Env> Sender<E> {
             .push(Box::pin(async move { Event::Metadata(asked.await) }));
     }
 
-    /// Sends a request to the first broker that answers: first on open connections, then to known
-    /// brokers, then to the bootstrap list.
     fn ask_any<R: Request>(
         &mut self,
         build: impl Fn(i16) -> R + Send + Sync + 'static,
@@ -688,44 +691,16 @@ impl<E: Env> Sender<E> {
     where
         R::Response: Send,
     {
-        let connections = self.brokers.values().filter_map(|b| b.connection.as_ref());
-        let mut open = connections.chain(&self.spare).filter(|c| !c.is_closed());
-        let open = open.next().cloned();
-        let mut addresses: Vec<(String, u16)> = self
-            .metadata
-            .nodes()
-            .map(|n| (n.host.clone(), n.port))
-            .collect();
-        rotate(&mut addresses, &mut self.rng);
-        let mut bootstrap = self.client.bootstrap.clone();
-        rotate(&mut bootstrap, &mut self.rng);
-        addresses.extend(bootstrap);
-        let (env, options) = (self.env.clone(), self.client.clone());
+        let (env, timeout) = (self.env.clone(), self.client.request_timeout);
+        let deadline = self.now().after(timeout);
+        let connect =
+            (self.any).connect(&env, &self.client, &self.metadata, &mut self.rng, deadline);
         async move {
-            let deadline = |env: &E| env.clock().mono().after(options.request_timeout);
-            if let Some(connection) = open {
-                let answer = connection.call(&build, deadline(&env)).await;
-                match answer {
-                    Err(error) if error.is_connection() => {}
-                    other => return other.map(|answer| (connection, answer)),
-                }
-            }
-            let mut failed = Error::Invalid("no bootstrap address".to_owned());
-            for (host, port) in addresses {
-                let connect = Connection::connect(&env, &options, &host, port, deadline(&env));
-                let answer = match connect.await {
-                    Ok(connection) => {
-                        let answer = connection.call(&build, deadline(&env)).await;
-                        answer.map(|answer| (connection, answer))
-                    }
-                    Err(error) => Err(error),
-                };
-                match answer {
-                    Err(error) if error.is_connection() => failed = error,
-                    other => return other,
-                }
-            }
-            Err(failed)
+            let connection = connect.await?;
+            let answer = connection
+                .call(build, env.clock().mono().after(timeout))
+                .await?;
+            Ok((connection, answer))
         }
     }
 }

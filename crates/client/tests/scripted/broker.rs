@@ -27,21 +27,51 @@ where
     F: Future<Output = T> + Send + 'static,
     T: Send + 'static,
 {
+    with_brokers(1, move |_, _, socket| serve(socket), client)
+}
+
+/// The same with brokers 1 to `count`. `serve` gets the id of its broker.
+pub fn with_brokers<B, F, T>(
+    count: i32,
+    serve: impl Fn(i32, SimEnv, SimConnection) -> B + Clone + Send + Sync + 'static,
+    client: impl FnOnce(SimEnv, ClientOptions) -> F,
+) -> T
+where
+    B: Future<Output = ()> + Send + 'static,
+    F: Future<Output = T> + Send + 'static,
+    T: Send + 'static,
+{
     let mut world = World::new(1, Profile::calm());
-    world.start_node("broker", move |env| {
+    for id in 1..=count {
         let serve = serve.clone();
-        async move {
-            let mut listener = env.network().listen("0.0.0.0", PORT).await.unwrap();
-            loop {
-                let socket = listener.accept().await.unwrap();
-                env.spawner().spawn("connection", serve(socket));
+        world.start_node(&address(id).host, move |env| {
+            let serve = serve.clone();
+            async move {
+                let mut listener = env.network().listen("0.0.0.0", PORT).await.unwrap();
+                loop {
+                    let socket = listener.accept().await.unwrap();
+                    env.spawner()
+                        .spawn("connection", serve(id, env.clone(), socket));
+                }
             }
-        }
-    });
+        });
+    }
     let node = world.start_node("client", |_| std::future::pending());
     let options = ClientOptions::new(&format!("broker:{PORT}")).unwrap();
     let client = client(world.env(node), options);
     world.block_on(node, client).unwrap()
+}
+
+pub fn address(node_id: i32) -> MetadataResponseBroker {
+    MetadataResponseBroker {
+        node_id,
+        host: match node_id {
+            1 => Str::from("broker"),
+            _ => Str::from(format!("broker-{node_id}")),
+        },
+        port: PORT.into(),
+        rack: None,
+    }
 }
 
 /// Reads the next request. `None` if the client has closed the connection.
@@ -89,12 +119,7 @@ pub fn metadata(topic: &str, partitions: i32) -> MetadataResponse {
         ..MetadataResponsePartition::default()
     };
     MetadataResponse {
-        brokers: vec![MetadataResponseBroker {
-            node_id: 1,
-            host: Str::from("broker"),
-            port: PORT.into(),
-            rack: None,
-        }],
+        brokers: vec![address(1)],
         topics: vec![MetadataResponseTopic {
             name: Some(Str::from(topic)),
             partitions: (0..partitions).map(partition).collect(),

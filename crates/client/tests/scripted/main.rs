@@ -4,4 +4,5 @@
 mod broker;
 mod connection;
 mod one_partition_broken;
+mod several_brokers;
 mod timeouts;

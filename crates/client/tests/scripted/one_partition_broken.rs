@@ -70,7 +70,7 @@ fn starts(asked: ListOffsetsRequest) -> ListOffsetsResponse {
     }
 }
 
-fn one_record_each(asked: FetchRequest) -> FetchResponse {
+pub fn one_record_each(asked: FetchRequest) -> FetchResponse {
     let responses = asked.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|p| {
             let mut batch = BatchBuilder::new(Codec::None).base_offset(Offset(p.fetch_offset));
