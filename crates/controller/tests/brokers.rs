@@ -5,28 +5,11 @@ mod common;
 
 use common::{CLUSTER, Host, registration};
 use ottla_controller::{Controller, Record, Request, Response};
-use protocol::create_topics_request::CreatableTopic;
-use protocol::{
-    AllocateProducerIdsRequest, BrokerHeartbeatRequest, CreateTopicsRequest, Str,
-    UpdateFeaturesRequest,
-};
+use protocol::{AllocateProducerIdsRequest, BrokerHeartbeatRequest, Str, UpdateFeaturesRequest};
 use types::{BrokerId, ErrorCode, Uuid};
 
 fn create(host: &mut Host, name: &str, partitions: i32, replication_factor: i16) -> i16 {
-    let topic = CreatableTopic {
-        name: name.into(),
-        num_partitions: partitions,
-        replication_factor,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        ..Default::default()
-    };
-    match host.ask(Request::CreateTopics(request)).0 {
-        Response::CreateTopics(response) => response.topics[0].error_code,
-        other => panic!("{other:?}"),
-    }
+    host.create(name, partitions, replication_factor).0
 }
 
 fn heartbeat(host: &mut Host, request: BrokerHeartbeatRequest) -> (i16, bool, Vec<Record>) {
@@ -153,6 +136,7 @@ fn the_same_incarnation_keeps_its_epoch_and_its_partitions() {
 fn a_clean_stop_gives_up_what_it_leads_and_a_start_takes_it_back() {
     let mut host = Host::new(&[]);
     assert_eq!(create(&mut host, "t", 1, 1), 0);
+    host.start(2);
     let broker_epoch = host.controller.image().broker(BrokerId(1)).unwrap().epoch;
     let stop = BrokerHeartbeatRequest {
         broker_id: 1,
@@ -161,17 +145,17 @@ fn a_clean_stop_gives_up_what_it_leads_and_a_start_takes_it_back() {
         ..Default::default()
     };
     let (error, is_fenced, records) = heartbeat(&mut host, stop.clone());
-    assert_eq!((error, is_fenced, records.len()), (0, true, 2));
+    assert_eq!((error, is_fenced, records.len()), (0, true, 3));
     assert_eq!(
         partitions(&host.controller, "t"),
-        ["0: replicas 1 isr 1 leader -1 epoch 1"]
+        ["0: replicas 1 isr  leader -1 epoch 1"]
     );
     // A repeated request changes nothing.
     assert_eq!(heartbeat(&mut host, stop).2, []);
     let epoch = host.register(1, Uuid([2; 16]));
     assert_eq!(
         partitions(&host.controller, "t"),
-        ["0: replicas 1 isr 1 leader -1 epoch 1"]
+        ["0: replicas 1 isr  leader -1 epoch 1"]
     );
     host.unfence(1, epoch);
     assert_eq!(

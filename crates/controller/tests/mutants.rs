@@ -12,7 +12,7 @@ use protocol::create_partitions_request::CreatePartitionsTopic;
 use protocol::create_topics_request::CreatableTopic;
 use protocol::{AllocateProducerIdsRequest, CreatePartitionsRequest, CreateTopicsRequest, Str};
 use types::mutants::activate;
-use types::{BrokerId, ErrorCode};
+use types::{BrokerId, ErrorCode, Uuid};
 
 /// C10: blocks of producer ids never overlap.
 fn blocks_are_disjoint() -> bool {
@@ -65,10 +65,35 @@ fn groups_stay_where_they_are() -> bool {
     refused
 }
 
+/// C2: a process has one broker epoch.
+fn a_retry_keeps_the_epoch() -> bool {
+    let mut host = Host::empty(&[]);
+    let first = host.register(1, Uuid([1; 16]));
+    host.register(1, Uuid([1; 16])) == first
+}
+
+/// C13: no node skips a record.
+fn an_unknown_record_is_refused() -> bool {
+    let mut image = Host::new(&[]).controller.image().clone();
+    image
+        .apply(&protocol::ClientQuotaRecord::default().into())
+        .is_err()
+}
+
+fn offsets_are_replicated() -> bool {
+    let mut host = Host::cluster(&[]);
+    host.create("__consumer_offsets", 1, 3);
+    let topic = host.controller.image().topic("__consumer_offsets").unwrap();
+    topic.replication_factor() == 3
+}
+
 /// One test, because only one bug can be switched on in a process.
 #[test]
 fn each_bug_breaks_its_promise() {
-    let promises: [(&str, fn() -> bool); 2] = [
+    let promises: [(&str, fn() -> bool); 5] = [
+        ("CTL-01", a_retry_keeps_the_epoch),
+        ("CTL-12", an_unknown_record_is_refused),
+        ("OTT-k", offsets_are_replicated),
         ("CTL-11", blocks_are_disjoint),
         ("GRP-25", groups_stay_where_they_are),
     ];

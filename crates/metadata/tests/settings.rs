@@ -7,7 +7,7 @@ use ottla_metadata::configs::resolve::Source;
 use ottla_metadata::configs::{Scope, Value, find, validate};
 use ottla_metadata::{
     CleanupPolicy, CompactionConfig, CompressionType, ConfigResource, Double, Durability, Image,
-    ResourceType, TimestampType, TopicConfig,
+    ResourceType, ThrottledReplicas, TimestampType, TopicConfig,
 };
 use protocol::{ConfigRecord, Str, TopicRecord};
 use types::{BrokerId, Uuid};
@@ -232,6 +232,8 @@ fn every_setting_of_a_topic_arrives() {
         set(&mut image, ResourceType::Topic, "t", name, Some(value));
     }
     let expected = TopicConfig {
+        leader_throttled_replicas: ThrottledReplicas::Listed([].into()),
+        follower_throttled_replicas: ThrottledReplicas::Listed([].into()),
         cleanup_policy: CleanupPolicy {
             delete: true,
             compact: true,

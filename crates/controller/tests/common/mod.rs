@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 #![allow(dead_code, reason = "no test file uses all of it")]
 
+pub mod cluster;
+
 use std::collections::BTreeMap;
 
 use metadata::Image;
