@@ -28,7 +28,7 @@ pub use disk::{Allocation, Disk, DiskEntry, EntryKind, File, OpenMode, OpenOptio
 pub use entropy::Entropy;
 pub use network::{Connection, Listener, Network};
 pub use race::{Either, Either3, race, race3};
-pub use seen::Seen;
+pub use seen::{BrokerSet, Seen};
 pub use spawner::{Spawner, Task};
 pub use types::{Mono, Wall};
 pub use with_disk::WithDisk;

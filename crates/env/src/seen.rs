@@ -1,6 +1,6 @@
 //! Events that a node reports to the simulator.
 
-use types::{LeaderEpoch, NextOffset, Offset, TopicPartition};
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset, TopicPartition};
 
 /// An event for the checks of the simulator. Creating one costs nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -73,6 +73,21 @@ pub enum Seen {
         /// The log end offset.
         log_end: NextOffset,
     },
+    /// A replica has learned the state of its partition from the metadata.
+    Assigned {
+        /// The partition.
+        partition: TopicPartition,
+        /// The partition epoch.
+        partition_epoch: i32,
+        /// The leader, or -1.
+        leader: BrokerId,
+        /// The number of replicas.
+        replicas: usize,
+        /// The in-sync replicas.
+        isr: BrokerSet,
+        /// The eligible leader replicas.
+        elr: BrokerSet,
+    },
     /// A log was truncated.
     Truncated {
         /// The partition.
@@ -108,4 +123,31 @@ pub enum Seen {
         /// Identifies the place.
         site: u32,
     },
+}
+
+/// A set of brokers in an event. It holds only the ids 0 to 63, which are enough for a simulation.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct BrokerSet(u64);
+
+impl BrokerSet {
+    /// The set of these brokers.
+    #[must_use]
+    pub fn of(ids: &[BrokerId]) -> BrokerSet {
+        let small = ids.iter().filter(|id| (0..64).contains(&id.0));
+        BrokerSet(small.fold(0, |set, id| set | 1 << id.0))
+    }
+
+    /// The brokers, by id.
+    pub fn iter(self) -> impl Iterator<Item = BrokerId> {
+        let end = self.0.checked_ilog2().map_or(0, |last| last as i32 + 1);
+        (0..end)
+            .filter(move |id| self.0 >> id & 1 == 1)
+            .map(BrokerId)
+    }
+}
+
+impl std::fmt::Debug for BrokerSet {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.iter().map(|id| id.0)).finish()
+    }
 }

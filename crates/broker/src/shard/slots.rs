@@ -10,7 +10,7 @@
 //!
 //! Only one operation at a time opens, cuts or deletes the log of a partition.
 
-use env::{Env, Seen};
+use env::{BrokerSet, Env, Seen};
 use partition::{Cut, Defect};
 use storage::error::StorageError;
 use types::{ErrorCode, LeaderEpoch, Mono, TopicPartition, mutant};
@@ -120,6 +120,14 @@ impl<E: Env> Hosted<E> {
 
 impl<E: Env> Shard<E> {
     pub(super) fn install(&mut self, install: Install) {
+        self.work.env.observe(Seen::Assigned {
+            partition: install.partition,
+            partition_epoch: install.registration.partition_epoch.0,
+            leader: install.registration.leader,
+            replicas: install.registration.replicas.len(),
+            isr: BrokerSet::of(&install.registration.isr),
+            elr: BrokerSet::of(&install.registration.elr),
+        });
         if install.registration.replicas.len() > 1 {
             self.check_replicas_later();
         }
