@@ -133,7 +133,7 @@ impl<D: Disk> Log<D> {
             return Ok(ReadPlan::memory(chunks));
         }
         let next = self.segments.first_offset(self.segments.number_of(from));
-        if from < next && next.is_before(max) {
+        if from < next {
             // There is a gap after compaction.
             return self.read(next, max, max_bytes, min_one);
         }

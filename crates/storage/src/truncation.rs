@@ -101,7 +101,8 @@ impl<D: Disk> Log<D> {
         }
         // The log must not end in a gap between segments, because no reader could reach its end.
         let before = self.segments.rows().take(number).last();
-        let base = before.map_or(row.base.min(to.0), |before| before.next);
+        let first = row.base.min(to.0).min(self.log_start_offset().0);
+        let base = before.map_or(first, |before| before.next);
         Ok(self.segment_start(base).mark)
     }
 

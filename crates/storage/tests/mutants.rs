@@ -11,6 +11,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use common::compaction::{self, Model};
 use common::enumerator::{Run, enumerate};
+use common::follower;
 use common::{
     Fail, Log, MemDisk, Op, append, batch, config, create, dir, flush, identity, now, open,
     read_all,
@@ -37,6 +38,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ("CMP-03", markers_outlive_their_batches),
     ("CMP-04", compacted_histories),
     ("CMP-05", tombstones_go_in_the_end),
+    ("CMP-06", follower::records_after_a_truncation_are_dirty),
     ("CMP-08", compacted_histories),
     ("CMP-11", compacted_histories),
     ("CMP-13", compacted_histories),
@@ -45,6 +47,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ("CMP-18", what_was_deleted_is_not_replaced),
     ("CMP-19", compacted_histories),
     ("CMP-20", crashes_while_deleting),
+    ("REP-30/b", follower::crashes_while_truncating),
     ("STO-01", torn_tails_of_unsynced_writes),
     ("STO-01/b", garbage_in_the_last_acknowledged_batch),
     ("STO-01/c", a_flipped_bit_is_not_served),
@@ -69,11 +72,16 @@ const MUTANTS: &[(&str, Check)] = &[
     ("STO-22/d", a_block_of_another_partition_is_not_served),
     ("STO-22/e", a_batch_read_ahead_of_another_partition),
     ("STO-22/f", a_topic_made_anew_waits_for_the_old_one),
+    ("STO-25/b", follower::crashes_while_truncating),
+    ("STO-25/c", follower::reads_that_race_a_truncation),
+    ("STO-27/b", follower::crashes_while_fetching_gaps),
     ("STO-28", no_offset_is_given_out_twice),
+    ("STO-30", follower::a_compaction_that_races_a_truncation),
     ("STO-31", an_unreadable_place_is_not_the_end),
     ("STO-31/b", an_unreadable_snapshot_keeps_no_log_closed),
     ("STO-32", another_nodes_disk),
     ("STO-33", crashes_while_rolling),
+    ("STO-33/b", follower::crashes_while_truncating),
     ("STO-35", crashes_of_unsynced_batches),
     ("STO-36", crashes_while_deleting),
     ("STO-40", refused_batches_do_not_come_back),

@@ -238,16 +238,28 @@ pub struct Tried {
 /// Tries all crashes of a run.
 pub fn enumerate(name: &str, run: Run) -> Result<Tried, String> {
     drop(run.log);
-    let ops = run.disk.ops();
+    each_crash(name, &run.disk, run.from, |disk, ops| {
+        judge(disk, &run.config, &run.story, ops)
+    })
+}
+
+/// Calls `judge` with each disk that a crash after `from` or more operations can leave.
+pub fn each_crash(
+    name: &str,
+    disk: &MemDisk,
+    from: usize,
+    judge: impl Fn(&MemDisk, usize) -> Result<(), String>,
+) -> Result<Tried, String> {
+    let ops = disk.ops();
     let mut tried = Tried::default();
-    for crash_at in run.from..=ops.len() {
+    for crash_at in from..=ops.len() {
         let crash = Crash::new(&empty(), &ops[..crash_at]);
         let parts = crash.atoms.len();
         tried.points += 1;
         tried.parts_max = tried.parts_max.max(parts);
         let mut case = |disk: MemDisk, number: usize| {
             tried.cases += 1;
-            judge(&disk, &run.config, &run.story, crash_at).map_err(|error| {
+            judge(&disk, crash_at).map_err(|error| {
                 let of = ops.len();
                 format!("{name}: crash after {crash_at} of {of} operations, case {number} of {parts} parts: {error}")
             })

@@ -14,7 +14,7 @@ use storage::{
 };
 use types::{LeaderEpoch, Mono, NextOffset, Offset};
 
-use super::storage;
+use super::{MemDisk, create, storage};
 
 pub struct Log<D: Disk> {
     log: storage::Log<D>,
@@ -90,6 +90,30 @@ impl<D: Disk> Log<D> {
         appended
     }
 
+    pub fn append_replicated(&mut self, batch: &Bytes) -> Result<Appended, AppendError> {
+        let header = BatchHeader::parse(batch).unwrap();
+        if self.log.must_roll(&header, Wall(0)) {
+            self.log.roll(&self.state, Wall(0));
+        }
+        let meta = batch_meta::of_batch(&header, batch);
+        let applied = self
+            .state
+            .apply(Mono(0), header.leader_epoch, header.base_offset, &meta);
+        self.unwritten.push((header.base_offset, applied));
+        self.log
+            .append_replicated(batch, &header, applied.aborted, Wall(0))
+    }
+
+    pub async fn truncate(self, to: NextOffset) -> Result<(Log<D>, Recovered), StorageError> {
+        let (log, recovered) = self.log.truncate(to, Wall(0)).await?;
+        Ok((Log::new(log, recovered.state.clone()), recovered))
+    }
+
+    pub async fn restart_at(self, start: Offset) -> Result<(Log<D>, Recovered), StorageError> {
+        let (log, recovered) = self.log.restart_at(start, Wall(0)).await?;
+        Ok((Log::new(log, recovered.state.clone()), recovered))
+    }
+
     pub fn finish_job(&mut self, done: JobDone<D>) -> JobOutcome {
         let outcome = self.log.finish_job(done);
         self.heed(outcome)
@@ -119,6 +143,13 @@ impl<D: Disk> Log<D> {
     pub fn close(self) -> impl Future<Output = Result<(), StorageError>> {
         let Log { log, state, .. } = self;
         async move { log.close(&state).await }
+    }
+}
+
+impl Log<MemDisk> {
+    /// Moves the log out, and leaves an empty one on another disk.
+    pub fn take(&mut self) -> Log<MemDisk> {
+        std::mem::replace(self, create(&MemDisk::default(), self.config()))
     }
 }
 

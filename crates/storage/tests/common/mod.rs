@@ -5,6 +5,7 @@
 
 pub mod compaction;
 pub mod enumerator;
+pub mod follower;
 mod log;
 pub mod ten;
 
