@@ -1,95 +1,111 @@
-//! Prints how many states the models visited and, with the feature `mutants`, which planted bugs
-//! they found.
+//! Runs the models and prints the tables of `specs/README.md`.
 
-#![allow(clippy::disallowed_macros, reason = "a program that prints its result")]
+#![allow(
+    clippy::disallowed_macros,
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "native: a program that measures time and prints its result"
+)]
 
 use std::process::ExitCode;
+use std::time::Instant;
 
-use comfy_table::Table;
-use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use ottla_specs::board::Subject;
+use ottla_specs::{Scenario, Verdict};
+
+const USAGE: &str = "\
+Usage: ottla-specs [check [MODEL]...]        find nothing in the shipped cores
+       ottla-specs hunt [MODEL]...           find every planted bug (needs --features mutants)
+       ottla-specs explore MODEL [ADDRESS]   step through a model in a browser
+
+MODEL is one of these names, or its beginning:";
 
 fn main() -> ExitCode {
-    // The table shows panics of a core.
-    std::panic::set_hook(Box::new(|_| {}));
-    let control = control();
-    let hunted = hunted();
-    if control && hunted {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let passed = match &arguments[..] {
+        [] => Some(check(&Scenario::all())),
+        ["check", names @ ..] => select(names).map(|it| check(&it)),
+        #[cfg(feature = "mutants")]
+        ["hunt", names @ ..] => select(names).map(|it| hunt(&it)),
+        ["explore", name, address @ ..] if address.len() <= 1 => select(&[name]).map(|it| {
+            let address = address.first().unwrap_or(&"localhost:3000");
+            println!("Open http://{address} to explore {}.", it[0].name);
+            it[0].explore(address);
+            true
+        }),
+        _ => None,
+    };
+    let Some(passed) = passed else {
+        eprintln!("{USAGE}");
+        for scenario in Scenario::all() {
+            eprintln!("  {:22}{}", scenario.name, scenario.bounds());
+        }
+        return ExitCode::from(2);
+    };
+    ExitCode::from(u8::from(!passed))
 }
 
-/// Runs all models without planted bugs.
-fn control() -> bool {
-    let mut table = Table::new();
-    table.load_style(UTF8_HORIZONTAL_ONLY);
-    table.set_header(["model", "bounds", "states", "depth", "seconds", "verdict"]);
-    let mut clean = true;
-    for subject in Subject::ALL {
-        let outcome = subject.check(true, false);
-        clean &= outcome.is_clean();
-        let verdict = if outcome.is_clean() {
-            "clean, all states".to_string()
-        } else {
-            format!("{:?} {:?}", outcome.broken, outcome.never_seen)
+/// `None` if a name matches nothing.
+fn select(names: &[&str]) -> Option<Vec<Scenario>> {
+    let matches = |it: &Scenario, name: &str| it.name.starts_with(&name.to_lowercase());
+    let mut all = Scenario::all();
+    all.retain(|it| names.is_empty() || names.iter().any(|name| matches(it, name)));
+    let are_known = names
+        .iter()
+        .all(|name| all.iter().any(|it| matches(it, name)));
+    are_known.then_some(all)
+}
+
+fn check(scenarios: &[Scenario]) -> bool {
+    println!("| Model | Bounds | States | Depth | Seconds | Result |\n|---|---|--:|--:|--:|---|");
+    let mut passed = true;
+    for scenario in scenarios {
+        let started = Instant::now();
+        let outcome = scenario.run();
+        passed &= outcome.verdict == Verdict::Clean;
+        let result = match (outcome.verdict, scenario.walks) {
+            (Verdict::Clean, None) => "clean, all states".into(),
+            (Verdict::Clean, Some(walks)) => format!("clean, {walks} random runs"),
+            (Verdict::Broken { property, actions }, _) => {
+                format!("BROKEN: {property}, after {}", actions.join(", "))
+            }
+            (Verdict::NeverSeen(situation), _) => format!("NEVER SEEN: {situation}"),
+            (Verdict::GaveUp, _) => "TOO LARGE: lower the bounds".into(),
         };
-        table.add_row([
-            subject.name().to_string(),
-            subject.bounds(true),
-            outcome.states.to_string(),
-            outcome.depth.to_string(),
-            format!("{:.1}", outcome.took.as_secs_f64()),
-            verdict,
-        ]);
+        let (name, bounds, states, depth) = (
+            scenario.name,
+            scenario.bounds(),
+            outcome.states,
+            outcome.depth,
+        );
+        let seconds = started.elapsed().as_secs_f64();
+        println!("| {name} | {bounds} | {states} | {depth} | {seconds:.1} | {result} |");
     }
-    println!("{table}");
-    clean
+    passed
 }
 
 #[cfg(feature = "mutants")]
-fn hunted() -> bool {
-    use ottla_specs::board::{MUST_KILL, hunt};
-
-    let mut table = Table::new();
-    table.load_style(UTF8_HORIZONTAL_ONLY);
-    table.set_header([
-        "mutant",
-        "what it does",
-        "model",
-        "bounds",
-        "breaks",
-        "steps",
-        "states",
-    ]);
-    let mut killed = 0;
-    for mutant in MUST_KILL {
-        let (outcome, full) = hunt(mutant);
-        let (breaks, steps) = match outcome.broken.first() {
-            Some(finding) => {
-                killed += 1;
-                (finding.property, finding.actions.len().to_string())
-            }
-            None => ("SURVIVED", String::new()),
-        };
-        table.add_row([
-            mutant.name.to_string(),
-            mutant.mechanism.to_string(),
-            mutant.subject.name().to_string(),
-            if full { "full" } else { "small" }.to_string(),
-            breaks.to_string(),
-            steps,
-            outcome.states.to_string(),
-        ]);
+fn hunt(scenarios: &[Scenario]) -> bool {
+    // The table shows panics of a core.
+    std::panic::set_hook(Box::new(|_| {}));
+    println!("| Bug | Model | Breaks | Steps | States |\n|---|---|---|--:|--:|");
+    let mut passed = true;
+    for scenario in scenarios {
+        for bug in scenario.must_kill {
+            types::mutants::activate(Some(bug));
+            let outcome = scenario.run();
+            let (breaks, steps) = match outcome.verdict {
+                Verdict::Broken { property, actions } => (property, actions.len()),
+                _ => {
+                    passed = false;
+                    ("NOTHING: the bug survives", outcome.depth)
+                }
+            };
+            println!(
+                "| {bug} | {} | {breaks} | {steps} | {} |",
+                scenario.name, outcome.states
+            );
+        }
     }
-    println!("{table}");
-    println!("{killed} of {} killed", MUST_KILL.len());
-    killed == MUST_KILL.len()
-}
-
-#[cfg(not(feature = "mutants"))]
-fn hunted() -> bool {
-    println!("This build has no planted bugs. To include them: --features mutants");
-    true
+    passed
 }

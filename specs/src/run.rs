@@ -1,91 +1,137 @@
-//! Runs a model to the end. Handles panics of a core.
+//! Searches a model: every state, or random runs.
 
-use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::{Duration, Instant};
 
-use stateright::{Checker, Expectation, HasDiscoveries, Model};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{Rng, SeedableRng};
+use stateright::{Checker, Expectation, HasDiscoveries, Model, Property};
 
 /// The property that a panic of a core breaks.
 pub(crate) const CORE_CHECKS: &str = "the core's own checks hold";
 
-/// A broken property.
+/// A search gives up after so many steps, before it runs out of memory.
+const STEPS_MAX: usize = 6_000_000;
+const WALK_STEPS: usize = 200;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    pub property: &'static str,
-    /// The actions that lead to it.
-    pub actions: Vec<String>,
+pub enum Verdict {
+    Clean,
+    Broken {
+        property: &'static str,
+        actions: Vec<String>,
+    },
+    /// The model should reach this situation.
+    NeverSeen(&'static str),
+    /// The bounds are too large to visit every state.
+    GaveUp,
 }
 
-/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
+    /// Different states. For random runs: steps.
     pub states: usize,
     pub depth: usize,
-    pub took: Duration,
-    /// Whether all states within the limits were visited.
-    pub complete: bool,
-    /// Broken properties with a shortest way to each.
-    pub broken: Vec<Finding>,
-    /// Situations that the model should reach, but did not.
-    pub never_seen: Vec<&'static str>,
+    pub verdict: Verdict,
 }
 
-impl Outcome {
-    /// Whether all states were visited, all properties hold, and all situations were reached.
-    #[must_use]
-    pub fn is_clean(&self) -> bool {
-        self.complete && self.broken.is_empty() && self.never_seen.is_empty()
-    }
-}
-
-/// Visits all states of `model`, breadth first. With `first_only`, stops at the first broken
-/// property.
-pub fn check<M>(model: M, first_only: bool) -> Outcome
+/// Visits all states breadth first, so the way to a broken property is a shortest one.
+pub(crate) fn check<M>(model: M) -> Outcome
 where
     M: Model + Send + Sync + 'static,
-    M::State: Clone + Hash + PartialEq + std::fmt::Debug + Send + Sync,
-    M::Action: Clone + PartialEq + std::fmt::Debug + Send + Sync,
+    M::State: Clone + Hash + PartialEq + Debug + Send + Sync,
+    M::Action: Clone + PartialEq + Debug + Send + Sync,
 {
-    let started = Instant::now();
-    let expected: BTreeMap<&'static str, Expectation> = model
-        .properties()
-        .into_iter()
-        .map(|property| (property.name, property.expectation))
-        .collect();
-    let mut builder = model.checker().threads(1);
-    if first_only {
-        builder = builder.finish_when(HasDiscoveries::AnyFailures);
-    }
-    let checker = builder.spawn_bfs().join();
-    let found: BTreeMap<&'static str, _> = checker.discoveries().into_iter().collect();
-    let mut broken = Vec::new();
-    let mut never_seen = Vec::new();
-    for (property, expectation) in expected {
-        match (expectation, found.get(property)) {
-            (Expectation::Always | Expectation::Eventually, Some(path)) => broken.push(Finding {
-                property,
-                actions: path
-                    .clone()
-                    .into_actions()
-                    .iter()
-                    .map(|action| format!("{action:?}"))
-                    .collect(),
-            }),
-            (Expectation::Sometimes, None) => never_seen.push(property),
-            _ => {}
+    let (always, sometimes) = properties(&model);
+    let builder = model.checker().threads(1).target_state_count(STEPS_MAX);
+    let checker = builder
+        .finish_when(HasDiscoveries::AnyFailures)
+        .spawn_bfs()
+        .join();
+    let mut found = checker.discoveries();
+    let failures = always
+        .iter()
+        .filter_map(|it| Some((it.name, found.remove(it.name)?.into_actions())));
+    let verdict = match failures.min_by_key(|(_, actions)| actions.len()) {
+        Some((property, actions)) => broken(property, &actions),
+        None if checker.state_count() >= STEPS_MAX => Verdict::GaveUp,
+        None => {
+            let missing = sometimes.iter().find(|it| !found.contains_key(it.name));
+            missing.map_or(Verdict::Clean, |it| Verdict::NeverSeen(it.name))
         }
-    }
-    broken.sort_by_key(|finding| finding.actions.len());
+    };
     Outcome {
         states: checker.unique_state_count(),
         depth: checker.max_depth(),
-        took: started.elapsed(),
-        complete: checker.is_done() && (broken.is_empty() || !first_only),
-        broken,
-        never_seen,
+        verdict,
     }
+}
+
+/// Makes random runs, the same ones each time.
+///
+/// Each run gives each kind of action its own weight. With equal weights, all faults would happen in
+/// the first steps, and no message would ever be very late.
+pub(crate) fn walk<M: Model>(model: &M, walks: u64) -> Outcome
+where
+    M::State: PartialEq,
+    M::Action: Clone + Debug,
+{
+    let (always, mut unseen) = properties(model);
+    let (mut states, mut depth) = (0, 0);
+    for seed in 0..walks {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let mut weights = std::collections::HashMap::new();
+        let mut state = model.init_states().swap_remove(0);
+        let (mut taken, mut actions) = (Vec::new(), Vec::new());
+        model.actions(&state, &mut actions);
+        while taken.len() < WALK_STEPS && !actions.is_empty() {
+            let lot = |at: &usize| {
+                let weight = weights.entry(std::mem::discriminant(&actions[*at]));
+                let weight = *weight.or_insert_with(|| random.next_u32() % 8);
+                random.next_u32() >> weight
+            };
+            let chosen = (0..actions.len()).min_by_key(lot);
+            let action = actions.swap_remove(chosen.expect("there are actions"));
+            let Some(next) = model
+                .next_state(&state, action.clone())
+                .filter(|it| *it != state)
+            else {
+                continue;
+            };
+            taken.push(action);
+            (state, states, depth) = (next, states + 1, depth.max(taken.len()));
+            if let Some(property) = always.iter().find(|it| !(it.condition)(model, &state)) {
+                return Outcome {
+                    states,
+                    depth,
+                    verdict: broken(property.name, &taken),
+                };
+            }
+            unseen.retain(|it| !(it.condition)(model, &state));
+            actions.clear();
+            model.actions(&state, &mut actions);
+        }
+    }
+    let verdict = unseen
+        .first()
+        .map_or(Verdict::Clean, |it| Verdict::NeverSeen(it.name));
+    Outcome {
+        states,
+        depth,
+        verdict,
+    }
+}
+
+/// What must always hold, and what must be reached.
+fn properties<M: Model>(model: &M) -> (Vec<Property<M>>, Vec<Property<M>>) {
+    let all = model.properties().into_iter();
+    all.partition(|it| it.expectation != Expectation::Sometimes)
+}
+
+fn broken(property: &'static str, actions: &[impl Debug]) -> Verdict {
+    let actions = actions.iter().map(|it| format!("{it:?}")).collect();
+    Verdict::Broken { property, actions }
 }
 
 /// Runs a step of a core. Returns false if it panics.

@@ -19,6 +19,7 @@ use types::{
     ProducerEpoch, ProducerId, Sequence, TimestampMs, TopicPartition, Uuid,
 };
 
+use crate::Scenario;
 use crate::run::{CORE_CHECKS, survives};
 
 const ME: BrokerId = BrokerId(1);
@@ -380,6 +381,42 @@ impl State {
             .iter()
             .filter(|entry| entry.batch == *batch)
             .count()
+    }
+}
+
+pub(crate) fn scenarios() -> Vec<Scenario> {
+    let model = |bounds, transactional, acks| Single {
+        bounds,
+        transactional,
+        acks,
+    };
+    vec![
+        Scenario::new("single-idempotent", model(Bounds::FULL, false, Acks::All)).kills(&[
+            "TXN-21", "TXN-28", "TXN-30", "TXN-42", "TXN-43", "STO-08", "STO-13", "STO-25",
+            "STO-26", "REP-07",
+        ]),
+        Scenario::new(
+            "single-transactional",
+            model(Bounds::SMALL, true, Acks::All),
+        )
+        .kills(&["TXN-35"]),
+        Scenario::new("single-acks-1", model(Bounds::SMALL, false, Acks::Leader)),
+    ]
+}
+
+impl std::fmt::Display for Single {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let it = self.bounds;
+        write!(
+            f,
+            "{} batches x {} sends, {} crash, {} EIO, {} refused append, {} election",
+            it.batches,
+            it.resends + 1,
+            it.crashes,
+            it.io_failures,
+            it.append_failures,
+            it.elections
+        )
     }
 }
 

@@ -93,10 +93,9 @@ fn mutants(root: &Path) -> Result<()> {
             &format!("test --quiet {target} each_planted_bug_shows"),
         )?;
     }
-    words(
-        root,
-        "test --quiet -p ottla-specs --features mutants --test models",
-    )
+    let models = "run --quiet --profile sim -p ottla-specs --features mutants --";
+    words(root, &format!("{models} check"))?;
+    words(root, &format!("{models} hunt"))
 }
 
 /// The list must contain every crate with a `tests/mutants.rs`.

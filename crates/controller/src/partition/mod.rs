@@ -129,8 +129,7 @@ impl<'a> Change<'a> {
         // A leader that does not know the higher minimum yet could shrink the ISR below it, and
         // then commit records that the ELR lacks.
         let replicas = self.after.replicas.len();
-        self.needs_partition_epoch |=
-            self.rules.min_isr(replicas) > old.min_isr(replicas) && !mutant!("REP-22/raised");
+        self.needs_partition_epoch |= self.rules.min_isr(replicas) > old.min_isr(replicas);
         if (old.durability, self.rules.durability) == (Durability::Replicated, Durability::Synced) {
             // These may have crashed already. Their next registration would not count as a loss.
             for id in &self.before.elr {

@@ -19,6 +19,7 @@ use raft::{
 use stateright::{Model, Property};
 use types::{BrokerId, LeaderEpoch, Mono, NextOffset, Offset, Uuid};
 
+use crate::Scenario;
 use crate::run::{CORE_CHECKS, survives};
 
 /// Limits of the model.
@@ -33,13 +34,6 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// For the tests.
-    pub const SMALL: Bounds = Bounds {
-        crashes: 1,
-        io_failures: 1,
-        proposals: 1,
-        timers: 1,
-    };
     /// For the full check.
     pub const FULL: Bounds = Bounds {
         crashes: 2,
@@ -50,7 +44,7 @@ impl Bounds {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Quorum {
+pub struct LoneVoter {
     pub bounds: Bounds,
 }
 
@@ -138,7 +132,7 @@ fn me() -> ReplicaKey {
     }
 }
 
-impl Quorum {
+impl LoneVoter {
     fn open(
         incarnation: u64,
         election: ElectionState,
@@ -183,7 +177,8 @@ impl Quorum {
         state.high_watermark = NextOffset(0);
         let mut replica = state.replica.clone();
         let (incarnation, election) = (state.incarnation, state.election);
-        if !survives(|| replica = Quorum::open(incarnation, election, &state.log, state.durable)) {
+        if !survives(|| replica = LoneVoter::open(incarnation, election, &state.log, state.durable))
+        {
             state.broken = Some(CORE_CHECKS);
         }
         state.replica = replica;
@@ -258,13 +253,39 @@ impl Quorum {
     }
 }
 
-impl Model for Quorum {
+pub(crate) fn scenarios() -> Vec<Scenario> {
+    let must_kill = &[
+        "STO-35", "CON-02", "CON-06", "CON-07", "CON-08", "CON-27", "CON-51", "REP-39",
+    ];
+    vec![
+        Scenario::new(
+            "lone-voter",
+            LoneVoter {
+                bounds: Bounds::FULL,
+            },
+        )
+        .kills(must_kill),
+    ]
+}
+
+impl std::fmt::Display for LoneVoter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let it = self.bounds;
+        write!(
+            f,
+            "{} crashes, {} EIO, {} proposals, {} timer",
+            it.crashes, it.io_failures, it.proposals, it.timers
+        )
+    }
+}
+
+impl Model for LoneVoter {
     type State = State;
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
         vec![State {
-            replica: Quorum::open(0, ElectionState::NONE, &[], 0),
+            replica: LoneVoter::open(0, ElectionState::NONE, &[], 0),
             started: false,
             resigned: false,
             incarnation: 0,
@@ -334,7 +355,7 @@ impl Model for Quorum {
         match action {
             Action::Start => {
                 state.started = true;
-                Quorum::step(&mut state, Input::Start);
+                LoneVoter::step(&mut state, Input::Start);
             }
             Action::Persist => {
                 let election = state.election_wanted.take()?;
@@ -356,11 +377,11 @@ impl Model for Quorum {
                     News::Persisted(_, election) => Input::ElectionPersisted(election),
                     News::Synced(fence, upto) => Input::Synced { fence, upto },
                 };
-                Quorum::step(&mut state, input);
+                LoneVoter::step(&mut state, input);
             }
             Action::Timer => {
                 state.timers += 1;
-                Quorum::step(&mut state, Input::TimerFired(raft::Timer::Election));
+                LoneVoter::step(&mut state, Input::TimerFired(raft::Timer::Election));
             }
             Action::Propose(epoch) => {
                 state.proposed.push(epoch);
@@ -369,7 +390,7 @@ impl Model for Quorum {
                     records: 1,
                     epoch: LeaderEpoch(epoch),
                 };
-                Quorum::step(&mut state, input);
+                LoneVoter::step(&mut state, input);
             }
             Action::Fail => {
                 state.io_failures += 1;
@@ -377,7 +398,7 @@ impl Model for Quorum {
                     fence: Fence(state.incarnation),
                     reason: String::new(),
                 };
-                Quorum::step(&mut state, input);
+                LoneVoter::step(&mut state, input);
             }
             Action::Crash { keep, election } => {
                 state.crashes += 1;
@@ -385,9 +406,9 @@ impl Model for Quorum {
                 if election && let Some(wanted) = state.election_wanted {
                     state.election = wanted;
                 }
-                Quorum::restart(&mut state, keep);
+                LoneVoter::restart(&mut state, keep);
             }
-            Action::Reopen { keep } => Quorum::restart(&mut state, keep),
+            Action::Reopen { keep } => LoneVoter::restart(&mut state, keep),
         }
         Some(state)
     }
@@ -395,7 +416,7 @@ impl Model for Quorum {
     fn properties(&self) -> Vec<Property<Self>> {
         macro_rules! not_broken {
             ($name:expr) => {
-                Property::always($name, |_: &Quorum, state: &State| {
+                Property::always($name, |_: &LoneVoter, state: &State| {
                     state.broken != Some($name)
                 })
             };
@@ -409,12 +430,13 @@ impl Model for Quorum {
             not_broken!(ONLY_GROWS),
             not_broken!(PROPOSED_EPOCH),
             not_broken!(CONFIRMED),
-            Property::always("what was committed stays", |_: &Quorum, state: &State| {
-                state.log.starts_with(&state.committed)
-            }),
+            Property::always(
+                "what was committed stays",
+                |_: &LoneVoter, state: &State| state.log.starts_with(&state.committed),
+            ),
             Property::always(
                 "epochs in the log only grow",
-                |_: &Quorum, state: &State| {
+                |_: &LoneVoter, state: &State| {
                     state
                         .log
                         .windows(2)
@@ -423,19 +445,19 @@ impl Model for Quorum {
             ),
             Property::sometimes(
                 "a proposal is committed in a third epoch",
-                |_: &Quorum, state: &State| {
+                |_: &LoneVoter, state: &State| {
                     state
                         .committed
                         .iter()
                         .any(|record| record.proposal > 0 && record.epoch > 2)
                 },
             ),
-            Property::sometimes("a crash takes the vote", |_: &Quorum, state: &State| {
+            Property::sometimes("a crash takes the vote", |_: &LoneVoter, state: &State| {
                 state.crashes > 0 && state.election.voted.is_none()
             }),
             Property::sometimes(
                 "an earlier epoch's record is durable and not committed",
-                |_: &Quorum, state: &State| {
+                |_: &LoneVoter, state: &State| {
                     state.log.first().is_some_and(|first| {
                         state.durable > 0
                             && state.committed.is_empty()

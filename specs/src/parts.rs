@@ -1,0 +1,117 @@
+//! Parts that the models of several nodes have in common.
+
+use std::fmt::{self, Debug};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, OnceLock};
+
+use types::{BrokerId, NextOffset};
+
+/// A part of a state. A step copies and hashes only the parts that it changes.
+#[derive(Clone)]
+pub(crate) struct Shared<T>(Arc<(T, OnceLock<u64>)>);
+
+impl<T> Shared<T> {
+    pub fn new(value: T) -> Shared<T> {
+        Shared(Arc::new((value, OnceLock::new())))
+    }
+}
+
+impl<T> Deref for Shared<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0.0
+    }
+}
+
+impl<T: Clone> DerefMut for Shared<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        let (value, hash) = Arc::make_mut(&mut self.0);
+        hash.take();
+        value
+    }
+}
+
+impl<T: Hash> Hash for Shared<T> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        let (value, hash) = &*self.0;
+        hasher.write_u64(*hash.get_or_init(|| {
+            let mut hasher = DefaultHasher::new();
+            value.hash(&mut hasher);
+            hasher.finish()
+        }));
+    }
+}
+
+impl<T: PartialEq> PartialEq for Shared<T> {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl<T: Debug> Debug for Shared<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (**self).fmt(f)
+    }
+}
+
+/// How often each event can happen in one run. The bounds limit faults and load, never recovery.
+pub(crate) type Bounds<E> = &'static [(u8, E)];
+
+/// How often each event of the bounds has happened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
+pub(crate) struct Spent([u8; 16]);
+
+impl Spent {
+    /// The events that can still happen.
+    pub fn left<E: Copy>(self, bounds: Bounds<E>) -> impl Iterator<Item = E> {
+        let left = bounds
+            .iter()
+            .zip(self.0)
+            .filter(|((max, _), spent)| spent < max);
+        left.map(|((_, event), _)| *event)
+    }
+
+    pub fn spend<E: PartialEq>(&mut self, bounds: Bounds<E>, event: E) {
+        let place = bounds.iter().position(|(_, it)| *it == event);
+        self.0[place.expect("the event is within the bounds")] += 1;
+    }
+}
+
+pub(crate) fn describe<E: Debug>(bounds: Bounds<E>) -> String {
+    let each = bounds.iter().map(|(max, event)| format!("{max} {event:?}"));
+    each.collect::<Vec<_>>().join(", ")
+}
+
+/// The first invariant that a run has broken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
+pub(crate) struct Broken(pub Option<&'static str>);
+
+impl Broken {
+    pub fn unless(&mut self, holds: bool, invariant: &'static str) {
+        self.0 = self.0.or((!holds).then_some(invariant));
+    }
+}
+
+/// A property for each invariant, for a state with the field `broken`.
+macro_rules! invariants {
+    ($($name:expr),* $(,)?) => {
+        vec![$(stateright::Property::<Self>::always($name, |_, it| it.broken.0 != Some($name))),*]
+    };
+}
+pub(crate) use invariants;
+
+/// The id of a node is its index.
+pub(crate) fn id(node: usize) -> BrokerId {
+    BrokerId(node as i32)
+}
+
+pub(crate) fn end(records: usize) -> NextOffset {
+    NextOffset(records as i64)
+}
+
+/// Whether one log is the beginning of the other.
+pub(crate) fn agree<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+    one.iter().zip(other).all(|(a, b)| a == b)
+}

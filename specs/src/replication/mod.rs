@@ -1,0 +1,336 @@
+//! M1 and M2: three replicas of a partition, and the controller's decisions about it.
+//!
+//! The replicas are [`partition::Replica`], and [`controller::partition::Change`] decides. The model
+//! adds the logs, the network and the faults.
+//!
+//! A fetch and its answer are one step, and so are an append and its sync, unless an [`Event`] splits
+//! them. Metadata reaches each broker at any later time, and so does an ISR change the controller.
+
+mod control;
+mod node;
+pub(crate) mod scenarios;
+
+use std::fmt;
+
+use partition::{Durability, FetchPosition, Input, LeaderAnswer};
+use stateright::{Model, Property};
+
+use self::control::{Control, Metadata};
+use self::node::{Node, Record};
+use crate::parts::{Bounds, Broken, Shared, Spent, agree, describe, id, invariants};
+use crate::run::{CORE_CHECKS, survives};
+
+const NODES: usize = 3;
+
+const LOGS_MATCH: &str = "R1: logs with the same epoch at an offset are equal up to it";
+const CANDIDATES_COMPLETE: &str = "R3: the ISR and the ELR have every committed record";
+const COMMITTED_STAYS: &str = "R9: replicas agree below their high watermarks";
+const ANSWERS_TRUE: &str = "R10: acknowledged is committed, refused is not in the log";
+const AGREEMENT_TRUE: &str = "R14: a follower goes on only where the logs agree";
+const UNCLEAN_IS_LAST: &str = "R16: an unclean election takes min ISR lost copies";
+const FENCED_OUTSIDE: &str = "C3: no fenced broker is in the ISR";
+const EPOCHS_GROW: &str = "C7: a replica never goes back to older metadata";
+
+/// Something that happens to one node, a bounded number of times.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Event {
+    /// The leader gets a record with `acks=all`.
+    Produce,
+    /// An operator makes this member of the ISR the leader.
+    Elect,
+    /// The leader finds that all followers behind its log end lag too much.
+    Lag,
+    /// The leader's ISR change times out. It can still reach the controller.
+    Timeout,
+    /// The controller fences the broker, which goes on running.
+    Fence,
+    /// The broker loses what is not synced, and registers again.
+    PowerLoss,
+    /// The broker registers with an empty disk.
+    DiskLoss,
+    /// The replica finds that it cannot read its log.
+    Damage,
+    /// Syncs wait until [`Action::Sync`].
+    SlowDisk,
+    /// A fetch waits until [`Action::Deliver`]. The follower can send others.
+    LateFetch,
+    /// The answer to a fetch waits.
+    LateAnswer,
+    /// Today's metadata reaches the replica once more, later.
+    LateMetadata,
+    /// `min.insync.replicas` changes between 1 and 2.
+    MinIsr,
+    /// A reassignment removes this replica, or adds it.
+    Reassign,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Action {
+    On(usize, Event),
+    Fetch(usize),
+    Sync(usize),
+    /// The broker gets the newest metadata.
+    Learn(usize),
+    Unfence(usize),
+    /// The controller gets the ISR change with this index.
+    Decide(usize),
+    /// The late message with this index arrives.
+    Deliver(usize),
+}
+
+#[derive(Clone, Debug, PartialEq, Hash)]
+enum Message {
+    Fetch {
+        from: usize,
+        to: usize,
+        broker_epoch: i64,
+        at: FetchPosition,
+    },
+    Answer {
+        to: usize,
+        broker_epoch: i64,
+        asked: FetchPosition,
+        answer: LeaderAnswer,
+        record: Option<Record>,
+    },
+    Metadata {
+        to: usize,
+        broker_epoch: i64,
+        metadata: Shared<Metadata>,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Hash)]
+pub(crate) struct State {
+    nodes: [Shared<Node>; NODES],
+    control: Shared<Control>,
+    late: Vec<Message>,
+    /// Every record that was ever below a high watermark.
+    committed: Vec<Record>,
+    produced: u8,
+    spent: Spent,
+    broken: Broken,
+}
+
+#[derive(Clone)]
+pub(crate) struct Replication {
+    durability: Durability,
+    min_isr: usize,
+    /// The size of the ISR at the start. Node 0 leads.
+    isr: usize,
+    bounds: Bounds<Event>,
+}
+
+impl fmt::Display for Replication {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Replication {
+            durability,
+            min_isr,
+            isr,
+            bounds,
+        } = self;
+        write!(
+            f,
+            "{durability:?}, ISR {isr}, min {min_isr}; {}",
+            describe(bounds)
+        )
+    }
+}
+
+impl Model for Replication {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        let control = Shared::new(Control::new(self));
+        let mut state = State {
+            nodes: std::array::from_fn(|n| Shared::new(Node::new(n, &control.metadata))),
+            control,
+            late: Vec::new(),
+            committed: Vec::new(),
+            produced: 0,
+            spent: Spent::default(),
+            broken: Broken::default(),
+        };
+        let survived = survives(|| (0..NODES).for_each(|n| state.learn(n)));
+        state.broken.unless(survived, CORE_CHECKS);
+        vec![state]
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        // After an unclean election nothing is promised about earlier records.
+        if state.broken.0.is_some() || state.control.was_unclean {
+            return;
+        }
+        for (n, node) in state.nodes.iter().enumerate() {
+            let possible = state
+                .spent
+                .left(self.bounds)
+                .filter(|it| state.can_happen(n, *it));
+            actions.extend(possible.map(|event| Action::On(n, event)));
+            actions.extend(state.fetch_of(n).map(|_| Action::Fetch(n)));
+            actions.extend(node.waits_for_disk().then_some(Action::Sync(n)));
+            actions.extend((node.metadata != state.control.metadata).then_some(Action::Learn(n)));
+            actions.extend(
+                state
+                    .control
+                    .metadata
+                    .is_fenced(n)
+                    .then_some(Action::Unfence(n)),
+            );
+        }
+        actions.extend((0..state.control.requests.len()).map(Action::Decide));
+        actions.extend((0..state.late.len()).map(Action::Deliver));
+    }
+
+    fn next_state(&self, state: &State, action: Action) -> Option<State> {
+        let mut next = state.clone();
+        if let Action::On(_, event) = action {
+            next.spent.spend(self.bounds, event);
+        }
+        let survived = survives(|| {
+            next.act(action);
+            next.check();
+        });
+        next.broken.unless(survived, CORE_CHECKS);
+        Some(next)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        let mut all = invariants![
+            CORE_CHECKS,
+            LOGS_MATCH,
+            CANDIDATES_COMPLETE,
+            COMMITTED_STAYS,
+            ANSWERS_TRUE,
+            AGREEMENT_TRUE,
+            UNCLEAN_IS_LAST,
+            FENCED_OUTSIDE,
+            EPOCHS_GROW
+        ];
+        all.push(Property::<Self>::sometimes(
+            "after all events, all replicas are in sync",
+            |model, state| {
+                let partition = &state.control.metadata.partition;
+                let is_over = state.spent.left(model.bounds).next().is_none();
+                is_over
+                    && !state.committed.is_empty()
+                    && partition.isr.len() == partition.replicas.len()
+            },
+        ));
+        all
+    }
+}
+
+impl State {
+    fn can_happen(&self, n: usize, event: Event) -> bool {
+        let (node, metadata) = (&self.nodes[n], &self.control.metadata);
+        let partition = &metadata.partition;
+        match event {
+            Event::Produce | Event::Lag => node.replica.is_leader(),
+            Event::Timeout => self.control.requests.iter().any(|it| it.sender == id(n)),
+            Event::Elect => partition.leader != id(n) && partition.isr.contains(&id(n)),
+            Event::Fence => !metadata.is_fenced(n),
+            Event::PowerLoss | Event::DiskLoss | Event::LateMetadata => true,
+            Event::Damage => node.damaged_in.is_none() && !node.log.is_empty(),
+            Event::SlowDisk => !node.is_slow,
+            Event::LateFetch | Event::LateAnswer => self.fetch_of(n).is_some(),
+            Event::MinIsr => n == 0,
+            Event::Reassign => partition.target_replicas().any(|it| it != id(n)),
+        }
+    }
+
+    fn act(&mut self, action: Action) {
+        match action {
+            Action::On(n, event) => self.happen(n, event),
+            Action::Fetch(n) => self.exchange(self.fetch_of(n)),
+            Action::Sync(n) => {
+                self.nodes[n].is_slow = false;
+                self.sync(n);
+            }
+            Action::Learn(n) => self.learn(n),
+            Action::Unfence(n) => self.control.set_fenced(n, false),
+            Action::Decide(index) => self.control.decide(index),
+            Action::Deliver(index) => {
+                let message = self.late.remove(index);
+                self.exchange(Some(message));
+            }
+        }
+    }
+
+    fn happen(&mut self, n: usize, event: Event) {
+        let node = &self.nodes[n];
+        match event {
+            Event::Produce => self.produce(n),
+            Event::Elect => self.control.elect(n),
+            Event::Lag => self.step(
+                n,
+                Input::CheckFollowers {
+                    required: Some(node.replica.log_end()),
+                },
+                None,
+            ),
+            Event::Timeout => self.step(
+                n,
+                Input::IsrChangeFailed {
+                    partition_epoch: node.replica.partition_epoch(),
+                },
+                None,
+            ),
+            Event::Fence => self.control.set_fenced(n, true),
+            Event::PowerLoss | Event::DiskLoss => self.restart(n, event == Event::PowerLoss),
+            Event::Damage => self.damage(n),
+            Event::SlowDisk => self.nodes[n].is_slow = true,
+            Event::LateFetch => self.late.extend(self.fetch_of(n)),
+            Event::LateAnswer => {
+                let answer = self.fetch_of(n).and_then(|fetch| self.deliver(fetch));
+                self.late.extend(answer);
+            }
+            Event::LateMetadata => self.late.push(Message::Metadata {
+                to: n,
+                broker_epoch: node.metadata.epoch(n),
+                metadata: node.metadata.clone(),
+            }),
+            Event::MinIsr => self.control.change_min_isr(),
+            Event::Reassign => self.control.add_or_remove(n),
+        }
+    }
+
+    /// Delivers a message, and its answer.
+    fn exchange(&mut self, mut next: Option<Message>) {
+        while let Some(message) = next {
+            next = self.deliver(message);
+        }
+    }
+
+    fn check(&mut self) {
+        let (control, broken) = (&self.control, &mut self.broken);
+        if control.was_unclean {
+            return broken.unless(
+                control.lost_copies >= control.lowest_min_isr,
+                UNCLEAN_IS_LAST,
+            );
+        }
+        let partition = &control.metadata.partition;
+        for (n, node) in self.nodes.iter().enumerate() {
+            if partition.isr.contains(&id(n)) || partition.elr.contains(&id(n)) {
+                broken.unless(
+                    node.held().starts_with(&self.committed),
+                    CANDIDATES_COMPLETE,
+                );
+            }
+            broken.unless(
+                !partition.isr.contains(&id(n)) || !control.metadata.is_fenced(n),
+                FENCED_OUTSIDE,
+            );
+            for other in &self.nodes[..n] {
+                let mut pairs = node.log.iter().zip(&other.log);
+                let last = pairs.rposition(|(a, b)| a.epoch == b.epoch);
+                broken.unless(
+                    last.is_none_or(|at| agree(&node.log[..=at], &other.log)),
+                    LOGS_MATCH,
+                );
+            }
+        }
+    }
+}

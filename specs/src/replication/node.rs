@@ -1,0 +1,412 @@
+//! A broker's side: it keeps the log and carries out the effects of its replica, as a shard does.
+
+use partition::{
+    Acks, BatchMeta, Cut, Defect, Durability, Effect, Fence, FetchPosition, Follower, Input,
+    Isolation, IsrChange, LeaderAnswer, LeaderOffsets, LogState, Membership, Origin, Readable,
+    Recovered, Remedy, Replica, ReplicaConfig,
+};
+use types::{
+    ErrorCode, LeaderEpoch, LogPosition, Mono, Offset, PartitionIndex, ProducerEpoch, ProducerId,
+    Sequence, TimestampMs, TopicPartition, Uuid,
+};
+
+use super::control::Metadata;
+use super::{AGREEMENT_TRUE, ANSWERS_TRUE, COMMITTED_STAYS, EPOCHS_GROW, Message, State};
+use crate::parts::{Shared, agree, end, id};
+
+/// No completion outlives its replica here. The model `single` covers those that do.
+const FENCE: Fence = Fence(0);
+
+#[derive(Clone, Copy, Debug, PartialEq, Hash)]
+pub(super) struct Record {
+    pub epoch: LeaderEpoch,
+    /// Unique. Also the token of the request.
+    value: u8,
+}
+
+#[derive(Clone, Debug, PartialEq, Hash)]
+pub(super) struct Node {
+    pub log: Vec<Record>,
+    synced: usize,
+    pub is_slow: bool,
+    pub damaged_in: Option<LeaderEpoch>,
+    /// What this broker knows.
+    pub metadata: Shared<Metadata>,
+    pub replica: Replica,
+}
+
+impl Node {
+    pub fn new(n: usize, metadata: &Shared<Metadata>) -> Node {
+        Node {
+            log: Vec::new(),
+            synced: 0,
+            is_slow: false,
+            damaged_in: None,
+            metadata: metadata.clone(),
+            replica: open(n, metadata, &[]),
+        }
+    }
+
+    /// The records that are as safe as the topic demands.
+    pub fn held(&self) -> &[Record] {
+        match self.replica.config().durability {
+            Durability::Synced => &self.log[..self.synced],
+            Durability::Replicated => &self.log,
+        }
+    }
+
+    pub fn waits_for_disk(&self) -> bool {
+        self.held().len() < self.log.len()
+    }
+}
+
+impl State {
+    pub(super) fn produce(&mut self, n: usize) {
+        self.produced += 1;
+        let input = Input::Append {
+            token: self.produced.into(),
+            batch: batch_at(self.nodes[n].log.len()),
+            acks: Acks::All,
+            origin: Origin::Client,
+            expected: None,
+        };
+        self.step(n, input, Some(self.produced));
+    }
+
+    pub(super) fn learn(&mut self, n: usize) {
+        let metadata = self.control.metadata.clone();
+        self.nodes[n].metadata = metadata.clone();
+        if !metadata.partition.replicas.contains(&id(n)) {
+            *self.nodes[n] = Node::new(n, &metadata);
+            return;
+        }
+        let ReplicaConfig {
+            durability,
+            min_insync_replicas,
+            producer_id_expiration_ms,
+            ..
+        } = config(n, &metadata);
+        self.step(
+            n,
+            Input::ConfigChanged {
+                durability,
+                min_insync_replicas,
+                producer_id_expiration_ms,
+            },
+            None,
+        );
+        self.take_role(n, &metadata);
+        self.treat_damage(n);
+    }
+
+    fn take_role(&mut self, n: usize, metadata: &Metadata) {
+        let it = &metadata.partition;
+        if !self.nodes[n].metadata.partition.replicas.contains(&id(n)) {
+            return;
+        }
+        let (leader, leader_epoch, partition_epoch) =
+            (it.leader, it.leader_epoch, it.partition_epoch);
+        let input = if leader == id(n) {
+            Input::BecomeLeader {
+                leader_epoch,
+                partition_epoch,
+                isr: it.isr.clone(),
+                replicas: it.replicas.clone(),
+            }
+        } else {
+            Input::BecomeFollower {
+                leader,
+                leader_epoch,
+                partition_epoch,
+            }
+        };
+        let before = self.nodes[n].replica.partition_epoch();
+        self.step(n, input, None);
+        self.broken.unless(
+            self.nodes[n].replica.partition_epoch() >= before,
+            EPOCHS_GROW,
+        );
+    }
+
+    /// The new process gets a role only from metadata that contains its registration.
+    pub(super) fn restart(&mut self, n: usize, has_its_disk: bool) {
+        self.control.register(n, has_its_disk);
+        let node = &mut *self.nodes[n];
+        node.metadata = self.control.metadata.clone();
+        let kept = if has_its_disk { node.synced } else { 0 };
+        self.reopen(n, kept);
+        self.learn(n);
+    }
+
+    fn reopen(&mut self, n: usize, kept: usize) {
+        let node = &mut *self.nodes[n];
+        node.log.truncate(kept);
+        node.synced = kept;
+        node.damaged_in = node.damaged_in.filter(|_| kept > 0);
+        node.replica = open(n, &node.metadata, &node.log);
+        let metadata = node.metadata.clone();
+        self.take_role(n, &metadata);
+    }
+
+    pub(super) fn damage(&mut self, n: usize) {
+        self.control.lost_copies += 1;
+        self.nodes[n].damaged_in = Some(self.nodes[n].replica.leader_epoch());
+        self.treat_damage(n);
+    }
+
+    fn treat_damage(&mut self, n: usize) {
+        let node = &self.nodes[n];
+        let Some(found_in) = node.damaged_in else {
+            return;
+        };
+        let it = &node.metadata.partition;
+        let electable = || it.isr.iter().chain(&it.elr).map(|id| id.0 as usize);
+        let membership = Membership {
+            leader: it.leader,
+            leader_epoch: it.leader_epoch,
+            is_electable: electable().any(|other| other == n),
+            has_successor: electable().any(|other| other != n && !node.metadata.is_fenced(other)),
+        };
+        let resignation = IsrChange {
+            leader_epoch: it.leader_epoch,
+            partition_epoch: it.partition_epoch,
+            staying: Vec::new(),
+            joining: None,
+        };
+        match Defect::Damaged(found_in).remedy(membership) {
+            Remedy::Resign => self.control.send(n, resignation),
+            Remedy::Repair => self.reopen(n, 0),
+            Remedy::Wait => {}
+        }
+    }
+
+    pub(super) fn fetch_of(&self, n: usize) -> Option<Message> {
+        let node = &self.nodes[n];
+        Some(Message::Fetch {
+            from: n,
+            at: node
+                .replica
+                .fetch_position()
+                .filter(|_| node.damaged_in.is_none())?,
+            to: usize::try_from(node.metadata.partition.leader.0).ok()?,
+            broker_epoch: node.metadata.epoch(n),
+        })
+    }
+
+    /// Returns the answer. An error changes nothing at the follower, so it is not sent.
+    pub(super) fn deliver(&mut self, message: Message) -> Option<Message> {
+        match message {
+            Message::Fetch {
+                from,
+                to,
+                broker_epoch,
+                at,
+            } => return self.answer(to, from, broker_epoch, at),
+            // The process that it was for has ended.
+            Message::Answer {
+                to, broker_epoch, ..
+            }
+            | Message::Metadata {
+                to, broker_epoch, ..
+            } if broker_epoch != self.nodes[to].metadata.epoch(to) => {}
+            Message::Answer {
+                to,
+                asked,
+                answer,
+                record,
+                ..
+            } => self.copy(to, asked, answer, record),
+            Message::Metadata { to, metadata, .. } => self.take_role(to, &metadata),
+        }
+        None
+    }
+
+    /// An answer has at most one record, so that a follower can stop at any offset.
+    fn answer(
+        &mut self,
+        n: usize,
+        from: usize,
+        broker_epoch: i64,
+        at: FetchPosition,
+    ) -> Option<Message> {
+        let known = &self.nodes[n].metadata;
+        let is_active = known.epoch(from) == broker_epoch && !known.is_fenced(from);
+        let follower = Follower {
+            id: id(from),
+            broker_epoch,
+            is_active,
+        };
+        self.step(n, Input::FollowerFetched { follower, at }, None);
+        let Node { replica, log, .. } = &*self.nodes[n];
+        let offset = at.log_end.position();
+        let readable = replica.readable(
+            Isolation::LogEnd,
+            Some(at.leader_epoch),
+            at.last_epoch,
+            offset,
+        );
+        let (answer, record) = match readable.ok()? {
+            Readable::Diverging(end) => (LeaderAnswer::Diverging(end), None),
+            Readable::UpTo(_) => {
+                let follower = &self.nodes[from];
+                let is_late = follower.replica.fetch_position() != Some(at);
+                self.broken
+                    .unless(is_late || log.starts_with(&follower.log), AGREEMENT_TRUE);
+                let offsets = LeaderOffsets {
+                    log_start: Offset(0),
+                    high_watermark: replica.high_watermark(),
+                };
+                (
+                    LeaderAnswer::Agreed(offsets),
+                    log.get(offset.0 as usize).copied(),
+                )
+            }
+        };
+        Some(Message::Answer {
+            to: from,
+            broker_epoch,
+            asked: at,
+            answer,
+            record,
+        })
+    }
+
+    fn copy(
+        &mut self,
+        n: usize,
+        asked: FetchPosition,
+        answer: LeaderAnswer,
+        record: Option<Record>,
+    ) {
+        self.step(n, Input::LeaderAnswered { asked, answer }, None);
+        if let Some(record) = record {
+            let input = Input::Replicate {
+                at: LogPosition {
+                    leader_epoch: asked.leader_epoch,
+                    log_end: asked.log_end,
+                },
+                leader_epoch: record.epoch,
+                base_offset: asked.log_end.position(),
+                batch: batch_at(asked.log_end.0 as usize),
+            };
+            self.step(n, input, Some(record.value));
+        }
+    }
+
+    pub(super) fn sync(&mut self, n: usize) {
+        let node = &mut *self.nodes[n];
+        if !node.is_slow {
+            node.synced = node.log.len();
+            let upto = end(node.synced);
+            self.step(n, Input::Synced { fence: FENCE, upto }, None);
+        }
+    }
+
+    /// `value` belongs to the batch of the input.
+    pub(super) fn step(&mut self, n: usize, input: Input, value: Option<u8>) {
+        let mut effects = Vec::new();
+        self.nodes[n].replica.step(Mono(0), input, &mut effects);
+        self.nodes[n].replica.check_all();
+        for effect in effects {
+            self.carry_out(n, effect, value);
+        }
+    }
+
+    fn carry_out(&mut self, n: usize, effect: Effect, value: Option<u8>) {
+        let log = &mut self.nodes[n].log;
+        match effect {
+            Effect::Append {
+                base_offset,
+                leader_epoch: epoch,
+                ..
+            } => {
+                assert_eq!(base_offset.end_before(), end(log.len()));
+                log.push(Record {
+                    epoch,
+                    value: value.expect("the input has a batch"),
+                });
+                self.step(
+                    n,
+                    Input::Written {
+                        fence: FENCE,
+                        upto: base_offset.next(),
+                    },
+                    None,
+                );
+            }
+            Effect::Sync { .. } => self.sync(n),
+            Effect::HighWatermarkMoved { high_watermark, .. } => {
+                let visible = &log[..high_watermark.0 as usize];
+                self.broken
+                    .unless(agree(visible, &self.committed), COMMITTED_STAYS);
+                self.committed
+                    .extend(visible.iter().skip(self.committed.len()));
+            }
+            Effect::Appended { token, result } => {
+                let is_it = |record: &Record| u64::from(record.value) == token;
+                let is_true = match result {
+                    Ok(at) => self
+                        .committed
+                        .get(at.base_offset.0 as usize)
+                        .is_some_and(is_it),
+                    Err(
+                        ErrorCode::REQUEST_TIMED_OUT | ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+                    ) => true,
+                    Err(_) => !log.iter().any(is_it),
+                };
+                self.broken.unless(is_true, ANSWERS_TRUE);
+            }
+            Effect::ChangeIsr(change) => self.control.send(n, change),
+            Effect::Cut(Cut::Truncate { to }) => self.reopen(n, to.0 as usize),
+            other => panic!("no disk fails and no log start moves in this model: {other:?}"),
+        }
+    }
+}
+
+/// One idempotent producer writes all records.
+fn batch_at(offset: usize) -> BatchMeta {
+    BatchMeta {
+        producer_id: ProducerId(7),
+        producer_epoch: ProducerEpoch(0),
+        base_sequence: Sequence(offset as i32),
+        ..BatchMeta::plain(1, TimestampMs(0))
+    }
+}
+
+fn config(n: usize, metadata: &Metadata) -> ReplicaConfig {
+    ReplicaConfig {
+        me: id(n),
+        partition: TopicPartition {
+            topic_id: Uuid::ZERO,
+            partition: PartitionIndex(0),
+        },
+        durability: match metadata.rules.durability {
+            metadata::Durability::Synced => Durability::Synced,
+            metadata::Durability::Replicated => Durability::Replicated,
+        },
+        min_insync_replicas: metadata.rules.min_insync_replicas as i32,
+        producer_id_expiration_ms: i64::MAX,
+    }
+}
+
+fn open(n: usize, metadata: &Metadata, records: &[Record]) -> Replica {
+    let mut log = LogState::default();
+    for (offset, record) in records.iter().enumerate() {
+        log.apply(
+            Mono(0),
+            record.epoch,
+            Offset(offset as i64),
+            &batch_at(offset),
+        );
+    }
+    let log_end = end(records.len());
+    let recovered = Recovered {
+        fence: FENCE,
+        log_start: Offset(0),
+        log_end,
+        durable_end: log_end,
+        high_watermark: None,
+        log,
+    };
+    Replica::new(config(n, metadata), recovered)
+}

@@ -1,0 +1,89 @@
+//! A model with bounds, and the planted bugs that it must find within them.
+
+use std::fmt::{Debug, Display};
+use std::hash::Hash;
+
+use stateright::Model;
+
+use crate::run::{Outcome, check, walk};
+use crate::{lone_voter, replication, single};
+
+pub struct Scenario {
+    pub name: &'static str,
+    pub must_kill: &'static [&'static str],
+    /// The number of random runs, if the bounds are too large to visit every state.
+    pub walks: Option<u64>,
+    model: Box<dyn Subject>,
+}
+
+impl Scenario {
+    #[must_use]
+    pub fn all() -> Vec<Scenario> {
+        let models = [
+            single::scenarios(),
+            lone_voter::scenarios(),
+            replication::scenarios::all(),
+        ];
+        models.into_iter().flatten().collect()
+    }
+
+    pub(crate) fn new(name: &'static str, model: impl Subject + 'static) -> Scenario {
+        Scenario {
+            name,
+            must_kill: &[],
+            walks: None,
+            model: Box::new(model),
+        }
+    }
+
+    pub(crate) fn kills(self, must_kill: &'static [&'static str]) -> Scenario {
+        Scenario { must_kill, ..self }
+    }
+
+    pub(crate) fn by_walks(self, walks: u64) -> Scenario {
+        Scenario {
+            walks: Some(walks),
+            ..self
+        }
+    }
+
+    #[must_use]
+    pub fn bounds(&self) -> String {
+        self.model.to_string()
+    }
+
+    /// Searches until a property is broken, or to the end.
+    #[must_use]
+    pub fn run(&self) -> Outcome {
+        self.model.run(self.walks)
+    }
+
+    /// Serves stateright's explorer. Does not return.
+    pub fn explore(&self, address: &str) {
+        self.model.explore(address);
+    }
+}
+
+/// A model of any type. It displays its bounds.
+pub(crate) trait Subject: Display {
+    fn run(&self, walks: Option<u64>) -> Outcome;
+    fn explore(&self, address: &str);
+}
+
+impl<M> Subject for M
+where
+    M: Model + Clone + Display + Send + Sync + 'static,
+    M::State: Clone + Hash + PartialEq + Debug + Send + Sync,
+    M::Action: Clone + PartialEq + Debug + Send + Sync,
+{
+    fn run(&self, walks: Option<u64>) -> Outcome {
+        match walks {
+            Some(walks) => walk(self, walks),
+            None => check(self.clone()),
+        }
+    }
+
+    fn explore(&self, address: &str) {
+        self.clone().checker().serve(address);
+    }
+}
