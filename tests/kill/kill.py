@@ -296,6 +296,9 @@ def main():
     starts, early, compacting, trouble = [], 0, 0, []
     for kill in range(arguments.kills):
         time.sleep(chance.uniform(0.02, 0.8))
+        if kill % 5:
+            table.wait_for_a_pass(broker.data)
+            time.sleep(chance.uniform(0, 0.2) ** 2)
         broker.kill()
         compacting += table.passes_under_way(broker.data) > 0
         while chance.random() < 0.25:  # and now and then on its way up
@@ -360,8 +363,8 @@ def main():
             updates.look(connection)
         except (OSError, ValueError, wire.Refused) as error:
             updates.problems.append(f"{type(error).__name__}: {error}")
-        if arguments.kills >= 50 and not compacting:
-            updates.problems.append("no kill fell into a compaction: this run has shown nothing about it")
+        if arguments.kills >= 50 and compacting < arguments.kills // 5:
+            updates.problems.append(f"only {compacting} kills hit a compaction: this run shows too little about it")
         results.check(
             "a compacted topic has the newest value of every key",
             updates.problems,

@@ -15,7 +15,7 @@ CONFIGS = [
     ("min.cleanable.dirty.ratio", "0.01"),
     ("delete.retention.ms", str(DELETE_RETENTION_S * 1000)),
 ]
-# Slow enough that most kills fall into a pass.
+# Slow enough that a pass can be seen.
 BROKER_CONFIGS = ["log.cleaner.backoff.ms=100", "log.cleaner.io.max.bytes.per.second=4000000"]
 
 
@@ -47,6 +47,8 @@ class Table(Actor):
                 raise wire.Refused(f"Produce to {TOPIC}", answer[0][0])
             self.acked.update(self.pending)
             self.pending = {}
+            # At most 1 MB/s. A faster writer outruns the compaction, whose passes then never get to write.
+            time.sleep(0.016)
 
     def look(self, connection):
         """Reads the topic from its start: each key has the value that was acknowledged last, or the one under way."""
@@ -77,5 +79,12 @@ class Table(Actor):
 
 
 def passes_under_way(data):
-    """How many segments a killed broker was compacting."""
+    """How many segments the broker is compacting, or was when it was killed."""
     return len(list(data.glob("*/*.compacted*")))
+
+
+def wait_for_a_pass(data, limit=10):
+    """Returns when the broker writes a compacted segment, or after `limit` seconds."""
+    end = time.monotonic() + limit
+    while not passes_under_way(data) and time.monotonic() < end:
+        time.sleep(0.002)

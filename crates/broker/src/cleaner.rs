@@ -95,6 +95,9 @@ impl<E: Env> Pace for PassPace<E> {
         let clock = self.env.clock();
         let turn = async {
             self.env.spawner().yield_now().await;
+            if self.env.buggify("compaction is slow") {
+                clock.sleep_until(clock.mono().after_ms(100)).await;
+            }
             let mut left = bytes;
             while left > 0 {
                 let (allowed, at) = self.place.0.allow(clock.mono(), left);

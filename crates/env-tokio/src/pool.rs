@@ -13,10 +13,6 @@ use tokio::sync::{Semaphore, oneshot};
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// What `nice` adds: such a thread gets about a tenth of a core that others want, too.
-#[cfg(target_os = "linux")]
-const BACKGROUND_NICENESS: i32 = 10;
-
 /// A pool; clones share it. Threads end when the last clone is dropped, after the work already queued.
 #[derive(Clone, Debug)]
 pub(crate) struct Pool {
@@ -29,8 +25,6 @@ struct Owner(Arc<Shared>);
 struct Shared {
     name: &'static str,
     threads_max: usize,
-    /// Its threads run at a low priority.
-    is_background: bool,
     /// Free places in the queue.
     room: Arc<Semaphore>,
     state: Mutex<State>,
@@ -56,22 +50,12 @@ impl std::fmt::Debug for Shared {
 impl Pool {
     /// A pool of at most `threads_max` threads. Beyond `queue_max` jobs, callers wait.
     pub(crate) fn new(name: &'static str, threads_max: usize, queue_max: usize) -> Pool {
-        Pool::with(name, threads_max, queue_max, false)
-    }
-
-    /// The same, for work that gives way to all else that the process does.
-    pub(crate) fn background(name: &'static str, threads_max: usize, queue_max: usize) -> Pool {
-        Pool::with(name, threads_max, queue_max, true)
-    }
-
-    fn with(name: &'static str, threads_max: usize, queue_max: usize, is_background: bool) -> Pool {
         assert!(threads_max > 0, "a pool without threads does no work");
         assert!(queue_max > 0, "a pool without a queue takes no work");
         Pool {
             owner: Arc::new(Owner(Arc::new(Shared {
                 name,
                 threads_max,
-                is_background,
                 room: Arc::new(Semaphore::new(queue_max.min(Semaphore::MAX_PERMITS))),
                 state: Mutex::default(),
                 work: Condvar::new(),
@@ -147,13 +131,6 @@ impl Shared {
     }
 
     fn serve(&self) {
-        // Linux gives each thread a priority of its own; elsewhere this would slow down the whole process.
-        #[cfg(target_os = "linux")]
-        if self.is_background
-            && let Err(error) = rustix::process::nice(BACKGROUND_NICENESS)
-        {
-            tracing::warn!(%error, "background work runs at the priority of everything else");
-        }
         let mut state = self.lock();
         loop {
             if let Some(job) = state.queue.pop_front() {
@@ -220,15 +197,6 @@ mod tests {
         let failed = tokio::spawn(pool.run(|| panic!("as planned"))).await;
         assert!(failed.is_err_and(|error| error.is_panic()));
         assert_eq!(pool.run(|| 5).await, 5);
-    }
-
-    #[cfg(target_os = "linux")]
-    #[tokio::test]
-    async fn background_work_gives_way() {
-        let niceness = || rustix::process::getpriority_process(None).unwrap();
-        let (usual, background) = (Pool::new("test", 1, 1), Pool::background("test", 1, 1));
-        let (usual, background) = (usual.run(niceness).await, background.run(niceness).await);
-        assert!(background > usual || usual == 19, "{background}, {usual}");
     }
 
     #[test]

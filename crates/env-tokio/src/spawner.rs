@@ -30,7 +30,7 @@ impl TokioSpawner {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         TokioSpawner {
             handle,
-            offload: Pool::background("ottla-offload", cores, OFFLOAD_QUEUE_MAX),
+            offload: Pool::new("ottla-offload", cores, OFFLOAD_QUEUE_MAX),
             panicked: Arc::new(watch::Sender::new(None)),
         }
     }

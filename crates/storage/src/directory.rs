@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use env::Disk;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::SemaphorePermit;
 
 use crate::config::LogIdentity;
 use crate::error::StorageError;
+use crate::file_budget::FileBudget;
 use crate::files;
 use crate::in_use::Lease;
 use crate::names;
@@ -24,8 +25,7 @@ pub(crate) struct Directory<D> {
     seed: u32,
     /// The right to use the directory. While anybody can write here, no other log gets it.
     lease: Option<Lease>,
-    /// Limits how many jobs of the node have open files.
-    turns: Option<Arc<Semaphore>>,
+    budget: Arc<FileBudget>,
     is_outdated: AtomicBool,
 }
 
@@ -38,21 +38,24 @@ impl<D: Disk> Directory<D> {
             identity,
             seed,
             lease: None,
-            turns: None,
+            budget: FileBudget::new(usize::MAX),
             is_outdated: AtomicBool::new(false),
         }
     }
 
-    /// Adds the right to use the directory, and the limit for jobs.
-    pub(crate) fn owned(mut self, lease: Lease, turns: Arc<Semaphore>) -> Directory<D> {
-        (self.lease, self.turns) = (Some(lease), Some(turns));
+    /// Adds the right to use the directory, and the node's limit of open files.
+    pub(crate) fn owned(mut self, lease: Lease, budget: Arc<FileBudget>) -> Directory<D> {
+        (self.lease, self.budget) = (Some(lease), budget);
         self
     }
 
     /// For reads. They do not change anything and can take long, so they do not keep the directory.
     pub(crate) fn for_reads(&self) -> Directory<D> {
         let (disk, path) = (self.disk.clone(), self.path.clone());
-        Directory::new(disk, path, self.identity.clone())
+        Directory {
+            budget: self.budget.clone(),
+            ..Directory::new(disk, path, self.identity.clone())
+        }
     }
 
     /// A truncation begins. Even files that are already open can get other content.
@@ -66,9 +69,12 @@ impl<D: Disk> Directory<D> {
     }
 
     /// Waits until this job may open files. The permit ends when it is dropped.
-    pub(crate) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
-        let turns = self.turns.as_ref()?;
-        turns.acquire().await.ok()
+    pub(crate) async fn turn(&self) -> SemaphorePermit<'_> {
+        self.budget.turn().await
+    }
+
+    pub(crate) fn budget(&self) -> &FileBudget {
+        &self.budget
     }
 
     /// Whether the directory exists and is not empty.

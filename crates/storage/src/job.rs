@@ -91,6 +91,8 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) removals: Vec<PathBuf>,
     /// Whether to check only if there is free space.
     pub(crate) probe: bool,
+    /// The node has too many open files, so the job closes its own.
+    pub(crate) close_files: bool,
 }
 
 #[derive(Debug)]
@@ -334,6 +336,9 @@ async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Fa
     }
     if plan.probe {
         probe(&plan, done).await?;
+    }
+    if plan.close_files {
+        (done.writer, done.claims_file) = (None, None);
     }
     Ok(())
 }

@@ -71,6 +71,10 @@ impl<D: Disk> Log<D> {
         let starts_beyond = self.housekeeping.is_state_changed()
             && self.start.wanted().end_before() > self.progress.durable().offset;
         let sync = sync || starts_beyond || self.progress.unsynced().is_full();
+        let opens_files = self.tail.has_pending() && !beside_sync;
+        let close_files = opens_files && !self.outputs.may_stay_open(self.dir.budget());
+        // An error of a write is reported to the handle that wrote, so sync before closing it.
+        let sync = sync || close_files;
         let alone = alone || sync;
         let chunks = if is_full {
             Vec::new()
@@ -120,6 +124,7 @@ impl<D: Disk> Log<D> {
             swaps,
             removals,
             probe,
+            close_files,
             steps,
         })
     }

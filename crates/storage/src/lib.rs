@@ -20,7 +20,7 @@
 //! | [`compaction`] | keeps the newest record of each key |
 //! | [`recovery`], `closed_segments`, `producer_recovery`, [`batch_meta`], `close` | create, open and close a log |
 //! | [`torn_tail`], `expectation`, `scan`, `source` | tell a torn tail from damage |
-//! | [`logs`], `in_use` | all logs of a node: open, create and delete them |
+//! | [`logs`], `in_use`, `file_budget` | all logs of a node: open, create and delete them |
 //! | [`dir`], [`log_dir`], [`reserve`] | the node's log directory: its owner, its content, the reserve of disk space |
 //! | [`tools`] | print, check and repair logs without a broker |
 //! | [`index`], `epochs`, [`producer_snapshot`], [`state`] | the other files of a log |
@@ -80,6 +80,7 @@ pub mod producer_snapshot;
 pub mod state;
 
 pub mod dir;
+mod file_budget;
 mod in_use;
 pub mod log_dir;
 pub mod logs;

@@ -291,6 +291,12 @@ impl<D: Disk> Log<D> {
         self.health == Health::Online && active.must_close(&next, end, now, &self.config)
     }
 
+    /// Whether the active segment has batches and can be closed.
+    #[must_use]
+    pub fn can_roll(&self) -> bool {
+        self.health == Health::Online && self.tail.mark().position > 0
+    }
+
     /// Starts a new segment. `state` is the current state of the log.
     ///
     /// # Panics

@@ -17,6 +17,7 @@ use crate::config::{LogConfig, LogIdentity};
 use crate::dir::remove_dir;
 use crate::directory::Directory;
 use crate::error::StorageError;
+use crate::file_budget::FileBudget;
 use crate::in_use::InUse;
 use crate::log::Log;
 use crate::log_dir::{is_anothers, set_aside, stray_name};
@@ -24,10 +25,6 @@ use crate::recovery::{Recovered, read_metadata};
 
 /// How many logs can be opened at the same time, because this needs memory.
 const OPENS_MAX: usize = 64;
-/// How many files a job opens at most, besides the files that the log keeps open.
-const FILES_OF_A_JOB: usize = 4;
-/// More jobs at a time would not be faster.
-const TURNS_MAX: usize = 1024;
 
 /// The logs in one directory. Clones share them.
 #[derive(Clone)]
@@ -36,10 +33,7 @@ pub struct Logs<D> {
     path: PathBuf,
     in_use: InUse,
     opens: Arc<Semaphore>,
-    /// Half of the allowed open files are for running jobs.
-    turns: Arc<Semaphore>,
-    /// The other half is for files that logs keep open between jobs.
-    kept_files_max: usize,
+    budget: Arc<FileBudget>,
     /// Held while a directory is checked and renamed.
     renames: Arc<Mutex<()>>,
 }
@@ -48,15 +42,12 @@ impl<D: Disk> Logs<D> {
     /// The logs in `path`. They use at most about `open_files_max` open files.
     #[must_use]
     pub fn new(disk: D, path: PathBuf, open_files_max: usize) -> Logs<D> {
-        let kept_files_max = open_files_max / 2;
-        let turns = (kept_files_max / FILES_OF_A_JOB).clamp(1, TURNS_MAX);
         Logs {
             disk,
             path,
             in_use: InUse::default(),
             opens: Arc::new(Semaphore::new(OPENS_MAX)),
-            turns: Arc::new(Semaphore::new(turns)),
-            kept_files_max,
+            budget: FileBudget::new(open_files_max),
             renames: Arc::default(),
         }
     }
@@ -69,10 +60,7 @@ impl<D: Disk> Logs<D> {
     /// How many unused files to close, so that the limit is kept.
     #[must_use]
     pub fn files_to_close(&self) -> usize {
-        match self.disk.open_files() {
-            open if open > self.kept_files_max => open - self.kept_files_max / 2,
-            _ => 0,
-        }
+        self.budget.surplus(self.disk.open_files())
     }
 
     /// Opens or creates the log of a partition. Waits until an earlier topic with the same name has
@@ -160,7 +148,7 @@ impl<D: Disk> Logs<D> {
         let lease = self.in_use.take(place).await;
         let path = self.path.join(identity.dir_name());
         let dir = Directory::new(self.disk.clone(), path, identity);
-        Arc::new(dir.owned(lease, self.turns.clone()))
+        Arc::new(dir.owned(lease, self.budget.clone()))
     }
 
     /// Renames the directory of a deleted topic that is in the place of a new one.

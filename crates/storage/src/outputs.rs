@@ -2,13 +2,17 @@
 //! buffered and direct I/O.
 
 use env::{Disk, OpenMode};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::config::LogConfig;
+use crate::file_budget::FileBudget;
 use crate::job::Writer;
 
 pub(crate) struct Outputs<D: Disk> {
     writer: Option<Writer<D>>,
     claims: Option<D::File>,
+    /// Allows the two files to stay open.
+    permit: Option<OwnedSemaphorePermit>,
     /// The typical size of recent jobs.
     job_bytes: usize,
     /// The last segment that was, or may have been, written with direct I/O.
@@ -16,14 +20,20 @@ pub(crate) struct Outputs<D: Disk> {
 }
 
 impl<D: Disk> Outputs<D> {
-    /// `claims` is the open file for claims, if any.
-    pub(crate) fn new(claims: Option<D::File>) -> Outputs<D> {
+    pub(crate) fn new() -> Outputs<D> {
         Outputs {
             writer: None,
-            claims,
+            claims: None,
+            permit: None,
             job_bytes: 0,
             direct_upto: -1,
         }
+    }
+
+    /// Whether the files may stay open after the next job.
+    pub(crate) fn may_stay_open(&mut self, budget: &FileBudget) -> bool {
+        self.permit = self.permit.take().or_else(|| budget.keep_writer());
+        self.permit.is_some()
     }
 
     /// The open file of the active segment.
@@ -105,6 +115,7 @@ impl<D: Disk> Outputs<D> {
 
     /// Closes the files. Returns how many were open.
     pub(crate) fn close(&mut self) -> usize {
+        self.permit = None;
         let (writer, claims) = (self.writer.take(), self.claims.take());
         usize::from(writer.is_some()) + usize::from(claims.is_some())
     }

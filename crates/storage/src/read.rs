@@ -327,6 +327,9 @@ impl<D: Disk> FilePlan<D> {
         };
         let file = file.map_err(|error| self.io(&error))?;
         self.check_place()?;
+        if !self.dir.budget().may_keep_reader(disk.open_files()) {
+            return Ok(file);
+        }
         // Another read may have opened it first. Both handles can be used.
         Ok(self.file.get_or_init(|| file).clone())
     }

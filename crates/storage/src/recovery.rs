@@ -275,7 +275,7 @@ impl<D: Disk> Log<D> {
             damage: Damage::default(),
             housekeeping: Housekeeping::default(),
             snapshots: Snapshots::default(),
-            outputs: Outputs::new(None),
+            outputs: Outputs::new(),
             under_way: UnderWay::default(),
             compacted: Compacted::default(),
             high_watermark: None,
@@ -357,7 +357,6 @@ impl<D: Disk> Log<D> {
         }
         file.sync(SyncKind::All).await.map_err(io())?;
         self.progress.claimed(last + 2);
-        self.outputs = Outputs::new(Some(file));
         Ok(())
     }
 

@@ -5,6 +5,9 @@
 //! refused, but deletions, checkpoints, committed offsets and metadata use the freed space. The
 //! file is created again when there is enough space for it and more.
 //!
+//! Another program can take the freed space, and a node cannot start without writing. So a second,
+//! small file `start-reserve` stays. Each start on a full disk frees half of it.
+//!
 //! States:
 //!
 //! * *held*: becomes *given back* when a write fails because the disk is full, or when less than
@@ -23,6 +26,7 @@ use crate::files;
 use crate::job::is_full;
 
 pub const FILE: &str = "disk-reserve";
+const START_FILE: &str = "start-reserve";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Holding {
@@ -66,7 +70,29 @@ impl<D: Disk> Reserve<D> {
         if let Err(error) = taken {
             tracing::warn!(path = %reserve.path().display(), %error, "no room is kept back for now");
         }
+        if let Err(error) = reserve.free_space_for_start().await {
+            tracing::warn!(%error, "cannot use the disk space that is reserved for a start");
+        }
         reserve
+    }
+
+    async fn free_space_for_start(&self) -> io::Result<()> {
+        if self.is_held() {
+            return Ok(());
+        }
+        let options = OpenOptions {
+            write: true,
+            ..OpenOptions::READ
+        };
+        let file = match self.disk.open(&self.dir.join(START_FILE), options).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            opened => opened?,
+        };
+        let half = file.len().await? / 2;
+        if self.disk.free_bytes(&self.dir).await? < half / 2 {
+            file.set_len(half).await?;
+        }
+        Ok(())
     }
 
     /// Uses the file of an earlier process.
@@ -154,9 +180,15 @@ impl<D: Disk> Reserve<D> {
     }
 
     async fn allocate(&self) -> io::Result<()> {
-        let file = self.disk.open(&self.path(), OpenOptions::CREATE).await?;
-        // Not synced, because the next start checks the file.
-        file.allocate(0, self.bytes, Allocation::Extend).await
+        for (name, bytes) in [(FILE, self.bytes), (START_FILE, self.bytes.div_ceil(16))] {
+            let file = self
+                .disk
+                .open(&self.dir.join(name), OpenOptions::CREATE)
+                .await?;
+            // Not synced, because the next start checks the reserve.
+            file.allocate(0, bytes, Allocation::Extend).await?;
+        }
+        Ok(())
     }
 
     async fn remove(&mut self) -> io::Result<()> {

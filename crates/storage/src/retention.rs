@@ -9,7 +9,7 @@ use env::{Disk, Wall};
 use partition::LogState;
 use types::{NextOffset, Offset, mutant};
 
-use crate::log::{Health, Log};
+use crate::log::Log;
 use crate::names;
 use crate::segments::is_given_up;
 
@@ -44,10 +44,9 @@ impl<D: Disk> Log<D> {
         let too_old = |timestamp: i64| {
             limit >= 0 && timestamp >= 0 && now.0.saturating_sub(timestamp) > limit
         };
-        if self.tail.mark().position > 0
+        if self.can_roll()
             && too_old(self.segments.active().builder().max_timestamp())
             && self.log_end_offset() <= high_watermark
-            && self.health() == Health::Online
             && !self.under_way.has_job()
         {
             self.roll(state, now);

@@ -258,3 +258,15 @@ fn none_is_kept_when_none_is_asked_for_and_another_size_replaces_the_old() {
     disk.set_free(0);
     assert!(!now(none.look(true)).unwrap().is_low);
 }
+
+#[test]
+fn a_log_opens_although_another_program_takes_all_freed_space() {
+    let (disk, _, mut held) = full();
+    now(held.look(true)).unwrap();
+    for _ in 0..3 {
+        disk.set_free(0);
+        assert!(open(&disk, &config()).is_err_and(|error| error.is_full()));
+        reserve(&disk);
+        open(&disk, &config()).unwrap();
+    }
+}

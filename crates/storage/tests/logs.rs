@@ -112,3 +112,36 @@ fn records_make_way_only_if_both_files_say_that_they_are_anothers() {
             .is_some()
     );
 }
+
+#[test]
+fn many_logs_that_are_used_at_once_keep_the_limit_of_open_files() {
+    let (disk, _) = node();
+    let logs = Logs::new(disk.clone(), data(), 20);
+    let open = |number| {
+        let partition = types::PartitionIndex(number);
+        let identity = LogIdentity {
+            partition,
+            ..identity(1)
+        };
+        now(logs.open(identity, config(), Wall(0))).unwrap().0
+    };
+    let mut all: Vec<_> = (0..50).map(open).collect();
+    all.iter_mut().for_each(append);
+    let jobs: Vec<_> = all.iter_mut().map(|log| log.start_job(false)).collect();
+    for (log, job) in all.iter_mut().zip(jobs) {
+        assert_eq!(log.finish_job(now(job.unwrap())).error, None);
+        let read = log.read(types::Offset(0), NextOffset(1), 1, true).unwrap();
+        assert!(now(read.run()).unwrap().bytes > 0);
+    }
+    assert!(
+        (1..=20).contains(&disk.open_files()),
+        "{}",
+        disk.open_files()
+    );
+    assert!(logs.files_to_close() > 0);
+    assert_eq!(
+        all[49].durable_end(),
+        NextOffset(1),
+        "synced before it was closed"
+    );
+}

@@ -238,6 +238,12 @@ impl<E: Env> Poll<E> {
             .contains(&answer.error);
             data.aborted_transactions = (failed || reads_committed).then(Vec::new);
             if let Some(plan) = answer.plan {
+                let env = &self.context.env;
+                if plan.end_max().is_some() && env.buggify("read of a file is late") {
+                    env.clock()
+                        .sleep_until(env.clock().mono().after_ms(20))
+                        .await;
+                }
                 match read_with_aborted(plan, answer.aborted, &self.context.read_ahead).await {
                     Ok((read, aborted)) => {
                         data.records = Some(Records::from_chunks(read.chunks));

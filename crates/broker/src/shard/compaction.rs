@@ -140,16 +140,24 @@ impl<E: Env> Partition<E> {
         let threads = cleaner.threads.max(1);
         let stream = partition.partition.0 as u64;
         let mut random = work.env.entropy().stream("compaction", stream);
+        let piece_bytes = match work.env.buggify("compaction reads single batches") {
+            true => 1,
+            // Half of the memory is for reading, half for writing.
+            false => (cleaner.io_buffer_size / threads / 2).max(PIECE_BYTES_MIN),
+        };
+        let key_bytes_max = match work.env.buggify("compaction has no memory for keys") {
+            true => 0,
+            false => cleaner.dedupe_buffer_size / threads,
+        };
         let pass = self.driver.log.start_compaction(CompactionOrder {
             config: settings(&self.config)?,
             now: work.now().wall,
             stable: self.replica.last_stable_offset(),
             producers: self.replica.producers().newest_rows().collect(),
-            key_bytes_max: cleaner.dedupe_buffer_size / threads,
+            key_bytes_max,
             key_load: cleaner.io_buffer_load_factor.get(),
             secret: [random.next_u64(), random.next_u64()],
-            // Half of the memory is for reading, half for writing.
-            piece_bytes: (cleaner.io_buffer_size / threads / 2).max(PIECE_BYTES_MIN),
+            piece_bytes,
             unpacked_max: work.config.decompressed_bytes_max,
         })?;
         let (wanted, is_wanted) = watch::channel(());
@@ -167,7 +175,9 @@ impl<E: Env> Partition<E> {
         work.dirty.push(step.partition);
         let next = match step.reached {
             Ok(Some(replacement)) => {
-                if self.driver.log.replace_segments(replacement) {
+                if self.driver.log.replace_segments(replacement)
+                    && !work.env.buggify("compaction ends early")
+                {
                     return Next::Step(run(step.partition, step.pass, step.pace));
                 }
                 // Retention has deleted some of the segments. The next pass starts without them.

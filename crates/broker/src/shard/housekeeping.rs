@@ -14,6 +14,9 @@ impl<E: Env> Partition<E> {
         if !self.driver.is_busy() && self.replica.written_end() == self.replica.log_end() {
             self.driver.log.release_idle();
         }
+        if self.driver.log.can_roll() && work.env.buggify("roll an idle segment") {
+            self.driver.log.roll(self.replica.log_state(), now.wall);
+        }
         // The leader decides what is deleted. Followers only free the space.
         let upto = match self.replica.is_leader() {
             true => self.replica.high_watermark(),

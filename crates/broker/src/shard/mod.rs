@@ -340,6 +340,7 @@ impl<E: Env> Shard<E> {
     /// Each log is asked at most twice.
     fn close_unused_files(&mut self) {
         let mut wanted = self.work.logs.files_to_close();
+        wanted += usize::from(self.work.env.buggify("close a file"));
         if wanted == 0 {
             return;
         }

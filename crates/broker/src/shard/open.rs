@@ -127,6 +127,7 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
     let (fence, config, partition) = (work.next_fence(), &work.config, install.partition);
     let identity = identity(config, partition, &install.topic);
     let settings = log_config(&install.config, config.open_mode, config.segment_bytes_max);
+    let settings = buggify(&work.env, settings);
     let (env, logs) = (work.env.clone(), work.logs.clone());
     work.jobs.push(Box::pin(async move {
         let clock = env.clock();
@@ -178,6 +179,23 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
         });
         Job::Opened(partition, Box::new(result))
     }));
+}
+
+/// Makes rare paths of the log common in the simulator.
+fn buggify(env: &impl Env, mut settings: LogConfig) -> LogConfig {
+    if env.buggify("log keeps no tail in memory") {
+        settings.tail_cache_bytes = 0;
+    }
+    if env.buggify("log writes small jobs with direct I/O") {
+        settings.direct_bytes_min = 0;
+    }
+    if env.buggify("log indexes every batch") {
+        settings.index_interval_bytes = 0;
+    }
+    if env.buggify("log allocates no space in advance") {
+        settings.preallocate = false;
+    }
+    settings
 }
 
 /// The input for the replica.

@@ -197,7 +197,8 @@ impl<E: Env> Partition<E> {
         );
         let is_copy = matches!(input, Input::Replicate { .. });
         let log = &mut self.driver.log;
-        if batch.is_some_and(|(_, header)| log.must_roll(header, now.wall)) {
+        let rolls_early = || log.can_roll() && log.segments() < 8 && work.env.buggify("roll early");
+        if batch.is_some_and(|(_, header)| log.must_roll(header, now.wall) || rolls_early()) {
             log.roll(self.replica.log_state(), now.wall);
         }
         self.replica.step(now.mono, input, &mut effects);

@@ -2,7 +2,6 @@
 //!
 //! A pass ends before the last stable offset, so all its transactions have ended. The marker can be
 //! after the end of the pass, but the transaction index has all aborted transactions.
-//! pass: the transaction index knows it all the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 

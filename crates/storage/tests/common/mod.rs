@@ -92,6 +92,8 @@ pub struct Fail {
 #[derive(Clone, Default)]
 pub struct MemDisk {
     state: Arc<Mutex<State>>,
+    /// Each open file has one reference.
+    open_files: Arc<Open>,
 }
 
 #[derive(Clone)]
@@ -100,7 +102,12 @@ pub struct MemFile {
     ino: usize,
     mode: OpenMode,
     write: bool,
+    /// Clones of a file count once.
+    _open: Arc<Open>,
 }
+
+#[derive(Clone, Default)]
+struct Open(Arc<()>);
 
 impl MemDisk {
     fn with<T>(&self, f: impl FnOnce(&mut State) -> T) -> T {
@@ -196,6 +203,7 @@ impl MemDisk {
         });
         MemDisk {
             state: Arc::new(Mutex::new(copy)),
+            open_files: Arc::default(),
         }
     }
 }
@@ -306,6 +314,7 @@ impl Disk for MemDisk {
                 ino,
                 mode: options.mode,
                 write: options.write,
+                _open: Arc::new(Open::clone(&self.open_files)),
             })
         })
     }
@@ -434,6 +443,10 @@ impl Disk for MemDisk {
             });
             Ok(())
         })
+    }
+
+    fn open_files(&self) -> usize {
+        Arc::strong_count(&self.open_files.0) - 1
     }
 
     fn free_bytes(&self, _path: &Path) -> impl Future<Output = io::Result<u64>> + Send + 'static {
