@@ -296,7 +296,7 @@ impl Claim {
     /// Compares the sector at `position`, a multiple of [`SECTOR`]. `sector` can be shorter at the
     /// end of the file.
     #[must_use]
-    pub fn judge(&self, position: u32, sector: &[u8]) -> SectorState {
+    pub fn compare_sector(&self, position: u32, sector: &[u8]) -> SectorState {
         let mut whole = [0u8; SECTOR];
         let len = sector.len().min(SECTOR);
         whole[..len].copy_from_slice(&sector[..len]);
@@ -443,16 +443,22 @@ mod tests {
     #[test]
     fn sectors_are_new_missing_or_garbage() {
         let claim = claim(1);
-        assert_eq!(claim.judge(1024, &[2; SECTOR]), SectorState::New);
-        assert_eq!(claim.judge(1024, &[0; SECTOR]), SectorState::Missing);
-        assert_eq!(claim.judge(1024, &[]), SectorState::Missing);
-        assert_eq!(claim.judge(1024, &[9; SECTOR]), SectorState::Garbage);
+        assert_eq!(claim.compare_sector(1024, &[2; SECTOR]), SectorState::New);
+        assert_eq!(
+            claim.compare_sector(1024, &[0; SECTOR]),
+            SectorState::Missing
+        );
+        assert_eq!(claim.compare_sector(1024, &[]), SectorState::Missing);
+        assert_eq!(
+            claim.compare_sector(1024, &[9; SECTOR]),
+            SectorState::Garbage
+        );
         // The first sector had 188 bytes (700 - 512) before the job, and 388 after an earlier
         // write.
         let held = |filled: usize, byte: u8| {
             let mut sector = [0u8; SECTOR];
             sector[..filled].fill(byte);
-            claim.judge(512, &sector)
+            claim.compare_sector(512, &sector)
         };
         assert_eq!(held(188, 1), SectorState::Missing);
         assert_eq!(held(388, 1), SectorState::Missing);
@@ -481,7 +487,7 @@ mod tests {
         assert_eq!((claim.digests_from, claim.digests.len()), (1024, 3));
         let left = |end: usize| {
             let position = end / SECTOR * SECTOR;
-            claim.judge(position as u32, &blocks(end)[position..][..SECTOR])
+            claim.compare_sector(position as u32, &blocks(end)[position..][..SECTOR])
         };
         for end in [1100, 1200, 1700] {
             assert_eq!(left(end), SectorState::Missing, "{end}");

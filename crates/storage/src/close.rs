@@ -24,7 +24,7 @@ impl<D: Disk> Log<D> {
     /// If a job or a sync is running.
     pub async fn close(mut self, state: &LogState) -> Result<(), StorageError> {
         assert!(
-            self.under_way.is_idle(),
+            self.running.is_idle(),
             "a log is closed when nothing is under way"
         );
         if !self.housekeeping.has_clean_marker() {

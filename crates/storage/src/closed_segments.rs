@@ -25,7 +25,7 @@ use crate::transactions::open_at_start;
 
 impl<D: Disk> Log<D> {
     /// Checks that the files exist, are long enough, and have valid indexes.
-    pub(crate) async fn check_sealed(
+    pub(crate) async fn check_closed_segments(
         &mut self,
         listing: &Listing,
         active: i64,

@@ -25,8 +25,8 @@ impl Damage {
     /// Adds damage and joins touching ranges. Returns false if it was known.
     pub(crate) fn add(&mut self, mut range: FaultyRange) -> bool {
         let known = |old: &FaultyRange| old.from <= range.from && range.to <= old.to;
-        let is_news = range.from.is_before(range.to) && !self.ranges.iter().any(known);
-        if is_news {
+        let is_new = range.from.is_before(range.to) && !self.ranges.iter().any(known);
+        if is_new {
             self.ranges.retain(|old| {
                 let apart = old.to < range.from.end_before() || range.to < old.from.end_before();
                 if !apart {
@@ -38,7 +38,7 @@ impl Damage {
             self.ranges.push(range);
             self.ranges.sort_by_key(|range| range.from);
         }
-        is_news
+        is_new
     }
 
     /// Whether the segment has damaged records.

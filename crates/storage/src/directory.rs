@@ -13,7 +13,7 @@ use crate::config::LogIdentity;
 use crate::error::StorageError;
 use crate::file_budget::FileBudget;
 use crate::files;
-use crate::in_use::Lease;
+use crate::leases::Lease;
 use crate::names;
 
 /// Used by the log and its running jobs. Reads have their own.
@@ -78,7 +78,7 @@ impl<D: Disk> Directory<D> {
     }
 
     /// Whether the directory exists and is not empty.
-    pub(crate) async fn is_there(&self) -> Result<bool, StorageError> {
+    pub(crate) async fn exists(&self) -> Result<bool, StorageError> {
         match self.disk.list(&self.path).await {
             Ok(entries) => Ok(!entries.is_empty()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

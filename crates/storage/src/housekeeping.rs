@@ -92,7 +92,7 @@ impl Housekeeping {
         self.dir_changed
     }
 
-    pub(crate) fn leftovers_behind(&self) -> Option<Mark> {
+    pub(crate) fn pending_cut(&self) -> Option<Mark> {
         self.cut
     }
 

@@ -53,11 +53,11 @@ impl<D: Disk> Log<D> {
 
     /// Plans the next job, which then counts as running.
     pub(crate) fn plan_job(&mut self, sync: bool) -> Option<Plan<D>> {
-        assert!(!self.under_way.has_job(), "one job of a log at a time");
+        assert!(!self.running.has_job(), "one job of a log at a time");
         let alone = self.works_alone();
-        let beside_sync = self.under_way.sync().is_some();
+        let beside_sync = self.running.sync().is_some();
         let must_wait = beside_sync && (alone || !self.may_write_beside_sync());
-        self.under_way.wait_for_sync(must_wait && alone);
+        self.running.wait_for_sync(must_wait && alone);
         if must_wait {
             return None;
         }
@@ -72,7 +72,7 @@ impl<D: Disk> Log<D> {
             && self.start.wanted().end_before() > self.progress.durable().offset;
         let sync = sync || starts_beyond || self.progress.unsynced().is_full();
         let opens_files = self.tail.has_pending() && !beside_sync;
-        let close_files = opens_files && !self.outputs.may_stay_open(self.dir.budget());
+        let close_files = opens_files && !self.write_files.may_stay_open(self.dir.budget());
         // An error of a write is reported to the handle that wrote, so sync before closing it.
         let sync = sync || close_files;
         let alone = alone || sync;
@@ -98,18 +98,18 @@ impl<D: Disk> Log<D> {
             .then(|| self.progress.claim(confirmed, target.mark, &chunks));
         let state = state.then(|| Bytes::from(self.state_at(self.progress.durable()).encode()));
         self.housekeeping.take_state_changed();
-        self.under_way.start_job(alone);
+        self.running.start_job(alone);
         let bytes = chunks.iter().map(Chunk::len).sum();
-        let outputs = &mut self.outputs;
+        let write_files = &mut self.write_files;
         Some(Plan {
-            mode: outputs.mode_for_job(bytes, beside_sync, &self.config),
+            mode: write_files.mode_for_job(bytes, beside_sync, &self.config),
             dir: self.dir.clone(),
             preallocate: self.config.preallocate,
             segment_bytes: self.config.segment_bytes,
-            writer: outputs.writer().cloned(),
-            claims_file: outputs.claims().cloned(),
+            writer: write_files.writer().cloned(),
+            claims_file: write_files.claims().cloned(),
             remove_clean_marker: self.housekeeping.has_clean_marker(),
-            cut: self.housekeeping.leftovers_behind(),
+            cut: self.housekeeping.pending_cut(),
             start: self.progress.written(),
             dir_dirty: is_dir_changed,
             sync: needs_sync,
@@ -135,7 +135,7 @@ impl<D: Disk> Log<D> {
     pub fn works_alone(&self) -> bool {
         let segment = self.progress.written().mark.segment;
         let bytes = self.tail.pending_bytes().min(JOB_BYTES_MAX);
-        !self.outputs.is_open(segment, bytes, &self.config)
+        !self.write_files.is_open(segment, bytes, &self.config)
             || self.health != Health::Online
             || self.housekeeping.is_due()
             || self.segments.waiting().next().is_some()
@@ -182,14 +182,14 @@ impl<D: Disk> Log<D> {
     /// # Panics
     /// If no job is running.
     pub fn finish_job(&mut self, done: JobDone<D>) -> JobOutcome {
-        let worked_alone = self.under_way.finish_job();
+        let worked_alone = self.running.finish_job();
         for swap in &self.housekeeping.swaps()[..done.swaps] {
             self.segments.placed(swap.row.base);
         }
         self.housekeeping.finish(&done, worked_alone);
-        self.outputs.set_writer(done.writer);
+        self.write_files.set_writer(done.writer);
         if worked_alone {
-            self.outputs.set_claims(done.claims_file);
+            self.write_files.set_claims(done.claims_file);
         }
         self.segments.closed_on_disk(done.seals);
         if done.seals > 0 {
@@ -209,7 +209,7 @@ impl<D: Disk> Log<D> {
         if let Some(mark) = done.durable {
             self.progress.set_durable(mark);
             if done.synced {
-                self.progress.forget_evidence_before(mark);
+                self.progress.forget_digests_before(mark);
             }
         }
         if let Some(number) = done.claim {
@@ -235,7 +235,7 @@ impl<D: Disk> Log<D> {
                 Some(self.go_offline(&failure))
             }
             Some(failure) => {
-                rolled_back = self.run_out_of_room(&failure);
+                rolled_back = self.handle_shortage(&failure);
                 Some(failure.shortage())
             }
         };
@@ -268,7 +268,7 @@ impl<D: Disk> Log<D> {
 
     /// The disk is full. Refuses appends until there is space, and rolls back appends that are not
     /// written.
-    pub(crate) fn run_out_of_room(&mut self, failure: &Failure) -> Option<NextOffset> {
+    pub(crate) fn handle_shortage(&mut self, failure: &Failure) -> Option<NextOffset> {
         tracing::warn!(dir = %self.dir.path().display(), error = %failure.error,
             "{}: appends are refused", failure.shortage());
         if self.health != Health::Offline {

@@ -11,7 +11,7 @@
 //! | [`tail`], `buffers` | the end of the log in memory |
 //! | `progress`, [`claims`] | what is written and durable, and the proof for recovery |
 //! | `jobs`, [`job`], [`sync`] | plan, run and sync disk operations |
-//! | `housekeeping`, `snapshots`, `outputs`, `under_way` | other tasks of jobs, their open files, and which are running |
+//! | `housekeeping`, `snapshots`, `write_files`, `running` | other tasks of jobs, their open files, and which are running |
 //! | `damage`, `log_start`, `directory` | damaged records, the start of the log, its directory |
 //! | [`read`], [`read_ahead`], [`time_lookup`] | reads by offset, in advance, and by time |
 //! | [`transactions`] | the index of aborted transactions |
@@ -20,7 +20,7 @@
 //! | [`compaction`] | keeps the newest record of each key |
 //! | [`recovery`], `closed_segments`, `producer_recovery`, [`batch_meta`], `close` | create, open and close a log |
 //! | [`torn_tail`], `expectation`, `scan`, `source` | tell a torn tail from damage |
-//! | [`logs`], `in_use`, `file_budget` | all logs of a node: open, create and delete them |
+//! | [`logs`], `leases`, `file_budget` | all logs of a node: open, create and delete them |
 //! | [`dir`], [`log_dir`], [`reserve`] | the node's log directory: its owner, its content, the reserve of disk space |
 //! | [`tools`] | print, check and repair logs without a broker |
 //! | [`index`], `epochs`, [`producer_snapshot`], [`state`] | the other files of a log |
@@ -48,9 +48,9 @@ mod jobs;
 pub mod sync;
 
 mod housekeeping;
-mod outputs;
+mod running;
 mod snapshots;
-mod under_way;
+mod write_files;
 
 pub mod read;
 pub mod read_ahead;
@@ -81,7 +81,7 @@ pub mod state;
 
 pub mod dir;
 mod file_budget;
-mod in_use;
+mod leases;
 pub mod log_dir;
 pub mod logs;
 pub mod reserve;

@@ -26,15 +26,15 @@ use crate::housekeeping::Housekeeping;
 use crate::index::IndexBuilder;
 use crate::log_start::LogStart;
 use crate::names;
-use crate::outputs::Outputs;
 use crate::producer_snapshot;
 use crate::progress::Progress;
+use crate::running::Running;
 use crate::segment::{Active, SegmentStart};
 use crate::segments::Segments;
 use crate::snapshots::Snapshots;
 use crate::state::{FaultyRange, Mark, StateFile};
 use crate::tail::{Place, Tail};
-use crate::under_way::UnderWay;
+use crate::write_files::WriteFiles;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
@@ -57,8 +57,8 @@ pub struct Log<D: Disk> {
     pub(crate) damage: Damage,
     pub(crate) housekeeping: Housekeeping,
     pub(crate) snapshots: Snapshots,
-    pub(crate) outputs: Outputs<D>,
-    pub(crate) under_way: UnderWay,
+    pub(crate) write_files: WriteFiles<D>,
+    pub(crate) running: Running,
     pub(crate) compacted: Compacted,
     pub(crate) high_watermark: Option<NextOffset>,
     /// The high watermark in `log-state` when the log was opened.
@@ -378,7 +378,7 @@ impl<D: Disk> Log<D> {
     /// Closes the log and returns its directory, which running jobs can still use. Reads find that
     /// the log is gone.
     pub(crate) fn into_directory(self) -> Arc<Directory<D>> {
-        self.segments.give_up();
+        self.segments.mark_replaced();
         self.dir
     }
 
@@ -386,21 +386,21 @@ impl<D: Disk> Log<D> {
     /// unsynced records stay open.
     pub fn close_files(&mut self) -> usize {
         let mut closed = self.segments.close_files();
-        if self.under_way.is_idle() && self.progress.durable() == self.progress.written().mark {
-            closed += self.outputs.close();
+        if self.running.is_idle() && self.progress.durable() == self.progress.written().mark {
+            closed += self.write_files.close();
         }
         closed
     }
 
     /// Frees buffers, indexes and file handles that are not needed now.
     pub fn release_idle(&mut self) {
-        if !self.under_way.is_idle() {
+        if !self.running.is_idle() {
             return;
         }
         self.tail.evict(0);
         self.segments.release();
         if self.progress.durable() == self.progress.written().mark {
-            self.outputs.close();
+            self.write_files.close();
         }
     }
 }

@@ -46,17 +46,17 @@ impl LogStart {
 
     /// Requests a later start. Returns false if it was requested before.
     pub(crate) fn ask(&mut self, offset: Offset) -> bool {
-        let is_news = offset > self.wanted;
+        let is_new = offset > self.wanted;
         self.wanted = self.wanted.max(offset);
-        is_news
+        is_new
     }
 
     /// The log durably starts at `offset`. Returns false if it did before.
     pub(crate) fn move_to(&mut self, offset: Offset) -> bool {
-        let is_news = offset > self.offset;
+        let is_new = offset > self.offset;
         self.offset = self.offset.max(offset);
         self.wanted = self.wanted.max(offset);
-        is_news
+        is_new
     }
 }
 

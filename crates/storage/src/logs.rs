@@ -18,7 +18,7 @@ use crate::dir::remove_dir;
 use crate::directory::Directory;
 use crate::error::StorageError;
 use crate::file_budget::FileBudget;
-use crate::in_use::InUse;
+use crate::leases::Leases;
 use crate::log::Log;
 use crate::log_dir::{is_anothers, set_aside, stray_name};
 use crate::recovery::{Recovered, read_metadata};
@@ -31,7 +31,7 @@ const OPENS_MAX: usize = 64;
 pub struct Logs<D> {
     disk: D,
     path: PathBuf,
-    in_use: InUse,
+    leases: Leases,
     opens: Arc<Semaphore>,
     budget: Arc<FileBudget>,
     /// Held while a directory is checked and renamed.
@@ -45,7 +45,7 @@ impl<D: Disk> Logs<D> {
         Logs {
             disk,
             path,
-            in_use: InUse::default(),
+            leases: Leases::default(),
             opens: Arc::new(Semaphore::new(OPENS_MAX)),
             budget: FileBudget::new(open_files_max),
             renames: Arc::default(),
@@ -75,11 +75,13 @@ impl<D: Disk> Logs<D> {
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let dir = self.lease(identity).await;
-        let _one_of_few = self.opens.acquire().await;
+        let _permit = self.opens.acquire().await;
         let _turn = dir.turn().await;
-        if dir.is_there().await? {
+        if dir.exists().await? {
             match Log::open_in(dir.clone(), config.clone(), now).await {
-                Err(StorageError::Identity { found, .. }) => self.make_way(&dir, found).await?,
+                Err(StorageError::Identity { found, .. }) => {
+                    self.set_aside_old_topic(&dir, found).await?
+                }
                 opened => return opened,
             }
         }
@@ -99,14 +101,14 @@ impl<D: Disk> Logs<D> {
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let dir = self.lease(identity).await;
         let _turn = dir.turn().await;
-        let only_one = self.renames.lock().await;
-        if dir.is_there().await? {
+        let renaming = self.renames.lock().await;
+        if dir.exists().await? {
             self.delete_stray(dir.identity()).await?;
             let to = set_aside(&self.disk, dir.path(), Some(dir.identity().topic_id)).await?;
             tracing::warn!(from = %dir.path().display(), to = %to.display(),
                 "the log cannot be opened and was renamed: delete it when the replica is in sync again");
         }
-        drop(only_one);
+        drop(renaming);
         create(dir.clone(), config, now).await
     }
 
@@ -120,7 +122,7 @@ impl<D: Disk> Logs<D> {
         to: NextOffset,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
-        let _one_of_few = self.opens.acquire().await;
+        let _permit = self.opens.acquire().await;
         log.truncate(to, now).await
     }
 
@@ -134,7 +136,7 @@ impl<D: Disk> Logs<D> {
         start: Offset,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
-        let _one_of_few = self.opens.acquire().await;
+        let _permit = self.opens.acquire().await;
         log.restart_at(start, now).await
     }
 
@@ -145,16 +147,20 @@ impl<D: Disk> Logs<D> {
             true => format!("{} {}", identity.dir_name(), identity.topic_id),
             false => identity.dir_name(),
         };
-        let lease = self.in_use.take(place).await;
+        let lease = self.leases.take(place).await;
         let path = self.path.join(identity.dir_name());
         let dir = Directory::new(self.disk.clone(), path, identity);
         Arc::new(dir.owned(lease, self.budget.clone()))
     }
 
     /// Renames the directory of a deleted topic that is in the place of a new one.
-    async fn make_way(&self, dir: &Directory<D>, found: Uuid) -> Result<(), StorageError> {
-        let _only_one = self.renames.lock().await;
-        if !dir.is_there().await? {
+    async fn set_aside_old_topic(
+        &self,
+        dir: &Directory<D>,
+        found: Uuid,
+    ) -> Result<(), StorageError> {
+        let _renaming = self.renames.lock().await;
+        if !dir.exists().await? {
             // It was deleted meanwhile.
             return Ok(());
         }
@@ -189,7 +195,7 @@ impl<D: Disk> Logs<D> {
     /// The disk fails.
     pub async fn delete_closed(&self, identity: &LogIdentity) -> Result<(), StorageError> {
         let (name, id) = (identity.dir_name(), identity.topic_id);
-        let _only_one = self.renames.lock().await;
+        let _renaming = self.renames.lock().await;
         let path = self.path.join(&name);
         if read_metadata(&self.disk, &path).await.ok().flatten() == Some(id) {
             remove_dir(&self.disk, &path, &name, id).await?;
@@ -214,6 +220,6 @@ async fn create<D: Disk>(
     now: Wall,
 ) -> Result<(Log<D>, Recovered), StorageError> {
     let log = Log::create_in(dir, config, Offset(0), now).await?;
-    let found = Recovered::nothing(&log);
+    let found = Recovered::of_new_log(&log);
     Ok((log, found))
 }

@@ -124,7 +124,7 @@ impl Progress {
     }
 
     /// A sync up to `mark` is done, so the next claim does not need this part.
-    pub(crate) fn forget_evidence_before(&mut self, mark: Mark) {
+    pub(crate) fn forget_digests_before(&mut self, mark: Mark) {
         self.unsynced.forget_before(mark.position);
     }
 

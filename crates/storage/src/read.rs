@@ -182,7 +182,7 @@ impl<D: Disk> Log<D> {
         FilePlan {
             before: self.before(number),
             dir: self.dir_for_reads.clone(),
-            mode: self.outputs.read_mode(row.base, &self.config),
+            mode: self.write_files.read_mode(row.base, &self.config),
             interval: self.config.index_interval_bytes,
             row,
             total,
@@ -199,12 +199,12 @@ impl<D: Disk> Log<D> {
 
     /// It is unknown how segments were written before this start. Large ones were probably written
     /// with direct I/O.
-    pub(crate) fn assume_how_written(&mut self) {
+    pub(crate) fn guess_io_mode(&mut self) {
         let active = self.segments.active().base();
         if self.tail.mark().position >= PIECE_BYTES_MAX {
-            self.outputs.assume_direct(active);
+            self.write_files.assume_direct(active);
         } else if let Some(last) = self.segments.rows().last() {
-            self.outputs.assume_direct(last.base);
+            self.write_files.assume_direct(last.base);
         }
     }
 
@@ -297,7 +297,7 @@ impl<D: Disk> FilePlan<D> {
     }
 
     /// Checks that the opened files still belong to this segment.
-    fn check_place(&self) -> Result<(), ReadError> {
+    fn check_not_replaced(&self) -> Result<(), ReadError> {
         match self.replaced.get() {
             Some(()) => Err(ReadError::Replaced),
             None => Ok(()),
@@ -326,7 +326,7 @@ impl<D: Disk> FilePlan<D> {
             opened => opened,
         };
         let file = file.map_err(|error| self.io(&error))?;
-        self.check_place()?;
+        self.check_not_replaced()?;
         if !self.dir.budget().may_keep_reader(disk.open_files()) {
             return Ok(file);
         }
@@ -360,7 +360,7 @@ impl<D: Disk> FilePlan<D> {
                 built.map_err(|error| self.io(&error))?.index
             }
         };
-        self.check_place()?;
+        self.check_not_replaced()?;
         Ok(Arc::clone(self.index.get_or_init(|| Arc::new(index))))
     }
 
@@ -380,17 +380,17 @@ impl<D: Disk> FilePlan<D> {
 
     async fn read_with_retry(&self, span: &Span) -> Result<Checked, ReadError> {
         let file = self.open().await?;
-        match self.look(&file, span).await {
+        match self.read_and_check(&file, span).await {
             // Try again with direct I/O, because the page cache can have an older version of the
             // file.
             Err(ReadError::Faulty { .. }) => {
                 let path = self.dir.segment_file(self.row.base, names::LOG);
                 let direct = OpenOptions::READ.mode(OpenMode::Direct);
                 let opened = self.dir.disk().open(&path, direct).await;
-                self.check_place()?;
+                self.check_not_replaced()?;
                 match opened {
-                    Ok(file) => self.look(&file, span).await,
-                    Err(_) => self.look(&file, span).await,
+                    Ok(file) => self.read_and_check(&file, span).await,
+                    Err(_) => self.read_and_check(&file, span).await,
                 }
             }
             looked => looked,
@@ -408,7 +408,7 @@ impl<D: Disk> FilePlan<D> {
         Ok(bytes.slice(skip.min(end)..end))
     }
 
-    async fn look(&self, file: &D::File, span: &Span) -> Result<Checked, ReadError> {
+    async fn read_and_check(&self, file: &D::File, span: &Span) -> Result<Checked, ReadError> {
         let mut bytes = self.read(file, span.start, span.end).await?;
         let mut walk = Walk::new(self, span);
         loop {
@@ -538,7 +538,7 @@ impl<'a, D: Disk> Walk<'a, D> {
             {
                 let fits = at == u64::from(*end) && self.tag == *tag;
                 if !fits && !self.unproven && !mutant!("STO-22/b") {
-                    self.accuse();
+                    self.reject_interval();
                     break;
                 }
                 self.interval += 1;
@@ -667,7 +667,7 @@ impl<'a, D: Disk> Walk<'a, D> {
     }
 
     /// The tag of the interval is wrong, so none of its batches is returned.
-    fn accuse(&mut self) {
+    fn reject_interval(&mut self) {
         self.damage = Some(FOREIGN);
         self.damaged_to = Some(self.next.end_before());
         self.next = self.interval_from;

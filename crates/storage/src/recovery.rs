@@ -37,8 +37,8 @@ use crate::index::{IndexBuilder, SegmentIndex};
 use crate::log::{Health, Log};
 use crate::log_start::LogStart;
 use crate::names::{self, parse_segment_file, segment_file};
-use crate::outputs::Outputs;
 use crate::progress::Progress;
+use crate::running::Running;
 use crate::scan::{Scanned, damage, scan};
 use crate::segment::{Active, SegmentStart};
 use crate::segments::Segments;
@@ -46,7 +46,7 @@ use crate::snapshots::Snapshots;
 use crate::source::Source;
 use crate::state::{CleanMarker, FaultyRange, Mark, StateFile};
 use crate::tail::{BLOCK, Place, Tail};
-use crate::under_way::UnderWay;
+use crate::write_files::WriteFiles;
 
 /// The result of opening a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub struct Recovered {
 
 impl Recovered {
     /// For a new log.
-    pub(crate) fn nothing<D: Disk>(log: &Log<D>) -> Recovered {
+    pub(crate) fn of_new_log<D: Disk>(log: &Log<D>) -> Recovered {
         Recovered {
             clean: true,
             log_start: log.log_start_offset(),
@@ -213,12 +213,12 @@ impl<D: Disk> Log<D> {
         }
         let floor = file.as_ref().map_or(0, |file| file.claims_floor);
         let claims = log.read_claims(&listing, floor, &mut alarms).await?;
-        let closed_in_order = match &file {
+        let clean_state = match &file {
             Some(file) => log.open_clean(&listing, file, &claims).await,
             None => None,
         };
-        let clean = closed_in_order.is_some();
-        let (mut state, mut torn_bytes) = (closed_in_order.unwrap_or_default(), 0);
+        let clean = clean_state.is_some();
+        let (mut state, mut torn_bytes) = (clean_state.unwrap_or_default(), 0);
         if clean {
             log.housekeeping.opened_clean();
         } else {
@@ -232,7 +232,7 @@ impl<D: Disk> Log<D> {
                 None => (log.import(&listing, floor, now, &mut alarms).await?, 0),
             };
         }
-        log.assume_how_written();
+        log.guess_io_mode();
         // Damage that was found before and was not checked now.
         for range in file.iter().flat_map(|file| &file.faulty) {
             let alarm = damage(range, "found by an earlier start or read");
@@ -275,8 +275,8 @@ impl<D: Disk> Log<D> {
             damage: Damage::default(),
             housekeeping: Housekeeping::default(),
             snapshots: Snapshots::default(),
-            outputs: Outputs::new(),
-            under_way: UnderWay::default(),
+            write_files: WriteFiles::new(),
+            running: Running::default(),
             compacted: Compacted::default(),
             high_watermark: None,
             high_watermark_at_open: None,
@@ -487,7 +487,7 @@ impl<D: Disk> Log<D> {
         };
         self.compacted = Compacted::new(state.compacted, gaps_to);
         let base = state.recovery.segment;
-        self.check_sealed(listing, base, alarms).await?;
+        self.check_closed_segments(listing, base, alarms).await?;
         for stray in listing.segments.iter().filter(|segment| **segment > base) {
             // A segment is created only after `log-state` names it, so this one does not belong to
             // the log.
@@ -525,8 +525,8 @@ impl<D: Disk> Log<D> {
         } else {
             0
         };
-        self.settle(base, &scanned).await?;
-        let state = self.take_over(base, scanned, start, now).await?;
+        self.cut_torn_tail(base, &scanned).await?;
+        let state = self.activate(base, scanned, start, now).await?;
         let last = match claims {
             Claims::Intact(Some(claim)) => claim.number.max(floor),
             _ => floor,
@@ -584,12 +584,12 @@ impl<D: Disk> Log<D> {
             let path = self.dir.segment_file(base, names::LOG);
             let scanned = scanned.map_err(StorageError::io(&path))?;
             alarms.extend(scanned.alarms(&path));
-            self.settle(base, &scanned).await?;
+            self.cut_torn_tail(base, &scanned).await?;
             if last {
                 // Offsets are never used twice, even if the log ends before its start.
                 self.start = LogStart::new(log_start);
             }
-            state = self.take_over(base, scanned, start, now).await?;
+            state = self.activate(base, scanned, start, now).await?;
             let next = listing.segments.get(i + 1).map(|base| NextOffset(*base));
             let end = self.log_end_offset();
             if let Some(next) = next.filter(|next| *next > gaps_to && end < *next) {
@@ -643,7 +643,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Cuts off the torn tail and syncs the rest.
-    async fn settle(&mut self, base: i64, scanned: &Scanned) -> Result<(), StorageError> {
+    async fn cut_torn_tail(&mut self, base: i64, scanned: &Scanned) -> Result<(), StorageError> {
         let path = self.dir.segment_file(base, names::LOG);
         let options = OpenOptions {
             write: true,
@@ -682,7 +682,7 @@ impl<D: Disk> Log<D> {
 
     /// Makes the scanned segment the active one, or a new segment if it is damaged. Returns the
     /// state at the end of the log.
-    async fn take_over(
+    async fn activate(
         &mut self,
         base: i64,
         scanned: Scanned,

@@ -63,7 +63,7 @@ impl<D: Disk> Reserve<D> {
             bytes,
             holding: Holding::GivenBack,
         };
-        let taken = match reserve.take_over().await {
+        let taken = match reserve.adopt_file().await {
             Ok(()) => reserve.look(false).await,
             Err(error) => Err(error),
         };
@@ -96,7 +96,7 @@ impl<D: Disk> Reserve<D> {
     }
 
     /// Uses the file of an earlier process.
-    async fn take_over(&mut self) -> io::Result<()> {
+    async fn adopt_file(&mut self) -> io::Result<()> {
         let path = self.path();
         match self.disk.open(&path, OpenOptions::READ).await {
             Ok(file) => {

@@ -11,7 +11,7 @@ use types::{NextOffset, Offset, mutant};
 
 use crate::log::Log;
 use crate::names;
-use crate::segments::is_given_up;
+use crate::segments::is_before_start;
 
 /// The result of retention.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl<D: Disk> Log<D> {
         if self.can_roll()
             && too_old(self.segments.active().builder().max_timestamp())
             && self.log_end_offset() <= high_watermark
-            && !self.under_way.has_job()
+            && !self.running.has_job()
         {
             self.roll(state, now);
         }
@@ -61,7 +61,7 @@ impl<D: Disk> Log<D> {
             if segment.is_waiting() {
                 break;
             }
-            if !is_given_up(segment, self.start.wanted()) {
+            if !is_before_start(segment, self.start.wanted()) {
                 let too_many = cap.is_some_and(|cap| size - u64::from(row.size) >= cap);
                 let is_committed = row.next <= high_watermark.0 || mutant!("CMP-16");
                 if !is_committed || !(too_old(row.latest()) || too_many) {
@@ -82,13 +82,13 @@ impl<D: Disk> Log<D> {
     /// Requests a later start. Nothing changes until the next job has made it durable. Returns
     /// false if it was requested before.
     fn ask_for_start(&mut self, offset: Offset) -> bool {
-        let is_news = self.start.ask(offset);
-        if is_news {
+        let is_new = self.start.ask(offset);
+        if is_new {
             self.housekeeping.state_changed();
             // Deletions may free space.
             self.housekeeping.look_for_room();
         }
-        is_news
+        is_new
     }
 
     /// The log now durably starts at `offset`. The next job deletes the files before it.

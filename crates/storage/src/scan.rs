@@ -126,8 +126,8 @@ impl<D: Disk> Scan<'_, D> {
                     return Ok(self.out);
                 }
                 Verdict::Faulty => {
-                    let later = self.accuse(at, found, later).await;
-                    if !self.pass_over(header, later) {
+                    let later = self.find_damaged_range(at, found, later).await;
+                    if !self.skip_damage(header, later) {
                         return Ok(self.out);
                     }
                 }
@@ -183,7 +183,7 @@ impl<D: Disk> Scan<'_, D> {
 
     /// There is damage at `at`. Finds the damaged range, which can include earlier batches, and
     /// returns the batch with which the log continues. `later` is the next valid batch.
-    async fn accuse(&mut self, at: u64, found: Found, later: Later) -> Later {
+    async fn find_damaged_range(&mut self, at: u64, found: Found, later: Later) -> Later {
         self.marks.clear();
         let mut unproven = std::mem::take(&mut self.unproven);
         let before = self.damage.take();
@@ -228,7 +228,7 @@ impl<D: Disk> Scan<'_, D> {
 
     /// Continues at `later`, after the damaged range. Returns false if there is nothing more. Then
     /// `header` is the visible part of the damaged batch.
-    fn pass_over(&mut self, header: Option<BatchHeader>, later: Later) -> bool {
+    fn skip_damage(&mut self, header: Option<BatchHeader>, later: Later) -> bool {
         let out = &mut self.out;
         let from = out.end.position();
         match later {
@@ -361,7 +361,9 @@ impl<D: Disk> Scan<'_, D> {
         let first = claim.confirmed.position / sector * sector;
         for position in (first..claim.intended.position).step_by(SECTOR) {
             match self.source.bytes(u64::from(position), SECTOR).await {
-                Ok(bytes) if claim.judge(position, &bytes) == SectorState::Missing => return true,
+                Ok(bytes) if claim.compare_sector(position, &bytes) == SectorState::Missing => {
+                    return true;
+                }
                 Ok(_) => {}
                 Err(_) => return mutant!("STO-31"),
             }

@@ -175,7 +175,7 @@ impl<D: Disk> Segments<D> {
 
     /// Removes the closed segments before `log_start`, and returns their rows.
     pub(crate) fn remove_before(&mut self, log_start: Offset) -> Vec<SegmentRow> {
-        let gone = |segment: &&Segment<D>| is_given_up(segment, log_start);
+        let gone = |segment: &&Segment<D>| is_before_start(segment, log_start);
         let gone = self.closed.iter().take_while(gone).count();
         let removed = self.closed.drain(..gone);
         removed.map(|segment| *segment.row()).collect()
@@ -188,7 +188,7 @@ impl<D: Disk> Segments<D> {
             .closed
             .iter()
             .filter(|segment| segment.row().base < active);
-        let kept = closed.filter(|segment| !is_given_up(segment, log_start));
+        let kept = closed.filter(|segment| !is_before_start(segment, log_start));
         kept.map(|segment| *segment.row()).collect()
     }
 
@@ -220,7 +220,7 @@ impl<D: Disk> Segments<D> {
     }
 
     /// The log was deleted. Planned reads must not use new files with the same names.
-    pub(crate) fn give_up(&self) {
+    pub(crate) fn mark_replaced(&self) {
         let closed = self.closed.iter().map(Segment::replaced);
         for segment in closed.chain([self.active.replaced()]) {
             // It may have been replaced before.
@@ -242,6 +242,6 @@ impl<D: Disk> Segments<D> {
 }
 
 /// Whether the segment is deleted if the log starts at `log_start`.
-pub(crate) fn is_given_up<D: Disk>(segment: &Segment<D>, log_start: Offset) -> bool {
+pub(crate) fn is_before_start<D: Disk>(segment: &Segment<D>, log_start: Offset) -> bool {
     NextOffset(segment.row().next) <= log_start.end_before() && !segment.is_waiting()
 }

@@ -57,22 +57,22 @@ impl<D: Disk> Log<D> {
     ) -> Option<impl Future<Output = SyncDone<D>> + Send + 'static + use<D>> {
         let (written, durable) = (self.progress.written().mark, self.progress.durable());
         let is_dir_changed = self.housekeeping.is_dir_changed();
-        let is_possible = self.under_way.may_sync() && self.health == Health::Online;
+        let is_possible = self.running.may_sync() && self.health == Health::Online;
         if !is_possible || written == durable && !is_dir_changed {
             return None;
         }
-        let writer = self.outputs.writer()?;
+        let writer = self.write_files.writer()?;
         if writer.segment != written.segment {
             return None;
         }
         let mut syncing = Syncing {
             dir: self.dir.clone(),
             data: Some(writer.file.clone()),
-            claims_file: self.outputs.claims().cloned(),
+            claims_file: self.write_files.claims().cloned(),
             claim: (written != durable).then(|| self.progress.claim(durable, written, &[])),
             dir_dirty: is_dir_changed,
         };
-        self.under_way.start_sync(written);
+        self.running.start_sync(written);
         Some(async move {
             let failure = syncing.run().await.err();
             SyncDone {
@@ -90,8 +90,8 @@ impl<D: Disk> Log<D> {
     /// # Panics
     /// If no sync is running.
     pub fn finish_sync(&mut self, done: SyncDone<D>) -> JobOutcome {
-        self.under_way.finish_sync(done.mark);
-        self.outputs.set_claims(done.claims_file);
+        self.running.finish_sync(done.mark);
+        self.write_files.set_claims(done.claims_file);
         let mut rolled_back = None;
         let error = match done.failure {
             // A job has failed meanwhile, so nothing counts as durable any more.
@@ -104,7 +104,7 @@ impl<D: Disk> Log<D> {
                     self.housekeeping.dir_synced();
                 }
                 self.progress.set_durable(done.mark);
-                self.progress.forget_evidence_before(done.mark);
+                self.progress.forget_digests_before(done.mark);
                 None
             }
             Some(failure) if failure.fence && !mutant!("STO-13/b") => {
@@ -113,8 +113,8 @@ impl<D: Disk> Log<D> {
             Some(failure) => {
                 // A write at the same time may still find space. Otherwise it reports the error
                 // itself.
-                if !self.under_way.has_job() {
-                    rolled_back = self.run_out_of_room(&failure);
+                if !self.running.has_job() {
+                    rolled_back = self.handle_shortage(&failure);
                 }
                 Some(failure.shortage())
             }
@@ -124,7 +124,7 @@ impl<D: Disk> Log<D> {
 
     /// Whether the next claim is nearly full, so that a sync is needed.
     #[must_use]
-    pub fn is_evidence_full(&self) -> bool {
+    pub fn is_claim_nearly_full(&self) -> bool {
         self.progress.unsynced().is_half_full()
     }
 
@@ -137,7 +137,7 @@ impl<D: Disk> Log<D> {
     /// Whether the next claim has room for a write during the running sync.
     pub(crate) fn may_write_beside_sync(&self) -> bool {
         let written = self.progress.written().mark.position;
-        let ahead = (self.under_way.sync()).map_or(0, |mark| written.saturating_sub(mark.position));
+        let ahead = (self.running.sync()).map_or(0, |mark| written.saturating_sub(mark.position));
         ahead < AHEAD_BYTES_MAX && !self.progress.unsynced().is_full()
     }
 }

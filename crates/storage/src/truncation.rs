@@ -67,7 +67,7 @@ impl<D: Disk> Log<D> {
         start: Offset,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
-        assert!(self.under_way.is_idle(), "no job or sync is running");
+        assert!(self.running.is_idle(), "no job or sync is running");
         let dir = self.dir.clone();
         let _turn = dir.turn().await;
         self.dir_for_reads.outdate();
@@ -77,7 +77,7 @@ impl<D: Disk> Log<D> {
 
     /// Ends all reads. Returns a log whose state in memory is the durable state of its files.
     async fn match_files(mut self, now: Wall) -> Result<Log<D>, StorageError> {
-        assert!(self.under_way.is_idle(), "no job or sync is running");
+        assert!(self.running.is_idle(), "no job or sync is running");
         self.dir_for_reads.outdate();
         if self.health != Health::Online {
             return Ok(self.reopen(now).await?.0);

@@ -230,7 +230,7 @@ impl<E: Env> LogDriver<E> {
 
     fn is_sync_due(&self) -> bool {
         let (durable, unsynced) = (self.log.durable_end(), self.log.unsynced_bytes());
-        let is_due = self.log.is_evidence_full() || self.syncs.is_due(durable, unsynced);
+        let is_due = self.log.is_claim_nearly_full() || self.syncs.is_due(durable, unsynced);
         is_due && self.retry_at.is_none()
     }
 

@@ -25,8 +25,8 @@ use records::filter::{Filtered, emptied, retain};
 use records::{Batch, BatchHeader, ControlRecord, RecordView};
 use types::{NextOffset, Offset, ProducerEpoch, ProducerId, TimestampMs, mutant};
 
-use super::decided::Decided;
 use super::key_map::KeyMap;
+use super::outcomes::Outcomes;
 
 pub(crate) struct Filter {
     pub(crate) keys: KeyMap,
@@ -34,7 +34,7 @@ pub(crate) struct Filter {
     pub(crate) mapped: Offset,
     /// The map of keys is full.
     pub(crate) is_full: bool,
-    pub(crate) decided: Decided,
+    pub(crate) outcomes: Outcomes,
     pub(crate) producers: LastBatches,
     /// The end of the last batch of the pass.
     pub(crate) end: NextOffset,
@@ -45,19 +45,19 @@ pub(crate) struct Filter {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    Stays,
-    Becomes(Bytes),
-    Goes,
+pub(crate) enum Decision {
+    Keep,
+    Replace(Bytes),
+    Delete,
 }
 
 impl Filter {
     /// Adds the keys of the next batch, for records from the offset `from` on. Aborted records do
     /// not replace others.
-    pub(crate) fn learn(&mut self, batch: &Batch, from: Offset) {
+    pub(crate) fn add_keys(&mut self, batch: &Batch, from: Offset) {
         let header = batch.header();
         let is_control = header.attributes.is_control() && !mutant!("CMP-11");
-        if self.is_full || is_control || self.decided.is_aborted(header) {
+        if self.is_full || is_control || self.outcomes.is_aborted(header) {
             return;
         }
         let Ok(records) = batch.records(self.unpacked_max) else {
@@ -76,13 +76,13 @@ impl Filter {
     }
 
     /// Decides about the next batch.
-    pub(crate) fn judge(&mut self, batch: &Batch) -> Fate {
+    pub(crate) fn decide(&mut self, batch: &Batch) -> Decision {
         let header = batch.header();
         let is_covered = header.base_offset < self.mapped;
         let kept = if header.attributes.is_control() && !mutant!("CMP-01") {
-            let is_bare = self.is_bare(batch);
-            if !is_covered || !is_bare {
-                return Fate::Stays;
+            let is_lone_marker = self.is_lone_marker(batch);
+            if !is_covered || !is_lone_marker {
+                return Decision::Keep;
             }
             if self.is_past_horizon(header) {
                 Filtered::Empty
@@ -90,11 +90,11 @@ impl Filter {
                 self.retain(batch, |_, _| true)
             }
         } else {
-            self.decided.meet(header);
+            self.outcomes.note_batch(header);
             if !is_covered {
-                return Fate::Stays;
+                return Decision::Keep;
             }
-            if self.decided.is_aborted(header) {
+            if self.outcomes.is_aborted(header) {
                 Filtered::Empty
             } else {
                 let is_past_horizon = self.is_past_horizon(header);
@@ -104,18 +104,18 @@ impl Filter {
             }
         };
         match kept {
-            Filtered::Unchanged => Fate::Stays,
-            Filtered::Rebuilt(bytes) => Fate::Becomes(bytes),
-            Filtered::Empty if !self.must_leave_a_trace(header) => Fate::Goes,
-            Filtered::Empty if header.records_count == 0 => Fate::Stays,
-            Filtered::Empty => Fate::Becomes(emptied(header)),
+            Filtered::Unchanged => Decision::Keep,
+            Filtered::Rebuilt(bytes) => Decision::Replace(bytes),
+            Filtered::Empty if !self.must_keep_empty(header) => Decision::Delete,
+            Filtered::Empty if header.records_count == 0 => Decision::Keep,
+            Filtered::Empty => Decision::Replace(emptied(header)),
         }
     }
 
     /// Whether the batch is a marker whose transaction has no batches left.
-    fn is_bare(&mut self, batch: &Batch) -> bool {
+    fn is_lone_marker(&mut self, batch: &Batch) -> bool {
         match ControlRecord::of_batch(batch) {
-            Ok(ControlRecord::EndTransaction(_)) => self.decided.end(batch.header()),
+            Ok(ControlRecord::EndTransaction(_)) => self.outcomes.end(batch.header()),
             // An earlier pass has removed its record.
             _ if batch.header().records_count == 0 => true,
             _ => false,
@@ -154,7 +154,7 @@ impl Filter {
     }
 
     /// Whether to keep the batch even without records.
-    fn must_leave_a_trace(&self, header: &BatchHeader) -> bool {
+    fn must_keep_empty(&self, header: &BatchHeader) -> bool {
         header.next_offset() == self.end && !mutant!("CMP-13")
             || self.producers.has(header) && !mutant!("CMP-08")
     }

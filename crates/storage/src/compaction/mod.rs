@@ -5,8 +5,8 @@
 //! | [`schedule`] | decides which part of a log is dirty, and whether to start a pass |
 //! | [`pass`] | a pass over a log |
 //! | `key_map`, `hash` | the newest offset of each key, in limited memory |
-//! | `filter`, `decided` | decide about each batch |
-//! | `desk`, `draft`, `piece`, `output` | read old segments and write new ones |
+//! | `filter`, `outcomes` | decide about each batch |
+//! | `rewriter`, `draft`, `cursor`, `output` | read old segments and write new ones |
 //! | `replace` | replaces the segments of the log, safely at each crash |
 //!
 //! Invariants: offsets and the order of records do not change. Compaction changes only committed
@@ -27,15 +27,15 @@ use crate::error::ReadError;
 pub mod pass;
 pub mod schedule;
 
-mod decided;
-mod desk;
+mod cursor;
 mod draft;
 mod filter;
 mod hash;
 mod key_map;
+mod outcomes;
 mod output;
-mod piece;
 mod replace;
+mod rewriter;
 
 pub use pass::{Pass, Replacement, Stats};
 pub(crate) use replace::Compacted;

@@ -108,7 +108,10 @@ impl<D: Disk> Output<D> {
         if !pace.allow(len).await {
             return Err(CompactionError::Stopped);
         }
-        let file = self.file.as_ref().expect("begun before the first write");
+        let file = self
+            .file
+            .as_ref()
+            .expect("`begin` is called before the first write");
         file.write_at(self.size, bytes).await?;
         self.size += len as u64;
         self.written += len as u64;

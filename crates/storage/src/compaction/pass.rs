@@ -13,11 +13,11 @@ use bytes::Bytes;
 use env::{Disk, File, OpenMode, OpenOptions};
 use types::{Offset, mutant};
 
-use super::decided::Decided;
-use super::desk::Desk;
+use super::cursor::Cursor;
 use super::draft::Limits;
+use super::outcomes::Outcomes;
 use super::output::{Finished, Output};
-use super::piece::Place;
+use super::rewriter::Rewriter;
 use super::{CompactionError, Pace};
 use crate::closed_segments::each_batch;
 use crate::directory::Directory;
@@ -43,7 +43,7 @@ pub struct Pass<D: Disk> {
     /// Reads the aborted transactions. Used before the keys are read.
     pub(crate) aborted: Option<AbortedPlan<D>>,
     /// `None` while another thread works on a piece.
-    pub(crate) desk: Option<Box<Desk>>,
+    pub(crate) rewriter: Option<Box<Rewriter>>,
     pub(crate) stats: Stats,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct NewSegment<D: Disk> {
     pub(crate) file: D::File,
 }
 
-const AWAY: &str = "back when its piece is done";
+const NOT_OFFLOADED: &str = "no other thread has the rewriter";
 
 impl<D: Disk> Pass<D> {
     /// Continues until some segments can be replaced. Returns `None` at the end of the log.
@@ -103,11 +103,11 @@ impl<D: Disk> Pass<D> {
         pace: &impl Pace,
     ) -> Result<Option<Replacement<D>>, CompactionError> {
         if let Some(aborted) = self.aborted.take() {
-            self.learn_keys(aborted, pace).await?;
+            self.read_keys(aborted, pace).await?;
         }
         while let Some(first) = self.next_source() {
             if first.is_damaged {
-                self.pass_over(&first.row).await?;
+                self.skip(&first.row).await?;
             } else if let Some(replacement) = self.rewrite(first.row, pace).await? {
                 return Ok(Some(replacement));
             }
@@ -118,7 +118,7 @@ impl<D: Disk> Pass<D> {
     /// Where the dirty part starts after this pass.
     #[must_use]
     pub fn compacted(&self) -> Offset {
-        self.desk.as_ref().expect(AWAY).filter.mapped
+        self.rewriter.as_ref().expect(NOT_OFFLOADED).filter.mapped
     }
 
     #[must_use]
@@ -126,8 +126,8 @@ impl<D: Disk> Pass<D> {
         self.stats
     }
 
-    fn desk(&mut self) -> &mut Desk {
-        self.desk.as_mut().expect(AWAY)
+    fn rewriter(&mut self) -> &mut Rewriter {
+        self.rewriter.as_mut().expect(NOT_OFFLOADED)
     }
 
     fn next_source(&mut self) -> Option<OldSegment> {
@@ -137,46 +137,46 @@ impl<D: Disk> Pass<D> {
     }
 
     /// Reads the keys of the dirty part.
-    async fn learn_keys(
+    async fn read_keys(
         &mut self,
         aborted: AbortedPlan<D>,
         pace: &impl Pace,
     ) -> Result<(), CompactionError> {
         let mut aborted = aborted.all().await?;
-        let filter = &mut self.desk().filter;
+        let filter = &mut self.rewriter().filter;
         aborted.retain(|txn| txn.last_offset < filter.end.0 || !mutant!("CMP-02"));
-        filter.decided = Decided::new(&aborted);
+        filter.outcomes = Outcomes::new(&aborted);
         let from = self.from;
         let dirty = self.sources.iter().copied();
         let dirty: Vec<OldSegment> = dirty.filter(|source| source.row.next > from.0).collect();
         for source in dirty {
             if !source.is_damaged {
                 let mut reading = self.open(&source.row).await?;
-                let learn = move |desk: &mut Desk, place: &mut Place, piece| {
-                    place.each_batch(piece, |batch| desk.filter.learn(batch, from))
+                let add_keys = move |rewriter: &mut Rewriter, cursor: &mut Cursor, piece| {
+                    cursor.each_batch(piece, |batch| rewriter.filter.add_keys(batch, from))
                 };
-                while self.work(&mut reading, pace, learn).await?.is_some() {}
+                while self.work(&mut reading, pace, add_keys).await?.is_some() {}
             }
-            let filter = &mut self.desk().filter;
+            let filter = &mut self.rewriter().filter;
             if filter.is_full {
                 break;
             }
             filter.mapped = Offset(source.row.next);
         }
-        let keys = &self.desk().filter.keys;
+        let keys = &self.rewriter().filter.keys;
         (self.stats.keys, self.stats.key_bytes) = (keys.len(), keys.memory());
         Ok(())
     }
 
     /// Reads a segment that does not change, because its transactions are needed.
-    async fn pass_over(&mut self, row: &SegmentRow) -> Result<(), CompactionError> {
+    async fn skip(&mut self, row: &SegmentRow) -> Result<(), CompactionError> {
         let mut reading = self.open(row).await?;
-        let desk = self.desk();
+        let rewriter = self.rewriter();
         each_batch(&mut reading.source, row, |_, header, meta, _| {
-            desk.pass_over(header, meta);
+            rewriter.skip(header, meta);
         })
         .await?;
-        desk.filter.decided.pass_over_damage();
+        rewriter.filter.outcomes.skip_damage();
         Ok(())
     }
 
@@ -189,12 +189,14 @@ impl<D: Disk> Pass<D> {
     ) -> Result<Option<Replacement<D>>, CompactionError> {
         let (piece_bytes, limits, seed) = (self.piece_bytes, self.limits, self.dir.seed());
         let mut output = Output::new(&self.dir, first.base);
-        self.desk().begin(first.base, seed, &limits);
+        self.rewriter().begin(first.base, seed, &limits);
         let mut sources = vec![first];
         let mut next = Some(first);
         while let Some(row) = next {
             let mut reading = self.open(&row).await?;
-            let rewrite = |desk: &mut Desk, place: &mut Place, piece| desk.rewrite(place, &piece);
+            let rewrite = |rewriter: &mut Rewriter, cursor: &mut Cursor, piece| {
+                rewriter.rewrite(cursor, &piece)
+            };
             while let Some(kept) = self.work(&mut reading, pace, rewrite).await? {
                 if kept.is_unchanged && output.skip(&kept.bytes) {
                     continue;
@@ -208,7 +210,7 @@ impl<D: Disk> Pass<D> {
                 sources.push(row);
             }
         }
-        let (row, index) = self.desk().finish(&sources);
+        let (row, index) = self.rewriter().finish(&sources);
         self.stats.bytes_written += output.written();
         let segment = match output.finish(&row).await? {
             Finished::Unchanged => return Ok(None),
@@ -227,9 +229,9 @@ impl<D: Disk> Pass<D> {
         let next = self.sources.front()?;
         let is_covered = next.row.base < self.compacted().0;
         let has_room = self
-            .desk
+            .rewriter
             .as_ref()
-            .expect(AWAY)
+            .expect(NOT_OFFLOADED)
             .has_room(&next.row, &self.limits);
         if !is_covered || next.is_damaged || !has_room || merged >= SOURCES_MAX {
             return None;
@@ -248,7 +250,7 @@ impl<D: Disk> Pass<D> {
         let len = file.len().await?;
         Ok(Reading {
             source: Source::new(Some(file), len.min(u64::from(row.size))),
-            place: Place::start(row, self.dir.seed()),
+            cursor: Cursor::start(row, self.dir.seed()),
         })
     }
 
@@ -258,10 +260,12 @@ impl<D: Disk> Pass<D> {
         &mut self,
         reading: &mut Reading<D>,
         pace: &impl Pace,
-        work: impl FnOnce(&mut Desk, &mut Place, Bytes) -> Result<T, CompactionError> + Send + 'static,
+        work: impl FnOnce(&mut Rewriter, &mut Cursor, Bytes) -> Result<T, CompactionError>
+        + Send
+        + 'static,
     ) -> Result<Option<T>, CompactionError> {
         let piece = reading
-            .place
+            .cursor
             .read(&mut reading.source, self.piece_bytes)
             .await?;
         let Some(piece) = piece else {
@@ -271,19 +275,20 @@ impl<D: Disk> Pass<D> {
             return Err(CompactionError::Stopped);
         }
         self.stats.bytes_read += piece.len() as u64;
-        let (mut desk, mut place) = (self.desk.take().expect(AWAY), reading.place);
+        let (mut rewriter, mut cursor) =
+            (self.rewriter.take().expect(NOT_OFFLOADED), reading.cursor);
         let worked = pace.offload(move || {
-            let done = work(&mut desk, &mut place, piece);
-            (desk, place, done)
+            let done = work(&mut rewriter, &mut cursor, piece);
+            (rewriter, cursor, done)
         });
-        let (desk, place, done) = worked.await;
-        self.desk = Some(desk);
-        reading.place = place;
+        let (rewriter, cursor, done) = worked.await;
+        self.rewriter = Some(rewriter);
+        reading.cursor = cursor;
         done.map(Some)
     }
 }
 
 struct Reading<D: Disk> {
     source: Source<D>,
-    place: Place,
+    cursor: Cursor,
 }

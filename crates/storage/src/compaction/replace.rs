@@ -22,12 +22,12 @@ use partition::ProducerRow;
 use types::{NextOffset, Offset, TimestampMs, mutant};
 
 use super::CompactionError;
-use super::decided::Decided;
-use super::desk::Desk;
 use super::draft::Limits;
 use super::filter::{Filter, LastBatches};
 use super::key_map::KeyMap;
+use super::outcomes::Outcomes;
 use super::pass::{OldSegment, Pass, Replacement, Stats};
+use super::rewriter::Rewriter;
 use super::schedule::{CompactionConfig, Dirt};
 use crate::error::StorageError;
 use crate::housekeeping::Swap;
@@ -128,7 +128,7 @@ impl<D: Disk> Log<D> {
             keys: KeyMap::new(order.key_bytes_max, order.key_load, order.secret),
             mapped: dirt.from,
             is_full: false,
-            decided: Decided::new(&[]),
+            outcomes: Outcomes::new(&[]),
             producers: LastBatches::new(&order.producers),
             end: dirt.end,
             now: TimestampMs(order.now.0),
@@ -147,7 +147,7 @@ impl<D: Disk> Log<D> {
             sources: sources.collect(),
             from: dirt.from,
             aborted: Some(self.aborted_between(dirt.from, dirt.end)),
-            desk: Some(Box::new(Desk::new(filter))),
+            rewriter: Some(Box::new(Rewriter::new(filter))),
             stats: Stats::default(),
         })
     }

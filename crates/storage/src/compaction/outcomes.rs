@@ -10,25 +10,25 @@ use types::{Offset, ProducerId, mutant};
 
 use crate::index::TxnEntry;
 
-pub(crate) struct Decided {
+pub(crate) struct Outcomes {
     /// The first offset of each aborted transaction, by the producer and the offset of the marker.
     aborted: BTreeMap<(ProducerId, Offset), Offset>,
     /// The producers whose current transaction had a batch in the pass.
     met: BTreeSet<ProducerId>,
     /// The pass has skipped damaged batches. They can belong to any transaction.
-    is_blind: bool,
+    has_skipped_damage: bool,
 }
 
-impl Decided {
-    pub(crate) fn new(aborted: &[TxnEntry]) -> Decided {
+impl Outcomes {
+    pub(crate) fn new(aborted: &[TxnEntry]) -> Outcomes {
         let entry = |entry: &TxnEntry| {
             let last = (ProducerId(entry.producer_id), Offset(entry.last_offset));
             (last, Offset(entry.first_offset))
         };
-        Decided {
+        Outcomes {
             aborted: aborted.iter().map(entry).collect(),
             met: BTreeSet::new(),
-            is_blind: false,
+            has_skipped_damage: false,
         }
     }
 
@@ -43,7 +43,7 @@ impl Decided {
     }
 
     /// The pass has reached a batch that is not a marker.
-    pub(crate) fn meet(&mut self, header: &BatchHeader) {
+    pub(crate) fn note_batch(&mut self, header: &BatchHeader) {
         if header.attributes.is_transactional() {
             self.met.insert(header.producer_id);
         }
@@ -51,22 +51,22 @@ impl Decided {
 
     /// The pass has reached a marker. Returns whether no other batch of the transaction is left.
     pub(crate) fn end(&mut self, header: &BatchHeader) -> bool {
-        let is_bare = !self.met.remove(&header.producer_id) && !self.is_blind;
+        let is_lone_marker = !self.met.remove(&header.producer_id) && !self.has_skipped_damage;
         assert!(
-            !(is_bare && mutant!("CMP-19")),
+            !(is_lone_marker && mutant!("CMP-19")),
             "a marker ends a transaction"
         );
-        is_bare
+        is_lone_marker
     }
 
     /// For a planted bug.
-    pub(crate) fn forget_met(&mut self) {
+    pub(crate) fn forget_batches(&mut self) {
         self.met.clear();
     }
 
     /// The pass has skipped damaged batches.
-    pub(crate) fn pass_over_damage(&mut self) {
-        self.is_blind = true;
+    pub(crate) fn skip_damage(&mut self) {
+        self.has_skipped_damage = true;
     }
 }
 
@@ -98,29 +98,29 @@ mod tests {
 
     #[test]
     fn aborted_batches_are_told_by_producer_and_place() {
-        let decided = Decided::new(&[aborted(1, 10, 20), aborted(2, 12, 15), aborted(1, 30, 40)]);
-        let is_aborted = |producer, offset| decided.is_aborted(&header(producer, offset, true));
+        let outcomes = Outcomes::new(&[aborted(1, 10, 20), aborted(2, 12, 15), aborted(1, 30, 40)]);
+        let is_aborted = |producer, offset| outcomes.is_aborted(&header(producer, offset, true));
         assert!(is_aborted(1, 10) && is_aborted(1, 19) && is_aborted(1, 35));
         assert!(is_aborted(2, 14));
         assert!(!is_aborted(1, 9), "before it began");
         assert!(!is_aborted(1, 25), "committed between two aborted ones");
         assert!(!is_aborted(2, 16) && !is_aborted(1, 41) && !is_aborted(3, 13));
-        assert!(!decided.is_aborted(&header(1, 11, false)));
+        assert!(!outcomes.is_aborted(&header(1, 11, false)));
     }
 
     #[test]
     fn a_marker_is_bare_when_nothing_of_its_transaction_was_met() {
-        let mut decided = Decided::new(&[]);
-        decided.meet(&header(1, 0, true));
-        decided.meet(&header(2, 1, false));
+        let mut outcomes = Outcomes::new(&[]);
+        outcomes.note_batch(&header(1, 0, true));
+        outcomes.note_batch(&header(2, 1, false));
         let marker = |producer| header(producer, 9, true);
-        assert!(decided.end(&marker(2)));
-        assert!(!decided.end(&marker(1)));
+        assert!(outcomes.end(&marker(2)));
+        assert!(!outcomes.end(&marker(1)));
         assert!(
-            decided.end(&marker(1)),
+            outcomes.end(&marker(1)),
             "of the next transaction nothing was met"
         );
-        decided.pass_over_damage();
-        assert!(!decided.end(&marker(1)), "nobody knows what was there");
+        outcomes.skip_damage();
+        assert!(!outcomes.end(&marker(1)), "nobody knows what was there");
     }
 }

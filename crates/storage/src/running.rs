@@ -4,7 +4,7 @@
 use crate::state::Mark;
 
 #[derive(Default)]
-pub(crate) struct UnderWay {
+pub(crate) struct Running {
     job: Option<Job>,
     /// The end of the running sync.
     sync: Option<Mark>,
@@ -19,7 +19,7 @@ enum Job {
     Alone,
 }
 
-impl UnderWay {
+impl Running {
     pub(crate) fn has_job(&self) -> bool {
         self.job.is_some()
     }

@@ -9,7 +9,7 @@ type Waiting = VecDeque<oneshot::Sender<Lease>>;
 
 /// The used names, and who waits for each.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct InUse {
+pub(crate) struct Leases {
     names: Arc<Mutex<BTreeMap<String, Waiting>>>,
 }
 
@@ -17,10 +17,10 @@ pub(crate) struct InUse {
 #[derive(Debug)]
 pub(crate) struct Lease {
     name: String,
-    in_use: InUse,
+    leases: Leases,
 }
 
-impl InUse {
+impl Leases {
     /// Waits until the name is free.
     pub(crate) async fn take(&self, name: String) -> Lease {
         let turn = {
@@ -43,7 +43,7 @@ impl InUse {
                 .expect("a name is handed on as long as somebody waits"),
             None => Lease {
                 name,
-                in_use: self.clone(),
+                leases: self.clone(),
             },
         }
     }
@@ -57,7 +57,7 @@ impl InUse {
 impl Drop for Lease {
     fn drop(&mut self) {
         let next = {
-            let mut names = self.in_use.lock();
+            let mut names = self.leases.lock();
             let next = names.get_mut(&self.name).and_then(VecDeque::pop_front);
             if next.is_none() {
                 names.remove(&self.name);
@@ -67,7 +67,7 @@ impl Drop for Lease {
         if let Some(next) = next {
             let lease = Lease {
                 name: std::mem::take(&mut self.name),
-                in_use: self.in_use.clone(),
+                leases: self.leases.clone(),
             };
             // If the next one does not wait any more, the lease is dropped and goes to the one
             // after.
@@ -84,10 +84,10 @@ mod tests {
 
     #[test]
     fn a_name_is_handed_on_in_order_and_past_those_who_gave_up() {
-        let in_use = InUse::default();
-        let take = || Box::pin(in_use.take("a".to_owned()));
+        let leases = Leases::default();
+        let take = || Box::pin(leases.take("a".to_owned()));
         let first = take().now_or_never().expect("nobody has it");
-        assert!(in_use.take("b".to_owned()).now_or_never().is_some());
+        assert!(leases.take("b".to_owned()).now_or_never().is_some());
         let (mut second, mut third, mut fourth) = (take(), take(), take());
         for waiting in [&mut second, &mut third, &mut fourth] {
             assert!(waiting.as_mut().now_or_never().is_none());
@@ -98,6 +98,6 @@ mod tests {
         let third = third.as_mut().now_or_never().expect("its turn");
         drop(third);
         drop(fourth.as_mut().now_or_never().expect("its turn"));
-        assert!(in_use.lock().is_empty());
+        assert!(leases.lock().is_empty());
     }
 }

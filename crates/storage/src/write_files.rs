@@ -8,7 +8,7 @@ use crate::config::LogConfig;
 use crate::file_budget::FileBudget;
 use crate::job::Writer;
 
-pub(crate) struct Outputs<D: Disk> {
+pub(crate) struct WriteFiles<D: Disk> {
     writer: Option<Writer<D>>,
     claims: Option<D::File>,
     /// Allows the two files to stay open.
@@ -19,9 +19,9 @@ pub(crate) struct Outputs<D: Disk> {
     direct_upto: i64,
 }
 
-impl<D: Disk> Outputs<D> {
-    pub(crate) fn new() -> Outputs<D> {
-        Outputs {
+impl<D: Disk> WriteFiles<D> {
+    pub(crate) fn new() -> WriteFiles<D> {
+        WriteFiles {
             writer: None,
             claims: None,
             permit: None,

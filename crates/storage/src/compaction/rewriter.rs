@@ -9,14 +9,14 @@ use records::BatchHeader;
 use types::mutant;
 
 use super::CompactionError;
+use super::cursor::Cursor;
 use super::draft::{Draft, Limits};
-use super::filter::{Fate, Filter};
-use super::piece::Place;
+use super::filter::{Decision, Filter};
 use crate::batch_meta;
 use crate::index::SegmentIndex;
 use crate::state::SegmentRow;
 
-pub(crate) struct Desk {
+pub(crate) struct Rewriter {
     pub(crate) filter: Filter,
     /// The open transactions at the current position.
     transactions: ProducerState,
@@ -24,7 +24,7 @@ pub(crate) struct Desk {
     draft: Option<Draft>,
 }
 
-const BEGUN: &str = "begun before its first batch";
+const HAS_DRAFT: &str = "`begin` is called before its first batch";
 
 /// The result for a piece.
 pub(crate) struct Kept {
@@ -33,9 +33,9 @@ pub(crate) struct Kept {
     pub(crate) is_unchanged: bool,
 }
 
-impl Desk {
-    pub(crate) fn new(filter: Filter) -> Desk {
-        Desk {
+impl Rewriter {
+    pub(crate) fn new(filter: Filter) -> Rewriter {
+        Rewriter {
             filter,
             transactions: ProducerState::default(),
             draft: None,
@@ -45,28 +45,28 @@ impl Desk {
     /// Starts a new segment.
     pub(crate) fn begin(&mut self, base: i64, seed: u32, limits: &Limits) {
         if mutant!("CMP-03") {
-            self.filter.decided.forget_met();
+            self.filter.outcomes.forget_batches();
         }
         self.draft = Some(Draft::new(base, seed, limits, &self.transactions));
     }
 
     /// Whether `next` fits into the new segment completely.
     pub(crate) fn has_room(&self, next: &SegmentRow, limits: &Limits) -> bool {
-        self.draft.as_ref().expect(BEGUN).has_room(next, limits)
+        self.draft.as_ref().expect(HAS_DRAFT).has_room(next, limits)
     }
 
     /// Finishes the new segment, which replaces `sources`.
     pub(crate) fn finish(&mut self, sources: &[SegmentRow]) -> (SegmentRow, SegmentIndex) {
-        self.draft.take().expect(BEGUN).finish(sources)
+        self.draft.take().expect(HAS_DRAFT).finish(sources)
     }
 
     /// The batch stays in its old segment.
-    pub(crate) fn pass_over(&mut self, header: &BatchHeader, meta: &BatchMeta) {
+    pub(crate) fn skip(&mut self, header: &BatchHeader, meta: &BatchMeta) {
         match meta.control {
             Some(Control::EndTransaction { .. }) => {
-                self.filter.decided.end(header);
+                self.filter.outcomes.end(header);
             }
-            _ => self.filter.decided.meet(header),
+            _ => self.filter.outcomes.note_batch(header),
         }
         self.transactions
             .apply_transaction(meta, header.base_offset);
@@ -78,21 +78,21 @@ impl Desk {
     /// [`CompactionError::Damaged`].
     pub(crate) fn rewrite(
         &mut self,
-        place: &mut Place,
+        cursor: &mut Cursor,
         piece: &Bytes,
     ) -> Result<Kept, CompactionError> {
         let mut kept = Kept {
             bytes: Vec::new(),
             is_unchanged: true,
         };
-        let draft = self.draft.as_mut().expect(BEGUN);
+        let draft = self.draft.as_mut().expect(HAS_DRAFT);
         let (mut at, mut run) = (0, 0..0);
-        place.each_batch(piece.clone(), |batch| {
+        cursor.each_batch(piece.clone(), |batch| {
             let size = batch.bytes().len();
             let lies = at..at + size;
             at = lies.end;
-            let new = match self.filter.judge(batch) {
-                Fate::Stays => {
+            let new = match self.filter.decide(batch) {
+                Decision::Keep => {
                     if run.end != lies.start {
                         kept.push(piece, &run);
                         run.start = lies.start;
@@ -100,14 +100,14 @@ impl Desk {
                     run.end = lies.end;
                     batch.bytes().clone()
                 }
-                Fate::Becomes(new) => {
+                Decision::Replace(new) => {
                     kept.push(piece, &run);
                     run = 0..0;
                     kept.bytes.push(new.clone());
                     kept.is_unchanged = false;
                     new
                 }
-                Fate::Goes => {
+                Decision::Delete => {
                     kept.is_unchanged = false;
                     return;
                 }

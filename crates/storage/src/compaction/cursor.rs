@@ -17,16 +17,16 @@ use crate::state::SegmentRow;
 
 /// A position in a segment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct Cursor {
     row: SegmentRow,
     position: u32,
     next: Offset,
     chain: u32,
 }
 
-impl Place {
-    pub(crate) fn start(row: &SegmentRow, seed: u32) -> Place {
-        Place {
+impl Cursor {
+    pub(crate) fn start(row: &SegmentRow, seed: u32) -> Cursor {
+        Cursor {
             row: *row,
             position: 0,
             next: Offset(row.base),
