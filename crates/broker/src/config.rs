@@ -186,6 +186,101 @@ impl BrokerConfig {
         (self.cluster.controller_listener.as_deref())
             .unwrap_or_else(|| self.inter_broker_listener())
     }
+
+    /// Whether the settings name no other controller.
+    pub(crate) fn founds_alone(&self) -> bool {
+        let ClusterConfig {
+            voters,
+            bootstrap_servers,
+            ..
+        } = &self.cluster;
+        voters.keys().eq([&self.node_id]) || (voters.is_empty() && bootstrap_servers.is_empty())
+    }
+
+    pub(crate) fn serves_clients(&self, listener: &ListenerConfig) -> bool {
+        self.cluster.roles != Roles::Controller
+            && self.cluster.controller_listener.as_ref() != Some(&listener.name)
+    }
+
+    pub(crate) fn serves_quorum(&self, listener: &ListenerConfig) -> bool {
+        self.cluster.roles != Roles::Broker && listener.name == self.controller_listener()
+    }
+
+    pub(crate) fn serves_nodes(&self, listener: &ListenerConfig) -> bool {
+        self.serves_quorum(listener) || listener.name == self.inter_broker_listener()
+    }
+
+    /// The address that other nodes are told for a listener that is bound to `port`.
+    pub(crate) fn advertised(&self, listener: &ListenerConfig, port: u16) -> Option<(String, u16)> {
+        let as_voter = self.cluster.voters.get(&self.node_id);
+        let given =
+            as_voter.filter(|_| self.serves_quorum(listener) && !self.serves_clients(listener));
+        let (host, port) = match listener.advertised.as_ref().or(given) {
+            Some((host, port)) => (host, *port),
+            None => (&listener.host, port),
+        };
+        let hosts = [
+            Some(host),
+            as_voter.map(|(host, _)| host),
+            self.cluster.host_name.as_ref(),
+        ];
+        let host = hosts
+            .into_iter()
+            .flatten()
+            .find(|host| !is_wildcard(host))?;
+        Some((host.clone(), port))
+    }
+
+    /// Where this node serves the quorum. `ports` are those that the listeners are bound to.
+    pub(crate) fn quorum_endpoint(&self, ports: &[u16]) -> Option<raft::Endpoint> {
+        let (listener, port) = self
+            .listeners
+            .iter()
+            .zip(ports)
+            .find(|(it, _)| self.serves_quorum(it))?;
+        let (host, port) = self.advertised(listener, *port)?;
+        Some(raft::Endpoint {
+            listener: listener.name.clone(),
+            host,
+            port,
+        })
+    }
+
+    /// Checks that this node and the others can find each other.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let is_controller = self.cluster.roles != Roles::Broker;
+        if !is_controller
+            && (self.founds_alone() || self.cluster.voters.contains_key(&self.node_id))
+        {
+            return Err("a node that is only a broker needs other nodes as controllers: set controller.quorum.bootstrap.servers".into());
+        }
+        if self.founds_alone() {
+            return Ok(());
+        }
+        if is_controller && !self.listeners.iter().any(|it| self.serves_quorum(it)) {
+            return Err(format!(
+                "this controller has no listener {}: add it to listeners",
+                self.controller_listener()
+            ));
+        }
+        match self
+            .listeners
+            .iter()
+            .find(|it| self.advertised(it, it.port).is_none())
+        {
+            Some(it) => Err(format!(
+                "other nodes cannot know the address of listener {}: set advertised.listeners",
+                it.name
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Whether a host stands for every address of a machine. Nobody can connect to that.
+pub(crate) fn is_wildcard(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host.is_empty() || address.is_ok_and(|address| address.is_unspecified())
 }
 
 #[cfg(test)]

@@ -36,6 +36,8 @@ pub(crate) struct Peer {
     pub local: SocketAddr,
     /// Index of the listener that accepted the connection.
     pub listener: usize,
+    /// Whether it is another node, as its first request claims.
+    pub is_node: bool,
     pub sessions: Sessions,
     /// Name and version of the client's software, once ApiVersions has told them.
     pub software: Option<String>,
@@ -56,6 +58,7 @@ pub(crate) async fn serve<E: Env>(
     connection: <E::Network as Network>::Connection,
     id: u64,
     listener: usize,
+    must_be_node: bool,
 ) {
     let peer = Peer {
         id,
@@ -63,6 +66,7 @@ pub(crate) async fn serve<E: Env>(
         local: connection.local_addr(),
         listener,
         sessions: Sessions::new(context.fetch_session_slots.clone()),
+        is_node: false,
         software: None,
     };
     let addr = peer.addr;
@@ -73,7 +77,14 @@ pub(crate) async fn serve<E: Env>(
     let clock = context.env.clock().clone();
     let writing = write::write_loop::<E>(clock, writer, queue, account.clone());
     let mut writing = pin!(writing);
-    let reading = read::read_loop(context.clone(), reader, peer, account, replies);
+    let reading = read::read_loop(
+        context.clone(),
+        reader,
+        peer,
+        account,
+        replies,
+        must_be_node,
+    );
     let end = match race(writing.as_mut(), reading).await {
         Either::First(end) => end,
         // Earlier requests are still answered: they were carried out, and a client without an answer would repeat them.

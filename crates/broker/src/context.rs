@@ -12,9 +12,9 @@ use types::TopicPartition;
 
 use crate::config::BrokerConfig;
 use crate::fetch_session::Slots;
+use crate::forward::ControllerHandle;
 use crate::memory::Memory;
 use crate::producer_ids::ProducerIds;
-use crate::quorum::ControllerHandle;
 use crate::rejections::Rejections;
 use crate::shard::ShardMessage;
 use crate::stopping::Stopping;
@@ -26,13 +26,20 @@ pub(crate) struct Context<E: Env> {
     pub config: BrokerConfig,
     /// The cluster as of the last committed metadata record that this node has applied.
     pub image: watch::Receiver<Arc<Image>>,
+    /// The same, but also while it lacks the registration of this process.
+    pub applied: watch::Receiver<Arc<Image>>,
+    /// Whether the node was admitted, and serves clients.
+    pub is_ready: watch::Receiver<bool>,
     pub shards: Vec<mpsc::Sender<ShardMessage<E::Disk>>>,
-    pub controller: ControllerHandle,
-    pub producer_ids: ProducerIds,
+    pub controller: ControllerHandle<E>,
+    pub producer_ids: ProducerIds<E>,
     pub connection_slots: Arc<Semaphore>,
     pub fetch_session_slots: Slots,
     /// Memory for requests and answers.
     pub memory: Arc<Memory>,
+    /// Connections and memory that only other nodes get, so that clients cannot starve them.
+    pub node_slots: Arc<Semaphore>,
+    pub node_memory: Arc<Memory>,
     /// Records that consumers will ask for next.
     pub read_ahead: ReadAhead<E::Disk>,
     /// What was refused, by reason.
@@ -50,6 +57,25 @@ impl<E: Env> Context<E> {
     /// The cluster, now.
     pub fn image(&self) -> Arc<Image> {
         self.image.borrow().clone()
+    }
+
+    /// Whether no other node is known.
+    pub fn is_alone(&self) -> bool {
+        let me = self.config.node_id;
+        self.config.founds_alone()
+            && self
+                .applied
+                .borrow()
+                .brokers()
+                .all(|broker| broker.id == me)
+            && self
+                .controller
+                .quorum
+                .status
+                .borrow()
+                .voters
+                .iter()
+                .all(|voter| voter.id == me)
     }
 
     /// The number of the next connection.

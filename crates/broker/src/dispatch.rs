@@ -11,10 +11,12 @@ use protocol::{ApiKey, Message, Reader};
 
 use crate::answer::{Outcome, Reply, Responder};
 use crate::api::{self, Call};
+use crate::config::BrokerConfig;
 use crate::connection::Peer;
 use crate::context::Context;
 use crate::memory::Held;
 use crate::rejections::{Closing, Reason};
+use crate::wait::within;
 
 /// An API that this node serves.
 #[derive(Clone, Copy, Debug)]
@@ -78,15 +80,59 @@ pub(crate) const SERVED: &[Served] = &[
     served(ApiKey::ALTER_PARTITION_REASSIGNMENTS, 0, 1, 4 * MIB),
     served(ApiKey::LIST_PARTITION_REASSIGNMENTS, 0, 0, MIB),
     served(ApiKey::OFFSET_DELETE, 0, 0, 8 * MIB),
+    served(ApiKey::VOTE, 2, 2, 4 * KIB),
+    served(ApiKey::BEGIN_QUORUM_EPOCH, 1, 1, 4 * KIB),
+    served(ApiKey::END_QUORUM_EPOCH, 1, 1, 4 * KIB),
+    served(ApiKey::DESCRIBE_QUORUM, 0, 2, 4 * KIB),
+    served(ApiKey::ALTER_PARTITION, 2, 3, 16 * MIB),
     served(ApiKey::UPDATE_FEATURES, 0, 2, 64 * KIB),
+    served(ApiKey::ENVELOPE, 0, 0, 9 * MIB),
+    served(ApiKey::FETCH_SNAPSHOT, 0, 1, 4 * KIB),
     served(ApiKey::DESCRIBE_CLUSTER, 0, 2, 4 * KIB),
     served(ApiKey::DESCRIBE_PRODUCERS, 0, 0, 8 * MIB),
+    served(ApiKey::BROKER_REGISTRATION, 0, 4, 64 * KIB),
+    served(ApiKey::BROKER_HEARTBEAT, 0, 2, 64 * KIB),
     served(ApiKey::UNREGISTER_BROKER, 0, 0, 4 * KIB),
     served(ApiKey::DESCRIBE_TRANSACTIONS, 0, 0, MIB),
     served(ApiKey::LIST_TRANSACTIONS, 0, 2, 64 * KIB),
+    served(ApiKey::ALLOCATE_PRODUCER_IDS, 0, 0, 4 * KIB),
+    served(ApiKey::CONTROLLER_REGISTRATION, 0, 0, 64 * KIB),
+    served(ApiKey::ASSIGN_REPLICAS_TO_DIRS, 0, 0, 8 * MIB),
     served(ApiKey::LIST_CONFIG_RESOURCES, 0, 1, 64 * KIB),
     served(ApiKey::DESCRIBE_TOPIC_PARTITIONS, 0, 0, 8 * MIB),
+    served(ApiKey::ADD_RAFT_VOTER, 0, 1, 4 * KIB),
+    served(ApiKey::REMOVE_RAFT_VOTER, 0, 0, 4 * KIB),
+    served(ApiKey::UPDATE_RAFT_VOTER, 0, 0, 4 * KIB),
 ];
+
+/// How long the request of a client waits for a node that is starting. Then the client should try another.
+const STARTING_MS: i64 = 10_000;
+
+/// Whether the listener of `peer` serves an API. One that is both for clients and for the quorum looks to clients like
+/// that of a Kafka broker.
+pub(crate) fn is_offered(config: &BrokerConfig, peer: &Peer, key: ApiKey) -> bool {
+    let listener = &config.listeners[peer.listener];
+    let as_broker = config.serves_clients(listener);
+    let as_controller = config.serves_quorum(listener) && (peer.is_node || !as_broker);
+    key.info()
+        .is_some_and(|api| (api.broker && as_broker) || (api.controller && as_controller))
+}
+
+/// Holds the request of a client back until the node is ready. Returns whether it may go on.
+async fn is_admitted<E: Env>(context: &Context<E>, peer: &Peer) -> bool {
+    let config = &context.config;
+    if *context.is_ready.borrow()
+        || peer.is_node
+        || !config.serves_clients(&config.listeners[peer.listener])
+    {
+        return true;
+    }
+    let mut is_ready = context.is_ready.clone();
+    matches!(
+        within(&context.env, STARTING_MS, is_ready.wait_for(|it| *it)).await,
+        Some(Ok(()))
+    )
+}
 
 fn find(key: i16) -> Option<&'static Served> {
     SERVED.iter().find(|served| served.key.0 == key)
@@ -125,7 +171,7 @@ pub(crate) async fn dispatch<E: Env>(
         version,
         correlation_id,
     };
-    let Some(served) = find(key.0) else {
+    let Some(served) = find(key.0).filter(|_| is_offered(&context.config, peer, key)) else {
         let detail = format!("API key {} is not served here", key.0);
         return close(Reason::UnknownApi, detail);
     };
@@ -152,6 +198,9 @@ pub(crate) async fn dispatch<E: Env>(
             return close(Reason::Malformed, detail);
         }
     };
+    if !is_admitted(context, peer).await {
+        return close(Reason::Starting, "this node is not ready yet");
+    }
     let call = Call {
         context,
         peer,
@@ -168,7 +217,10 @@ pub(crate) async fn dispatch<E: Env>(
 const COPIES: usize = 3;
 
 /// Decodes a body, and reserves memory for its decoded form. Surplus bytes after the body are ignored.
-async fn decode<M: Message, E: Env>(call: &mut Call<'_, E>, body: &Reader) -> Result<M, Reply> {
+pub(crate) async fn decode<M: Message, E: Env>(
+    call: &mut Call<'_, E>,
+    body: &Reader,
+) -> Result<M, Reply> {
     let (key, version) = (call.to.key, call.to.version);
     let (decoded, surplus) = loop {
         let mut reader = body.clone();
@@ -262,6 +314,43 @@ async fn route<E: Env>(mut call: Call<'_, E>, reader: Reader) -> Reply {
         ApiKey::LIST_TRANSACTIONS => handle!(api::list_transactions::handle),
         ApiKey::LIST_CONFIG_RESOURCES => handle!(api::list_config_resources::handle),
         ApiKey::DESCRIBE_TOPIC_PARTITIONS => handle!(api::describe_topic_partitions::handle),
+        ApiKey::VOTE => handle!(api::quorum::replica::<E, protocol::VoteRequest>),
+        ApiKey::BEGIN_QUORUM_EPOCH => {
+            handle!(api::quorum::replica::<E, protocol::BeginQuorumEpochRequest>)
+        }
+        ApiKey::END_QUORUM_EPOCH => {
+            handle!(api::quorum::replica::<E, protocol::EndQuorumEpochRequest>)
+        }
+        ApiKey::ADD_RAFT_VOTER => {
+            handle!(api::quorum::controller::<E, protocol::AddRaftVoterRequest>)
+        }
+        ApiKey::REMOVE_RAFT_VOTER => {
+            handle!(api::quorum::controller::<E, protocol::RemoveRaftVoterRequest>)
+        }
+        ApiKey::UPDATE_RAFT_VOTER => {
+            handle!(api::quorum::controller::<E, protocol::UpdateRaftVoterRequest>)
+        }
+        ApiKey::BROKER_REGISTRATION => {
+            handle!(api::quorum::controller::<E, protocol::BrokerRegistrationRequest>)
+        }
+        ApiKey::BROKER_HEARTBEAT => {
+            handle!(api::quorum::controller::<E, protocol::BrokerHeartbeatRequest>)
+        }
+        ApiKey::CONTROLLER_REGISTRATION => {
+            handle!(api::quorum::controller::<E, protocol::ControllerRegistrationRequest>)
+        }
+        ApiKey::ALTER_PARTITION => {
+            handle!(api::quorum::controller::<E, protocol::AlterPartitionRequest>)
+        }
+        ApiKey::ALLOCATE_PRODUCER_IDS => {
+            handle!(api::quorum::controller::<E, protocol::AllocateProducerIdsRequest>)
+        }
+        ApiKey::ASSIGN_REPLICAS_TO_DIRS => {
+            handle!(api::quorum::controller::<E, protocol::AssignReplicasToDirsRequest>)
+        }
+        ApiKey::DESCRIBE_QUORUM => handle!(api::quorum::describe),
+        ApiKey::FETCH_SNAPSHOT => handle!(api::quorum::fetch_snapshot),
+        ApiKey::ENVELOPE => handle!(api::envelope::handle),
         // Not reached: this match covers the list above, which a test checks.
         _ => close(
             Reason::Internal,

@@ -14,6 +14,8 @@
 //! | `replication`, `link` | fetches from other brokers, and ISR changes |
 //! | `log_driver` | writes and syncs a log for its owner |
 //! | `quorum`, `publish` | the metadata log and its controller; publish metadata to the node |
+//! | `forward`, `peers` | requests to the active controller |
+//! | `membership` | joining, registration, heartbeats, and evidence of dead brokers |
 //!
 //! There are no locks held across an await, and hardly any state shared between tasks.
 
@@ -23,6 +25,7 @@ pub mod node;
 mod link;
 mod listener;
 mod memory;
+mod peers;
 
 mod connection;
 
@@ -47,13 +50,15 @@ mod log_driver;
 mod replication;
 mod shard;
 
+mod forward;
+mod membership;
 mod publish;
 mod quorum;
-mod registration;
 mod stopping;
 mod strays;
 mod surplus;
+mod wait;
 
 pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, OpenFiles, Roles};
 pub use node::{Node, StartError};
-pub use quorum::QuorumError;
+pub use quorum::{QuorumError, QuorumRecovery, recover_quorum};

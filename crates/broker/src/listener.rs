@@ -59,6 +59,9 @@ impl Drop for Counted {
 ///
 /// One connection beyond `max.connections` is accepted and then waits to be served, as in Kafka. Further ones stay in the
 /// kernel's backlog. If listeners waited for a slot before they accept, each would reserve one that another could use.
+///
+/// Other nodes must not wait in that backlog. So in a cluster, their listeners go on accepting, and close the connections
+/// of clients that exceed a limit.
 pub(crate) async fn accept_loop<E: Env>(
     context: Arc<Context<E>>,
     mut listener: <E::Network as Network>::Listener,
@@ -87,19 +90,34 @@ pub(crate) async fn accept_loop<E: Env>(
         };
         failures.end();
         let peer = connection.peer_addr();
-        let Some(counted) = per_address.count(peer.ip(), limits.connections_per_ip_max) else {
+        let counted = per_address.count(peer.ip(), limits.connections_per_ip_max);
+        let free = counted
+            .as_ref()
+            .and_then(|_| context.connection_slots.clone().try_acquire_owned().ok());
+        let must_be_node = free.is_none()
+            && context
+                .config
+                .serves_nodes(&context.config.listeners[index])
+            && !context.is_alone();
+        if counted.is_none() && !must_be_node {
             let reason = Reason::ConnectionsPerIp;
             if context.rejections.count(reason) {
                 let reason = reason.label();
                 tracing::info!(%peer, reason, "refused: too many connections from this address");
             }
             continue;
+        }
+        let slots = if must_be_node {
+            &context.node_slots
+        } else {
+            &context.connection_slots
         };
-        let Ok(slot) = context.connection_slots.clone().acquire_owned().await else {
-            return;
+        let slot = match free {
+            Some(slot) => Ok(slot),
+            None => slots.clone().acquire_owned().await,
         };
         let id = context.next_connection_id();
-        let serving = connection::serve(context.clone(), connection, id, index);
+        let serving = connection::serve(context.clone(), connection, id, index, must_be_node);
         let served = race(context.stopping.clone().wait(), serving);
         // An `async` block would reserve memory for `served` twice.
         let served = served.map(|_| drop((slot, counted)));

@@ -14,8 +14,8 @@
 //! The modules before: `connection`, `dispatch`, `api/fetch`.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use env::{Either, race};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -60,6 +60,8 @@ impl Memory {
 /// The memory of one connection.
 pub(crate) struct Account {
     memory: Arc<Memory>,
+    /// Replaces `memory` if the connection comes from another node.
+    other_pool: OnceLock<Arc<Memory>>,
     /// Used bytes of [`PRIVATE_BYTES`].
     private: AtomicUsize,
     /// How many of its requests and answers use the pool.
@@ -71,10 +73,20 @@ impl Account {
     pub fn new(memory: &Arc<Memory>) -> Arc<Account> {
         Arc::new(Account {
             memory: memory.clone(),
+            other_pool: OnceLock::new(),
             private: AtomicUsize::new(0),
             pooled: AtomicUsize::new(0),
             is_over_limit: AtomicBool::new(false),
         })
+    }
+
+    /// Takes memory from another pool. Call it before the first request.
+    pub fn use_pool(&self, memory: &Arc<Memory>) {
+        self.other_pool.get_or_init(|| memory.clone());
+    }
+
+    pub fn memory(&self) -> &Arc<Memory> {
+        self.other_pool.get().unwrap_or(&self.memory)
     }
 
     pub fn uses_pool(&self) -> bool {
@@ -83,7 +95,7 @@ impl Account {
 
     /// Whether others wait for memory while this connection uses the pool.
     pub fn blocks_others(&self) -> bool {
-        self.uses_pool() && self.memory.is_short()
+        self.uses_pool() && self.memory().is_short()
     }
 
     /// Whether one of its requests or answers exceeds the limit.
@@ -177,7 +189,7 @@ impl Held {
         if missing == 0 {
             return true;
         }
-        let pool = self.account.memory.pool.clone();
+        let pool = self.account.memory().pool.clone();
         let units = pool.try_acquire_many_owned(missing);
         units.map(|units| self.pooled().add(units)).is_ok()
     }
@@ -187,7 +199,7 @@ impl Held {
         if self.try_grow(bytes) {
             return Grown::AtOnce;
         }
-        let memory = self.account.memory.clone();
+        let memory = self.account.memory().clone();
         let _waiting = Waiting::new(&memory);
         let units = memory.pool.clone();
         let units = units.acquire_many_owned(self.missing_units(bytes));
@@ -230,7 +242,7 @@ impl Held {
     fn missing_units(&self, bytes: usize) -> u32 {
         let wanted = bytes.saturating_sub(self.private).div_ceil(UNIT_BYTES);
         let missing = wanted
-            .min(self.account.memory.units)
+            .min(self.account.memory().units)
             .saturating_sub(self.units());
         u32::try_from(missing).expect("the pool has fewer units")
     }

@@ -5,29 +5,29 @@
 
 use std::sync::Arc;
 
+use env::{Env, watch};
+use metadata::Image;
 use protocol::AllocateProducerIdsRequest;
 use tokio::sync::Mutex;
-use types::{BrokerId, ErrorCode, ProducerId};
+use types::{ErrorCode, ProducerId};
 
-use crate::quorum::ControllerHandle;
+use crate::forward::ControllerHandle;
 
 #[derive(Clone)]
-pub(crate) struct ProducerIds {
-    controller: ControllerHandle,
-    me: BrokerId,
-    broker_epoch: i64,
+pub(crate) struct ProducerIds<E: Env> {
+    controller: ControllerHandle<E>,
+    image: watch::Receiver<Arc<Image>>,
     // An async mutex, because the holder waits for the controller. The others wait for the new
     // block.
     block: Arc<Mutex<std::ops::Range<i64>>>,
 }
 
-impl ProducerIds {
+impl<E: Env> ProducerIds<E> {
     /// It gets the first block when the first id is needed.
-    pub fn new(controller: ControllerHandle, me: BrokerId, broker_epoch: i64) -> ProducerIds {
+    pub fn new(controller: ControllerHandle<E>, image: watch::Receiver<Arc<Image>>) -> Self {
         ProducerIds {
             controller,
-            me,
-            broker_epoch,
+            image,
             block: Arc::new(Mutex::new(0..0)),
         }
     }
@@ -39,7 +39,11 @@ impl ProducerIds {
     pub async fn next(&self) -> Result<ProducerId, ErrorCode> {
         let mut block = self.block.lock().await;
         if block.is_empty() {
-            *block = self.allocate().await?;
+            *block = self.allocate().await.map_err(|error| match error {
+                ErrorCode::KAFKA_STORAGE_ERROR => error,
+                // All clients try again after this error. Kafka uses it, too.
+                _ => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            })?;
         }
         block
             .next()
@@ -49,9 +53,12 @@ impl ProducerIds {
 
     /// Gets a block from the controller.
     async fn allocate(&self) -> Result<std::ops::Range<i64>, ErrorCode> {
+        let image = self.image.borrow().clone();
         let request = AllocateProducerIdsRequest {
-            broker_id: self.me.0,
-            broker_epoch: self.broker_epoch,
+            broker_id: image.node_id().0,
+            broker_epoch: image
+                .broker(image.node_id())
+                .map_or(-1, |broker| broker.epoch),
         };
         let response = self.controller.ask(request).await?;
         match ErrorCode(response.error_code) {

@@ -2,7 +2,11 @@
 //!
 //! The shards are told first. So when a handler sees a new partition and sends a request for it,
 //! the shard already knows the partition.
+//!
+//! A broker uses only images with the registration of its own process. In an older image it would lead
+//! in the epochs of the process before it, and would not know all topics that it has logs of.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use env::Disk;
@@ -11,24 +15,50 @@ use group::GroupCoordinator;
 use metadata::names::OFFSETS_TOPIC;
 use metadata::{Delta, Image, ReplicaChange, TopicImage};
 use tokio::sync::{mpsc, oneshot};
-use types::TopicPartition;
+use types::{NextOffset, TopicPartition, Uuid, mutant};
 
 use crate::context::shard_of;
 use crate::shard::{Asked, Install, ShardMessage};
+use crate::strays;
 
 pub(crate) struct Publisher<D: Disk> {
     pub shards: Vec<mpsc::Sender<ShardMessage<D>>>,
     pub image: watch::Sender<Arc<Image>>,
+    /// Gets every image.
+    pub applied: watch::Sender<Arc<Image>>,
+    /// `None` on a node that is only a controller.
+    pub incarnation_id: Option<Uuid>,
+    pub log_dir: PathBuf,
 }
 
 impl<D: Disk> Publisher<D> {
     /// Publishes `new` to this node.
-    pub async fn publish(&self, new: Image) {
-        let delta = Delta::between(&self.image.borrow().clone(), &new);
+    pub async fn publish(&self, disk: &D, new: Image) {
+        let new = Arc::new(new);
+        let registered = new
+            .broker(new.node_id())
+            .map(|broker| broker.incarnation_id);
+        let is_first = self.image.borrow().position().0 == NextOffset(0);
+        if self.incarnation_id.is_none() {
+            self.image.send_replace(new.clone());
+        } else if registered == self.incarnation_id || mutant!("OTT-b") {
+            if is_first {
+                strays::sweep(disk, &self.log_dir, &new).await;
+            }
+            self.tell_shards(&new).await;
+            self.image.send_replace(new.clone());
+        } else if is_first && mutant!("OTT-h") {
+            strays::sweep(disk, &self.log_dir, &new).await;
+        }
+        self.applied.send_replace(new);
+    }
+
+    async fn tell_shards(&self, new: &Image) {
+        let delta = Delta::between(&self.image.borrow().clone(), new);
         for change in delta.replicas_of(new.node_id()) {
             match change {
                 ReplicaChange::Remove(it)
-                    if types::mutant!("OTT-a") && new.topic_by_id(it.topic_id).is_some() => {}
+                    if mutant!("OTT-a") && new.topic_by_id(it.topic_id).is_some() => {}
                 ReplicaChange::Remove(partition) => {
                     self.tell(&partition, ShardMessage::Delete(partition)).await;
                 }
@@ -54,7 +84,6 @@ impl<D: Disk> Publisher<D> {
         if let Some(offsets) = new.topic(OFFSETS_TOPIC) {
             self.forget_offsets(offsets, &delta.deleted).await;
         }
-        self.image.send_replace(Arc::new(new));
     }
 
     /// Deletes the committed offsets of deleted topics.

@@ -55,6 +55,10 @@ reasons! {
     SlowReader = "slow_reader",
     /// No request for `connections.max.idle.ms`.
     Idle = "idle",
+    /// The node was not admitted to its cluster yet.
+    Starting = "starting",
+    /// `max.connections`, on a listener that must stay open for other nodes.
+    Connections = "connections",
     /// `max.connections.per.ip`.
     ConnectionsPerIp = "connections_per_ip",
     /// A produce request with acks=0 failed. Closing the connection is the only way to tell its client.

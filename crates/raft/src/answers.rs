@@ -126,6 +126,10 @@ impl QuorumReplica {
             out.push(Effect::PersistElection(self.election));
             self.set_election_timer(now, out);
         }
+        let own_end = (self.last_epoch(), self.log_end);
+        if !granted && (candidate_end, candidate) < (own_end, self.config.me) {
+            self.break_tie(now, is_pre_vote, out);
+        }
         Outcome::Vote { granted }
     }
 

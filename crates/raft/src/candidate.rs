@@ -165,10 +165,34 @@ impl QuorumReplica {
             && *leader == gone
         {
             *has_heard = false;
-            // The other followers notice this at about the same time, so wait a little. If the
-            // leader is still there, the pre-vote fails and nothing happens.
-            let rest = self.random_ms(self.config.election_timeout_ms / 20);
-            self.set_timer(Timer::Election, now, rest, out);
+            if std::mem::replace(&mut self.suspects_leader, true) {
+                return;
+            }
+            // All followers notice this at about the same time. They take turns, so that they do not
+            // split the vote. If the leader is still there, the pre-vote fails and nothing happens.
+            let is_before_me = |voter: &ReplicaKey| voter.id != gone && *voter < self.config.me;
+            let place = match self.may_lead() {
+                true => self.voters.latest().iter().filter(is_before_me).count() as i64,
+                false => 0,
+            };
+            let turn_ms = self.config.election_timeout_ms / 20;
+            self.set_timer(Timer::Election, now, turn_ms / 4 + place * turn_ms, out);
         }
+    }
+
+    /// This replica has refused its vote to a worse candidate. If both wait for each other's vote,
+    /// the better one tries again soon.
+    pub(crate) fn break_tie(&mut self, now: Mono, is_pre_vote: bool, out: &mut Vec<Effect>) {
+        let part = match &self.role {
+            Role::Prospective { ballot, .. } if !ballot.refused.is_empty() => 20,
+            Role::Candidate(_) if !is_pre_vote => 5,
+            _ => return,
+        };
+        self.set_timer(
+            Timer::Election,
+            now,
+            self.config.election_timeout_ms / part,
+            out,
+        );
     }
 }

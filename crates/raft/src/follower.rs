@@ -222,6 +222,8 @@ impl QuorumReplica {
             return self.fetch(out);
         }
         self.fence = Fence(self.fence.0 + 1);
+        self.asked = None;
+        self.is_founding = false;
         self.snapshot = snapshot;
         self.epochs = partition::EpochCache::default();
         self.voters = crate::voters::VoterHistory::new(voters, []);

@@ -10,7 +10,7 @@ use crate::message::{
     ChangeRefusal, Effect, Outcome, Refusal, Rejection, Request, SnapshotId, Timer,
 };
 use crate::quorum::QuorumReplica;
-use crate::voters::{ReplicaKey, VoterChange};
+use crate::voters::{ReplicaKey, VoterChange, VoterSet};
 
 /// A fetch that waits for new records or a higher high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,15 +40,16 @@ impl QuorumReplica {
             changing: None,
         });
         self.epochs.assign(epoch, epoch_start.position());
+        self.record_founders(out);
         out.push(Effect::AppendLeaderChange {
-            base_offset: epoch_start.position(),
+            base_offset: self.log_end.position(),
             epoch,
             leader: self.config.me.id,
             voters: self.voters.latest().iter().collect(),
             granting,
             fence: self.fence,
         });
-        self.log_end = epoch_start.position().next();
+        self.log_end = self.log_end.position().next();
         if mutant!("REP-39") {
             let start = epoch_start.position();
             out.push(Effect::BecameLeader { epoch, start });
@@ -161,11 +162,18 @@ impl QuorumReplica {
         }
         let latest = self.voters.latest();
         let voters = (latest.changed(change)).ok_or(ChangeRefusal::DoesNotApply)?;
-        if voters.iter().next().is_none() {
+        if voters.is_empty() {
             return Err(ChangeRefusal::LastVoter);
         }
+        leadership.changing = Some((token, self.log_end.position().next()));
+        self.append_voters(voters, out);
+        self.request_sync(out);
+        self.wake_parked(out);
+        Ok(())
+    }
+
+    pub(crate) fn append_voters(&mut self, voters: VoterSet, out: &mut Vec<Effect>) {
         let base_offset = self.log_end.position();
-        leadership.changing = Some((token, base_offset.next()));
         out.push(Effect::AppendVoters {
             base_offset,
             epoch: self.election.leader_epoch,
@@ -174,9 +182,6 @@ impl QuorumReplica {
         });
         self.voters.note(base_offset, voters);
         self.log_end = base_offset.next();
-        self.request_sync(out);
-        self.wake_parked(out);
-        Ok(())
     }
 
     pub(crate) fn answer_fetch(
@@ -190,6 +195,9 @@ impl QuorumReplica {
         high_watermark: NextOffset,
         out: &mut Vec<Effect>,
     ) {
+        if from == NextOffset(0) {
+            self.meet_founder(now, replica, epoch, out);
+        }
         if let Some(refusal) = check_epoch(epoch, self.election.leader_epoch) {
             return self.answer_request(token, Outcome::Refused(refusal), out);
         }
@@ -330,12 +338,12 @@ impl QuorumReplica {
         if let Some((token, _)) = changed {
             let result = Ok(());
             out.push(Effect::VotersChanged { token, result });
-            if !self.is_voter() {
-                // This replica was removed from the voters, and the removal is committed now.
-                self.announce_resignation(out);
-                self.step_down(out);
-                self.wait_for_leader(now, out);
-            }
+        }
+        if !self.may_lead() {
+            // This replica was removed from the voters, and the removal is committed now.
+            self.announce_resignation(out);
+            self.step_down(out);
+            self.wait_for_leader(now, out);
         }
     }
 
@@ -362,7 +370,7 @@ impl QuorumReplica {
     /// A leader without contact to a majority must stop answering clients.
     pub(crate) fn check_quorum(&mut self, now: Mono, out: &mut Vec<Effect>) {
         let only_me = self.voters.latest().is_only(self.config.me);
-        if matches!(self.role, Role::Leader(_)) && !only_me {
+        if matches!(self.role, Role::Leader(_)) && !only_me && !mutant!("CON-37") {
             self.step_down(out);
             self.wait_for_leader(now, out);
         }

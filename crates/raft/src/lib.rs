@@ -19,6 +19,7 @@ mod answers;
 mod candidate;
 mod election;
 mod follower;
+mod founding;
 mod leader;
 mod message;
 mod quorum;

@@ -8,13 +8,15 @@ use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant};
 use crate::election::{ElectionState, Leadership, Role};
 use crate::leader::Parked;
 use crate::message::{Effect, Fence, Input, Recovered, Request, SnapshotId, Timer};
-use crate::voters::{ReplicaKey, VoterHistory, VoterSet};
+use crate::voters::{Endpoint, ReplicaKey, VoterHistory, VoterSet};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuorumConfig {
     pub me: ReplicaKey,
     /// The voters if neither the log nor the snapshot contains any.
     pub voters: VoterSet,
+    /// The nodes that found the cluster if there are no voters at all.
+    pub founders: BTreeMap<BrokerId, Vec<Endpoint>>,
     /// `controller.quorum.election.timeout.ms`: how long to wait for a leader. Up to the same time
     /// is added at random, so that two elections rarely start together.
     pub election_timeout_ms: i64,
@@ -34,6 +36,7 @@ impl QuorumConfig {
         QuorumConfig {
             me,
             voters,
+            founders: BTreeMap::new(),
             election_timeout_ms: 1_000,
             fetch_timeout_ms: 2_000,
             retry_backoff_ms: 20,
@@ -61,6 +64,11 @@ pub struct QuorumReplica {
     pub(crate) asked: Option<Request>,
     /// Fetches of others that wait for new records.
     pub(crate) parked: BTreeMap<ReplicaKey, Parked>,
+    pub(crate) founders_met: BTreeMap<BrokerId, ReplicaKey>,
+    /// Whether this replica has chosen the first voters, and no snapshot contains them.
+    pub(crate) is_founding: bool,
+    /// Whether the election timer was shortened because the leader seems to be gone.
+    pub(crate) suspects_leader: bool,
     /// Messages that wait until epoch and vote are durable.
     held_back: VecDeque<Effect>,
 }
@@ -83,6 +91,9 @@ impl QuorumReplica {
             high_watermark: recovered.snapshot.end,
             asked: None,
             parked: BTreeMap::new(),
+            founders_met: BTreeMap::new(),
+            is_founding: false,
+            suspects_leader: false,
             held_back: VecDeque::new(),
             config,
         };
@@ -146,8 +157,10 @@ impl QuorumReplica {
             out.push(Effect::PersistElection(self.election));
         }
         if self.voters.latest().is_only(self.config.me) {
-            self.campaign(now, out);
-        } else {
+            return self.campaign(now, out);
+        }
+        self.meet_founder(now, self.config.me, self.epoch(), out);
+        if self.role == Role::Unattached {
             self.wait_for_leader(now, out);
         }
     }
@@ -291,6 +304,7 @@ impl QuorumReplica {
             return;
         }
         self.snapshot = snapshot;
+        self.is_founding = false;
         self.epochs.truncate_from_start(snapshot.end.position());
         self.voters.truncate_from_start(snapshot.end);
     }
@@ -339,6 +353,7 @@ impl QuorumReplica {
     }
 
     pub(crate) fn set_follower_timer(&mut self, now: Mono, out: &mut Vec<Effect>) {
+        self.suspects_leader = false;
         // Vary the timeout, so that followers do not start elections at the same time.
         let jitter = self.random_ms(self.config.election_timeout_ms / 4);
         let timeout = self.config.fetch_timeout_ms + jitter;
@@ -385,6 +400,11 @@ impl QuorumReplica {
     pub(crate) fn may_lead(&self) -> bool {
         let committed = self.voters.as_of(self.high_watermark);
         self.is_voter() || committed.contains(self.config.me)
+    }
+
+    #[must_use]
+    pub fn fence(&self) -> Fence {
+        self.fence
     }
 
     /// The highest epoch seen.

@@ -46,6 +46,11 @@ impl VoterSet {
     }
 
     #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.voters.is_empty()
+    }
+
+    #[must_use]
     pub fn on_node(&self, id: BrokerId) -> Option<ReplicaKey> {
         self.iter().find(|voter| voter.id == id)
     }
@@ -75,7 +80,9 @@ impl VoterSet {
     /// Whether a majority of the voters is in `replicas`.
     #[must_use]
     pub fn is_majority(&self, replicas: &BTreeSet<ReplicaKey>) -> bool {
-        let votes = replicas.iter().filter(|replica| self.contains(**replica));
+        let votes = replicas
+            .iter()
+            .filter(|replica| self.contains(**replica) || mutant!("CON-15"));
         votes.count() >= self.majority()
     }
 

@@ -175,10 +175,11 @@ impl Failure {
                 _ => "HOST must be an address of this machine: `--listen HOST:PORT`",
             }
             .to_owned(),
+            StartError::Stopped(ref why) if !why.is_of_disk() => "`ottla cluster nodes` shows the nodes of a cluster".to_owned(),
             StartError::Controller(_) | StartError::Stopped(_) => {
                 "check that the disk has space; `ottla log verify DIR` shows which logs are damaged".to_owned()
             }
-            StartError::Registration(code) => format!("`ottla explain {}`", code.name()),
+            StartError::Settings(_) => "change the settings and start again".to_owned(),
         };
         Failure::of(what, error.into()).next(next)
     }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use env::Env;
 use protocol::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use protocol::{ApiVersionsRequest, ApiVersionsResponse, Str};
+use protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Str};
 use types::ErrorCode;
 
 use super::Call;
 use crate::answer::{Reply, Responder};
 use crate::context::Context;
-use crate::dispatch::SERVED;
+use crate::dispatch::{SERVED, is_offered};
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ApiVersionsRequest) -> Reply {
     if call.to.version >= 3 {
@@ -29,7 +29,11 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ApiVersionsReques
         tracing::debug!(connection = call.peer.id, software, "client software");
         call.peer.software = Some(software);
     }
-    call.to.now(&answer(call.context, call.to.version))
+    let mut response = answer(call.context, call.to.version);
+    response
+        .api_keys
+        .retain(|api| is_offered(&call.context.config, call.peer, ApiKey(api.api_key)));
+    call.to.now(&response)
 }
 
 /// The answer to a version that is too new: version 0, an error, and what is spoken, so that the client

@@ -7,17 +7,29 @@ use types::ErrorCode;
 
 use super::{Call, authorized_operations, operations};
 use crate::answer::Reply;
+use crate::quorum::voters;
 
 /// The endpoint types of the request.
 const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
+pub(crate) const CONTROLLERS: i8 = 2;
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeClusterRequest) -> Reply {
-    if request.endpoint_type != BROKERS {
+    let (config, listener) = (&call.context.config, call.listener());
+    // To clients, a listener that serves both is that of a broker.
+    let is_for_controllers =
+        config.serves_quorum(listener) && (call.peer.is_node || !config.serves_clients(listener));
+    if request.endpoint_type == CONTROLLERS && is_for_controllers {
+        return call.to.now(&controllers(&call, &request));
+    }
+    if request.endpoint_type != BROKERS || !config.serves_clients(listener) {
         let (error, message) = match request.endpoint_type {
             CONTROLLERS => (
                 ErrorCode::MISMATCHED_ENDPOINT_TYPE,
                 "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER".to_string(),
+            ),
+            BROKERS => (
+                ErrorCode::MISMATCHED_ENDPOINT_TYPE,
+                "The request was sent to an endpoint of type CONTROLLER, but we wanted an endpoint of type BROKER".to_string(),
             ),
             other => (
                 ErrorCode::UNSUPPORTED_ENDPOINT_TYPE,
@@ -52,4 +64,32 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeClusterRe
         ..Default::default()
     };
     call.to.now(&response)
+}
+
+fn controllers<E: Env>(
+    call: &Call<'_, E>,
+    request: &DescribeClusterRequest,
+) -> DescribeClusterResponse {
+    let quorum = &call.context.controller.quorum;
+    let status = quorum.status.borrow();
+    let voters = status.voters.iter().filter_map(|voter| {
+        let (host, port) = voters::address(&status.voters, voter.id)?;
+        Some(DescribeClusterBroker {
+            broker_id: voter.id.0,
+            host: host.into(),
+            port: port.into(),
+            ..Default::default()
+        })
+    });
+    DescribeClusterResponse {
+        endpoint_type: CONTROLLERS,
+        cluster_id: Str::from(quorum.cluster_id.as_str()),
+        controller_id: status.leader.as_ref().map_or(-1, |leader| leader.id.0),
+        brokers: voters.collect(),
+        cluster_authorized_operations: authorized_operations(
+            request.include_cluster_authorized_operations,
+            operations::CLUSTER,
+        ),
+        ..Default::default()
+    }
 }

@@ -35,6 +35,15 @@ use crate::shard::{FetchAnswer, Isolation, Reader, ShardMessage, read_error};
 const IDLE_MS: i64 = 5_000;
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest) -> Reply {
+    let (config, listener) = (&call.context.config, call.listener());
+    let is_of_quorum = request.replica_state.replica_id >= 0
+        && request
+            .topics
+            .iter()
+            .any(|it| it.topic_id == Uuid::METADATA_TOPIC);
+    if config.serves_quorum(listener) && (is_of_quorum || !config.serves_clients(listener)) {
+        return super::quorum::replica(call, request).await;
+    }
     let version = call.to.version;
     let uses_topic_ids = version >= 13;
     let arrived = call.context.env.clock().mono();

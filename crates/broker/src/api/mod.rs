@@ -17,6 +17,7 @@ pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_producers;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
+pub(crate) mod envelope;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
 pub(crate) mod group_membership;
@@ -33,6 +34,7 @@ pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
+pub(crate) mod quorum;
 mod repeats;
 pub(crate) mod sasl;
 pub(crate) mod topics;
@@ -46,6 +48,7 @@ use protocol::Str;
 use types::LeaderEpoch;
 
 use crate::answer::Responder;
+use crate::config::ListenerConfig;
 use crate::connection::Peer;
 use crate::context::Context;
 use crate::memory::Held;
@@ -66,6 +69,11 @@ impl<E: Env> Call<'_, E> {
     /// Reserves memory for an answer of about `bytes`, for requests whose answer may be much larger than themselves.
     pub async fn reserve_answer(&mut self, bytes: usize) {
         self.held.grow(self.held.bytes() + bytes).await;
+    }
+
+    /// The listener that the request came through.
+    pub fn listener(&self) -> &ListenerConfig {
+        &self.context.config.listeners[self.peer.listener]
     }
 
     /// The host and port that this client is to connect to: what is advertised, or the address it used.

@@ -20,8 +20,10 @@ use super::{End, Peer, Pending, len};
 use crate::answer::{Outcome, Reply};
 use crate::context::Context;
 use crate::dispatch;
+use crate::link::CLIENT_ID;
 use crate::memory::{Account, Grown, Held, OVER_LIMIT_MS_MAX, PRIVATE_BYTES};
 use crate::rejections::{Closing, Reason};
+use crate::wait::within;
 
 /// Size of the read buffer. Requests up to this size are copied out of it; larger ones are read into their own buffer.
 const AHEAD_BYTES: usize = 16 * 1024;
@@ -33,6 +35,8 @@ const QUIET_BYTES: usize = 64;
 const HEAD_BYTES: usize = 14;
 /// How long the head may take after its first byte.
 const HEAD_MS: i64 = 5_000;
+/// How long a connection beyond the limits has to show that it comes from a node.
+const NODE_MS: i64 = 250;
 /// How often the speed of a request is checked.
 const INTERVAL_MS: i64 = 10_000;
 const BYTES_PER_SECOND_MIN: usize = 10 * 1024;
@@ -80,6 +84,7 @@ pub(super) async fn read_loop<E: Env>(
     mut peer: Peer,
     account: Arc<Account>,
     replies: mpsc::Sender<Box<Pending>>,
+    must_be_node: bool,
 ) -> End {
     let limits = &context.config.limits;
     let requests = Budget::new(limits.queued_request_bytes_max / CONNECTION_PART);
@@ -89,6 +94,28 @@ pub(super) async fn read_loop<E: Env>(
         reader,
         ahead: BytesMut::new(),
     };
+    if context
+        .config
+        .serves_nodes(&context.config.listeners[peer.listener])
+    {
+        let is_node = Box::pin(frames.is_from_node(&context));
+        let is_node = match must_be_node {
+            true => Box::pin(within(&context.env, NODE_MS, is_node)).await,
+            false => Some(is_node.await),
+        };
+        match is_node {
+            Some(Err(end)) => return end,
+            Some(Ok(true)) => {
+                peer.is_node = true;
+                account.use_pool(&context.node_memory);
+            }
+            _ if must_be_node => {
+                let why = "too many connections (max.connections, max.connections.per.ip)";
+                return End::Closed(Closing::new(Reason::Connections, why));
+            }
+            _ => {}
+        }
+    }
     loop {
         let size = match frames.size(&context).await {
             Ok(size) => size,
@@ -165,6 +192,18 @@ impl<E: Env> Frames<E> {
         let key = i16::from_be_bytes([self.ahead[4], self.ahead[5]]);
         let limit = dispatch::frame_bytes_max(key, general);
         within(limit).ok_or_else(|| End::Closed(refused_size(size, limit, &self.ahead[..4])))
+    }
+
+    /// Whether the next request has the client id of nodes.
+    async fn is_from_node(&mut self, context: &Context<E>) -> Result<bool, End> {
+        let end = HEAD_BYTES + CLIENT_ID.len();
+        if 4 + self.size(context).await? < end
+            || usize::from((&self.ahead[HEAD_BYTES - 2..]).get_u16()) != CLIENT_ID.len()
+        {
+            return Ok(false);
+        }
+        self.fill(end, self.clock.mono().after_ms(HEAD_MS)).await?;
+        Ok(&self.ahead[HEAD_BYTES..end] == CLIENT_ID.as_bytes())
     }
 
     /// Waits for the first byte of a request.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use env::{Clock, Env, Spawner, Task, race, watch};
+use env::{Clock, Either, Env, Spawner, Task, race, watch};
 use group::GroupConfig;
 use metadata::Image;
 use storage::Logs;
@@ -59,8 +59,9 @@ impl<E: Env> Shards<E> {
         Shards { queues, tasks }
     }
 
-    /// Closes all logs, and stops the shards at `deadline` at the latest.
-    pub async fn stop<C: Clock>(self, clock: &C, deadline: Mono) {
+    /// Closes all logs, and stops the shards at `deadline` at the latest. Returns whether all
+    /// records are durable.
+    pub async fn stop<C: Clock>(self, clock: &C, deadline: Mono) -> bool {
         let mut closed = Vec::with_capacity(self.queues.len());
         for queue in &self.queues {
             let (reply, done) = oneshot::channel();
@@ -68,15 +69,18 @@ impl<E: Env> Shards<E> {
             closed.push(done);
         }
         let all_closed = async {
+            let mut is_clean = true;
             for done in closed {
                 // If the channel was dropped, the shard has ended.
-                let _ = done.await;
+                is_clean &= done.await.is_ok();
             }
+            is_clean
         };
-        race(all_closed, clock.sleep_until(deadline)).await;
+        let closed = race(all_closed, clock.sleep_until(deadline)).await;
         for task in self.tasks {
             task.abort();
         }
+        closed == Either::First(true)
     }
 }
 

@@ -1,57 +1,19 @@
-//! Runs the controller on the metadata log, and sends it requests.
+//! Runs the controller on the metadata log.
 
-use controller::{Controller, Request, Response};
+use controller::{Controller, Response};
 use env::Env;
+use raft::Input;
 use rand_core::Rng;
-use state_machine::{Host, Kind, Proposal, Refused, Standing, Unavailable};
-use tokio::sync::{mpsc, oneshot};
+use state_machine::{Host, Proposal, Refused, Standing, Unavailable};
 use types::{ErrorCode, LogPosition, NextOffset, Offset};
 
+use super::handle::Reply;
 use super::log::MetadataLog;
-use super::replay::read;
+use super::replay::{READ_BYTES, read};
 use super::{Job, Quorum};
 
-/// The highest number of requests that wait for the controller.
-const QUEUE: usize = 256;
-
-pub(super) type Reply = oneshot::Sender<Result<Response, ErrorCode>>;
-
-pub(crate) struct Question {
-    pub(super) request: Request,
-    pub(super) reply: Reply,
-}
-
-#[derive(Clone)]
-pub(crate) struct ControllerHandle {
-    queue: mpsc::Sender<Question>,
-}
-
-impl ControllerHandle {
-    /// A handle, and the receiver of its requests.
-    pub fn new() -> (ControllerHandle, mpsc::Receiver<Question>) {
-        let (queue, questions) = mpsc::channel(QUEUE);
-        (ControllerHandle { queue }, questions)
-    }
-
-    /// Sends a request. Returns when the decision is committed and published to this node.
-    ///
-    /// # Errors
-    /// `NOT_CONTROLLER` if there is no controller, `KAFKA_STORAGE_ERROR` if its disk is full.
-    pub async fn ask<R>(&self, request: R) -> Result<R::Answer, ErrorCode>
-    where
-        R: Kind<Response> + Into<Request>,
-    {
-        let (reply, response) = oneshot::channel();
-        let request = request.into();
-        let sent = self.queue.send(Question { request, reply }).await;
-        sent.map_err(|_| ErrorCode::NOT_CONTROLLER)?;
-        let response = response.await.map_err(|_| ErrorCode::NOT_CONTROLLER)??;
-        Ok(R::unwrap(response).expect("a request is answered with its own kind"))
-    }
-}
-
 impl<E: Env> Host<Controller> for Quorum<E> {
-    type Waiter = Reply;
+    type Waiter = Reply<Response>;
 
     fn standing(&self) -> Standing {
         let (applied, _) = self.replay.image.position();
@@ -71,26 +33,44 @@ impl<E: Env> Host<Controller> for Quorum<E> {
         self.random.fill_bytes(&mut seed);
         let image = self.replay.image.clone();
         let (end, _) = image.position();
-        (Controller::new(image, seed), end.position())
+        let voters = self
+            .log
+            .as_ref()
+            .map_or(1, |log| log.replica.voters().latest().iter().count());
+        (
+            Controller::new(image, seed).with_voters(voters),
+            end.position(),
+        )
     }
 
     fn read(&mut self, load: u64, from: Offset) {
-        if let Some(log) = &self.log {
-            let read = read(&log.driver.log, from, log.replica.log_end());
+        if let Some(log) = self.log.as_mut().and_then(|log| log.store.log()) {
+            let read = read(log, from, log.log_end_offset(), READ_BYTES);
             self.jobs.push(Box::pin(async move {
-                let batches = read.await;
+                let batches = read.await.map_err(|error| error.to_string());
                 Job::Replay { load, batches }
             }));
         }
     }
 
     fn append(&mut self, proposal: Proposal) -> Result<NextOffset, Refused> {
-        let now = self.now();
-        let log = self.log.as_mut().ok_or(Refused)?;
-        log.propose(now, &proposal)
+        if proposal.at != self.standing().position {
+            return Err(Refused);
+        }
+        let input = Input::Propose {
+            token: 0,
+            records: proposal.records,
+            epoch: proposal.at.leader_epoch,
+        };
+        self.step_with(input, &proposal.batch);
+        let Standing {
+            leads, position, ..
+        } = self.standing();
+        let is_appended = leads && position.log_end > proposal.at.log_end;
+        is_appended.then_some(position.log_end).ok_or(Refused)
     }
 
-    fn answer(&mut self, waiter: Reply, answer: Result<Response, Unavailable>) {
+    fn answer(&mut self, waiter: Self::Waiter, answer: Result<Response, Unavailable>) {
         // The caller may have gone.
         let _ = waiter.send(answer.map_err(|_| ErrorCode::NOT_CONTROLLER));
     }

@@ -5,64 +5,95 @@
 //!  handlers --> controller (if this node leads) --> log --> image --> shards and handlers
 //! ```
 //!
-//! * `log`: the Raft replica and its log
+//! * `open`, `identity`: what the node finds on its disk
+//! * `log`, `store`: the Raft replica and its files
+//! * `network`, `serve`, `transfer`, `wire`: requests to and from other replicas
 //! * `replay`: applies committed records to the image and publishes it to the node
 //! * `snapshot`: writes snapshots, so that old segments can be deleted
 //! * `controller`: decides requests. It answers when the records are committed, applied and
 //!   published, so a client that created a topic can use it at once.
 //!
-//! None of them waits for the disk. If the disk is full, appends can be rolled back. They were not
+//! None of them waits for the disk or the network. If the disk is full, appends can be rolled back. They were not
 //! acknowledged. The log is opened again, and changes are refused until there is space.
 
-mod controller;
+mod handle;
+
+mod identity;
+mod open;
+mod recover;
+
 mod log;
+mod state_file;
+mod store;
+
+mod network;
+mod serve;
+mod transfer;
+pub(crate) mod voters;
+pub(crate) mod wire;
+
+mod checkpoint;
+mod controller;
 mod replay;
 mod snapshot;
-mod state_file;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ::controller::Controller;
+use ::controller::{Controller, Response};
 use bytes::Bytes;
-use env::{Clock, Either3, Env, OpenMode, Seen, race3};
+use env::{Clock, Either, Either3, Env, race, race3};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use metadata::Image;
-use partition::{EpochCache, Fence};
-use raft::{ElectionState, Input, ReplicaKey, SnapshotId};
+use partition::EpochCache;
+use raft::{ElectionState, Endpoint, Input, ReplicaKey};
 use rand_chacha::ChaCha8Rng;
 use state_machine::{Runtime, Unreadable};
-use storage::error::StorageError;
+use storage::Logs;
+use storage::error::{ReadError, StorageError};
 use storage::log::Log;
-use storage::recovery::Recovered;
-use storage::{LogConfig, LogIdentity, Logs};
-use tokio::sync::{Notify, mpsc};
-use types::{ClusterId, ErrorCode, NextOffset, Now, PartitionIndex, TopicPartition, Uuid};
+use tokio::sync::Notify;
+use types::{
+    BrokerId, ErrorCode, Mono, NextOffset, Now, PartitionIndex, TopicPartition, Uuid, mutant,
+};
 
-use self::controller::Reply;
-use self::log::{End, MetadataLog};
+use self::checkpoint::Snapshot;
+use self::handle::{Mailbox, Message, Question, Reply};
+use self::log::MetadataLog;
+use self::network::{Call, Failure, Network};
+use self::open::Opened;
+use self::replay::Replay;
+use self::snapshot::Snapshots;
+use self::state_file::StateFile;
+use self::transfer::Download;
+use self::wire::Answered;
+use crate::config::BrokerConfig;
 use crate::log_driver::{Done, RETRY_MS, next_job};
+use crate::peers::Peers;
 use crate::publish::Publisher;
-use replay::Replay;
-use snapshot::Snapshots;
-use state_file::StateFile;
+use crate::wait::{pause, within};
 
-pub(crate) use self::controller::{ControllerHandle, Question};
+pub(crate) use self::handle::{Leader, QuorumHandle, Status};
+pub(crate) use self::identity::Identity;
+pub(crate) use self::open::Found;
+pub use self::recover::{QuorumRecovery, recover_quorum};
+pub(crate) use self::transfer::{PIECE_BYTES_MAX, read_piece};
 
 pub(crate) const METADATA_PARTITION: TopicPartition = TopicPartition {
     topic_id: Uuid::METADATA_TOPIC,
     partition: PartitionIndex(0),
 };
 
-/// Segments are deleted as a whole, when snapshots contain their records.
-const SEGMENT_BYTES: u32 = 32 << 20;
+/// How long a leader that stops tries to tell the other voters.
+const RESIGN_MS: i64 = 200;
 
 /// How many requests to accept before the next disk operation starts. They share one write and one
 /// sync.
 const QUESTIONS_PER_TURN: usize = 64;
 
-/// Why the task failed. The node stops, too.
+/// Why a node cannot be part of its cluster any longer.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
     /// The metadata log could not be opened or closed.
@@ -74,21 +105,39 @@ pub enum QuorumError {
     /// The disk failed.
     #[error("the metadata log cannot be written any more: {0}")]
     Failed(String),
+    #[error(
+        "another running node has the id {0}: give this node another node.id, or stop the other one"
+    )]
+    IdTaken(BrokerId),
+    #[error("node {0} was removed from the cluster: start it again if it is to return")]
+    Removed(BrokerId),
+    #[error("the controller refused to register this node: {0}")]
+    Registration(ErrorCode),
+    #[error(
+        "this node belongs to cluster {ours}, but the controller at {address} does not: check the address, cluster.id and the log directory"
+    )]
+    OtherCluster { address: String, ours: String },
+}
+
+impl QuorumError {
+    /// Whether the cause is in this node's files.
+    #[must_use]
+    pub fn is_of_disk(&self) -> bool {
+        matches!(self, Self::Storage(_) | Self::Record(_) | Self::Failed(_))
+    }
 }
 
 /// The input for the task.
 pub(crate) struct QuorumParts<E: Env> {
-    pub env: E,
-    pub me: ReplicaKey,
-    /// All logs of the node, including the metadata log.
+    pub peers: Peers<E>,
+    /// Where this node serves the quorum, if others can reach it.
+    pub endpoint: Option<Endpoint>,
     pub logs: Logs<E::Disk>,
-    pub log: Log<E::Disk>,
-    /// The start offset of each leader epoch.
-    pub epochs: EpochCache,
+    pub found: Found<E>,
     /// The image of an empty log.
-    pub image: Image,
+    pub empty: Image,
     pub publisher: Publisher<E::Disk>,
-    pub questions: mpsc::Receiver<Question>,
+    pub mailbox: Mailbox,
     /// For topic ids.
     pub random: ChaCha8Rng,
     /// Notified when the disk is full.
@@ -97,181 +146,284 @@ pub(crate) struct QuorumParts<E: Env> {
 
 /// A finished operation.
 enum Job<E: Env> {
-    /// A disk operation of the log.
+    /// A write or a sync of the log.
     Log(Done<E>),
+    Cut(Result<Box<(Log<E::Disk>, EpochCache)>, StorageError>),
     /// The log was opened again.
-    Opened(Result<Box<(Log<E::Disk>, EpochCache)>, StorageError>),
+    Opened(Result<Box<Opened<E>>, StorageError>),
     /// `quorum-state` was written.
     Stored(ElectionState, Result<(), StorageError>),
     /// Committed records for the image.
-    Committed(Result<Bytes, String>),
+    Committed {
+        generation: u64,
+        batches: Result<Bytes, ReadError>,
+    },
     /// Records for the controller.
     Replay {
         load: u64,
         batches: Result<Bytes, String>,
     },
+    /// Records for another replica.
+    Served {
+        generation: u64,
+        to: Reply<Answered>,
+        answered: Result<Answered, ReadError>,
+    },
     /// The image is published up to this offset.
     Published(NextOffset),
     /// A snapshot was written or deleted.
-    Snapshot(Result<Option<SnapshotId>, StorageError>),
+    Snapshot(Result<Option<Snapshot>, StorageError>),
+    Called(Call, Result<Answered, Failure>),
+    /// A piece of the leader's snapshot, and whether it is the last.
+    Piece(Result<(Download, bool), String>),
+    Downloaded(Result<Box<(Snapshot, Image)>, String>),
 }
+
+type Jobs<E> = Vec<BoxFuture<'static, Job<E>>>;
 
 /// The metadata log and its users, except the controller.
 struct Quorum<E: Env> {
     env: E,
     me: ReplicaKey,
+    founders: BTreeMap<BrokerId, Vec<Endpoint>>,
+    settings: Arc<metadata::BrokerConfig>,
+    empty: Image,
     logs: Logs<E::Disk>,
     /// `None` while it is being opened again.
     log: Option<MetadataLog<E>>,
-    /// How often the log was opened.
-    fence: Fence,
+    must_reopen: bool,
+    /// Grows when records leave the end of the log. Reads from before are ignored.
+    generation: u64,
     state_file: StateFile<E::Disk>,
     /// The content of the file. While `is_storing`, it is being written.
     stored: ElectionState,
     is_storing: bool,
+    network: Network<E>,
+    is_downloading: bool,
     replay: Replay<E>,
     snapshots: Snapshots,
     random: ChaCha8Rng,
     ran_out: Arc<Notify>,
     /// Operations to start at the end of this turn.
-    jobs: Vec<BoxFuture<'static, Job<E>>>,
+    jobs: Jobs<E>,
+    /// Requests to other nodes. A stop does not wait for them.
+    calls: FuturesUnordered<BoxFuture<'static, Job<E>>>,
 }
 
 pub(crate) struct QuorumTask<E: Env> {
     quorum: Quorum<E>,
-    controller: Runtime<Controller, Reply>,
-    questions: mpsc::Receiver<Question>,
+    controller: Runtime<Controller, Reply<Response>>,
+    mailbox: Mailbox,
     jobs: FuturesUnordered<BoxFuture<'static, Job<E>>>,
 }
 
 impl<E: Env> QuorumTask<E> {
-    /// This node is not the leader yet.
-    pub async fn new(parts: QuorumParts<E>) -> Result<QuorumTask<E>, QuorumError> {
-        let path = parts.log.dir().join("quorum-state");
-        let state_file = StateFile::new(parts.env.disk().clone(), path);
-        let (snapshots, image) = Snapshots::find(&parts.env, &parts.log, parts.image).await?;
+    pub fn new(config: &BrokerConfig, parts: QuorumParts<E>) -> QuorumTask<E> {
+        let (env, found) = (parts.peers.env.clone(), parts.found);
+        let bootstrap = [
+            &config.cluster.bootstrap_servers[..],
+            &found.identity.voters,
+        ]
+        .concat();
         let mut quorum = Quorum {
-            stored: state_file.load().await?,
-            replay: Replay::new(image, parts.publisher, parts.logs.path().to_path_buf()),
-            snapshots,
-            env: parts.env,
-            me: parts.me,
+            me: found.identity.key,
+            founders: found.founders(config, parts.endpoint.as_ref()),
+            settings: parts.empty.broker_config().clone(),
+            empty: parts.empty,
+            state_file: StateFile::new(env.disk().clone(), parts.logs.path()),
             logs: parts.logs,
             log: None,
-            fence: Fence(0),
-            state_file,
+            must_reopen: false,
+            generation: 0,
+            stored: found.election,
             is_storing: false,
+            network: Network::new(
+                parts.peers,
+                parts.endpoint,
+                config.cluster.voters.clone(),
+                bootstrap,
+            ),
+            is_downloading: false,
+            replay: Replay::new(found.image, parts.publisher),
+            snapshots: found.snapshots,
             random: parts.random,
             ran_out: parts.ran_out,
             jobs: Vec::new(),
+            calls: FuturesUnordered::new(),
+            env,
         };
-        quorum.begin(parts.log, parts.epochs);
-        Ok(QuorumTask {
+        quorum.begin(found.opened);
+        QuorumTask {
             quorum,
             controller: Runtime::new("controller".into()),
-            questions: parts.questions,
+            mailbox: parts.mailbox,
             jobs: FuturesUnordered::new(),
-        })
+        }
     }
 
-    /// Runs until all handles are dropped or the disk fails. Then closes the log.
+    /// Runs until it is told to stop, all handles are dropped, or the disk fails.
     pub async fn run(mut self) -> Result<(), QuorumError> {
+        let clock = self.quorum.env.clock().clone();
         loop {
             let now = self.quorum.now();
+            self.quorum.tick(now.mono);
             self.controller.tick(now, &mut self.quorum);
-            self.quorum.start()?;
+            let deadline = self
+                .quorum
+                .start()?
+                .into_iter()
+                .chain(self.controller.deadline())
+                .min();
             self.jobs.extend(self.quorum.jobs.drain(..));
-            let of_log = self.quorum.log.as_ref().and_then(MetadataLog::deadline);
-            // Without a log nothing can be done about a snapshot that is due.
-            let has_log = self.quorum.log.is_some();
-            let of_snapshots = self.quorum.snapshots.deadline().filter(|_| has_log);
-            let deadlines = [of_log, of_snapshots, self.controller.deadline()];
-            let deadline = deadlines.into_iter().flatten().min();
-            let clock = self.quorum.env.clock().clone();
+            self.publish_status();
             let sleep = async {
                 match deadline {
                     Some(at) => clock.sleep_until(at).await,
                     None => std::future::pending().await,
                 }
             };
-            match race3(next_job(&mut self.jobs), self.questions.recv(), sleep).await {
-                Either3::First(job) => self.finish(job)?,
-                Either3::Second(Some(question)) => self.ask(question),
-                Either3::Second(None) => break,
-                Either3::Third(()) => {
-                    let now = self.quorum.now();
-                    if let Some(log) = &mut self.quorum.log {
-                        log.tick(now);
+            let job = race(next_job(&mut self.jobs), next_job(&mut self.quorum.calls));
+            let mail = race(self.mailbox.messages.recv(), self.mailbox.questions.recv());
+            match race3(job, mail, sleep).await {
+                Either3::First(Either::First(job) | Either::Second(job)) => self.finish(job)?,
+                Either3::Second(Either::First(message)) => match message {
+                    Some(Message::Raft(asked, reply)) => self.quorum.serve(asked, reply),
+                    Some(Message::Describe(reply)) => drop(reply.send(self.quorum.describe())),
+                    Some(Message::ChangeVoters(change, reply)) => {
+                        self.quorum.change_voters(change, reply)
                     }
-                }
+                    Some(Message::SnapshotDamaged) => self.quorum.snapshots.hurry(),
+                    Some(Message::Stop) | None => break,
+                },
+                Either3::Second(Either::Second(Some(question))) => self.ask_all(question),
+                Either3::Second(Either::Second(None)) => break,
+                Either3::Third(()) => {}
             }
             while let Some(Some(job)) = self.jobs.next().now_or_never() {
                 self.finish(job)?;
-            }
-            for _ in 0..QUESTIONS_PER_TURN {
-                let Ok(question) = self.questions.try_recv() else {
-                    break;
-                };
-                self.ask(question);
             }
         }
         self.stop().await
     }
 
-    fn ask(&mut self, Question { request, reply }: Question) {
+    fn ask_all(&mut self, first: Question) {
         let now = self.quorum.now();
-        let has_room = |log: &MetadataLog<E>| log.has_room();
-        if self.quorum.log.as_ref().is_some_and(has_room) {
-            self.controller.ask(now, request, reply, &mut self.quorum);
-        } else {
-            // The caller may have gone.
-            let _ = reply.send(Err(ErrorCode::KAFKA_STORAGE_ERROR));
+        let more = std::iter::from_fn(|| self.mailbox.questions.try_recv().ok());
+        for (request, reply) in std::iter::once(first).chain(more).take(QUESTIONS_PER_TURN) {
+            let is_full = |log: &MetadataLog<E>| log.replica.is_leader() && !log.store.has_room();
+            if self.quorum.log.as_ref().is_none_or(is_full) {
+                // The caller may have gone.
+                let _ = reply.send(Err(ErrorCode::KAFKA_STORAGE_ERROR));
+            } else {
+                self.controller.ask(now, request, reply, &mut self.quorum);
+            }
         }
+    }
+
+    fn publish_status(&self) {
+        let old = self.mailbox.status.borrow();
+        let is_active = self.controller.core().is_some();
+        let (leader, voters) = match &self.quorum.log {
+            Some(MetadataLog { replica, .. }) => {
+                let id = Some(replica.leader_id()).filter(|id| *id != BrokerId::NONE);
+                let leader = |id| Leader {
+                    id,
+                    epoch: replica.epoch(),
+                    address: self.quorum.address_of(id),
+                };
+                (id.map(leader), replica.voters().latest())
+            }
+            None => (old.leader.clone(), &old.voters),
+        };
+        if (&leader, is_active, voters) == (&old.leader, old.is_active, &old.voters) {
+            return;
+        }
+        if is_active && !old.is_active && !voters.is_only(self.quorum.me) {
+            tracing::info!(
+                epoch = self.quorum.stored.leader_epoch.0,
+                "this node is the active controller"
+            );
+        }
+        let voters = voters.clone();
+        drop(old);
+        self.mailbox.status.send_replace(Status {
+            leader,
+            is_active,
+            voters,
+        });
     }
 
     fn finish(&mut self, job: Job<E>) -> Result<(), QuorumError> {
         let (now, quorum) = (self.quorum.now(), &mut self.quorum);
         match job {
-            Job::Log(done) => {
+            Job::Log(done) => quorum.written(done),
+            Job::Cut(Ok(cut)) => {
                 if let Some(log) = &mut quorum.log {
-                    log.finish(now, &quorum.ran_out, done);
+                    log.store.opened(cut.0, cut.1);
+                }
+                quorum.apply_changes();
+            }
+            Job::Opened(Ok(opened)) => quorum.begin(*opened),
+            Job::Cut(Err(error)) | Job::Opened(Err(error)) => {
+                if !error.is_full() && !error.is_starved() {
+                    return Err(error.into());
+                }
+                quorum.ran_out.notify_one();
+                quorum.drop_log();
+            }
+            Job::Stored(state, result) => quorum.stored(state, result)?,
+            Job::Committed { generation, .. } if generation != quorum.generation => {
+                quorum.replay.is_reading = false
+            }
+            Job::Committed { batches, .. } => {
+                let bytes = batches.as_ref().map_or(0, Bytes::len);
+                quorum.replay.is_reading = false;
+                let last = replay::apply(&mut quorum.replay.image, batches)?;
+                quorum.snapshots.applied(now.mono, bytes, &last);
+                if quorum.env.buggify("quorum: early snapshot") {
+                    quorum.snapshots.hurry();
                 }
             }
-            Job::Opened(Ok(opened)) => {
-                let (log, epochs) = *opened;
-                quorum.begin(log, epochs);
-            }
-            Job::Opened(Err(error)) if error.is_full() || error.is_starved() => quorum.reopen(),
-            Job::Opened(Err(error)) => return Err(error.into()),
-            Job::Stored(state, result) => quorum.stored(now, state, result)?,
-            Job::Committed(batches) => {
-                let bytes = batches.as_ref().map_or(0, Bytes::len);
-                let last = quorum.replay.apply(batches)?;
-                quorum.snapshots.applied(now.mono, bytes, &last);
-            }
+            Job::Served { generation, .. } if generation != quorum.generation => {}
+            Job::Served { to, answered, .. } => match answered {
+                Ok(answered) => drop(to.send(Ok(answered))),
+                // The image has these records, so the other replica can get a snapshot instead.
+                Err(_) if self.controller.core().is_some() => quorum.snapshots.hurry(),
+                Err(error @ ReadError::Faulty { .. }) => quorum.fail(error.to_string()),
+                Err(_) => {}
+            },
             Job::Snapshot(result) => {
                 quorum.snapshots.finish(now.mono, result);
-                if let Some(log) = &mut quorum.log {
-                    log.step(now, Input::SnapshotMade(quorum.snapshots.newest()), None);
-                }
+                quorum.step(Input::SnapshotMade(quorum.snapshots.newest.id));
             }
             Job::Replay { load, batches } => self.controller.replay(now, load, batches, quorum),
             Job::Published(end) => quorum.replay.published(end),
+            Job::Called(call, result) => quorum.called(call, result)?,
+            Job::Piece(Ok((download, is_last))) => quorum.piece_arrived(download, is_last),
+            Job::Downloaded(Ok(found)) => quorum.install(found.0, found.1),
+            Job::Piece(Err(reason)) | Job::Downloaded(Err(reason)) => {
+                quorum.download_failed(&reason)
+            }
         }
         Ok(())
     }
 
-    /// Waits for running operations and closes the log.
+    /// Resigns, waits for the disk, and closes the log.
     async fn stop(mut self) -> Result<(), QuorumError> {
-        let now = self.quorum.now();
-        if let Some(log) = &mut self.quorum.log {
-            log.step(now, Input::Resign, None);
+        self.mailbox.messages.close();
+        self.mailbox.questions.close();
+        self.quorum.step(Input::Resign);
+        let env = self.quorum.env.clone();
+        while self.quorum.network.is_resigning()
+            && let Some(job) = within(&env, RESIGN_MS, next_job(&mut self.quorum.calls)).await
+        {
+            self.finish(job)?;
         }
         while let Some(job) = self.jobs.next().await {
             self.finish(job)?;
         }
         match self.quorum.log {
-            Some(log) => Ok(log.close().await?),
+            Some(log) => Ok(log.store.close().await?),
             None => Ok(()),
         }
     }
@@ -286,53 +438,72 @@ impl<E: Env> Quorum<E> {
         }
     }
 
-    /// A log was opened. Starts the Raft replica.
-    fn begin(&mut self, log: Log<E::Disk>, epochs: EpochCache) {
-        self.fence = Fence(self.fence.0 + 1);
-        let mut log = MetadataLog::new(
-            &self.env,
-            self.me,
-            self.stored,
-            self.snapshots.newest(),
-            (log, epochs),
-            self.fence,
-        );
-        log.step(self.now(), Input::Start, None);
-        self.log = Some(log);
+    /// The disk was full. The log is opened again after a pause.
+    fn drop_log(&mut self) {
+        (self.log, self.must_reopen) = (None, true);
+        self.generation += 1;
     }
 
-    /// The disk was full. Opens the log again after a pause.
     fn reopen(&mut self) {
-        self.log = None;
         let (env, logs) = (self.env.clone(), self.logs.clone());
-        let cluster_id = self.replay.image.cluster_id();
+        let (cluster_id, snapshot) = (self.empty.cluster_id(), self.snapshots.newest.clone());
         self.jobs.push(Box::pin(async move {
-            let clock = env.clock();
-            clock.sleep_until(clock.mono().after_ms(RETRY_MS)).await;
-            let opened = open(&env, &logs, cluster_id).await;
-            Job::Opened(opened.map(|(log, found)| Box::new((log, found.state.epochs))))
+            pause(&env, RETRY_MS).await;
+            Job::Opened(
+                open::reopen(&env, &logs, cluster_id, snapshot)
+                    .await
+                    .map(Box::new),
+            )
         }));
     }
 
-    /// Starts the operations that are needed.
-    fn start(&mut self) -> Result<(), QuorumError> {
-        match self.log.as_ref().and_then(MetadataLog::end) {
-            Some(End::NoRoom) => self.reopen(),
-            Some(End::Failed(reason)) => return Err(QuorumError::Failed(reason)),
-            None => {}
+    /// Starts the operations that are needed. Returns when the next turn is due.
+    fn start(&mut self) -> Result<Option<Mono>, QuorumError> {
+        if let Some(log) = &self.log
+            && let Some(reason) = &log.failure
+        {
+            match &log.store.driver {
+                Some(driver) if driver.is_to_be_reopened() && !mutant!("STO-40/b") => {
+                    self.drop_log()
+                }
+                Some(driver) if !driver.is_busy() => {
+                    return Err(QuorumError::Failed(reason.clone()));
+                }
+                _ => return Ok(None),
+            }
+        }
+        // The next replica takes `stored` for durable.
+        if !self.is_storing && std::mem::take(&mut self.must_reopen) {
+            self.reopen();
         }
         let Some(log) = &mut self.log else {
-            return Ok(());
+            return Ok(None);
         };
-        let high_watermark = log.replica.high_watermark();
-        (self.replay).start(&self.env, &log.driver.log, high_watermark, &mut self.jobs);
-        let (image, jobs) = (&self.replay.image, &mut self.jobs);
-        (self.snapshots).start(&self.env, &mut log.driver.log, image, jobs);
-        log.start(jobs);
-        if let Some(state) = log.to_store.take_if(|_| !self.is_storing) {
-            self.store(state, 0);
+        let (env, jobs, replica) = (&self.env, &mut self.jobs, &log.replica);
+        let mut next_snapshot = None;
+        if let Some(files) = log.store.log() {
+            self.replay
+                .start(env, files, replica.high_watermark(), self.generation, jobs);
+            let image = &self.replay.image;
+            if image.position().0 <= replica.high_watermark() {
+                self.snapshots
+                    .start(env, files, image, replica.voters(), jobs);
+                next_snapshot = self.snapshots.deadline();
+            }
         }
-        Ok(())
+        log.store.start(env, &self.logs, jobs);
+        let deadline = log.deadline().into_iter().chain(next_snapshot).min();
+        if let Some(state) = log.to_store.take_if(|_| !self.is_storing) {
+            self.store(
+                state,
+                if self.env.buggify("quorum: store the vote late") {
+                    100
+                } else {
+                    0
+                },
+            );
+        }
+        Ok(deadline)
     }
 
     /// Writes `state` to `quorum-state`.
@@ -340,26 +511,20 @@ impl<E: Env> Quorum<E> {
         (self.is_storing, self.stored) = (true, state);
         let (env, file) = (self.env.clone(), self.state_file.clone());
         self.jobs.push(Box::pin(async move {
-            if after_ms > 0 {
-                let clock = env.clock();
-                clock.sleep_until(clock.mono().after_ms(after_ms)).await;
-            }
+            pause(&env, after_ms).await;
             Job::Stored(state, file.store(state).await)
         }));
     }
 
     fn stored(
         &mut self,
-        now: Now,
         state: ElectionState,
         result: Result<(), StorageError>,
     ) -> Result<(), QuorumError> {
         match result {
             Ok(()) => {
                 self.is_storing = false;
-                if let Some(log) = &mut self.log {
-                    log.step(now, Input::ElectionPersisted(state), None);
-                }
+                self.step(Input::ElectionPersisted(state));
             }
             Err(error) if error.is_full() || error.is_starved() => {
                 self.ran_out.notify_one();
@@ -369,32 +534,4 @@ impl<E: Env> Quorum<E> {
         }
         Ok(())
     }
-}
-
-/// Opens or creates the metadata log.
-pub(crate) async fn open<E: Env>(
-    env: &E,
-    logs: &Logs<E::Disk>,
-    cluster_id: ClusterId,
-) -> Result<(Log<E::Disk>, Recovered), StorageError> {
-    let identity = LogIdentity {
-        cluster_id: Some(cluster_id.digest()),
-        topic_id: Uuid::METADATA_TOPIC,
-        topic: metadata::names::METADATA_TOPIC.to_string(),
-        partition: PartitionIndex(0),
-    };
-    let config = LogConfig {
-        segment_bytes: SEGMENT_BYTES,
-        mode: OpenMode::Buffered,
-        retention_ms: -1,
-        ..LogConfig::default()
-    };
-    let (log, found) = logs.open(identity, config, env.clock().wall()).await?;
-    env.observe(Seen::LogOpened {
-        partition: METADATA_PARTITION,
-        log_start: found.log_start,
-        log_end: found.log_end,
-        clean: found.clean,
-    });
-    Ok((log, found))
 }

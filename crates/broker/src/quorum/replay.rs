@@ -3,35 +3,33 @@
 //! All records are read from the log, even if this node wrote them. So leaders and followers do the
 //! same.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use controller::Record;
-use env::{Disk, Env};
-use futures_util::future::BoxFuture;
+use env::{Disk, Env, Seen};
 use metadata::Image;
 use records::BatchHeader;
 use state_machine::{Unreadable, for_each_record};
+use storage::error::ReadError;
 use storage::log::Log;
 use types::{NextOffset, Offset};
 
-use super::{Job, QuorumError};
+use super::{Job, Jobs, METADATA_PARTITION, QuorumError};
 use crate::publish::Publisher;
-use crate::strays;
 
-const READ_BYTES: usize = 1 << 20;
+pub(super) const READ_BYTES: usize = 1 << 20;
 
 /// Reads whole batches from `from` up to `end`.
 pub(super) fn read<D: Disk>(
     log: &Log<D>,
     from: Offset,
     end: NextOffset,
-) -> impl Future<Output = Result<Bytes, String>> + Send + use<D> {
-    let plan = log.read(from, end, READ_BYTES, true);
+    bytes_max: usize,
+) -> impl Future<Output = Result<Bytes, ReadError>> + Send + use<D> {
+    let plan = log.read(from, end, bytes_max, true);
     async move {
-        let plan = plan.map_err(|error| error.to_string())?;
-        let read = plan.run().await.map_err(|error| error.to_string())?;
+        let read = plan?.run().await?;
         Ok(protocol::Records::from_chunks(read.chunks).into_bytes())
     }
 }
@@ -42,24 +40,20 @@ pub(super) struct Replay<E: Env> {
     /// The published image contains all records below this offset.
     pub published: NextOffset,
     publisher: Arc<Publisher<E::Disk>>,
-    /// Before the first image is published, directories of deleted topics in this directory are
-    /// renamed, because a new topic could use the same name.
-    strays: Option<PathBuf>,
     /// The image is published when it reaches this offset.
     goal: NextOffset,
-    is_reading: bool,
+    pub is_reading: bool,
     is_publishing: bool,
 }
 
 impl<E: Env> Replay<E> {
     /// Nothing is published yet.
-    pub fn new(image: Image, publisher: Publisher<E::Disk>, log_dir: PathBuf) -> Replay<E> {
+    pub fn new(image: Image, publisher: Publisher<E::Disk>) -> Replay<E> {
         let (published, _) = image.position();
         Replay {
             image,
             published,
             publisher: Arc::new(publisher),
-            strays: Some(log_dir),
             goal: published,
             is_reading: false,
             is_publishing: false,
@@ -72,52 +66,53 @@ impl<E: Env> Replay<E> {
         env: &E,
         log: &Log<E::Disk>,
         high_watermark: NextOffset,
-        jobs: &mut Vec<BoxFuture<'static, Job<E>>>,
+        generation: u64,
+        jobs: &mut Jobs<E>,
     ) {
         let (end, _) = self.image.position();
         if !self.is_publishing && end == self.goal && self.published < end {
             self.is_publishing = true;
             let (publisher, image) = (self.publisher.clone(), self.image.clone());
-            let (strays, disk) = (self.strays.take(), env.disk().clone());
+            let env = env.clone();
             jobs.push(Box::pin(async move {
-                if let Some(log_dir) = strays {
-                    strays::sweep(&disk, &log_dir, &image).await;
+                if env.buggify("quorum: publish late") {
+                    crate::wait::pause(&env, 50).await;
                 }
-                publisher.publish(image).await;
+                publisher.publish(env.disk(), image).await;
                 Job::Published(end)
             }));
         }
-        if !self.is_reading && end == self.goal {
-            // A replica that was just opened may have a lower high watermark than the image.
-            self.goal = high_watermark.max(end);
+        if !self.is_reading && end == self.goal && end < high_watermark {
+            self.goal = high_watermark;
+            env.observe(Seen::HighWatermark {
+                partition: METADATA_PARTITION,
+                high_watermark,
+            });
         }
-        if !self.is_reading && end < self.goal {
+        // A replica that was just opened may have a lower high watermark than the goal.
+        if !self.is_reading && end < self.goal && self.goal <= high_watermark {
             self.is_reading = true;
-            let read = read(log, end.position(), self.goal);
-            jobs.push(Box::pin(async move { Job::Committed(read.await) }));
+            let bytes_max = if env.buggify("quorum: apply one batch") {
+                1
+            } else {
+                READ_BYTES
+            };
+            let read = read(log, end.position(), self.goal, bytes_max);
+            jobs.push(Box::pin(async move {
+                Job::Committed {
+                    generation,
+                    batches: read.await,
+                }
+            }));
         }
     }
 
-    /// Applies records. Returns the header of the last batch.
-    ///
-    /// # Errors
-    /// A record cannot be read, or this version does not know it.
-    pub fn apply(&mut self, batches: Result<Bytes, String>) -> Result<BatchHeader, QuorumError> {
-        self.is_reading = false;
-        let (end, _) = self.image.position();
-        let here = |reason| Unreadable {
-            offset: end.position(),
-            reason,
-        };
-        let image = &mut self.image;
-        let apply = |record: Record| {
-            let applied = image.apply(record.metadata());
-            applied.map_err(|error| error.to_string())
-        };
-        let last = for_each_record(batches.map_err(here)?, end.position(), apply)?;
-        let last = last.ok_or_else(|| here("nothing can be read here".into()))?;
-        self.image.advance(last.next_offset(), last.leader_epoch);
-        Ok(last)
+    /// Goes on with the image of a snapshot, if that is newer.
+    pub fn skip_to(&mut self, image: Image) {
+        if image.position() > self.image.position() && !types::mutant!("CON-31") {
+            self.goal = image.position().0;
+            self.image = image;
+        }
     }
 
     /// The image up to `end` is published.
@@ -125,4 +120,28 @@ impl<E: Env> Replay<E> {
         self.is_publishing = false;
         self.published = end;
     }
+}
+
+/// Applies records. Returns the header of the last batch.
+///
+/// # Errors
+/// A record cannot be read, or this version does not know it.
+pub(super) fn apply(
+    image: &mut Image,
+    batches: Result<Bytes, ReadError>,
+) -> Result<BatchHeader, QuorumError> {
+    let (end, _) = image.position();
+    let here = |reason| Unreadable {
+        offset: end.position(),
+        reason,
+    };
+    let batches = batches.map_err(|error| here(error.to_string()))?;
+    let apply = |record: Record| {
+        let applied = image.apply(record.metadata());
+        applied.map_err(|error| error.to_string())
+    };
+    let last = for_each_record(batches, end.position(), apply)?;
+    let last = last.ok_or_else(|| here("nothing can be read here".into()))?;
+    image.advance(last.next_offset(), last.leader_epoch);
+    Ok(last)
 }

@@ -4,7 +4,7 @@
 //! and durable before the node acts on it. If it cannot be read, that is an error, not a missing
 //! vote.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use env::Disk;
@@ -20,7 +20,8 @@ pub(super) struct StateFile<D> {
 }
 
 impl<D: Disk> StateFile<D> {
-    pub fn new(disk: D, path: PathBuf) -> StateFile<D> {
+    pub fn new(disk: D, log_dir: &Path) -> StateFile<D> {
+        let path = super::open::directory(log_dir).join("quorum-state");
         StateFile { disk, path }
     }
 

@@ -149,7 +149,7 @@ impl<E: Env> Poll<E> {
                 }
             }
         }
-        let bytes_max = match self.context.memory.is_short() {
+        let bytes_max = match self.held.account().memory().is_short() {
             true => self.bytes_max.min(BYTES_MAX_WHEN_SHORT),
             false => self.bytes_max,
         };

@@ -1,0 +1,68 @@
+//! Envelope (key 58): the request of a client that another node has forwarded. It is never forwarded
+//! again.
+
+use env::Env;
+use protocol::{EnvelopeRequest, EnvelopeResponse, Reader, Request, decode_request_header};
+use types::ErrorCode;
+
+use super::Call;
+use super::quorum::WithError;
+use crate::answer::{Outcome, Reply, Responder};
+use crate::dispatch::{decode, frame_bytes_max};
+use crate::forward::ToController;
+use crate::forward::envelope::without_size;
+
+pub(crate) async fn handle<E: Env>(call: Call<'_, E>, envelope: EnvelopeRequest) -> Reply {
+    let mut body = Reader::new(envelope.request_data);
+    if let Ok(header) = decode_request_header(&mut body)
+        && body.remaining() <= frame_bytes_max(header.api_key.0, usize::MAX)
+    {
+        let inner = Responder {
+            key: header.api_key,
+            version: header.api_version,
+            correlation_id: header.correlation_id,
+        };
+        macro_rules! open {
+            ($($request:ident)*) => {$(
+                if inner.key == protocol::$request::KEY {
+                    return open::<E, protocol::$request>(call, inner, &body).await;
+                }
+            )*};
+        }
+        open! {
+            CreateTopicsRequest DeleteTopicsRequest CreatePartitionsRequest AlterConfigsRequest
+            IncrementalAlterConfigsRequest UpdateFeaturesRequest ElectLeadersRequest
+            AlterPartitionReassignmentsRequest ListPartitionReassignmentsRequest UnregisterBrokerRequest
+            DescribeQuorumRequest AddRaftVoterRequest RemoveRaftVoterRequest
+        }
+    }
+    call.to
+        .now(&EnvelopeResponse::with_error(ErrorCode::INVALID_REQUEST))
+}
+
+async fn open<E: Env, R: ToController>(
+    mut call: Call<'_, E>,
+    inner: Responder,
+    body: &Reader,
+) -> Reply {
+    let outer = std::mem::replace(&mut call.to, inner);
+    let request: R = match decode(&mut call, body).await {
+        Ok(request) => request,
+        Err(refused) => return refused,
+    };
+    let quorum = call.context.controller.quorum.clone();
+    outer.later(async move {
+        match request
+            .ask_here(&quorum)
+            .await
+            .map(|response| inner.frame(&response))
+        {
+            Ok(Outcome::Frame(frame)) => EnvelopeResponse {
+                response_data: Some(without_size(&frame)),
+                error_code: 0,
+            },
+            Ok(_) => EnvelopeResponse::with_error(ErrorCode::UNKNOWN_SERVER_ERROR),
+            Err(error) => EnvelopeResponse::with_error(error),
+        }
+    })
+}

@@ -1,0 +1,70 @@
+//! Puts the request of a client into an Envelope (key 58), and takes the answer out.
+
+use bytes::Bytes;
+use protocol::frame::{SIZE_BYTES, decode_request_header, decode_response, encode_request};
+use protocol::{
+    DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse, Message, Reader, Request, Str, Writer,
+};
+use types::ErrorCode;
+
+use crate::quorum::wire::check;
+
+/// Returns the envelope, and the version of the request in it. That is the latest one that loses
+/// nothing, because later versions lack some fields of earlier ones.
+pub(super) fn wrap<R: Request>(request: &R) -> Option<(EnvelopeRequest, i16)> {
+    let (request_data, version) = (R::VERSIONS.0..=R::VERSIONS.1).rev().find_map(|version| {
+        let data = without_size(&encode_request(0, None, request, version).ok()?);
+        let mut reader = Reader::new(data.clone());
+        decode_request_header(&mut reader).ok()?;
+        (R::decode(&mut reader, version).ok()? == *request).then_some((data, version))
+    })?;
+    let envelope = EnvelopeRequest {
+        request_data,
+        request_principal: Some(anonymous()),
+        client_host_address: Bytes::from_static(&[0; 4]),
+    };
+    Some((envelope, version))
+}
+
+pub(super) fn unwrap<R: Request>(
+    envelope: EnvelopeResponse,
+    version: i16,
+) -> Result<R::Response, ErrorCode> {
+    check(envelope.error_code)?;
+    let decoded = decode_response::<R>(envelope.response_data.unwrap_or_default(), version);
+    decoded
+        .map(|(_, response)| response)
+        .map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)
+}
+
+pub(crate) fn without_size(frame: &[Bytes]) -> Bytes {
+    Bytes::from(frame.concat()).slice(SIZE_BYTES..)
+}
+
+/// The principal of every client, because listeners do not authenticate.
+fn anonymous() -> Bytes {
+    let principal = DefaultPrincipalData {
+        type_: Str::from_static("User"),
+        name: Str::from_static("ANONYMOUS"),
+        token_authenticated: false,
+    };
+    let mut writer = Writer::with_capacity(32);
+    writer.i16(0);
+    principal
+        .encode(&mut writer, 0)
+        .expect("both names are short");
+    writer.finish().concat().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::DeleteTopicsRequest;
+
+    #[test]
+    fn a_field_of_an_old_version_is_not_lost() {
+        let mut request = DeleteTopicsRequest::default();
+        assert_eq!(super::wrap(&request).unwrap().1, 6);
+        request.topic_names.push("orders".into());
+        assert_eq!(super::wrap(&request).unwrap().1, 5);
+    }
+}

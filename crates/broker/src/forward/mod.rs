@@ -1,0 +1,175 @@
+//! Sends requests to the active controller, on whichever node it runs.
+//!
+//! A request is repeated only if it certainly had no effect. Requests of clients travel in an
+//! Envelope (KIP-590).
+
+pub(crate) mod envelope;
+mod requests;
+mod voters;
+
+use std::sync::Arc;
+
+use env::{Clock, Either, Env, race, watch};
+use metadata::Image;
+use protocol::Request;
+use tokio::sync::Semaphore;
+use types::{BrokerId, ErrorCode};
+
+use crate::peers::{Address, CallError, Peers};
+use crate::quorum::{Leader, QuorumHandle, Status};
+use crate::wait::{pause, within};
+
+pub(crate) use self::voters::{describe_request, partition_of};
+
+/// How long a request waits for an active controller. An election takes less.
+const SEARCH_MS: i64 = 5_000;
+/// How long the controller may take for the request of a client, and this node to apply the result.
+const DECISION_MS: i64 = 5_000;
+const RETRY_MS_MIN: i64 = 5;
+const RETRY_MS_MAX: i64 = 200;
+/// Requests of clients that are forwarded at one time. Each takes a connection.
+const ENVELOPES_MAX: usize = 8;
+
+/// A request that the active controller answers.
+pub(crate) trait ToController:
+    Request<Response: Send + Sync> + Send + Sync + 'static
+{
+    const ROUTE: Route<Self::Response>;
+
+    /// Asks this node. The errors are those of [`QuorumHandle::decide`].
+    fn ask_here(
+        self,
+        quorum: &QuorumHandle,
+    ) -> impl Future<Output = Result<Self::Response, ErrorCode>> + Send;
+}
+
+pub(crate) enum Route<Response> {
+    /// A node's own request is sent as it is. The function returns the error code of its response.
+    Direct(fn(&Response) -> i16),
+    /// A client's request that only reads.
+    Read,
+    /// A client's request whose result this node must have applied before it answers.
+    Write,
+}
+
+#[derive(Clone)]
+pub(crate) struct ControllerHandle<E: Env> {
+    pub quorum: QuorumHandle,
+    me: BrokerId,
+    peers: Peers<E>,
+    image: watch::Receiver<Arc<Image>>,
+    envelopes: Arc<Semaphore>,
+}
+
+impl<E: Env> ControllerHandle<E> {
+    pub fn new(quorum: QuorumHandle, peers: Peers<E>, image: watch::Receiver<Arc<Image>>) -> Self {
+        let me = image.borrow().node_id();
+        let envelopes = if peers.env.buggify("forward: one at a time") {
+            1
+        } else {
+            ENVELOPES_MAX
+        };
+        ControllerHandle {
+            quorum,
+            me,
+            peers,
+            image,
+            envelopes: Arc::new(Semaphore::new(envelopes)),
+        }
+    }
+
+    /// Returns when the decision is committed.
+    ///
+    /// # Errors
+    /// `REQUEST_TIMED_OUT` if there is no controller or no answer; the request may have had its effect.
+    /// `KAFKA_STORAGE_ERROR` if the controller's disk is full.
+    pub async fn ask<R: ToController>(&self, request: R) -> Result<R::Response, ErrorCode> {
+        let env = &self.peers.env;
+        let deadline = env.clock().mono().after_ms(SEARCH_MS);
+        let (mut status, mut retry_ms) = (self.quorum.status.clone(), RETRY_MS_MIN);
+        while env.clock().mono() < deadline {
+            let leader = status.borrow_and_update().leader.clone();
+            let result = match leader {
+                Some(leader) if leader.id == self.me => {
+                    request.clone().ask_here(&self.quorum).await
+                }
+                Some(Leader {
+                    epoch,
+                    address: Some(address),
+                    ..
+                }) => {
+                    let is_replaced =
+                        |it: &Status| it.leader.as_ref().is_some_and(|it| it.epoch > epoch);
+                    match race(
+                        Box::pin(self.send(&address, &request)),
+                        status.wait_for(is_replaced),
+                    )
+                    .await
+                    {
+                        Either::First(Ok(response)) if matches!(R::ROUTE, Route::Write) => {
+                            within(env, DECISION_MS, Box::pin(self.catch_up())).await;
+                            Ok(response)
+                        }
+                        Either::First(result) => result,
+                        Either::Second(_) => break,
+                    }
+                }
+                _ => Err(ErrorCode::NOT_CONTROLLER),
+            };
+            if !matches!(result, Err(ErrorCode::NOT_CONTROLLER)) {
+                return result;
+            }
+            if let Some(Err(_)) = within(env, retry_ms, status.changed()).await {
+                break;
+            }
+            retry_ms = (retry_ms * 2).min(RETRY_MS_MAX);
+        }
+        Err(ErrorCode::REQUEST_TIMED_OUT)
+    }
+
+    async fn send<R: ToController>(
+        &self,
+        to: &Address,
+        request: &R,
+    ) -> Result<R::Response, ErrorCode> {
+        let failed = |error| match error {
+            CallError::NotSent(_) => ErrorCode::NOT_CONTROLLER,
+            CallError::Unanswered(_) => ErrorCode::REQUEST_TIMED_OUT,
+        };
+        if let Route::Direct(error_of) = R::ROUTE {
+            let response = self.peers.call(to, request, 0).await.map_err(failed)?;
+            return match ErrorCode(error_of(&response)) {
+                error @ (ErrorCode::NOT_CONTROLLER
+                | ErrorCode::REQUEST_TIMED_OUT
+                | ErrorCode::KAFKA_STORAGE_ERROR) => Err(error),
+                _ => Ok(response),
+            };
+        }
+        let turn = within(&self.peers.env, SEARCH_MS, self.envelopes.acquire()).await;
+        let _turn = turn.ok_or(ErrorCode::NOT_CONTROLLER)?;
+        let (envelope, version) = envelope::wrap(request).ok_or(ErrorCode::INVALID_REQUEST)?;
+        let response = self
+            .peers
+            .call(to, &envelope, DECISION_MS)
+            .await
+            .map_err(failed)?;
+        envelope::unwrap::<R>(response, version)
+    }
+
+    /// Waits until this node has applied everything that is committed now.
+    async fn catch_up(&self) {
+        loop {
+            let leader = self.quorum.status.borrow().leader.clone();
+            if let Some(address) = leader.and_then(|leader| leader.address)
+                && let Ok(response) = self.send(&address, &describe_request()).await
+                && let Some(quorum) = partition_of(&response)
+            {
+                let has_all = |image: &Arc<Image>| image.position().0.0 >= quorum.high_watermark;
+                // An error means that the node stops.
+                let _ = self.image.clone().wait_for(has_all).await;
+                return;
+            }
+            pause(&self.peers.env, RETRY_MS_MAX).await;
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! The life of a broker's process, as it tells the controller (KIP-631).
+//!
+//! ```text
+//! register --> apply the own registration --> open the logs --> unfenced --> controlled shutdown
+//! ```
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use env::{Clock, Env, race, watch};
+use metadata::Image;
+use protocol::broker_registration_request::{Feature, Listener};
+use protocol::{BrokerHeartbeatRequest, BrokerRegistrationRequest, Str};
+use types::{ErrorCode, Uuid, mutant};
+
+use super::clean_stop;
+use crate::context::Context;
+use crate::quorum::QuorumError;
+use crate::wait::{pause, within};
+
+const RETRY_MS: i64 = 100;
+/// A late registration of a dead process can replace that of this one. If it happens more often, a
+/// copy of this directory is in use.
+const REGISTRATIONS_MAX: usize = 4;
+/// After its leaders have moved, a broker still answers for so long, to tell clients the new ones.
+const LINGER_MS: i64 = 100;
+
+pub(crate) struct Lifecycle<E: Env> {
+    pub context: Arc<Context<E>>,
+    pub incarnation_id: Uuid,
+    pub log_dirs: Vec<Uuid>,
+    /// The newest image, even if it lacks this process.
+    pub applied: watch::Receiver<Arc<Image>>,
+    pub are_logs_open: watch::Receiver<bool>,
+}
+
+impl<E: Env> Lifecycle<E> {
+    /// Returns only if this process cannot be a member.
+    pub async fn run(mut self) -> Result<Infallible, QuorumError> {
+        let (me, mut request) = (self.context.config.node_id, self.registration().await);
+        for _ in 0..REGISTRATIONS_MAX {
+            let epoch = self.register(&request).await?;
+            request.previous_broker_epoch = -1;
+            self.send_heartbeats(epoch).await;
+            // The image tells why the epoch has ended.
+            let knows = |image: &Arc<Image>| match image.broker(me) {
+                Some(broker) => broker.epoch > epoch,
+                None => image.position().0.0 > epoch,
+            };
+            let _ = self.applied.wait_for(knows).await;
+            match self.applied.borrow().broker(me) {
+                None => return Err(QuorumError::Removed(me)),
+                Some(other) if other.log_dirs != self.log_dirs => break,
+                Some(_) => {}
+            }
+        }
+        Err(QuorumError::IdTaken(me))
+    }
+
+    async fn registration(&self) -> BrokerRegistrationRequest {
+        let Context {
+            env,
+            config,
+            bound_ports,
+            ..
+        } = &*self.context;
+        let mut listeners: Vec<_> = (config.listeners.iter().zip(bound_ports))
+            .filter(|(listener, _)| config.serves_clients(listener))
+            .filter_map(|(listener, port)| {
+                let (host, port) = config.advertised(listener, *port)?;
+                Some(Listener {
+                    name: Str::from(&listener.name),
+                    host: host.into(),
+                    port,
+                    security_protocol: 0,
+                })
+            })
+            .collect();
+        // The active controller watches the first one.
+        listeners.sort_by_key(|listener| *listener.name != *config.inter_broker_listener());
+        let features = metadata::features::SUPPORTED.iter().map(|feature| Feature {
+            name: Str::from(feature.name),
+            min_supported_version: feature.level_min,
+            max_supported_version: feature.level_max,
+        });
+        BrokerRegistrationRequest {
+            broker_id: config.node_id.0,
+            cluster_id: Str::from(self.context.image().cluster_id().as_str()),
+            incarnation_id: self.incarnation_id,
+            listeners,
+            features: features.collect(),
+            rack: config.rack.as_ref().map(Str::from),
+            log_dirs: self.log_dirs.clone(),
+            previous_broker_epoch: clean_stop::load(env.disk(), &config.log_dir)
+                .await
+                .unwrap_or(-1),
+            ..Default::default()
+        }
+    }
+
+    /// Returns the broker epoch. Waits for a controller, and for the end of an earlier session.
+    async fn register(&self, request: &BrokerRegistrationRequest) -> Result<i64, QuorumError> {
+        let Context {
+            env,
+            controller,
+            config,
+            ..
+        } = &*self.context;
+        let session_ms = self
+            .context
+            .image()
+            .broker_config()
+            .broker_session_timeout_ms;
+        // Each new controller gives the earlier process a new session.
+        let mut refused = None;
+        loop {
+            let asked_at = env.clock().mono();
+            if let Ok(response) = controller.ask(request.clone()).await {
+                match ErrorCode(response.error_code) {
+                    ErrorCode::NONE => return Ok(response.broker_epoch),
+                    ErrorCode::DUPLICATE_BROKER_REGISTRATION => {}
+                    error => return Err(QuorumError::Registration(error)),
+                }
+                let leader = controller.quorum.status.borrow().leader.clone();
+                refused.take_if(|(by, _)| *by != leader);
+                let (_, since) = refused.get_or_insert_with(|| {
+                    tracing::warn!("a process with another directory has this node.id: waiting for its session to end");
+                    (leader, env.clock().mono())
+                });
+                if asked_at > since.after_ms(session_ms * 3 / 2) || mutant!("OTT-o") {
+                    return Err(QuorumError::IdTaken(config.node_id));
+                }
+            }
+            pause(env, RETRY_MS).await;
+        }
+    }
+
+    /// Returns when the controller no longer accepts the epoch.
+    async fn send_heartbeats(&mut self, broker_epoch: i64) {
+        let Context {
+            env,
+            controller,
+            config,
+            ..
+        } = &*self.context;
+        let mut images = self.context.image.clone();
+        loop {
+            let image = images.borrow_and_update().clone();
+            let request = BrokerHeartbeatRequest {
+                broker_id: config.node_id.0,
+                broker_epoch,
+                current_metadata_offset: image.position().0.0 - 1,
+                // A single broker serves each partition as soon as its log is open.
+                want_fence: !*self.are_logs_open.borrow()
+                    && image.has_several_brokers()
+                    && !image.is_active(config.node_id),
+                ..Default::default()
+            };
+            let is_opening = request.want_fence;
+            let Ok(response) = controller.ask(request).await else {
+                pause(env, RETRY_MS).await;
+                continue;
+            };
+            if response.error_code == ErrorCode::STALE_BROKER_EPOCH.0 {
+                return;
+            }
+            // A fenced broker reports progress at once.
+            let is_news = |new: &Arc<Image>| {
+                new.position() != image.position() && !new.is_active(config.node_id)
+            };
+            let news = race(
+                images.wait_for(is_news),
+                self.are_logs_open
+                    .wait_for(|are_open| is_opening && *are_open),
+            );
+            within(
+                env,
+                image.broker_config().broker_heartbeat_interval_ms.max(1),
+                news,
+            )
+            .await;
+        }
+    }
+}
+
+/// Asks the controller to move the leaders away, and waits until this node knows the new ones.
+pub(crate) async fn shut_down<E: Env>(context: &Context<E>, broker_epoch: i64) {
+    let me = context.config.node_id;
+    let request = BrokerHeartbeatRequest {
+        broker_id: me.0,
+        broker_epoch,
+        want_shut_down: true,
+        ..Default::default()
+    };
+    let response = loop {
+        match context.controller.ask(request.clone()).await {
+            Ok(response) => break response,
+            Err(_) => pause(&context.env, RETRY_MS).await,
+        }
+    };
+    if response.should_shut_down {
+        let _ = context
+            .image
+            .clone()
+            .wait_for(|image| !image.is_active(me))
+            .await;
+        pause(&context.env, LINGER_MS).await;
+    }
+}

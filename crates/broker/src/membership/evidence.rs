@@ -1,0 +1,101 @@
+//! The active controller keeps an idle connection to each broker. If that ends and the broker's port
+//! refuses a new one, the process is gone, and the controller need not wait for its session to end.
+//!
+//! A broker with a wrong address refuses all the time, but sends heartbeats. So a controller reports a
+//! process only once, unless it has reached it since.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use controller::BrokerGone;
+use env::{Clock, Either3, Env, race, race3};
+use futures_util::FutureExt;
+use futures_util::stream::FuturesUnordered;
+use metadata::{BrokerRegistration, Image};
+use protocol::ApiVersionsRequest;
+
+use crate::context::Context;
+use crate::link::Link;
+use crate::log_driver::next_job;
+use crate::wait::pause;
+
+const RETRY_MS_MIN: i64 = 5;
+const RETRY_MS_MAX: i64 = 1_000;
+const GREETING_MS: i64 = 5_000;
+
+pub(crate) async fn watch_brokers<E: Env>(context: Arc<Context<E>>) {
+    let (mut status, mut images) = (
+        context.controller.quorum.status.clone(),
+        context.applied.clone(),
+    );
+    while status.wait_for(|status| status.is_active).await.is_ok() {
+        let (mut epochs, mut watches) = (BTreeMap::new(), FuturesUnordered::new());
+        while status.borrow_and_update().is_active {
+            let image = images.borrow_and_update().clone();
+            for broker in image
+                .brokers()
+                .filter(|broker| broker.id != image.node_id())
+            {
+                if epochs.insert(broker.id, broker.epoch) != Some(broker.epoch) {
+                    watches.push(watch_process(context.clone(), broker.clone()).boxed());
+                }
+            }
+            let event = race3(status.changed(), images.changed(), next_job(&mut watches)).await;
+            if matches!(event, Either3::First(Err(_)) | Either3::Second(Err(_))) {
+                return;
+            }
+        }
+    }
+}
+
+/// Returns when the registration has ended.
+async fn watch_process<E: Env>(context: Arc<Context<E>>, broker: Arc<BrokerRegistration>) {
+    let has_ended = |image: &Arc<Image>| {
+        image
+            .broker(broker.id)
+            .is_none_or(|it| it.epoch != broker.epoch)
+    };
+    race(
+        context.applied.clone().wait_for(has_ended),
+        probe(&context, &broker),
+    )
+    .await;
+}
+
+async fn probe<E: Env>(context: &Context<E>, broker: &BrokerRegistration) {
+    let Some(endpoint) = broker.endpoints.first() else {
+        return;
+    };
+    let (env, mut images) = (&context.env, context.applied.clone());
+    let (mut is_reported, mut retry_ms) = (false, RETRY_MS_MIN);
+    while images
+        .wait_for(|image| image.is_active(broker.id))
+        .await
+        .is_ok()
+    {
+        match Link::connect(env, &endpoint.host, endpoint.port).await {
+            Ok(mut link) => {
+                // The request shows the broker that this is a node, and not a client.
+                let deadline = env.clock().mono().after_ms(GREETING_MS);
+                if link
+                    .call(&ApiVersionsRequest::default(), 0, deadline)
+                    .await
+                    .is_ok()
+                {
+                    (is_reported, retry_ms) = (false, RETRY_MS_MIN);
+                    link.closed().await;
+                }
+            }
+            Err(error) if error.is_refused() && !is_reported => {
+                let gone = BrokerGone {
+                    broker: broker.id,
+                    epoch: broker.epoch,
+                };
+                is_reported = context.controller.quorum.decide(gone).await.is_ok();
+            }
+            Err(_) => {}
+        }
+        pause(env, retry_ms).await;
+        retry_ms = (retry_ms * 2).min(RETRY_MS_MAX);
+    }
+}

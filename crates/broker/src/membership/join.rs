@@ -1,0 +1,73 @@
+//! Learns the id of the cluster from a running node, before an empty directory is formatted.
+
+use env::Env;
+use protocol::DescribeClusterRequest;
+use storage::dir::LogDir;
+use storage::error::StorageError;
+use types::ClusterId;
+
+use crate::api::describe_cluster::CONTROLLERS;
+use crate::config::BrokerConfig;
+use crate::peers::{Address, Peers};
+use crate::wait::pause;
+
+const TIMEOUT_MS: i64 = 2_000;
+const RETRY_MS: i64 = 250;
+const ROUNDS_PER_WARNING: u64 = 40;
+
+/// The cluster that the directory must belong to. `None` if any will do. Waits until a node answers.
+pub(crate) async fn cluster_id<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+) -> Result<Option<ClusterId>, StorageError> {
+    if config.cluster_id.is_some()
+        || config.founds_alone()
+        || LogDir::cluster_of(env.disk(), &config.log_dir)
+            .await?
+            .is_some()
+    {
+        return Ok(config.cluster_id);
+    }
+    let (peers, mut round) = (Peers::new(env.clone(), TIMEOUT_MS), 0);
+    loop {
+        for address in config
+            .cluster
+            .bootstrap_servers
+            .iter()
+            .chain(config.cluster.voters.values())
+        {
+            match ask(&peers, address).await {
+                Ok(id) => return Ok(Some(id)),
+                Err(reason) if round % ROUNDS_PER_WARNING == 0 => {
+                    let (host, port) = address;
+                    tracing::warn!(
+                        host,
+                        port,
+                        reason,
+                        "waiting for a controller to tell the id of the cluster"
+                    );
+                }
+                Err(_) => {}
+            }
+        }
+        round += 1;
+        pause(env, RETRY_MS).await;
+    }
+}
+
+async fn ask<E: Env>(peers: &Peers<E>, address: &Address) -> Result<ClusterId, String> {
+    let request = DescribeClusterRequest {
+        endpoint_type: CONTROLLERS,
+        ..Default::default()
+    };
+    let response = peers
+        .call(address, &request, 0)
+        .await
+        .map_err(|error| error.to_string())?;
+    let id = response
+        .cluster_id
+        .parse()
+        .ok()
+        .filter(|_| response.error_code == 0);
+    id.ok_or_else(|| "this is not a controller listener".into())
+}

@@ -1,0 +1,201 @@
+//! A controller registers (KIP-919), becomes a voter if its settings say so, and tells the quorum its
+//! address (KIP-853).
+//!
+//! This happens once for each start. A voter that an operator removes stays an observer until then.
+
+use std::sync::Arc;
+
+use env::Env;
+use protocol::{
+    AddRaftVoterRequest, ControllerRegistrationRequest, RemoveRaftVoterRequest, Str,
+    UpdateRaftVoterRequest,
+};
+use protocol::{
+    add_raft_voter_request as add, controller_registration_request as registration,
+    update_raft_voter_request as update,
+};
+use raft::{Endpoint, ReplicaKey};
+use types::{ErrorCode, Uuid};
+
+use crate::context::Context;
+use crate::forward::{describe_request, partition_of};
+use crate::quorum::wire::check;
+use crate::quorum::{QuorumError, Status};
+use crate::wait::pause;
+
+const RETRY_MS: i64 = 200;
+/// A voter with this node's id that fetches in so many checks in a row is another running node.
+const SIGNS_OF_LIFE_MAX: usize = 4;
+
+pub(crate) struct Candidate<E: Env> {
+    pub context: Arc<Context<E>>,
+    pub me: ReplicaKey,
+    pub endpoint: Endpoint,
+    pub incarnation_id: Uuid,
+}
+
+impl<E: Env> Candidate<E> {
+    pub async fn run(self) -> Result<(), QuorumError> {
+        let context = &self.context;
+        // A broker that is ready has shown that the node id is its own.
+        let _ = context
+            .is_ready
+            .clone()
+            .wait_for(|is_ready| *is_ready)
+            .await;
+        let mut signs_of_life = 0;
+        while let Err(error) = self.take_seat().await {
+            signs_of_life = if error == ErrorCode::DUPLICATE_VOTER {
+                signs_of_life + 1
+            } else {
+                0
+            };
+            if signs_of_life == SIGNS_OF_LIFE_MAX {
+                return Err(QuorumError::IdTaken(self.me.id));
+            }
+            tracing::debug!(%error, "this node is not a voter yet");
+            pause(&context.env, RETRY_MS).await;
+        }
+        // The only controller knows its own features.
+        let has_company = |status: &Status| !status.voters.is_only(self.me);
+        let _ = context
+            .controller
+            .quorum
+            .status
+            .clone()
+            .wait_for(has_company)
+            .await;
+        loop {
+            match context.controller.ask(self.registration()).await {
+                Ok(response) => {
+                    return check(response.error_code).map_err(QuorumError::Registration);
+                }
+                Err(_) => pause(&context.env, RETRY_MS).await,
+            }
+        }
+    }
+
+    async fn take_seat(&self) -> Result<(), ErrorCode> {
+        let (controller, cluster) = (&self.context.controller, &self.context.config.cluster);
+        let voters = controller.quorum.status.borrow().voters.clone();
+        let (voter_id, voter_directory_id) = (self.me.id.0, self.me.directory_id);
+        let (name, host, port) = (
+            Str::from(&self.endpoint.listener),
+            Str::from(&self.endpoint.host),
+            self.endpoint.port,
+        );
+        let cluster_id = Some(Str::from(controller.quorum.cluster_id.as_str()));
+        match self.seat().await? {
+            Some((directory_id, _)) if directory_id == voter_directory_id => {
+                if voters.endpoints(self.me).first() == Some(&self.endpoint) {
+                    return Ok(());
+                }
+                let listeners = vec![update::Listener { name, host, port }];
+                let request = UpdateRaftVoterRequest {
+                    cluster_id,
+                    voter_id,
+                    voter_directory_id,
+                    listeners,
+                    ..Default::default()
+                };
+                return check(controller.ask(request).await?.error_code);
+            }
+            Some(old) => self.remove_predecessor(old).await?,
+            None if cluster.auto_join
+                || cluster.voters.contains_key(&self.me.id)
+                || self.context.config.founds_alone() => {}
+            None => return Ok(()),
+        }
+        let listeners = vec![add::Listener { name, host, port }];
+        let request = AddRaftVoterRequest {
+            cluster_id,
+            voter_id,
+            voter_directory_id,
+            listeners,
+            ..Default::default()
+        };
+        loop {
+            match controller
+                .ask(request.clone())
+                .await
+                .and_then(|response| check(response.error_code))
+            {
+                Ok(()) => break,
+                Err(error @ ErrorCode::DUPLICATE_VOTER) => return Err(error),
+                Err(_) => pause(&self.context.env, RETRY_MS).await,
+            }
+        }
+        tracing::info!("this node is a voter of the quorum now");
+        Ok(())
+    }
+
+    /// The directory of the voter with this node's id, and the time of its last fetch.
+    async fn seat(&self) -> Result<Option<(Uuid, i64)>, ErrorCode> {
+        let response = self.context.controller.ask(describe_request()).await?;
+        let quorum = partition_of(&response).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+        let voter = quorum
+            .current_voters
+            .iter()
+            .find(|it| it.replica_id == self.me.id.0);
+        Ok(voter.map(|it| (it.replica_directory_id, it.last_fetch_timestamp)))
+    }
+
+    /// Removes the voter that this node was before it lost its metadata log, if that stays silent.
+    async fn remove_predecessor(&self, old: (Uuid, i64)) -> Result<(), ErrorCode> {
+        let context = &self.context;
+        pause(
+            &context.env,
+            context
+                .image()
+                .broker_config()
+                .controller_quorum_fetch_timeout_ms,
+        )
+        .await;
+        if self.seat().await? != Some(old) {
+            return Err(ErrorCode::DUPLICATE_VOTER);
+        }
+        let request = RemoveRaftVoterRequest {
+            cluster_id: None,
+            voter_id: self.me.id.0,
+            voter_directory_id: old.0,
+        };
+        while !matches!(
+            context
+                .controller
+                .ask(request.clone())
+                .await
+                .map(|response| ErrorCode(response.error_code)),
+            Ok(ErrorCode::NONE | ErrorCode::VOTER_NOT_FOUND)
+        ) {
+            pause(&context.env, RETRY_MS).await;
+        }
+        Ok(())
+    }
+
+    fn registration(&self) -> ControllerRegistrationRequest {
+        let features = metadata::features::SUPPORTED
+            .iter()
+            .map(|feature| registration::Feature {
+                name: Str::from(feature.name),
+                min_supported_version: feature.level_min,
+                max_supported_version: feature.level_max,
+            });
+        let Endpoint {
+            listener,
+            host,
+            port,
+        } = &self.endpoint;
+        ControllerRegistrationRequest {
+            controller_id: self.me.id.0,
+            incarnation_id: self.incarnation_id,
+            zk_migration_ready: false,
+            listeners: vec![registration::Listener {
+                name: listener.into(),
+                host: host.into(),
+                port: *port,
+                security_protocol: 0,
+            }],
+            features: features.collect(),
+        }
+    }
+}

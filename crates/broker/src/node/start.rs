@@ -1,0 +1,316 @@
+//! Starts a node.
+//!
+//! The node locks its directory, opens the metadata log, and listens, because the quorum needs that.
+//! Then it registers. The shards open their logs when the image contains this registration. Clients
+//! are served from when the controller has unfenced the broker.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use env::{Clock, Either, Entropy, Env, Listener, Network, Spawner, race, watch};
+use metadata::Image;
+use storage::dir::LogDir;
+use storage::{Logs, ReadAhead};
+use tokio::sync::Semaphore;
+use types::{Mono, Uuid};
+
+use super::shards::Shards;
+use super::tasks::{Failure, Tasks};
+use super::{Node, StartError, fresh_id};
+use crate::api::fetch::forget_idle;
+use crate::config::{BrokerConfig, ListenerConfig, Roles};
+use crate::context::Context;
+use crate::disk_watch::DiskWatch;
+use crate::fetch_session::Slots;
+use crate::forward::ControllerHandle;
+use crate::listener::{self, PerAddress};
+use crate::membership::broker::Lifecycle;
+use crate::membership::voter::Candidate;
+use crate::membership::{evidence, join};
+use crate::memory::Memory;
+use crate::peers::Peers;
+use crate::producer_ids::ProducerIds;
+use crate::publish::Publisher;
+use crate::quorum::{Found, QuorumHandle, QuorumParts, QuorumTask, voters};
+use crate::rejections::{self, Rejections};
+use crate::replication::{Replication, send_isr_changes};
+use crate::shard::{Tally, say};
+use crate::surplus::SurplusReports;
+use crate::wait::within;
+
+/// Fetch sessions can use one eighth of the memory limit for clients, and so can reading ahead.
+const SESSIONS_PART: usize = 8;
+const READ_AHEAD_PART: usize = 8;
+/// Other nodes get a quarter of that limit on top, and so many connections beyond `max.connections`.
+const NODES_PART: usize = 4;
+const NODE_CONNECTIONS: usize = 256;
+/// How often a node says what it is waiting for.
+const REPORT_MS: i64 = 10_000;
+/// How long a start that has failed waits for its logs to close.
+const CLOSE_MS: i64 = 5_000;
+
+impl<E: Env> Node<E> {
+    /// Starts a node in its log directory, and formats that if it is empty. Returns when the node is
+    /// admitted and serves. It waits for a quorum without a limit; drop the future to give up.
+    ///
+    /// # Errors
+    /// Something failed. Everything that was started is stopped again.
+    pub async fn start(env: E, config: BrokerConfig) -> Result<Node<E>, StartError> {
+        config.check().map_err(StartError::Settings)?;
+        let (ready, is_ready) = watch::channel(false);
+        let node = Box::pin(Node::launch(env, config, is_ready)).await?;
+        match race(node.failed(), node.admitted()).await {
+            Either::First(error) => {
+                node.stop(CLOSE_MS).await;
+                Err(StartError::Stopped(error))
+            }
+            Either::Second(()) => {
+                ready.send_replace(true);
+                Ok(node)
+            }
+        }
+    }
+
+    async fn launch(
+        env: E,
+        config: BrokerConfig,
+        is_ready: watch::Receiver<bool>,
+    ) -> Result<Node<E>, StartError> {
+        let began = env.clock().mono();
+        let mut random = env.entropy().stream("node", 0);
+        let [incarnation_id, fresh_replica, fresh_ids @ ..] =
+            [(); 4].map(|()| fresh_id(&mut random));
+        let cluster_id = join::cluster_id(&env, &config).await?;
+        let dir = LogDir::open(
+            env.disk(),
+            config.log_dir.clone(),
+            config.node_id,
+            cluster_id,
+            fresh_ids,
+        )
+        .await?;
+        // First of all, because on a full disk the start needs the space of the reserve.
+        let disk = DiskWatch::start(&env, dir.path(), config.limits.disk_reserve_bytes).await;
+
+        let empty =
+            Image::new(dir.cluster_id()).on_node(config.node_id, config.static_configs.clone());
+        let logs = Logs::new(
+            env.disk().clone(),
+            config.log_dir.clone(),
+            config.limits.open_files.logs,
+        );
+        let key = voters::key(config.node_id.0, dir.directory_id());
+        let found = Found::open(&env, &config, &logs, &empty, key, fresh_replica)
+            .await
+            .map_err(crate::QuorumError::from)?;
+        let (identity, tally) = (found.identity.clone(), found.tally);
+        let (listeners, bound_ports) = listen(&env, &config.listeners).await?;
+        let endpoint = config.quorum_endpoint(&bound_ports);
+
+        let (image_sender, image) = watch::channel(Arc::new(empty.clone()));
+        let (applied_sender, applied) = watch::channel(Arc::new(empty.clone()));
+        let replication = Replication::new(&config, image.clone(), disk.is_low.clone());
+        let shards = Shards::start(&env, &logs, &config, &image, &disk.ran_out, &replication);
+        let is_broker = config.cluster.roles != Roles::Controller;
+        let publisher = Publisher {
+            shards: shards.queues.clone(),
+            image: image_sender,
+            applied: applied_sender,
+            incarnation_id: is_broker.then_some(incarnation_id),
+            log_dir: config.log_dir.clone(),
+        };
+        let peers = Peers::new(
+            env.clone(),
+            empty.broker_config().controller_quorum_request_timeout_ms,
+        );
+        let (handle, mailbox) = QuorumHandle::new(&env, dir.cluster_id());
+        let controller = ControllerHandle::new(handle.clone(), peers.clone(), applied.clone());
+        let parts = QuorumParts {
+            peers,
+            endpoint: endpoint.clone(),
+            logs,
+            found,
+            empty,
+            publisher,
+            mailbox,
+            random,
+            ran_out: disk.ran_out,
+        };
+        let (tasks, failure) = (Tasks::new(&env), Failure::new());
+        let quorum = failure
+            .clone()
+            .watch(Box::pin(QuorumTask::new(&config, parts).run()));
+        let quorum = env.spawner().spawn("quorum", quorum);
+
+        let limits = &config.limits;
+        let connections = limits.open_files.connections.min(Semaphore::MAX_PERMITS);
+        let bytes = limits.queued_request_bytes_max;
+        let (session_bytes, ahead_bytes) = (bytes / SESSIONS_PART, bytes / READ_AHEAD_PART);
+        let context = Arc::new(Context {
+            env: env.clone(),
+            shards: shards.queues.clone(),
+            producer_ids: ProducerIds::new(controller.clone(), image.clone()),
+            image,
+            applied,
+            is_ready,
+            controller,
+            connection_slots: Arc::new(Semaphore::new(connections)),
+            node_slots: Arc::new(Semaphore::new(NODE_CONNECTIONS)),
+            fetch_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),
+            memory: Memory::new(bytes - session_bytes - ahead_bytes),
+            node_memory: Memory::new(bytes / NODES_PART),
+            read_ahead: ReadAhead::new(ahead_bytes, limits.read_ahead_piece_bytes),
+            rejections: Arc::new(Rejections::new()),
+            surplus_reports: SurplusReports::default(),
+            disk_low: disk.is_low,
+            stopping: tasks.stopping.clone(),
+            bound_ports,
+            connection_ids: AtomicU64::new(1),
+            config,
+        });
+        let mut node = Node {
+            context: context.clone(),
+            tasks,
+            failure,
+            shards,
+            quorum,
+            disk_watch: disk.task,
+        };
+        node.serve(listeners);
+        if is_broker {
+            node.tasks.spawn(
+                "isr-changes",
+                send_isr_changes(context.clone(), replication),
+            );
+            node.start_broker(incarnation_id, vec![dir.directory_id()], began, tally);
+        }
+        if let Some(endpoint) = endpoint {
+            let candidate = Candidate {
+                context: context.clone(),
+                me: identity.key,
+                endpoint,
+                incarnation_id,
+            };
+            node.tasks
+                .spawn("voter", node.failure.clone().watch(candidate.run()));
+        }
+        node.tasks
+            .spawn("evidence", evidence::watch_brokers(context));
+        node.tasks.spawn(
+            "identity",
+            identity.follow(env.disk().clone(), handle.status),
+        );
+        Ok(node)
+    }
+
+    fn serve(&mut self, listeners: Vec<<E::Network as Network>::Listener>) {
+        let (context, tasks) = (&self.context, &mut self.tasks);
+        tasks.spawn(
+            "rejections",
+            rejections::report(context.env.clone(), context.rejections.clone()),
+        );
+        tasks.spawn(
+            "read-ahead",
+            forget_idle(context.env.clone(), context.read_ahead.clone()),
+        );
+        let per_address = PerAddress::default();
+        for (index, listener) in listeners.into_iter().enumerate() {
+            tasks.spawn(
+                "listener",
+                listener::accept_loop(context.clone(), listener, index, per_address.clone()),
+            );
+        }
+    }
+
+    fn start_broker(
+        &mut self,
+        incarnation_id: Uuid,
+        log_dirs: Vec<Uuid>,
+        began: Mono,
+        tally: Tally,
+    ) {
+        let (opened, are_logs_open) = watch::channel(false);
+        let context = self.context.clone();
+        let lifecycle = Lifecycle {
+            applied: context.applied.clone(),
+            context: context.clone(),
+            incarnation_id,
+            log_dirs,
+            are_logs_open,
+        };
+        self.tasks
+            .spawn("heartbeats", self.failure.clone().watch(lifecycle.run()));
+        self.tasks.spawn("recovery", async move {
+            // With the first image the shards know all their logs.
+            if context
+                .image
+                .clone()
+                .wait_for(|image| image.position().0.0 > 0)
+                .await
+                .is_ok()
+            {
+                say(
+                    context.env.clock().clone(),
+                    began,
+                    tally,
+                    context.shards.clone(),
+                )
+                .await;
+                opened.send_replace(true);
+            }
+            opened.closed().await;
+        });
+    }
+
+    async fn admitted(&self) {
+        let Context {
+            env,
+            config,
+            controller,
+            ..
+        } = &*self.context;
+        let is_admitted = |image: &Arc<Image>| match config.cluster.roles {
+            Roles::Controller => !image.features().is_empty(),
+            Roles::Broker | Roles::Combined => image.is_active(config.node_id),
+        };
+        let mut images = self.context.image.clone();
+        loop {
+            match within(env, REPORT_MS, images.wait_for(is_admitted)).await {
+                Some(Ok(())) => return,
+                // The quorum task has ended, and reports why.
+                Some(Err(_)) => std::future::pending().await,
+                None => {}
+            }
+            let status = controller.quorum.status.borrow();
+            let reason = match &status.leader {
+                Some(_) => "it is registering, copying the metadata or opening its logs",
+                None if status.voters.is_empty() => {
+                    "it finds no cluster; a new cluster needs all its voters for the first start"
+                }
+                None => "the quorum has no leader; start a majority of the voters",
+            };
+            tracing::warn!("this node is not ready yet: {reason}");
+        }
+    }
+}
+
+/// Opens all listeners. Returns them with their ports.
+async fn listen<E: Env>(
+    env: &E,
+    configs: &[ListenerConfig],
+) -> Result<(Vec<<E::Network as Network>::Listener>, Vec<u16>), StartError> {
+    let mut listeners = Vec::with_capacity(configs.len());
+    for config in configs {
+        let (host, port) = (&config.host, config.port);
+        let listener = env.network().listen(host, port).await;
+        listeners.push(listener.map_err(|source| StartError::Listen {
+            host: host.clone(),
+            port,
+            source,
+        })?);
+    }
+    let ports = (listeners.iter())
+        .map(|listener| listener.local_addr().port())
+        .collect();
+    Ok((listeners, ports))
+}

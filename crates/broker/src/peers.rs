@@ -1,0 +1,82 @@
+//! Connections to controllers. Each carries one request at a time, so that a vote or a heartbeat
+//! never waits behind another request.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use env::{Clock, Env};
+use futures_util::FutureExt;
+use protocol::Request;
+
+use crate::link::{Link, LinkError};
+use crate::wait::within;
+
+/// Unused connections that stay open, for each address.
+const IDLE_MAX: usize = 4;
+
+/// A host and a port.
+pub(crate) type Address = (String, u16);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CallError {
+    /// The request had no effect.
+    #[error("cannot connect: {0}")]
+    NotSent(LinkError),
+    #[error(transparent)]
+    Unanswered(LinkError),
+}
+
+#[derive(Clone)]
+pub(crate) struct Peers<E: Env> {
+    pub env: E,
+    idle: Arc<Mutex<BTreeMap<Address, Vec<Link<E>>>>>,
+    /// `controller.quorum.request.timeout.ms`.
+    timeout_ms: i64,
+}
+
+impl<E: Env> Peers<E> {
+    pub fn new(env: E, timeout_ms: i64) -> Peers<E> {
+        Peers {
+            env,
+            idle: Arc::default(),
+            timeout_ms,
+        }
+    }
+
+    /// Sends a request in its latest version. The other node may hold it for `wait_ms`.
+    pub async fn call<R: Request>(
+        &self,
+        to: &Address,
+        request: &R,
+        wait_ms: i64,
+    ) -> Result<R::Response, CallError> {
+        let mut link = self.link(to).await.map_err(CallError::NotSent)?;
+        let deadline = self.env.clock().mono().after_ms(self.timeout_ms + wait_ms);
+        let response = link.call(request, R::VERSIONS.1, deadline).await;
+        let mut idle = self.idle();
+        if response.is_err() {
+            // The other connections to this node are probably broken, too.
+            idle.remove(to);
+        } else if !self.env.buggify("peers: close a connection") {
+            let links = idle.entry(to.clone()).or_default();
+            links.truncate(IDLE_MAX - 1);
+            links.push(link);
+        }
+        response.map_err(CallError::Unanswered)
+    }
+
+    async fn link(&self, to: &Address) -> Result<Link<E>, LinkError> {
+        while let Some(mut link) = self.idle().get_mut(to).and_then(Vec::pop) {
+            if link.closed().now_or_never().is_none() {
+                return Ok(link);
+            }
+        }
+        let connecting = Link::connect(&self.env, &to.0, to.1);
+        let link = within(&self.env, self.timeout_ms, connecting).await;
+        link.unwrap_or(Err(LinkError::TimedOut))
+    }
+
+    fn idle(&self) -> MutexGuard<'_, BTreeMap<Address, Vec<Link<E>>>> {
+        self.idle.lock().expect("no holder of this lock panics")
+    }
+}

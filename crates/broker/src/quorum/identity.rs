@@ -1,0 +1,102 @@
+//! The file `quorum-replica` in the log directory: which replica of the metadata log this node is,
+//! and where the other voters were last. A node that has always been alone has none.
+//!
+//! A replica starts with the id of its log directory. If it loses its metadata log, it takes a new
+//! id. So it is no voter any more, and cannot vote with what is left. Its partitions are not affected.
+
+use std::path::{Path, PathBuf};
+
+use env::{Disk, watch};
+use raft::ReplicaKey;
+use serde::{Deserialize, Serialize};
+use storage::error::StorageError;
+use storage::files;
+use types::Uuid;
+
+use super::{Status, voters};
+use crate::peers::Address;
+
+#[derive(Clone)]
+pub(crate) struct Identity {
+    pub key: ReplicaKey,
+    /// The other voters.
+    pub voters: Vec<Address>,
+    /// Whether the file exists.
+    pub is_stored: bool,
+    path: PathBuf,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Form {
+    directory_id: String,
+    voters: Vec<Address>,
+}
+
+impl Identity {
+    /// Without the file the replica is `key`. With a damaged one it gets the id `fresh`.
+    pub(super) async fn load(
+        disk: &impl Disk,
+        log_dir: &Path,
+        key: ReplicaKey,
+        fresh: Uuid,
+    ) -> Result<Identity, StorageError> {
+        let path = log_dir.join("quorum-replica");
+        let bytes = files::read_whole(disk, &path)
+            .await
+            .map_err(StorageError::io(&path))?;
+        let mut identity = Identity {
+            key,
+            voters: Vec::new(),
+            is_stored: bytes.is_some(),
+            path,
+        };
+        let Some(bytes) = bytes else {
+            return Ok(identity);
+        };
+        let form = serde_json::from_slice::<Form>(&bytes).ok();
+        match form.and_then(|form| Some((form.directory_id.parse().ok()?, form.voters))) {
+            Some(found) => (identity.key.directory_id, identity.voters) = found,
+            None => identity.renew(disk, fresh).await?,
+        }
+        Ok(identity)
+    }
+
+    pub(super) async fn renew(
+        &mut self,
+        disk: &impl Disk,
+        fresh: Uuid,
+    ) -> Result<(), StorageError> {
+        self.key.directory_id = fresh;
+        self.store(disk).await
+    }
+
+    async fn store(&mut self, disk: &impl Disk) -> Result<(), StorageError> {
+        self.is_stored = true;
+        let form = Form {
+            directory_id: self.key.directory_id.to_string(),
+            voters: self.voters.clone(),
+        };
+        let text = serde_json::to_vec(&form).expect("numbers and texts always print");
+        files::replace_durably(disk, &self.path, text.into())
+            .await
+            .map_err(StorageError::io(&self.path))
+    }
+
+    /// Keeps the addresses in the file up to date.
+    pub async fn follow(mut self, disk: impl Disk, mut status: watch::Receiver<Status>) {
+        loop {
+            let all = status.borrow_and_update().voters.clone();
+            let others = voters::others(&all, self.key.id);
+            if others != self.voters && (!others.is_empty() || all.is_only(self.key)) {
+                self.voters = others;
+                if let Err(error) = self.store(&disk).await {
+                    tracing::warn!(%error, "the addresses of the voters could not be stored");
+                }
+            }
+            if status.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Opens the metadata log, its newest snapshot and the vote, and checks that they fit together.
+//!
+//! If they are damaged and other voters exist, the node sets them aside and copies the log again as a
+//! new replica (see `identity`). The only voter refuses to start.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use env::{Clock, Disk, Env, OpenMode, Seen};
+use metadata::Image;
+use metadata::names::METADATA_TOPIC;
+use partition::EpochCache;
+use raft::{ElectionState, Endpoint, ReplicaKey, SnapshotId, VoterSet};
+use storage::error::{ReadError, StorageError};
+use storage::log::Log;
+use storage::recovery::Recovered;
+use storage::{LogConfig, LogIdentity, Logs};
+use types::{BrokerId, ClusterId, NextOffset, Offset, PartitionIndex, Uuid};
+
+use super::checkpoint::Snapshot;
+use super::identity::Identity;
+use super::replay::{READ_BYTES, read};
+use super::snapshot::Snapshots;
+use super::state_file::StateFile;
+use super::store::Cut;
+use super::{METADATA_PARTITION, voters};
+use crate::config::{BrokerConfig, Roles};
+use crate::shard::Tally;
+
+/// Segments are deleted as a whole, when snapshots contain their records.
+const SEGMENT_BYTES: u32 = 32 << 20;
+/// Records count as damaged when the disk has refused so often to read them.
+const READ_FAILURES_MAX: usize = 5;
+
+/// What a node finds when it starts.
+pub(crate) struct Found<E: Env> {
+    pub identity: Identity,
+    pub tally: Tally,
+    pub(super) opened: Opened<E>,
+    pub(super) election: ElectionState,
+    pub(super) snapshots: Snapshots,
+    /// The image of the newest snapshot.
+    pub(super) image: Image,
+}
+
+/// A log that continues `snapshot`.
+pub(super) struct Opened<E: Env> {
+    pub log: Log<E::Disk>,
+    pub epochs: EpochCache,
+    pub snapshot: Snapshot,
+    pub voters: Vec<(Offset, VoterSet)>,
+}
+
+impl<E: Env> Found<E> {
+    /// `key` has the id of the log directory. `fresh` is a random id.
+    pub async fn open(
+        env: &E,
+        config: &BrokerConfig,
+        logs: &Logs<E::Disk>,
+        empty: &Image,
+        key: ReplicaKey,
+        fresh: Uuid,
+    ) -> Result<Found<E>, StorageError> {
+        let (disk, path) = (env.disk(), directory(logs.path()));
+        let mut identity = Identity::load(disk, logs.path(), key, fresh).await?;
+        if identity.is_stored && is_missing(disk, &path).await? {
+            identity.renew(disk, fresh).await?;
+        }
+        let has_others = !identity.voters.is_empty() || !config.founds_alone();
+        let found = match Found::read(env, logs, empty, identity.clone()).await {
+            Err(error @ StorageError::Damaged { .. }) if has_others => {
+                identity.renew(disk, fresh).await?;
+                let to = storage::log_dir::set_aside(disk, &path, Some(fresh)).await?;
+                env.observe(Seen::Truncated {
+                    partition: METADATA_PARTITION,
+                    to: NextOffset(0),
+                });
+                tracing::error!(%error, to = %to.display(),
+                    "the metadata log is damaged: it is set aside, and copied again from the other voters");
+                Found::read(env, logs, empty, identity).await?
+            }
+            found => found?,
+        };
+        let (voters, me) = (found.opened.latest_voters(), found.identity.key);
+        let is_orphan = !voters.is_empty() && voters.iter().all(|it| it.id == me.id && it != me);
+        if is_orphan && !has_others {
+            let reason = "the only voter is this node with another directory.id: restore meta.properties, \
+                          or run `ottla cluster quorum recover`";
+            return Err(StorageError::Damaged {
+                path,
+                reason: reason.into(),
+            });
+        }
+        Ok(found)
+    }
+
+    pub(super) async fn read(
+        env: &E,
+        logs: &Logs<E::Disk>,
+        empty: &Image,
+        identity: Identity,
+    ) -> Result<Found<E>, StorageError> {
+        let (log, recovered) = open_files(env, logs, empty.cluster_id()).await?;
+        let election = StateFile::new(env.disk().clone(), logs.path())
+            .load()
+            .await?;
+        let (snapshots, image) = Snapshots::find(env, &log, empty.clone()).await?;
+        let snapshot = snapshots.newest.clone();
+        // The only voter makes snapshots of its own durable log. `recover` uses a later epoch.
+        let is_own = snapshot.voters.iter().all(|voter| voter == identity.key)
+            && election.voted == Some(identity.key)
+            && election.leader_epoch >= snapshot.id.epoch;
+        if is_own && snapshot.id.end > recovered.log_end {
+            let reason = format!(
+                "the log ends at offset {}, before its snapshot: restore the directory from a copy",
+                recovered.log_end
+            );
+            return Err(StorageError::Damaged {
+                path: log.dir().into(),
+                reason,
+            });
+        }
+        Ok(Found {
+            identity,
+            tally: Tally::of_log(&recovered),
+            opened: Opened::new(env, logs, log, recovered.state.epochs, snapshot).await?,
+            election,
+            snapshots,
+            image,
+        })
+    }
+
+    /// The nodes that found the cluster, if the log names no voters.
+    pub(super) fn founders(
+        &self,
+        config: &BrokerConfig,
+        endpoint: Option<&Endpoint>,
+    ) -> BTreeMap<BrokerId, Vec<Endpoint>> {
+        let me = self.identity.key;
+        if self.identity.is_stored || config.cluster.roles == Roles::Broker {
+            return BTreeMap::new();
+        }
+        // Earlier versions had one voter, and did not write it to the log.
+        let has_records = self.opened.log.log_end_offset() > NextOffset(0);
+        let is_alone = match self.election.voted {
+            Some(voted) => {
+                voted == me
+                    && (config.founds_alone()
+                        || has_records && self.opened.latest_voters().is_empty())
+            }
+            None => config.founds_alone() && self.election == ElectionState::NONE,
+        };
+        if is_alone {
+            return BTreeMap::from([(me.id, endpoint.into_iter().cloned().collect())]);
+        }
+        let founders = config
+            .cluster
+            .voters
+            .iter()
+            .filter(|_| !config.founds_alone());
+        let name = config.controller_listener();
+        founders
+            .map(|(id, (host, port))| (*id, vec![voters::endpoint(name, host, *port)]))
+            .collect()
+    }
+}
+
+impl<E: Env> Opened<E> {
+    async fn new(
+        env: &E,
+        logs: &Logs<E::Disk>,
+        mut log: Log<E::Disk>,
+        mut epochs: EpochCache,
+        snapshot: Snapshot,
+    ) -> Result<Opened<E>, StorageError> {
+        let mut next = snapshot.id.end;
+        if log.log_start_offset().is_before(next)
+            && !contains(&epochs, log.log_end_offset(), snapshot.id)
+        {
+            (log, epochs) = Cut::Restart(next).run(env, logs, log).await?;
+        }
+        let damaged = |reason| StorageError::Damaged {
+            path: directory(logs.path()),
+            reason,
+        };
+        let (mut voters, mut failures) = (Vec::new(), 0);
+        while next < log.log_end_offset() {
+            let batches = match read(&log, next.position(), log.log_end_offset(), READ_BYTES).await
+            {
+                Err(ReadError::Io { .. }) if failures < READ_FAILURES_MAX => {
+                    failures += 1;
+                    continue;
+                }
+                read => read
+                    .map_err(|error| error.to_string())
+                    .and_then(voters::outline)
+                    .map_err(damaged)?,
+            };
+            let last = batches.last().filter(|last| last.next > next);
+            next = last
+                .ok_or_else(|| damaged(format!("nothing can be read at offset {next}")))?
+                .next;
+            voters.extend(
+                batches
+                    .into_iter()
+                    .filter_map(|it| Some((it.base, it.voters?))),
+            );
+        }
+        Ok(Opened {
+            log,
+            epochs,
+            snapshot,
+            voters,
+        })
+    }
+
+    pub fn latest_voters(&self) -> &VoterSet {
+        self.voters
+            .last()
+            .map_or(&self.snapshot.voters, |(_, voters)| voters)
+    }
+}
+
+pub(super) async fn reopen<E: Env>(
+    env: &E,
+    logs: &Logs<E::Disk>,
+    cluster_id: ClusterId,
+    snapshot: Snapshot,
+) -> Result<Opened<E>, StorageError> {
+    let (log, recovered) = open_files(env, logs, cluster_id).await?;
+    Opened::new(env, logs, log, recovered.state.epochs, snapshot).await
+}
+
+/// Whether a log has the last record of a snapshot, and so all before it (Raft §5.3).
+pub(super) fn contains(epochs: &EpochCache, log_end: NextOffset, snapshot: SnapshotId) -> bool {
+    let found = epochs.end_offset_for(snapshot.epoch, log_end);
+    found.is_some_and(|found| found.epoch == snapshot.epoch && found.end >= snapshot.end)
+}
+
+pub(super) fn directory(log_dir: &Path) -> PathBuf {
+    log_dir.join(format!("{METADATA_TOPIC}-0"))
+}
+
+async fn is_missing(disk: &impl Disk, path: &Path) -> Result<bool, StorageError> {
+    match disk.list(path).await {
+        Ok(entries) => Ok(entries.is_empty()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(true),
+        Err(error) => Err(StorageError::io(path)(error)),
+    }
+}
+
+async fn open_files<E: Env>(
+    env: &E,
+    logs: &Logs<E::Disk>,
+    cluster_id: ClusterId,
+) -> Result<(Log<E::Disk>, Recovered), StorageError> {
+    let identity = LogIdentity {
+        cluster_id: Some(cluster_id.digest()),
+        topic_id: Uuid::METADATA_TOPIC,
+        topic: METADATA_TOPIC.to_string(),
+        partition: PartitionIndex(0),
+    };
+    let config = LogConfig {
+        segment_bytes: SEGMENT_BYTES,
+        mode: OpenMode::Buffered,
+        retention_ms: -1,
+        ..LogConfig::default()
+    };
+    let (log, found) = logs.open(identity, config, env.clock().wall()).await?;
+    report_opened(env, &found);
+    Ok((log, found))
+}
+
+pub(super) fn report_opened(env: &impl Env, found: &Recovered) {
+    env.observe(Seen::LogOpened {
+        partition: METADATA_PARTITION,
+        log_start: found.log_start,
+        log_end: found.log_end,
+        clean: found.clean,
+    });
+}
