@@ -137,12 +137,23 @@ impl Deadline {
     /// Waits for a person's answer. Afterwards the command has its whole time again.
     pub(crate) async fn while_asking<T>(&self, answer: impl Future<Output = T>) -> T {
         self.asking.set(true);
-        self.until.send_replace(None);
-        let answer = answer.await;
-        let until = self.limit.map(|limit| self.clock.mono().after(limit));
-        self.until.send_replace(until);
+        let answer = self.suspended(answer).await;
         self.asking.set(false);
         answer
+    }
+
+    /// Sleeps. Afterwards the command has its whole time again.
+    pub(crate) async fn pause(&self, time: Duration) {
+        self.suspended(self.clock.sleep_until(self.clock.mono().after(time)))
+            .await;
+    }
+
+    async fn suspended<T>(&self, work: impl Future<Output = T>) -> T {
+        self.until.send_replace(None);
+        let result = work.await;
+        let until = self.limit.map(|limit| self.clock.mono().after(limit));
+        self.until.send_replace(until);
+        result
     }
 
     async fn passed(&self) {

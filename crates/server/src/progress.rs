@@ -3,15 +3,12 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+/// Counts records that are consumed or produced.
 #[derive(Debug)]
 pub(crate) struct Progress {
     verb: &'static str,
     started: Instant,
-    next: Instant,
-    interval: Duration,
-    is_terminal: bool,
-    is_quiet: bool,
-    has_line: bool,
+    line: Option<StatusLine>,
     records: u64,
     bytes: u64,
 }
@@ -20,31 +17,63 @@ impl Progress {
     /// Starts now. `verb` is `consumed` or `produced`. If the records themselves are on the terminal, because somebody
     /// types or reads them there, progress would garble them: then nothing is printed.
     pub(crate) fn new(verb: &'static str, records_on_terminal: bool) -> Progress {
-        let is_terminal = io::stderr().is_terminal();
-        let interval = Duration::from_secs(if is_terminal { 1 } else { 10 });
-        let started = Instant::now();
+        let line =
+            Some(StatusLine::new()).filter(|line| !(line.is_terminal && records_on_terminal));
         Progress {
             verb,
-            started,
-            next: started + interval,
-            interval,
-            is_terminal,
-            is_quiet: is_terminal && records_on_terminal,
-            has_line: false,
+            started: Instant::now(),
+            line,
             records: 0,
             bytes: 0,
         }
     }
 
-    pub(crate) fn add(&mut self, records: u64, bytes: u64) {
+    pub(crate) fn add(&mut self, records: u64, size: u64) {
         self.records += records;
-        self.bytes += bytes;
+        self.bytes += size;
+        let Some(line) = &mut self.line else { return };
+        line.show(|| {
+            let seconds = self.started.elapsed().as_secs_f64().max(0.001);
+            format!(
+                "{} {} records, {}, {:.0} records/s, {}/s",
+                self.verb,
+                self.records,
+                bytes(self.bytes),
+                self.records as f64 / seconds,
+                bytes((self.bytes as f64 / seconds) as u64)
+            )
+        });
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct StatusLine {
+    next: Instant,
+    interval: Duration,
+    is_terminal: bool,
+    has_line: bool,
+}
+
+impl StatusLine {
+    pub(crate) fn new() -> StatusLine {
+        let is_terminal = io::stderr().is_terminal();
+        let interval = Duration::from_secs(if is_terminal { 1 } else { 10 });
+        StatusLine {
+            next: Instant::now() + interval,
+            interval,
+            is_terminal,
+            has_line: false,
+        }
+    }
+
+    /// Prints the text if a line is due.
+    pub(crate) fn show(&mut self, text: impl FnOnce() -> String) {
         let now = Instant::now();
-        if self.is_quiet || now < self.next {
+        if now < self.next {
             return;
         }
         self.next = now + self.interval;
-        let text = self.text();
+        let text = text();
         let mut err = io::stderr().lock();
         // Progress that cannot be printed is no reason to stop.
         let _ = if self.is_terminal {
@@ -54,21 +83,9 @@ impl Progress {
             writeln!(err, "{text}")
         };
     }
-
-    fn text(&self) -> String {
-        let seconds = self.started.elapsed().as_secs_f64().max(0.001);
-        format!(
-            "{} {} records, {}, {:.0} records/s, {}/s",
-            self.verb,
-            self.records,
-            bytes(self.bytes),
-            self.records as f64 / seconds,
-            bytes((self.bytes as f64 / seconds) as u64)
-        )
-    }
 }
 
-impl Drop for Progress {
+impl Drop for StatusLine {
     fn drop(&mut self) {
         if self.has_line {
             let _ = write!(io::stderr(), "\r\x1b[K");

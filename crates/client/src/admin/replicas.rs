@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use env::Env;
+use protocol::add_raft_voter_request::Listener;
 use protocol::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::describe_quorum_request::{PartitionData, TopicData};
 use protocol::{
-    AlterPartitionReassignmentsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest,
-    Str, UnregisterBrokerRequest,
+    AddRaftVoterRequest, AlterPartitionReassignmentsRequest, DescribeQuorumRequest,
+    ListPartitionReassignmentsRequest, RemoveRaftVoterRequest, Str, UnregisterBrokerRequest,
 };
 
 use super::Admin;
@@ -30,6 +31,8 @@ pub struct Quorum {
     pub voters: Vec<QuorumReplica>,
     /// The other replicas.
     pub observers: Vec<QuorumReplica>,
+    /// The name of the listener that the voters use. Empty if the broker is too old to say.
+    pub listener: Str,
 }
 
 /// A partition that moves to other brokers.
@@ -68,8 +71,14 @@ impl<E: Env> Admin<E> {
         let call = self
             .cluster
             .call_any(Repeat::Always, deadline, build, check);
-        let partition = call
-            .await?
+        let response = call.await?;
+        let listener = response
+            .nodes
+            .iter()
+            .flat_map(|node| &node.listeners)
+            .next();
+        let listener = listener.map(|it| it.name.detached()).unwrap_or_default();
+        let partition = response
             .topics
             .into_iter()
             .flat_map(|topic| topic.partitions)
@@ -82,7 +91,57 @@ impl<E: Env> Admin<E> {
             high_watermark: partition.high_watermark,
             voters: partition.current_voters,
             observers: partition.observers,
+            listener,
         })
+    }
+
+    /// Makes an observer a voter (KIP-853). The others reach it at `host` and `port`.
+    ///
+    /// # Errors
+    /// No broker answers, or the active controller refuses.
+    pub async fn add_voter(
+        &mut self,
+        observer: &QuorumReplica,
+        listener: &Str,
+        host: &str,
+        port: u16,
+    ) -> Result<()> {
+        let (deadline, timeout_ms) = (self.deadline(), self.timeout_ms());
+        let build = |_| AddRaftVoterRequest {
+            cluster_id: None,
+            timeout_ms,
+            voter_id: observer.replica_id,
+            voter_directory_id: observer.replica_directory_id,
+            listeners: vec![Listener {
+                name: listener.clone(),
+                host: host.into(),
+                port,
+            }],
+            ack_when_committed: true,
+        };
+        let check = |r: &protocol::AddRaftVoterResponse| {
+            Error::check(r.error_code, r.error_message.as_deref())
+        };
+        let call = (self.cluster).call_any(Repeat::WhenNotDone, deadline, build, check);
+        call.await.map(|_| ())
+    }
+
+    /// Makes a voter an observer (KIP-853).
+    ///
+    /// # Errors
+    /// No broker answers, or the active controller refuses.
+    pub async fn remove_voter(&mut self, voter: &QuorumReplica) -> Result<()> {
+        let deadline = self.deadline();
+        let build = |_| RemoveRaftVoterRequest {
+            cluster_id: None,
+            voter_id: voter.replica_id,
+            voter_directory_id: voter.replica_directory_id,
+        };
+        let check = |r: &protocol::RemoveRaftVoterResponse| {
+            Error::check(r.error_code, r.error_message.as_deref())
+        };
+        let call = (self.cluster).call_any(Repeat::WhenNotDone, deadline, build, check);
+        call.await.map(|_| ())
     }
 
     /// Moves partitions to these brokers (KIP-455). `None` cancels a move. Returns when the moves

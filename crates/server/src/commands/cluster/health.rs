@@ -11,6 +11,7 @@ use env::{Clock, Env as _};
 use env_tokio::TokioEnv;
 use protocol::Str;
 
+use super::{MIN_ISR, Waiting, if_answered};
 use crate::connect::Connect;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, counted, rows, tell};
@@ -21,7 +22,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 const SILENT_MS: i64 = 10_000;
 const DEGRADED: &str = "degraded";
 const BROKEN: &str = "broken";
-const MIN_ISR: &str = "min.insync.replicas";
+const OK: &str = "ok";
 
 /// Say what is wrong in the cluster, what to do, and whether a node may be restarted now.
 ///
@@ -36,6 +37,9 @@ pub(super) struct ShowHealth {
     /// Look again every 2 seconds, and print what has changed.
     #[arg(long)]
     watch: bool,
+    /// Wait until nothing is wrong. Use it between the steps of a rolling restart.
+    #[arg(long, conflicts_with = "watch")]
+    wait: bool,
 }
 
 rows! {
@@ -63,8 +67,15 @@ pub(super) fn run(connect: &Connect, args: &ShowHealth, output: Output) -> Resul
     if args.watch {
         return connect.stream(async |env, options| watch(&env, options, output).await);
     }
-    connect.ask(async |admin, _| {
-        let health = look(admin).await?;
+    connect.ask(async |admin, deadline| {
+        let mut health = look(admin).await?;
+        let mut waiting = Waiting::new(deadline);
+        while let Some(finding) = health.findings.first().filter(|_| args.wait) {
+            waiting.pause(finding.what.clone()).await;
+            admin.cluster().change_broker();
+            health = look(admin).await?;
+        }
+        drop(waiting);
         output::value(output, &health, &text(&health))?;
         Ok(match health.status.as_str() {
             BROKEN => Exit::Failed,
@@ -99,6 +110,7 @@ async fn watch(env: &TokioEnv, options: client::ClientOptions, output: Output) -
 
 async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
     let failed = |error: client::Error| Failure::client("looking at the cluster", &error);
+    let quorum = if_answered(admin, Admin::describe_quorum).await;
     let described = admin.describe_cluster(true).await.map_err(failed)?;
     let topics = admin.list_topics().await.map_err(failed)?;
     let resources: Vec<Resource> = topics
@@ -117,7 +129,6 @@ async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
             .and_then(|entries| entries.first()?.value.as_ref()?.parse().ok());
         min_isr.insert(resource.name, value.unwrap_or(1));
     }
-    let quorum = admin.describe_quorum().await.ok();
     Ok(judge(&described, &topics, &min_isr, quorum.as_ref()))
 }
 
@@ -149,7 +160,7 @@ fn judge(
         None => find(
             BROKEN,
             "there is no active controller".to_owned(),
-            "start the controllers: more than half of them must run; clients can read and write meanwhile",
+            "start the controllers: more than half of them must run; if they are lost for good, see `ottla cluster quorum recover --help`",
         ),
         Some(quorum) => {
             let latest = quorum
@@ -159,7 +170,13 @@ fn judge(
                 .max()
                 .unwrap_or(-1);
             let is_silent = |voter: &&client::admin::QuorumReplica| {
-                voter.replica_id != quorum.leader && latest - voter.last_fetch_timestamp > SILENT_MS
+                let is_fenced = cluster
+                    .brokers
+                    .iter()
+                    .any(|(node, is_fenced)| *is_fenced && node.id == voter.replica_id);
+                is_fenced
+                    || (voter.replica_id != quorum.leader
+                        && latest - voter.last_fetch_timestamp > SILENT_MS)
             };
             silent.extend(
                 quorum
@@ -168,11 +185,16 @@ fn judge(
                     .filter(is_silent)
                     .map(|voter| voter.replica_id),
             );
-            for id in &silent {
+            for id in silent.iter().filter(|id| {
+                !cluster
+                    .brokers
+                    .iter()
+                    .any(|(node, is_fenced)| *is_fenced && node.id == **id)
+            }) {
                 find(
                     DEGRADED,
                     format!("controller {id} does not answer"),
-                    "start it, or look at its log",
+                    "start it, or look at its log; if it has a new disk, `ottla cluster quorum remove` and `add` give it its vote back",
                 );
             }
         }
@@ -181,8 +203,7 @@ fn judge(
         find(
             DEGRADED,
             format!("node {} does not answer, or is not ready yet", node.id),
-            "start it, or look at its log; if it is gone for good, `ottla cluster partitions move --from` and \
-             `ottla cluster remove` replace it",
+            "start it, or look at its log; if it is gone for good, `ottla cluster remove` moves its replicas to others",
         );
     }
     let (mut leaderless, mut refused, mut behind) = (Vec::new(), Vec::new(), Vec::new());
@@ -244,10 +265,20 @@ fn judge(
     let is_voter = |id: i32| {
         quorum.is_some_and(|quorum| quorum.voters.iter().any(|voter| voter.replica_id == id))
     };
-    let may_restart = cluster.brokers.iter().filter(|(node, is_fenced)| {
-        !is_fenced && !needed.contains(&node.id) && (!is_voter(node.id) || spare > 0)
+    let mut nodes: BTreeMap<i32, bool> = (quorum.iter().flat_map(|quorum| &quorum.voters))
+        .map(|voter| (voter.replica_id, silent.contains(&voter.replica_id)))
+        .collect();
+    nodes.extend(
+        cluster
+            .brokers
+            .iter()
+            .map(|(node, is_fenced)| (node.id, *is_fenced)),
+    );
+    // Without an active controller, no other node could take over.
+    nodes.retain(|id, is_down| {
+        quorum.is_some() && !*is_down && !needed.contains(id) && (!is_voter(*id) || spare > 0)
     });
-    let may_restart = may_restart.map(|(node, _)| node.id).collect();
+    let may_restart = nodes.into_keys().collect();
     let has = |severity: &str| {
         findings
             .iter()
@@ -256,7 +287,7 @@ fn judge(
     let status = match (has(BROKEN), has(DEGRADED)) {
         (true, _) => BROKEN,
         (false, true) => DEGRADED,
-        (false, false) => "ok",
+        (false, false) => OK,
     };
     Health {
         status: status.to_owned(),
@@ -334,6 +365,7 @@ mod tests {
             high_watermark: 9,
             voters: (1..=3).map(voter).collect(),
             observers: Vec::new(),
+            listener: Str::default(),
         }
     }
 
@@ -357,6 +389,6 @@ mod tests {
         assert_eq!(look(&[2, 3], 1, &[1]), (BROKEN.to_owned(), 3, vec![]));
         assert_eq!(look(&[], -1, &[3]), (BROKEN.to_owned(), 1, vec![1, 2]));
         let health = judge(&cluster(&[]), &[], &min_isr, None);
-        assert_eq!(health.status, BROKEN);
+        assert_eq!((&*health.status, health.may_restart), (BROKEN, vec![]));
     }
 }

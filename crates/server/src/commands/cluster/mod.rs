@@ -1,26 +1,39 @@
 //! `ottla cluster`
 
+mod drain;
 mod health;
 mod info;
+mod moves;
 mod nodes;
 mod partitions;
 mod placement;
 mod quorum;
 mod remove;
 
+use std::time::Duration;
+
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use client::Admin;
+use env::{Clock, Either, Env as _, race};
+use env_tokio::TokioEnv;
 
+pub(crate) use drain::Drained;
 pub(crate) use health::Health;
 pub(crate) use info::ClusterInfo;
+pub(crate) use moves::Moved;
 pub(crate) use nodes::NodeRow;
-pub(crate) use partitions::{Elected, Moved, PartitionRow};
+pub(crate) use partitions::{Elected, PartitionRow};
 pub(crate) use quorum::QuorumInfo;
 pub(crate) use remove::Removed;
 
-use crate::connect::Connect;
-use crate::exit::Exit;
+use crate::connect::{Connect, Deadline};
+use crate::exit::{Exit, Failure};
 use crate::output::Output;
+use crate::progress::StatusLine;
+
+const MIN_ISR: &str = "min.insync.replicas";
+const DRAINED: &str = "ottla.drained";
 
 /// Look after the nodes of a cluster, its controllers, and the replicas of its partitions.
 #[derive(Debug, Args)]
@@ -36,8 +49,10 @@ enum Command {
     Info(info::Info),
     Health(health::ShowHealth),
     Nodes(nodes::Nodes),
-    Quorum(quorum::ShowQuorum),
+    Quorum(quorum::QuorumArgs),
     Partitions(partitions::Partitions),
+    Drain(drain::Drain),
+    Undrain(drain::Undrain),
     Remove(remove::Remove),
 }
 
@@ -50,8 +65,55 @@ pub(crate) fn run(args: &ClusterArgs, output: Output) -> Result<Exit> {
             Command::Info(_) => info::run(admin, output).await,
             Command::Health(_) => unreachable!("it runs without a time limit"),
             Command::Nodes(_) => nodes::run(admin, output).await,
-            Command::Quorum(_) => quorum::run(admin, output).await,
+            Command::Quorum(args) => quorum::run(admin, args, output, deadline).await,
+            Command::Drain(args) => drain::drain(admin, args, output, deadline).await,
+            Command::Undrain(args) => drain::undrain(admin, args, output, deadline).await,
             Command::Partitions(args) => partitions::run(admin, args, output, deadline).await,
             Command::Remove(args) => remove::run(admin, args, output, deadline).await,
         })
+}
+
+fn no_such_node(node: i32) -> Failure {
+    Failure::new(Exit::NotFound, format!("there is no node {node}"))
+        .next("`ottla cluster nodes` lists the nodes")
+}
+
+/// Asks for something that a cluster in trouble may not answer. Leaves the command time to show the rest.
+async fn if_answered<T>(
+    admin: &mut Admin<TokioEnv>,
+    ask: impl AsyncFnOnce(&mut Admin<TokioEnv>) -> client::Result<T>,
+) -> Option<T> {
+    let clock = *admin.cluster().env().clock();
+    let late = clock.mono().after(admin.cluster().options().timeout / 3);
+    match race(ask(admin), clock.sleep_until(late)).await {
+        Either::First(answer) => answer.ok(),
+        Either::Second(()) => {
+            // Further requests would wait behind this one.
+            *admin = Admin::new(
+                &admin.cluster().env().clone(),
+                admin.cluster().options().clone(),
+            );
+            None
+        }
+    }
+}
+
+/// Waits for long work of the cluster. The time limit of the command applies to each look, not to the work.
+struct Waiting<'a> {
+    deadline: &'a Deadline,
+    line: StatusLine,
+}
+
+impl Waiting<'_> {
+    fn new(deadline: &Deadline) -> Waiting<'_> {
+        Waiting {
+            deadline,
+            line: StatusLine::new(),
+        }
+    }
+
+    async fn pause(&mut self, progress: String) {
+        self.line.show(|| progress);
+        self.deadline.pause(Duration::from_millis(200)).await;
+    }
 }

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use client::Admin;
+use client::admin::Resource;
 use env_tokio::TokioEnv;
 
+use super::{DRAINED, if_answered};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, rows};
 
@@ -29,7 +31,7 @@ rows! {
         address: String => "ADDRESS",
         /// Rack of the broker.
         rack: Option<String> => "RACK",
-        /// `active`, or `fenced`: it does not answer, and leads no partitions.
+        /// `active`, `drained`, or `fenced`: it does not answer, and leads no partitions.
         state: String => "STATE",
         /// Number of partitions that it leads.
         leads: usize => "LEADS",
@@ -44,6 +46,7 @@ pub(super) async fn run(admin: &mut Admin<TokioEnv>, output: Output) -> Result<E
     let failed = |error: client::Error| Failure::client("listing the nodes", &error);
     let described = admin.describe_cluster(true).await.map_err(failed)?;
     let topics = admin.list_topics().await.map_err(failed)?;
+    let drained = drained(admin).await?;
     // Partitions led, replicas, replicas that are behind.
     let mut counts: BTreeMap<i32, [usize; 3]> = BTreeMap::new();
     for partition in topics.iter().flat_map(|topic| topic.partitions.values()) {
@@ -60,7 +63,12 @@ pub(super) async fn run(admin: &mut Admin<TokioEnv>, output: Output) -> Result<E
             node: node.id,
             address: format!("{}:{}", node.host, node.port),
             rack: node.rack.clone(),
-            state: if *fenced { "fenced" } else { "active" }.to_owned(),
+            state: match (fenced, drained.contains(&node.id)) {
+                (true, _) => "fenced",
+                (false, true) => "drained",
+                (false, false) => "active",
+            }
+            .to_owned(),
             leads,
             replicas,
             behind,
@@ -69,4 +77,26 @@ pub(super) async fn run(admin: &mut Admin<TokioEnv>, output: Output) -> Result<E
     let rows: Vec<NodeRow> = described.brokers.iter().map(row).collect();
     output::list(output, &rows)?;
     Ok(Exit::Ok)
+}
+
+/// The running brokers that say that they are drained.
+pub(super) async fn drained(admin: &mut Admin<TokioEnv>) -> Result<Vec<i32>> {
+    let running = admin.describe_cluster(false).await;
+    let running = running.map_err(|error| Failure::client("listing the nodes", &error))?;
+    let mut drained = Vec::new();
+    if_answered(admin, async |admin| {
+        for (node, _) in &running.brokers {
+            let (broker, keys) = ([Resource::broker(node.id)], [DRAINED.into()]);
+            let configs = admin
+                .describe_configs(&broker, Some(&keys), false, false)
+                .await?;
+            let mut entries = configs.iter().flat_map(|(_, entries)| entries).flatten();
+            if entries.any(|entry| entry.value.as_deref() == Some("true")) {
+                drained.push(node.id);
+            }
+        }
+        Ok(())
+    })
+    .await;
+    Ok(drained)
 }

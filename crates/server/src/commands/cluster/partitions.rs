@@ -1,7 +1,5 @@
 //! `ottla cluster partitions`
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use client::admin::Reassignment;
@@ -9,7 +7,7 @@ use client::{Admin, Partition, Topic, TopicPartition};
 use env_tokio::TokioEnv;
 use types::ErrorCode;
 
-use super::placement::{Broker, Wish, place};
+use super::{if_answered, moves};
 use crate::completion;
 use crate::confirm::Consent;
 use crate::connect::Deadline;
@@ -26,7 +24,8 @@ pub(super) struct Partitions {
 #[derive(Debug, Subcommand)]
 enum Command {
     List(List),
-    Move(Move),
+    Reassign(moves::Reassign),
+    Move(moves::Move),
     Elect(Elect),
 }
 
@@ -47,45 +46,6 @@ struct List {
     /// Only partitions that are not ok.
     #[arg(long)]
     troubled: bool,
-}
-
-/// Move replicas to other nodes, or change their number.
-///
-/// Nothing is lost and clients go on: new replicas copy all records before old ones are removed. `ottla cluster
-/// partitions list --troubled` shows the moves that are not done.
-#[derive(Debug, Args)]
-#[command(after_help = "\
-Examples:
-  ottla cluster partitions move --replicas 3 --dry-run
-  ottla cluster partitions move --from 3 --dry-run
-  ottla cluster partitions move orders --to 1,2 --yes
-  ottla cluster partitions move orders --cancel --yes
-
-Replaces: kafka-reassign-partitions.sh")]
-#[command(group = clap::ArgGroup::new("wish").required(true).args(["from", "to", "replicas", "cancel"]))]
-struct Move {
-    /// Topics [default: all, including internal ones].
-    #[arg(value_name = "TOPIC", add = completion::topics())]
-    topics: Vec<String>,
-    /// Move all replicas away from this node.
-    #[arg(long, value_name = "NODE")]
-    from: Option<i32>,
-    /// Put the replicas on exactly these nodes.
-    #[arg(
-        long,
-        value_name = "NODE,...",
-        value_delimiter = ',',
-        requires = "topics"
-    )]
-    to: Vec<i32>,
-    /// Give each partition this number of replicas.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    replicas: Option<u16>,
-    /// Cancel moves that are not done.
-    #[arg(long)]
-    cancel: bool,
-    #[command(flatten)]
-    consent: Consent,
 }
 
 /// Give the lead back to the first replica of each partition.
@@ -124,17 +84,6 @@ rows! {
         /// `ok`, `under-replicated`, `moving` or `no-leader`.
         state: String => "STATE",
     }
-    /// A partition that moves.
-    struct Moved {
-        /// Name of the topic.
-        topic: String => "TOPIC",
-        /// Number of the partition.
-        partition: i32 => "PARTITION",
-        /// Ids of the nodes with a replica before the move.
-        from: Vec<i32> => "FROM",
-        /// Ids of the nodes with a replica after the move.
-        to: Vec<i32> => "TO",
-    }
     /// A partition that has another leader.
     struct Elected {
         /// Name of the topic.
@@ -144,10 +93,12 @@ rows! {
     }
 }
 
-/// The partitions with a replica on `node`.
-pub(super) fn on(topics: &[Topic], node: i32) -> impl Iterator<Item = &Partition> {
-    let partitions = topics.iter().flat_map(|topic| topic.partitions.values());
-    partitions.filter(move |partition| partition.replicas.contains(&node))
+/// All partitions of these topics.
+pub(super) fn each(topics: &[Topic]) -> impl Iterator<Item = (TopicPartition, &Partition)> {
+    topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|(number, it)| (TopicPartition::new(topic.name.clone(), *number), it))
+    })
 }
 
 pub(super) async fn run(
@@ -158,13 +109,14 @@ pub(super) async fn run(
 ) -> Result<Exit> {
     match &args.command {
         Command::List(args) => list(admin, args, output).await,
-        Command::Move(args) => move_partitions(admin, args, output, deadline).await,
+        Command::Reassign(args) => moves::reassign(admin, args, output, deadline).await,
+        Command::Move(args) => moves::move_topic(admin, args, output, deadline).await,
         Command::Elect(args) => elect(admin, args, output, deadline).await,
     }
 }
 
 /// The named topics, or all.
-async fn find(admin: &mut Admin<TokioEnv>, names: &[String]) -> Result<Vec<Topic>> {
+pub(super) async fn find(admin: &mut Admin<TokioEnv>, names: &[String]) -> Result<Vec<Topic>> {
     let failed = |error: client::Error| Failure::client("listing partitions", &error);
     let mut topics = admin.list_topics().await.map_err(failed)?;
     for name in names {
@@ -181,8 +133,9 @@ async fn find(admin: &mut Admin<TokioEnv>, names: &[String]) -> Result<Vec<Topic
 
 async fn list(admin: &mut Admin<TokioEnv>, args: &List, output: Output) -> Result<Exit> {
     let topics = find(admin, &args.topics).await?;
-    let moves = admin.list_reassignments().await;
-    let moves = moves.map_err(|error| Failure::client("listing moves", &error))?;
+    let moves = if_answered(admin, Admin::list_reassignments)
+        .await
+        .unwrap_or_default();
     let mut rows = Vec::new();
     for topic in &topics {
         for (number, partition) in &topic.partitions {
@@ -215,97 +168,14 @@ async fn list(admin: &mut Admin<TokioEnv>, args: &List, output: Output) -> Resul
     Ok(Exit::Ok)
 }
 
-async fn move_partitions(
+/// Partitions whose preferred replica cannot lead keep their leader.
+pub(super) async fn elect_preferred(
     admin: &mut Admin<TokioEnv>,
-    args: &Move,
-    output: Output,
-    deadline: &Deadline,
-) -> Result<Exit> {
-    let failed = |error: client::Error| Failure::client("moving partitions", &error);
-    let topics = find(admin, &args.topics).await?;
-    let under_way = admin.list_reassignments().await.map_err(failed)?;
-    let mut targets = BTreeMap::new();
-    let mut rows = Vec::new();
-    let mut plan_move =
-        |at: TopicPartition, from: Vec<i32>, to: Option<Vec<i32>>, after: Vec<i32>| {
-            rows.push(Moved {
-                topic: at.topic.to_string(),
-                partition: at.partition,
-                from,
-                to: after,
-            });
-            targets.insert(at, to);
-        };
-    if args.cancel {
-        for it in under_way {
-            if topics.iter().any(|topic| topic.name == it.partition.topic) {
-                let before = it
-                    .replicas
-                    .iter()
-                    .copied()
-                    .filter(|id| !it.adding.contains(id))
-                    .collect();
-                plan_move(it.partition, it.replicas, None, before);
-            }
-        }
-    } else {
-        let described = admin.describe_cluster(true).await.map_err(failed)?;
-        let mut brokers: Vec<Broker> = (described.brokers.iter())
-            .map(|(node, is_fenced)| Broker {
-                id: node.id,
-                rack: node.rack.clone(),
-                is_able: !is_fenced,
-                replicas: 0,
-            })
-            .collect();
-        let all = admin.list_topics().await.map_err(failed)?;
-        for broker in &mut brokers {
-            broker.replicas = on(&all, broker.id).count();
-        }
-        let wish = match (args.from, args.replicas) {
-            (Some(node), _) => Wish::Leave(node),
-            (None, Some(count)) => Wish::Count(count.into()),
-            (None, None) => Wish::Exactly(args.to.clone()),
-        };
-        for topic in &topics {
-            for (number, partition) in &topic.partitions {
-                let to = place(&partition.replicas, &wish, *number, &mut brokers)
-                    .map_err(|reason| Failure::new(Exit::Precondition, reason))?;
-                if to != partition.replicas {
-                    let at = TopicPartition::new(topic.name.clone(), *number);
-                    plan_move(at, partition.replicas.clone(), Some(to.clone()), to);
-                }
-            }
-        }
-    }
-    if targets.is_empty() {
-        tell!("nothing to do: all replicas are where they belong");
-        output::outcome(output, &rows)?;
-        return Ok(Exit::Ok);
-    }
-    let plan = format!(
-        "{} will change:\n{}",
-        counted(rows.len(), "partition"),
-        table(output, &rows)
-    );
-    if !args.consent.to(&plan, deadline).await? {
-        output::list(output, &rows)?;
-        return Ok(Exit::Ok);
-    }
-    let results = admin.reassign_partitions(&targets).await.map_err(failed)?;
-    let mut tally = Tally::default();
-    for (at, result) in results {
-        if tally.take(&format!("moving {at}"), result).is_none() {
-            rows.retain(|row| row.topic != *at.topic || row.partition != at.partition);
-        }
-    }
-    args.consent.report(output, &rows, &tally)?;
-    if !args.cancel && !rows.is_empty() {
-        tell!(
-            "the moves have begun: `ottla cluster partitions list --troubled` shows those that are not done"
-        );
-    }
-    Ok(tally.exit())
+    partitions: &[TopicPartition],
+) -> Result<()> {
+    let results = admin.elect_leaders(Some(partitions), false).await;
+    results.map_err(|error| Failure::client("electing leaders", &error))?;
+    Ok(())
 }
 
 async fn elect(
@@ -319,15 +189,8 @@ async fn elect(
         true => partition.leader < 0,
         false => partition.replicas.first() != Some(&partition.leader),
     };
-    let mut wanted = Vec::new();
-    for topic in &topics {
-        let partitions = topic
-            .partitions
-            .iter()
-            .filter(|(_, partition)| is_wanted(partition));
-        wanted
-            .extend(partitions.map(|(number, _)| TopicPartition::new(topic.name.clone(), *number)));
-    }
+    let wanted = each(&topics).filter(|(_, partition)| is_wanted(partition));
+    let wanted: Vec<TopicPartition> = wanted.map(|(at, _)| at).collect();
     let row = |at: &TopicPartition| Elected {
         topic: at.topic.to_string(),
         partition: at.partition,

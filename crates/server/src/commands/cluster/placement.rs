@@ -22,14 +22,14 @@ pub(super) enum Wish {
 }
 
 /// The nodes for the replicas of a partition. Replicas stay where they are if the wish allows it. New ones go to racks
-/// without a replica, and then to the nodes with the fewest replicas.
+/// without a replica, and then to the nodes with the fewest replicas. `turn` counts the partitions of a plan.
 ///
 /// # Errors
 /// There are not enough nodes. The text is for people.
 pub(super) fn place(
     now: &[i32],
     wish: &Wish,
-    partition: i32,
+    turn: usize,
     brokers: &mut [Broker],
 ) -> Result<Vec<i32>, String> {
     let (mut replicas, count) = match wish {
@@ -42,7 +42,7 @@ pub(super) fn place(
             }
             let mut nodes = nodes.clone();
             // Each node leads as many partitions as the others.
-            let first = usize::try_from(partition).unwrap_or(0) % nodes.len().max(1);
+            let first = turn % nodes.len().max(1);
             nodes.rotate_left(first);
             return Ok(nodes);
         }
@@ -50,10 +50,14 @@ pub(super) fn place(
             now.iter().copied().filter(|id| id != node).collect(),
             now.len(),
         ),
-        Wish::Count(count) => (
-            now.iter().copied().take(*count).collect::<Vec<i32>>(),
-            *count,
-        ),
+        Wish::Count(count) => {
+            let mut kept = now.to_vec();
+            if *count < kept.len() {
+                kept.sort_by_key(|id| !brokers.iter().any(|it| it.id == *id && it.is_able));
+                kept.truncate(*count);
+            }
+            (kept, *count)
+        }
     };
     while replicas.len() < count {
         let racks: Vec<&Option<String>> = (brokers.iter())
@@ -73,6 +77,11 @@ pub(super) fn place(
         if let Some(broker) = brokers.iter_mut().find(|broker| broker.id == best) {
             broker.replicas += 1;
         }
+    }
+    if now.len() == 1 {
+        // Otherwise a single node that has grown would lead everything.
+        replicas.sort_unstable();
+        replicas.rotate_left(turn % count);
     }
     Ok(replicas)
 }
@@ -96,17 +105,22 @@ mod tests {
         let mut all = brokers(&["a", "a", "b", "b"]);
         let mut placed = |partition| place(&[1], &Wish::Count(2), partition, &mut all).unwrap();
         assert_eq!(placed(0), [1, 3]);
-        assert_eq!(placed(1), [1, 4]);
+        assert_eq!(placed(1), [4, 1]);
         let mut plain = brokers(&["", "", ""]);
         assert_eq!(
             place(&[2], &Wish::Count(3), 0, &mut plain).unwrap(),
-            [2, 1, 3]
+            [1, 2, 3]
         );
         assert_eq!(
             place(&[2, 1, 3], &Wish::Count(1), 0, &mut plain).unwrap(),
             [2]
         );
         assert!(place(&[2], &Wish::Count(4), 0, &mut plain).is_err());
+        plain[1].is_able = false;
+        assert_eq!(
+            place(&[2, 1, 3], &Wish::Count(2), 0, &mut plain).unwrap(),
+            [1, 3]
+        );
     }
 
     #[test]

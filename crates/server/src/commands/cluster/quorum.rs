@@ -1,23 +1,71 @@
 //! `ottla cluster quorum`
 
 use anyhow::Result;
-use clap::Args;
+use clap::{Args, Subcommand};
 use client::Admin;
-use client::admin::QuorumReplica;
+use client::admin::{Quorum, QuorumReplica};
 use env_tokio::TokioEnv;
 
+use crate::confirm::Consent;
+use crate::connect::Deadline;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, Time, rows, table};
+use crate::settings::cluster::parse_address;
+
+/// Show and change the voters: the controllers that commit the cluster's metadata.
+#[derive(Debug, Args)]
+pub(super) struct QuorumArgs {
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Command {
+    Status(Status),
+    Add(Add),
+    Remove(Remove),
+}
 
 /// Show the controllers: who leads, and how far the others have copied the cluster's metadata.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ottla cluster quorum
-  ottla cluster quorum --output json | jq .leader
+  ottla cluster quorum status
+  ottla cluster quorum status --output json | jq .leader
 
 Replaces: kafka-metadata-quorum.sh describe --status, --replication")]
-pub(super) struct ShowQuorum {}
+pub(super) struct Status {}
+
+/// Make a running controller a voter. A node that was started with --join does this itself.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla cluster quorum add 3 broker-3:9092
+  ottla cluster quorum add 3 broker-3:9092 --output json
+
+Replaces: kafka-metadata-quorum.sh add-controller")]
+pub(super) struct Add {
+    /// Id of the node. `ottla cluster quorum status` lists it as an observer.
+    node: i32,
+    /// Address of its controller listener.
+    #[arg(value_name = "HOST:PORT", value_parser = |text: &str| parse_address(text).ok_or("write HOST:PORT"))]
+    address: (String, u16),
+}
+
+/// Take away the vote of a controller. It goes on as an observer.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla cluster quorum remove 3
+  ottla cluster quorum remove 3 --yes
+
+Replaces: kafka-metadata-quorum.sh remove-controller")]
+pub(super) struct Remove {
+    /// Id of the node.
+    node: i32,
+    #[command(flatten)]
+    consent: Consent,
+}
 
 rows! {
     /// The metadata quorum.
@@ -46,9 +94,67 @@ rows! {
     }
 }
 
-pub(super) async fn run(admin: &mut Admin<TokioEnv>, output: Output) -> Result<Exit> {
+pub(super) async fn run(
+    admin: &mut Admin<TokioEnv>,
+    args: &QuorumArgs,
+    output: Output,
+    deadline: &Deadline,
+) -> Result<Exit> {
+    match &args.command {
+        Command::Status(_) => {}
+        Command::Add(args) => add(admin, args).await?,
+        Command::Remove(args) => remove(admin, args, deadline).await?,
+    }
+    show(&describe(admin).await?, output)
+}
+
+async fn describe(admin: &mut Admin<TokioEnv>) -> Result<Quorum> {
     let quorum = admin.describe_quorum().await;
-    let quorum = quorum.map_err(|error| Failure::client("describing the quorum", &error))?;
+    Ok(quorum.map_err(|error| Failure::client("describing the quorum", &error))?)
+}
+
+/// A node that got a new disk can be listed twice. The replica that fetched last is the new one.
+fn find<'a>(
+    replicas: &'a [QuorumReplica],
+    node: i32,
+    role: &str,
+) -> Result<&'a QuorumReplica, Failure> {
+    let found = replicas.iter().filter(|replica| replica.replica_id == node);
+    found
+        .max_by_key(|replica| replica.last_fetch_timestamp)
+        .ok_or_else(|| {
+            Failure::new(Exit::NotFound, format!("node {node} is not {role}"))
+                .next("`ottla cluster quorum status` shows the role of each node")
+        })
+}
+
+async fn add(admin: &mut Admin<TokioEnv>, args: &Add) -> Result<()> {
+    let quorum = describe(admin).await?;
+    let observer = find(&quorum.observers, args.node, "an observer")?;
+    let (host, port) = &args.address;
+    let added = admin
+        .add_voter(observer, &quorum.listener, host, *port)
+        .await;
+    Ok(added.map_err(|error| Failure::client("adding the voter", &error))?)
+}
+
+async fn remove(admin: &mut Admin<TokioEnv>, args: &Remove, deadline: &Deadline) -> Result<()> {
+    let quorum = describe(admin).await?;
+    let voter = find(&quorum.voters, args.node, "a voter")?;
+    let left = quorum.voters.len() - 1;
+    let plan = format!(
+        "node {} will lose its vote; then {} of {left} voters must run",
+        args.node,
+        left / 2 + 1
+    );
+    if args.consent.to(&plan, deadline).await? {
+        let removed = admin.remove_voter(voter).await;
+        removed.map_err(|error| Failure::client("removing the voter", &error))?;
+    }
+    Ok(())
+}
+
+fn show(quorum: &Quorum, output: Output) -> Result<Exit> {
     let all = || quorum.voters.iter().chain(&quorum.observers);
     let end = all()
         .map(|replica| replica.log_end_offset)

@@ -5,16 +5,16 @@ use clap::Args;
 use client::Admin;
 use env_tokio::TokioEnv;
 
-use super::partitions;
+use super::placement::Wish;
+use super::{moves, no_such_node};
 use crate::confirm::Consent;
 use crate::connect::Deadline;
 use crate::exit::{Exit, Failure, Tally};
-use crate::output::{Output, rows};
+use crate::output::{self, Output, counted, rows};
 
-/// End the registration of a node that is gone for good.
+/// Take a node out of the cluster for good.
 ///
-/// The node must be stopped, and must have no replicas: `ottla cluster partitions move --from N` moves them to other
-/// nodes.
+/// Moves its replicas to other nodes, takes away its vote, and ends its registration. The node may be running or lost.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -35,6 +35,8 @@ rows! {
     struct Removed {
         /// Id of the node.
         node: i32 => "NODE",
+        /// Number of replicas that moved to other nodes.
+        moved: usize => "MOVED",
     }
 }
 
@@ -47,42 +49,59 @@ pub(super) async fn run(
     let (node, what) = (args.node, format!("removing node {}", args.node));
     let failed = |error: client::Error| Failure::client(&what, &error);
     let described = admin.describe_cluster(true).await.map_err(failed)?;
-    let found = described
+    let is_broker = described
         .brokers
         .iter()
-        .find(|(broker, _)| broker.id == node);
-    let Some((_, is_fenced)) = found else {
-        let next = "`ottla cluster nodes` lists the nodes";
-        return Err(
-            Failure::new(Exit::NotFound, format!("there is no node {node}"))
-                .next(next)
-                .into(),
-        );
+        .any(|(broker, _)| broker.id == node);
+    let quorum = admin.describe_quorum().await.map_err(failed)?;
+    let voter = quorum.voters.iter().find(|voter| voter.replica_id == node);
+    if !is_broker && voter.is_none() {
+        return Err(no_such_node(node).into());
+    }
+    if voter.is_some() && quorum.voters.len() == 1 {
+        let text = format!("node {node} is the only voter");
+        return Err(Failure::new(Exit::Precondition, text)
+            .next("add another first: `ottla serve --join`")
+            .into());
+    }
+    let plan = async |admin: &mut Admin<TokioEnv>| {
+        let topics = admin.list_topics().await.map_err(failed)?;
+        let mut rows = moves::plan(admin, &topics, &Wish::Leave(node)).await?;
+        rows.retain(|row| {
+            let topic = topics.iter().find(|topic| *topic.name == row.topic);
+            topic.is_some_and(|topic| topic.partitions[&row.partition].replicas.contains(&node))
+        });
+        anyhow::Ok(rows)
     };
-    let refuse = |text: String, next: String| Failure::new(Exit::Precondition, text).next(next);
-    if !is_fenced {
-        return Err(refuse(
-            format!("node {node} is running"),
-            "stop it first".to_owned(),
-        )
-        .into());
-    }
-    let topics = admin.list_topics().await.map_err(failed)?;
-    let count = partitions::on(&topics, node).count();
-    if count > 0 {
-        let next =
-            format!("`ottla cluster partitions move --from {node}` moves them to other nodes");
-        return Err(refuse(format!("node {node} has {count} replicas"), next).into());
-    }
-    let plan = format!(
-        "node {node} will be removed from the cluster; it can join again with an empty disk"
+    let mut rows = plan(admin).await?;
+    let removed = [Removed {
+        node,
+        moved: rows.len(),
+    }];
+    let question = format!(
+        "node {node} will be removed from the cluster; {} will move first",
+        counted(rows.len(), "replica")
     );
-    if !args.consent.to(&plan, deadline).await? {
+    if !args.consent.to(&question, deadline).await? {
+        output::list(output, &removed)?;
         return Ok(Exit::Ok);
     }
-    admin.unregister_broker(node).await.map_err(failed)?;
+    // A topic that is created meanwhile can get a replica on the node.
+    while !rows.is_empty() {
+        let exit = moves::carry_out(admin, &mut rows, deadline).await?.exit();
+        if exit != Exit::Ok {
+            return Ok(exit);
+        }
+        rows = plan(admin).await?;
+    }
+    if let Some(voter) = voter {
+        admin.remove_voter(voter).await.map_err(failed)?;
+    }
+    if is_broker {
+        admin.unregister_broker(node).await.map_err(failed)?;
+    }
     let mut tally = Tally::default();
     tally.done();
-    args.consent.report(output, &[Removed { node }], &tally)?;
+    args.consent.report(output, &removed, &tally)?;
     Ok(tally.exit())
 }

@@ -1,0 +1,335 @@
+//! `ottla cluster partitions reassign` and `move`
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use clap::Args;
+use client::admin::{ConfigChange, Resource};
+use client::{Admin, Topic, TopicPartition};
+use env_tokio::TokioEnv;
+use protocol::Str;
+
+use super::partitions::{each, elect_preferred, find};
+use super::placement::{Broker, Wish, place};
+use super::{MIN_ISR, Waiting};
+use crate::completion;
+use crate::confirm::Consent;
+use crate::connect::Deadline;
+use crate::exit::{Exit, Failure, Tally};
+use crate::output::{self, Output, counted, rows, table, tell};
+
+/// DescribeConfigs reports this source for a setting that nobody has set.
+const SOURCE_DEFAULT: i8 = 5;
+
+/// Change the number of replicas, or move them away from a node. The command chooses the new nodes.
+///
+/// Clients go on: new replicas copy all records before old ones are removed. The command waits for that. If you
+/// interrupt it, the moves go on; run it again to finish.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla cluster partitions reassign --replicas 3
+  ottla cluster partitions reassign --from 3 --dry-run
+  ottla cluster partitions reassign orders --cancel --yes
+
+Replaces: kafka-reassign-partitions.sh --generate, --execute, --verify, --cancel")]
+#[command(group = clap::ArgGroup::new("wish").required(true).args(["from", "replicas", "cancel"]))]
+pub(super) struct Reassign {
+    /// Topics [default: all, including internal ones].
+    #[arg(value_name = "TOPIC", add = completion::topics())]
+    topics: Vec<String>,
+    /// Give each partition this number of replicas. From 3 on, min.insync.replicas becomes 2 where it is not set.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    replicas: Option<u16>,
+    /// Move all replicas away from this node.
+    #[arg(long, value_name = "NODE")]
+    from: Option<i32>,
+    /// Cancel moves that are not done.
+    #[arg(long)]
+    cancel: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// Put the replicas of a topic on the nodes that you name, and wait until they are there.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla cluster partitions move orders --to 2,3
+  ottla cluster partitions move orders -p 0 --to 3,1,2 --yes
+
+Replaces: kafka-reassign-partitions.sh --execute")]
+pub(super) struct Move {
+    /// Name of the topic.
+    #[arg(add = completion::topics())]
+    topic: String,
+    /// Only this partition.
+    #[arg(short, long, value_name = "N")]
+    partition: Option<i32>,
+    /// The nodes. The first leads the first partition, the second the next, and so on.
+    #[arg(long, required = true, value_name = "NODE,...", value_delimiter = ',')]
+    to: Vec<i32>,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+rows! {
+    /// A partition that moves.
+    struct Moved {
+        /// Name of the topic.
+        topic: String => "TOPIC",
+        /// Number of the partition.
+        partition: i32 => "PARTITION",
+        /// Ids of the nodes with a replica before the move.
+        from: Vec<i32> => "FROM",
+        /// Ids of the nodes with a replica after the move.
+        to: Vec<i32> => "TO",
+    }
+}
+
+impl Moved {
+    fn new(at: &TopicPartition, from: Vec<i32>, to: Vec<i32>) -> Moved {
+        Moved {
+            topic: at.topic.to_string(),
+            partition: at.partition,
+            from,
+            to,
+        }
+    }
+
+    fn at(&self) -> TopicPartition {
+        TopicPartition::new(&self.topic, self.partition)
+    }
+}
+
+fn failed(error: client::Error) -> Failure {
+    Failure::client("moving partitions", &error)
+}
+
+pub(super) async fn reassign(
+    admin: &mut Admin<TokioEnv>,
+    args: &Reassign,
+    output: Output,
+    deadline: &Deadline,
+) -> Result<Exit> {
+    let topics = find(admin, &args.topics).await?;
+    let wish = match (args.from, args.replicas) {
+        (Some(node), _) => Wish::Leave(node),
+        (None, Some(count)) => Wish::Count(count.into()),
+        (None, None) => return cancel(admin, &topics, &args.consent, output, deadline).await,
+    };
+    let exit = fulfil(admin, &topics, &wish, &args.consent, output, deadline).await?;
+    if exit == Exit::Ok && args.replicas >= Some(3) && !args.consent.dry_run {
+        return raise_min_isr(admin, &topics).await;
+    }
+    Ok(exit)
+}
+
+pub(super) async fn move_topic(
+    admin: &mut Admin<TokioEnv>,
+    args: &Move,
+    output: Output,
+    deadline: &Deadline,
+) -> Result<Exit> {
+    let mut topics = find(admin, std::slice::from_ref(&args.topic)).await?;
+    if let Some(only) = args.partition {
+        topics[0].partitions.retain(|number, _| *number == only);
+        if topics[0].partitions.is_empty() {
+            let text = format!("{} has no partition {only}", args.topic);
+            return Err(Failure::new(Exit::NotFound, text)
+                .next("`ottla cluster partitions list` lists them")
+                .into());
+        }
+    }
+    let wish = Wish::Exactly(args.to.clone());
+    fulfil(admin, &topics, &wish, &args.consent, output, deadline).await
+}
+
+async fn fulfil(
+    admin: &mut Admin<TokioEnv>,
+    topics: &[Topic],
+    wish: &Wish,
+    consent: &Consent,
+    output: Output,
+    deadline: &Deadline,
+) -> Result<Exit> {
+    let mut rows = plan(admin, topics, wish).await?;
+    if !is_confirmed(&rows, consent, output, deadline).await? {
+        return Ok(Exit::Ok);
+    }
+    let tally = carry_out(admin, &mut rows, deadline).await?;
+    consent.report(output, &rows, &tally)?;
+    Ok(tally.exit())
+}
+
+async fn cancel(
+    admin: &mut Admin<TokioEnv>,
+    topics: &[Topic],
+    consent: &Consent,
+    output: Output,
+    deadline: &Deadline,
+) -> Result<Exit> {
+    let mut rows = Vec::new();
+    for moving in admin.list_reassignments().await.map_err(failed)? {
+        if topics
+            .iter()
+            .any(|topic| topic.name == moving.partition.topic)
+        {
+            let before = without(&moving.replicas, &moving.adding);
+            rows.push(Moved::new(&moving.partition, moving.replicas, before));
+        }
+    }
+    if !is_confirmed(&rows, consent, output, deadline).await? {
+        return Ok(Exit::Ok);
+    }
+    let tally = submit(admin, &mut rows, |_| None).await?;
+    consent.report(output, &rows, &tally)?;
+    Ok(tally.exit())
+}
+
+fn without(replicas: &[i32], others: &[i32]) -> Vec<i32> {
+    replicas
+        .iter()
+        .copied()
+        .filter(|id| !others.contains(id))
+        .collect()
+}
+
+async fn is_confirmed(
+    rows: &[Moved],
+    consent: &Consent,
+    output: Output,
+    deadline: &Deadline,
+) -> Result<bool> {
+    let plan = format!(
+        "{} will change:\n{}",
+        counted(rows.len(), "partition"),
+        table(output, rows)
+    );
+    if rows.is_empty() {
+        tell!("no replica needs to move");
+    } else if consent.to(&plan, deadline).await? {
+        return Ok(true);
+    }
+    output::outcome(output, rows)?;
+    Ok(false)
+}
+
+/// The moves that a wish needs, including those that are under way.
+pub(super) async fn plan(
+    admin: &mut Admin<TokioEnv>,
+    topics: &[Topic],
+    wish: &Wish,
+) -> Result<Vec<Moved>> {
+    let described = admin.describe_cluster(true).await.map_err(failed)?;
+    let all = admin.list_topics().await.map_err(failed)?;
+    let broker = |(node, is_fenced): (client::Node, bool)| Broker {
+        id: node.id,
+        rack: node.rack,
+        is_able: !is_fenced,
+        replicas: each(&all)
+            .filter(|(_, it)| it.replicas.contains(&node.id))
+            .count(),
+    };
+    let mut brokers: Vec<Broker> = described.brokers.into_iter().map(broker).collect();
+    let moving = admin.list_reassignments().await.map_err(failed)?;
+    let moving: BTreeMap<_, _> = moving.iter().map(|it| (&it.partition, it)).collect();
+    let mut rows = Vec::new();
+    for (turn, (at, partition)) in each(topics).enumerate() {
+        let (from, target) = match moving.get(&at) {
+            Some(it) => (
+                without(&it.replicas, &it.adding),
+                without(&it.replicas, &it.removing),
+            ),
+            None => (partition.replicas.clone(), partition.replicas.clone()),
+        };
+        let to = place(&target, wish, turn, &mut brokers).map_err(|reason| {
+            Failure::new(Exit::Precondition, format!("{at}: {reason}")).next(
+                "add a node (`ottla serve --join`), or keep fewer replicas (`ottla cluster partitions reassign --replicas N`)",
+            )
+        })?;
+        if to != from || to != target {
+            rows.push(Moved::new(&at, from, to));
+        }
+    }
+    Ok(rows)
+}
+
+/// Starts the moves and waits for their end. Removes those that were refused from `rows`.
+pub(super) async fn carry_out(
+    admin: &mut Admin<TokioEnv>,
+    rows: &mut Vec<Moved>,
+    deadline: &Deadline,
+) -> Result<Tally> {
+    let tally = submit(admin, rows, |row| Some(row.to.clone())).await?;
+    let ours: BTreeSet<TopicPartition> = rows.iter().map(Moved::at).collect();
+    let mut waiting = Waiting::new(deadline);
+    loop {
+        let moving = admin.list_reassignments().await.map_err(failed)?;
+        let left = moving
+            .iter()
+            .filter(|it| ours.contains(&it.partition))
+            .count();
+        if left == 0 {
+            break;
+        }
+        waiting
+            .pause(format!(
+                "{} of {} partitions have moved",
+                ours.len() - left,
+                ours.len()
+            ))
+            .await;
+    }
+    elect_preferred(admin, &Vec::from_iter(ours)).await?;
+    Ok(tally)
+}
+
+async fn submit(
+    admin: &mut Admin<TokioEnv>,
+    rows: &mut Vec<Moved>,
+    target: fn(&Moved) -> Option<Vec<i32>>,
+) -> Result<Tally> {
+    let targets = rows.iter().map(|row| (row.at(), target(row))).collect();
+    let mut tally = Tally::default();
+    for (at, result) in admin.reassign_partitions(&targets).await.map_err(failed)? {
+        if tally.take(&format!("moving {at}"), result).is_none() {
+            rows.retain(|row| row.at() != at);
+        }
+    }
+    Ok(tally)
+}
+
+/// Gives topics the setting that they would have got with three replicas from the start.
+async fn raise_min_isr(admin: &mut Admin<TokioEnv>, topics: &[Topic]) -> Result<Exit> {
+    let resources: Vec<Resource> = topics
+        .iter()
+        .map(|topic| Resource::topic(topic.name.clone()))
+        .collect();
+    let keys = [Str::from_static(MIN_ISR)];
+    let configs = admin.describe_configs(&resources, Some(&keys), false, false);
+    let mut changes = Vec::new();
+    for (topic, entries) in configs.await.map_err(failed)? {
+        if entries
+            .iter()
+            .flatten()
+            .any(|entry| entry.config_source == SOURCE_DEFAULT)
+        {
+            changes.push((
+                topic,
+                vec![(MIN_ISR.to_owned(), ConfigChange::Set("2".to_owned()))],
+            ));
+        }
+    }
+    let mut tally = Tally::default();
+    for (topic, result) in admin.alter_configs(&changes, false).await.map_err(failed)? {
+        let name = topic.name.as_str();
+        if tally
+            .take(&format!("setting {MIN_ISR} of {name}"), result)
+            .is_some()
+        {
+            tell!("{name}: {MIN_ISR} is now 2");
+        }
+    }
+    Ok(tally.exit())
+}
