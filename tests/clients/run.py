@@ -79,7 +79,7 @@ def kcat():
     return [sys.executable, HERE / "kcat" / "client.py"], {}
 
 
-def python():
+def python(script=HERE / "python" / "client.py"):
     """confluent-kafka in a venv."""
 
     def build(folder):
@@ -87,7 +87,7 @@ def python():
         run([folder / "bin" / "pip", "install", "-q", "-r", HERE / "python" / "requirements.txt"])
 
     folder = cached("python", [HERE / "python" / "requirements.txt"], build)
-    return [folder / "bin" / "python", HERE / "python" / "client.py"], {}
+    return [folder / "bin" / "python", script], {}
 
 
 def rust():
@@ -128,7 +128,7 @@ def go():
     return [cached("go", sources, build) / "client"], {}
 
 
-def java():
+def java(source=HERE / "java" / "Client.java"):
     """kafka-clients. tests/peers/kafka.sh downloads the jars."""
     path = program("java", "openjdk-17-jdk-headless")
     compiler = program("javac", "openjdk-17-jdk-headless")
@@ -138,12 +138,12 @@ def java():
     jars = f"{KAFKA_LIBS}/*"
 
     def build(folder):
-        run([compiler, "-d", folder, "-cp", jars, HERE / "java" / "Client.java"])
+        run([compiler, "-d", folder, "-cp", jars, source])
 
-    folder = cached("java", [HERE / "java" / "Client.java"], build)
+    folder = cached(f"java-{source.stem}", [source], build)
     logging = f"-Dlog4j2.configurationFile={ROOT / 'tests' / 'peers' / 'log4j2.xml'}"
     flags = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", logging]
-    return [path, *flags, "-cp", f"{folder}:{jars}", "Client"], {}
+    return [path, *flags, "-cp", f"{folder}:{jars}", source.stem], {}
 
 
 CLIENTS = {"kcat": kcat, "python": python, "rust": rust, "node": node, "go": go, "java": java}

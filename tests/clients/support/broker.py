@@ -45,17 +45,20 @@ class Broker:
         self.process = None
         self.address = None
 
-    def spawn(self):
-        """Starts the process without waiting for it."""
+    def command(self):
         command = [str(binary()), "serve", "-X", f"listeners=PLAINTEXT://localhost:{self.port}"]
         command += ["-X", f"log.dirs={self.data}", "--output", "json"]
         for setting in self.settings:
             command += ["-X", setting]
+        return command
+
+    def spawn(self):
+        """Starts the process without waiting for it."""
         # The broker would read these variables as settings.
         plain = {k: v for k, v in os.environ.items() if not k.startswith(("OTTLA_", "KAFKA_"))}
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                command, env=plain, stdout=subprocess.PIPE, stderr=log, stdin=subprocess.DEVNULL, text=True
+                self.command(), env=plain, stdout=subprocess.PIPE, stderr=log, stdin=subprocess.DEVNULL, text=True
             )
 
     def ready(self, limit=60):
