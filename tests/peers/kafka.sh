@@ -1,9 +1,9 @@
 #!/bin/bash
 # Runs Apache Kafka, to compare Ottla with it.
 #   kafka.sh libs                 download the jars once (about 100 files, 150 MB)
-#   kafka.sh start DIR PORT       format DIR and start a node on 127.0.0.1:PORT (controller: PORT + 1)
+#   kafka.sh start DIR PORT [N]   format DIR and start N nodes on 127.0.0.1:PORT, PORT + 2, ... (controllers: one port higher)
 #   kafka.sh tool CLASS ARG...    run a tool, such as org.apache.kafka.tools.TopicCommand --list ...
-#   kafka.sh stop DIR             stop the node in DIR
+#   kafka.sh stop DIR             stop the nodes in DIR
 # Needs Java 17 or later and Maven. Variables: KAFKA_LIBS (folder for the jars; default: target/peers/kafka), HEAP (heap size;
 # default: 512m), JVM (other flags; default: a fast start), EXTRA (more lines for server.properties).
 set -euo pipefail
@@ -23,19 +23,27 @@ fetch() {
 tool() { java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "$logging" -cp "$libs/*" "$@"; }
 
 start() {
-  local dir=$1 port=$2
+  local dir=$1 first=$2 nodes=${3:-1} voters="" cluster id
   fetch
   mkdir -p "$dir"
-  cat >"$dir/server.properties" <<P
+  cluster=$(tool kafka.tools.StorageTool random-uuid 2>/dev/null)
+  for id in $(seq "$nodes"); do voters+="${voters:+,}$id@127.0.0.1:$((first + 2 * id - 1))"; done
+  for id in $(seq "$nodes"); do launch $((first + 2 * id - 2)); done
+  for id in $(seq "$nodes"); do await $((first + 2 * id - 2)); done
+}
+
+launch() {
+  local port=$1
+  cat >"$dir/$id.properties" <<P
 process.roles=broker,controller
-node.id=1
+node.id=$id
 listeners=PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$((port + 1))
 advertised.listeners=PLAINTEXT://127.0.0.1:$port
 controller.listener.names=CONTROLLER
 inter.broker.listener.name=PLAINTEXT
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
-controller.quorum.voters=1@127.0.0.1:$((port + 1))
-log.dirs=$dir/data
+controller.quorum.voters=$voters
+log.dirs=$dir/data-$id
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
@@ -44,36 +52,41 @@ share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 ${EXTRA:-}
 P
-  tool kafka.tools.StorageTool format -t "$(tool kafka.tools.StorageTool random-uuid 2>/dev/null)" \
-    -c "$dir/server.properties" >"$dir/1.log" 2>&1
+  tool kafka.tools.StorageTool format -t "$cluster" -c "$dir/$id.properties" >"$dir/$id.log" 2>&1
   setsid java -server -Xmx"${HEAP:-512m}" ${JVM:--XX:+UseSerialGC -XX:TieredStopAtLevel=1} -Djava.awt.headless=true "$logging" \
-    -cp "$libs/*" kafka.Kafka "$dir/server.properties" >>"$dir/1.log" 2>&1 </dev/null &
-  echo $! >"$dir/1.pid"
+    -cp "$libs/*" kafka.Kafka "$dir/$id.properties" >>"$dir/$id.log" 2>&1 </dev/null &
+  echo $! >"$dir/$id.pid"
+}
+
+await() {
+  local port=$1
   for _ in $(seq 600); do
     # The port opens when the broker is ready.
     if (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
       echo "ready on 127.0.0.1:$port"
       return
     fi
-    kill -0 "$(cat "$dir/1.pid")" 2>/dev/null || break
+    kill -0 "$(cat "$dir/$id.pid")" 2>/dev/null || break
     sleep 0.1
   done
-  echo "not ready; see $dir/1.log" >&2
+  echo "not ready; see $dir/$id.log" >&2
   exit 1
 }
 
 stop() {
-  local pid
-  [ -e "$1/1.pid" ] || return 0
-  pid=$(cat "$1/1.pid")
-  rm -f "$1/1.pid"
-  kill -9 "$pid" 2>/dev/null || true
-  while kill -0 "$pid" 2>/dev/null; do sleep 0.05; done
+  local file pid
+  for file in "$1"/*.pid; do
+    [ -e "$file" ] || continue
+    pid=$(cat "$file")
+    rm -f "$file"
+    kill -9 "$pid" 2>/dev/null || true
+    while kill -0 "$pid" 2>/dev/null; do sleep 0.05; done
+  done
 }
 
 case ${1:-} in
   libs) fetch ;;
-  start) [ $# -eq 3 ] || usage; start "$2" "$3" ;;
+  start) [ $# -ge 3 ] || usage; start "${@:2}" ;;
   tool) shift; fetch; tool "$@" ;;
   stop) [ $# -eq 2 ] || usage; stop "$2" ;;
   *) usage ;;

@@ -7,13 +7,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
-use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::{
     CreateTopicsRequest, DeleteTopicsRequest, ListOffsetsRequest, MetadataRequest, Request, Str,
     decode_response, encode_request,
 };
 use types::ErrorCode;
+
+use crate::peer::Peer;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -29,13 +33,14 @@ fn ask<R: Request>(address: SocketAddr, request: &R, version: i16) -> Result<R::
     Ok(decode_response::<R>(Bytes::from(answer), version)?.1)
 }
 
-pub(crate) fn answers(address: SocketAddr) -> bool {
-    ask(address, &MetadataRequest::default(), 8).is_ok()
+/// How many brokers a node knows. Zero if it does not answer.
+pub(crate) fn brokers(address: SocketAddr) -> usize {
+    ask(address, &MetadataRequest::default(), 8).map_or(0, |answer| answer.brokers.len())
 }
 
-/// Creates a topic and waits until all partitions have a leader. Returns its name.
+/// Creates a topic with a replica on each node, and waits until all partitions have a leader. Returns its name.
 pub(crate) fn create_topic(
-    address: SocketAddr,
+    peer: &Peer,
     name: &str,
     partitions: i32,
     settings: &[(&str, &str)],
@@ -47,18 +52,34 @@ pub(crate) fn create_topic(
         name: Str::from(*name),
         value: Some(Str::from(*value)),
     });
+    let mut new = CreatableTopic {
+        name: Str::from(&*topic),
+        num_partitions: partitions,
+        replication_factor: 1,
+        configs: configs.collect(),
+        ..Default::default()
+    };
+    let nodes = peer.nodes();
+    if nodes > 1 {
+        let assign = |partition_index| CreatableReplicaAssignment {
+            partition_index,
+            broker_ids: (0..nodes)
+                .map(|step| (partition_index + step) % nodes + 1)
+                .collect(),
+        };
+        new.assignments = (0..partitions).map(assign).collect();
+        (new.num_partitions, new.replication_factor) = (-1, -1);
+        new.configs.push(CreatableTopicConfig {
+            name: Str::from("min.insync.replicas"),
+            value: Some(Str::from("2")),
+        });
+    }
     let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: Str::from(&*topic),
-            num_partitions: partitions,
-            replication_factor: 1,
-            configs: configs.collect(),
-            ..Default::default()
-        }],
+        topics: vec![new],
         timeout_ms: 30_000,
         validate_only: false,
     };
-    let answer = ask(address, &request, 4)?;
+    let answer = ask(peer.leader(0), &request, 4)?;
     let result = answer.topics.first().context("an answer for the topic")?;
     if result.error_code != 0 {
         bail!("{topic}: {}", ErrorCode(result.error_code));
@@ -80,9 +101,15 @@ pub(crate) fn create_topic(
     };
     let started = Instant::now();
     loop {
-        let answer = ask(address, &request, 5)?;
-        let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        if partitions.all(|partition| partition.error_code == 0) {
+        let mut led = 0;
+        for node in 0..nodes {
+            let answer = ask(peer.leader(node), &request, 5)?;
+            let answers = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            led += answers
+                .filter(|partition| partition.error_code == 0)
+                .count();
+        }
+        if led == usize::try_from(partitions)? {
             return Ok(topic);
         }
         if started.elapsed() > PATIENCE {

@@ -107,7 +107,7 @@ impl<'a> Consumer<'a> {
 }
 
 fn connect(peer: &Peer) -> Result<TcpStream> {
-    let stream = TcpStream::connect(peer.address())?;
+    let stream = TcpStream::connect(peer.leader(0))?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
     Ok(stream)

@@ -56,6 +56,9 @@ enum Command {
         /// The folder for Kafka's jars. Without it, only Ottla is measured
         #[arg(long)]
         kafka_libs: Option<PathBuf>,
+        /// Nodes on each side, and replicas of each partition. With several, only workloads with acks=all run
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
+        nodes: u16,
         /// Number of turns
         #[arg(long, default_value_t = 5)]
         pairs: usize,
@@ -151,16 +154,18 @@ fn run() -> Result<()> {
         Command::Compare {
             ottla,
             kafka_libs,
+            nodes,
             pairs,
             data,
             load,
         } => {
             let data = data.unwrap_or_else(std::env::temp_dir);
-            let rows = load.rows()?;
+            let mut rows = load.rows()?;
+            rows.retain(|row| nodes == 1 || row.durability.acks() == -1);
             let mut report = Report::new(load.json);
-            let mut peers = vec![("Ottla", Peer::ottla(&ottla, &data)?)];
+            let mut peers = vec![("Ottla", Peer::ottla(&ottla, &data, nodes)?)];
             if let Some(libs) = &kafka_libs {
-                peers.push(("Kafka", Peer::kafka(libs, &data)?));
+                peers.push(("Kafka", Peer::kafka(libs, &data, nodes)?));
             }
             for (name, peer) in &peers {
                 report.start(name, peer.rest(Duration::from_secs(10))?)?;

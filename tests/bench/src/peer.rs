@@ -1,6 +1,5 @@
 //! Starts brokers with empty data. They are stopped and removed when they are dropped.
 
-use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -26,9 +25,10 @@ pub(crate) enum Kind {
 #[derive(Debug)]
 pub(crate) struct Peer {
     kind: Kind,
-    address: SocketAddr,
-    pid: Option<u32>,
-    child: Option<Child>,
+    /// Of the nodes 1, 2, ...
+    addresses: Vec<SocketAddr>,
+    pids: Vec<u32>,
+    children: Vec<Child>,
     dir: Option<PathBuf>,
     started_in: Duration,
 }
@@ -48,61 +48,69 @@ impl Peer {
     pub(crate) fn running(address: SocketAddr, pid: Option<u32>, kafka: bool) -> Peer {
         Peer {
             kind: if kafka { Kind::Kafka } else { Kind::Ottla },
-            address,
-            pid,
-            child: None,
+            addresses: vec![address],
+            pids: Vec::from_iter(pid),
+            children: Vec::new(),
             dir: None,
             started_in: Duration::ZERO,
         }
     }
 
-    pub(crate) fn ottla(binary: &Path, data: &Path) -> Result<Peer> {
-        let dir = fresh_dir(data, "ottla")?;
-        let address = free_address()?;
-        let mut command = Command::new(binary);
-        for (name, _) in std::env::vars_os() {
-            let known = name.to_string_lossy();
-            // The server would read these variables as settings.
-            if known.starts_with("OTTLA_") || known.starts_with("KAFKA_") {
-                command.env_remove(&name);
-            }
-        }
-        let started = Instant::now();
-        let mut child = command
-            .arg("serve")
-            .arg("-X")
-            .arg(format!("listeners=PLAINTEXT://{address}"))
-            .arg("-X")
-            .arg(format!("log.dirs={}", dir.join("data").display()))
-            .stdout(Stdio::piped())
-            .stderr(std::fs::File::create(dir.join("stderr"))?)
-            .spawn()
-            .with_context(|| binary.display().to_string())?;
-        // Read the whole output, because the broker blocks if the pipe is full.
-        if let Some(stdout) = child.stdout.take() {
-            std::thread::spawn(move || BufReader::new(stdout).lines().for_each(drop));
-        }
-        let mut peer = Peer {
-            kind: Kind::Ottla,
-            address,
-            pid: Some(child.id()),
-            child: Some(child),
-            dir: Some(dir),
+    fn new(kind: Kind, dir: &Path, nodes: u16) -> Result<Peer> {
+        Ok(Peer {
+            kind,
+            addresses: free_addresses(nodes)?,
+            pids: Vec::new(),
+            children: Vec::new(),
+            dir: Some(dir.to_owned()),
             started_in: Duration::ZERO,
-        };
+        })
+    }
+
+    pub(crate) fn ottla(binary: &Path, data: &Path, nodes: u16) -> Result<Peer> {
+        let dir = fresh_dir(data, "ottla")?;
+        let mut peer = Peer::new(Kind::Ottla, &dir, nodes)?;
+        let voters = (1..)
+            .zip(&peer.addresses)
+            .map(|(id, at)| format!("{id}@{at}"));
+        let voters = voters.collect::<Vec<_>>().join(",");
+        let started = Instant::now();
+        for id in 1..=nodes {
+            let mut command = Command::new(binary);
+            for (name, _) in std::env::vars_os() {
+                let known = name.to_string_lossy();
+                // The server would read these variables as settings.
+                if known.starts_with("OTTLA_") || known.starts_with("KAFKA_") {
+                    command.env_remove(&name);
+                }
+            }
+            let child = command
+                .args(["serve", "-Xcluster.id=MkU3OEVBNTcwNTJENDM2Qk"])
+                .arg(format!("-Xcontroller.quorum.voters={voters}"))
+                .arg(format!("--node-id={id}"))
+                .arg("--data")
+                .arg(dir.join(format!("data-{id}")))
+                .stdout(Stdio::null())
+                .stderr(std::fs::File::create(dir.join(format!("{id}.log")))?)
+                .spawn()
+                .with_context(|| binary.display().to_string())?;
+            peer.pids.push(child.id());
+            peer.children.push(child);
+        }
         peer.wait(started)?;
         Ok(peer)
     }
 
     /// Starts Apache Kafka with default settings and a heap of 1 GiB. The time for formatting does
     /// not count.
-    pub(crate) fn kafka(libs: &Path, data: &Path) -> Result<Peer> {
+    pub(crate) fn kafka(libs: &Path, data: &Path, nodes: u16) -> Result<Peer> {
         let dir = fresh_dir(data, "kafka")?;
-        let address = free_address()?;
+        let mut peer = Peer::new(Kind::Kafka, &dir, nodes)?;
         let status = Command::new(script())
             .arg("start")
             .arg(&dir)
-            .arg(address.port().to_string())
+            .arg(peer.leader(0).port().to_string())
+            .arg(nodes.to_string())
             .env("KAFKA_LIBS", libs)
             .env("HEAP", "1g")
             .env("JVM", JVM)
@@ -111,27 +119,21 @@ impl Peer {
             .stdout(Stdio::null())
             .status()
             .context("tests/peers/kafka.sh")?;
-        let mut peer = Peer {
-            kind: Kind::Kafka,
-            address,
-            pid: None,
-            child: None,
-            dir: Some(dir.clone()),
-            started_in: Duration::ZERO,
-        };
         if !status.success() {
             let log = std::fs::read_to_string(dir.join("1.log")).unwrap_or_default();
             bail!("Apache Kafka did not start:\n{log}");
         }
-        let pid: u32 = std::fs::read_to_string(dir.join("1.pid"))?.trim().parse()?;
-        peer.pid = Some(pid);
+        for id in 1..=nodes {
+            let pid = std::fs::read_to_string(dir.join(format!("{id}.pid")))?;
+            peer.pids.push(pid.trim().parse()?);
+        }
         peer.wait(Instant::now())?;
-        peer.started_in = age(pid)?;
+        peer.started_in = age(peer.pids[0])?;
         Ok(peer)
     }
 
     fn wait(&mut self, started: Instant) -> Result<()> {
-        while !admin::answers(self.address) {
+        while admin::brokers(self.leader(0)) < self.addresses.len() {
             if started.elapsed() > START {
                 bail!("{:?} did not answer", self.kind);
             }
@@ -145,19 +147,27 @@ impl Peer {
         self.kind
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.address
+    pub(crate) fn nodes(&self) -> i32 {
+        self.addresses.len() as i32
     }
 
-    /// Zero if the process id is unknown.
+    /// The nodes lead the partitions in turn.
+    pub(crate) fn leader(&self, partition: i32) -> SocketAddr {
+        self.addresses[(partition % self.nodes()) as usize]
+    }
+
+    /// The sum over all nodes. Zero if the process ids are unknown.
     pub(crate) fn usage(&self) -> Result<Usage> {
-        match self.pid {
-            Some(pid) => Usage::of(pid),
-            None => Ok(Usage {
-                cpu_seconds: 0.0,
-                memory_bytes: 0,
-            }),
+        let mut sum = Usage {
+            cpu_seconds: 0.0,
+            memory_bytes: 0,
+        };
+        for pid in &self.pids {
+            let usage = Usage::of(*pid)?;
+            sum.cpu_seconds += usage.cpu_seconds;
+            sum.memory_bytes += usage.memory_bytes;
         }
+        Ok(sum)
     }
 
     pub(crate) fn memory_bytes(&self) -> Result<u64> {
@@ -181,7 +191,7 @@ impl Peer {
 
 impl Drop for Peer {
     fn drop(&mut self) {
-        if let Some(child) = &mut self.child {
+        for child in &mut self.children {
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -225,15 +235,19 @@ fn fresh_dir(data: &Path, name: &str) -> Result<PathBuf> {
     Ok(dir)
 }
 
-/// A free port whose successor is also free.
-fn free_address() -> Result<SocketAddr> {
-    for _ in 0..100 {
-        let listener = TcpListener::bind(("127.0.0.1", 0))?;
-        let address = listener.local_addr()?;
-        let above = address.port().checked_add(1);
-        if above.is_some_and(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
-            return Ok(address);
-        }
-    }
-    bail!("found no two neighbouring free ports")
+/// Every second of neighbouring free ports: Kafka's controllers take those in between. They are below the ports of
+/// outgoing connections.
+fn free_addresses(nodes: u16) -> Result<Vec<SocketAddr>> {
+    let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
+    let mut ranges = (19_000..32_000).map(|first| first..first + 2 * nodes);
+    let free = ranges.find(|ports| {
+        ports
+            .clone()
+            .all(|port| TcpListener::bind(address(port)).is_ok())
+    });
+    Ok(free
+        .context("found no neighbouring free ports")?
+        .step_by(2)
+        .map(address)
+        .collect())
 }

@@ -46,7 +46,7 @@ pub(crate) fn run(
         for number in 0..shape.connections {
             let partition = i32::try_from(number)? % shape.partitions;
             let frame = Produce::new(topic, partition, shape, acks)?;
-            let stream = TcpStream::connect(peer.address()).await?;
+            let stream = TcpStream::connect(peer.leader(partition)).await?;
             stream.set_nodelay(true)?;
             let seen = Rc::clone(&seen);
             let in_flight = shape.in_flight;

@@ -275,7 +275,7 @@ pub(crate) fn run(row: &Row, peer: &Peer, times: Times) -> Result<Sample> {
         | Load::ReadBack { shape, .. } => shape,
     };
     let settings = row.durability.topic_settings(peer.kind());
-    let topic = admin::create_topic(peer.address(), row.name, shape.partitions, settings)?;
+    let topic = admin::create_topic(peer, row.name, shape.partitions, settings)?;
     let acks = row.durability.acks();
     let sample = match row.load {
         Load::Produce(shape) => produce::run(peer, &topic, shape, acks, times),
@@ -285,6 +285,6 @@ pub(crate) fn run(row: &Row, peer: &Peer, times: Times) -> Result<Sample> {
         Load::Fetch { shape, bytes } => fetch::again(peer, &topic, shape, bytes, times),
         Load::ReadBack { shape, bytes } => fetch::once(peer, &topic, shape, bytes),
     };
-    admin::delete_topic(peer.address(), &topic)?;
+    admin::delete_topic(peer.leader(0), &topic)?;
     sample
 }

@@ -31,7 +31,7 @@ pub(crate) fn run(
     for number in 0..connections {
         let partition = i32::try_from(number)? % shape.partitions;
         let frame = Produce::new(topic, partition, shape, acks)?;
-        let mut stream = TcpStream::connect(peer.address())?;
+        let mut stream = TcpStream::connect(peer.leader(partition))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
         let reading = stream.try_clone()?;
