@@ -76,7 +76,7 @@ def commit(cluster):
 
 
 def expect_committed(cluster):
-    rows = cluster.ask("group describe readers")[0]["offsets"]
+    rows = cluster.ask("group describe readers")[0]["partitions"]
     expect("committed offsets", {row["committed"] for row in rows}, {7})
     expect("groups", [row["group"] for row in cluster.ask("group list")], ["readers"])
 

@@ -101,7 +101,7 @@ Examples:
   ottla serve
   ottla serve --listen 0.0.0.0:9092 --data /var/lib/ottla
   ottla serve --listen localhost:0 --output json
-  ottla serve --nodes 3
+  ottla serve --nodes 3 --data trio
   ottla serve --node-id 4 --listen broker-4:9092 --data /var/lib/ottla --join broker-1:9092
   ottla serve --config server.properties -X num.partitions=6
 

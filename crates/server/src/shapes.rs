@@ -36,6 +36,7 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["cluster", "partitions", "move" | "reassign"] => Vec::<cluster::Moved>::shape(),
         ["cluster", "partitions", "elect"] => Vec::<cluster::Elected>::shape(),
         ["cluster", "drain" | "undrain"] => cluster::Drained::shape(),
+        ["cluster", "quorum", "recover"] => cluster::Survivor::shape(),
         ["cluster", "remove"] => Vec::<cluster::Removed>::shape(),
         ["config", "get"] => Vec::<config::Setting>::shape(),
         ["config", "set" | "unset"] => Vec::<config::Changed>::shape(),

@@ -72,6 +72,24 @@ const NEEDS: &[(&str, Need)] = &[
     ("ottla consume orders\n", Code(130)),
     ("orders --from-beginning", CtrlCAfter("{\"amount\": 300}")),
     ("orders --from-beginning", Code(130)),
+    (
+        "--nodes 3",
+        Instead("--nodes 3", "--nodes 3 --listen 127.0.0.1:0"),
+    ),
+    ("--join", Instead("broker-4:9092", "127.0.0.1:0")),
+    ("health --watch", CtrlCAfter("restarted")),
+    ("health --watch", Code(130)),
+    (
+        "quorum add",
+        Instead(
+            "ottla",
+            "ottla cluster quorum remove 3 --yes; until ottla cluster quorum status | grep observer; do :; done; ottla",
+        ),
+    ),
+    (
+        "quorum add",
+        Instead("broker-3:9092", "${OTTLA_BOOTSTRAP##*,}"),
+    ),
     // Two seeds, and with so few some faults never occur.
     (
         "ottla sim run",
@@ -147,6 +165,15 @@ fn small(command: &mut Command) {
     command.env("OTTLA_OFFSETS_TOPIC_NUM_PARTITIONS", "1");
 }
 
+/// With two replicas, the topic can do without any one node.
+fn three_nodes() -> Node {
+    let nodes = Node::start_three();
+    nodes
+        .ask(&["topic", "create", "orders", "-p", "3", "-r", "2"])
+        .expect(0);
+    nodes
+}
+
 /// What is wrong with an example.
 fn try_example(example: &Example, template: &Path) -> Result<(), String> {
     let mut text = example.text.clone();
@@ -165,7 +192,8 @@ fn try_example(example: &Example, template: &Path) -> Result<(), String> {
     let mut copy = shell(&format!("cp -r {}/. .", template.display()), dir.path());
     assert!(copy.status().unwrap().success());
     let mut command = shell(&text, dir.path());
-    let (node, _dir) = match example.needs_node {
+    let (node, _dir) = match example.needs_node || text.contains("--join") {
+        true if text.starts_with("ottla cluster") => (Some(three_nodes()), Some(dir)),
         true => (Some(Node::start_in(dir, small)), None),
         false => (None, Some(dir)),
     };
@@ -183,6 +211,7 @@ fn try_example(example: &Example, template: &Path) -> Result<(), String> {
         None => terminal.press("y\n"),
     }
     let ran = terminal.end();
+    node.map(Node::stop);
     if ran.code == code && !ran.stderr.contains("panicked") {
         return Ok(());
     }

@@ -498,3 +498,29 @@ fn an_empty_outcome_is_an_empty_list() {
         }
     }
 }
+
+/// As README.md shows it.
+#[test]
+fn a_killed_leader_loses_nothing_and_comes_back() {
+    let nodes = Node::start_three();
+    nodes.ask(&["topic", "create", "numbers"]).expect(0);
+    nodes.ask_with(&["produce", "numbers"], b"1\n2\n").expect(0);
+    let listed = nodes
+        .ask(&["cluster", "partitions", "list", "--output=json"])
+        .json();
+    let leader = listed[0]["leader"].as_u64().unwrap() as usize;
+    let kill = format!("kill -9 {}", nodes.ready["nodes"][leader - 1]["pid"]);
+    assert!(
+        common::shell(&kill, nodes.dir.path())
+            .status()
+            .unwrap()
+            .success()
+    );
+    nodes.ask_with(&["produce", "numbers"], b"3\n").expect(0);
+    assert_eq!(
+        nodes.ask(&["consume", "numbers", "--until-end"]).expect(0),
+        "1\n2\n3\n"
+    );
+    nodes.ask(&["cluster", "health", "--wait"]).expect(0);
+    assert_eq!(nodes.stop().0, 0);
+}

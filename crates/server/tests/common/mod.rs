@@ -303,6 +303,13 @@ impl Node {
         Node::start_in(TempDir::new(), set)
     }
 
+    /// Three nodes under `ottla serve --nodes`.
+    pub fn start_three() -> Node {
+        Node::start_with(|command| {
+            command.args(["--nodes=3", "-Xottla.disk.reserve.bytes=0"]);
+        })
+    }
+
     /// A node on the data of another one that was stopped.
     pub fn start_in(dir: TempDir, set: impl FnOnce(&mut Command)) -> Node {
         Node::spawn(command(), dir, set)
@@ -316,9 +323,9 @@ impl Node {
     }
 
     fn spawn(mut command: Command, dir: TempDir, set: impl FnOnce(&mut Command)) -> Node {
+        command.args(["serve", "--listen", "127.0.0.1:0"]);
         set(&mut command);
         let mut child = command
-            .args(["serve", "--listen", "127.0.0.1:0"])
             .args(["--output", "json", "--log", "warn", "--data"])
             .arg(dir.join("data"))
             .stdin(Stdio::null())
@@ -331,7 +338,8 @@ impl Node {
             .unwrap();
         let ready: Value =
             serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line}"));
-        let bootstrap = ready["listeners"][0].as_str().unwrap().to_owned();
+        let bootstrap = ready.get("bootstrap").unwrap_or(&ready["listeners"][0]);
+        let bootstrap = bootstrap.as_str().unwrap().to_owned();
         Node {
             child,
             ready,

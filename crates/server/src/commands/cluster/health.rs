@@ -194,7 +194,7 @@ fn judge(
                 find(
                     DEGRADED,
                     format!("controller {id} does not answer"),
-                    "start it, or look at its log; if it has a new disk, `ottla cluster quorum remove` and `add` give it its vote back",
+                    "start it, or look at its log",
                 );
             }
         }

@@ -8,6 +8,7 @@ mod nodes;
 mod partitions;
 mod placement;
 mod quorum;
+mod recover;
 mod remove;
 
 use std::time::Duration;
@@ -25,6 +26,7 @@ pub(crate) use moves::Moved;
 pub(crate) use nodes::NodeRow;
 pub(crate) use partitions::{Elected, PartitionRow};
 pub(crate) use quorum::QuorumInfo;
+pub(crate) use recover::Survivor;
 pub(crate) use remove::Removed;
 
 use crate::connect::{Connect, Deadline};
@@ -59,6 +61,11 @@ enum Command {
 pub(crate) fn run(args: &ClusterArgs, output: Output) -> Result<Exit> {
     if let Command::Health(health) = &args.command {
         return health::run(&args.connect, health, output);
+    }
+    if let Command::Quorum(quorum) = &args.command
+        && let quorum::Command::Recover(recover) = &quorum.command
+    {
+        return recover::run(recover, output);
     }
     args.connect
         .ask(async |admin, deadline| match &args.command {

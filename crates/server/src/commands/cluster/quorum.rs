@@ -24,6 +24,7 @@ pub(super) enum Command {
     Status(Status),
     Add(Add),
     Remove(Remove),
+    Recover(super::recover::Recover),
 }
 
 /// Show the controllers: who leads, and how far the others have copied the cluster's metadata.
@@ -102,6 +103,7 @@ pub(super) async fn run(
 ) -> Result<Exit> {
     match &args.command {
         Command::Status(_) => {}
+        Command::Recover(_) => unreachable!("it runs without a cluster"),
         Command::Add(args) => add(admin, args).await?,
         Command::Remove(args) => remove(admin, args, deadline).await?,
     }
