@@ -55,6 +55,12 @@ pub(crate) fn run(root: &Path, extent: Extent) -> Result<()> {
         };
         step("simulator", || simulate("gate --threads 2"))?;
         step("determinism", || simulate("meta --seed 7"))?;
+        step("turmoil and madsim", || {
+            // Cargo reads the compiler flags from the folder in which it runs.
+            let guest = root.join("sim/guest");
+            words(&guest, "fmt --check")?;
+            words(&guest, "test --quiet --locked --all-features")
+        })?;
         step("release build", || {
             words(root, "build --quiet --release --bin ottla")
         })?;

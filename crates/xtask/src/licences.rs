@@ -1,5 +1,5 @@
 //! Checks the licences and sources of all dependencies against `deny.toml`, for our workspace and
-//! for `fuzz/`.
+//! for `fuzz/` and `sim/guest/`.
 //!
 //! If `cargo-deny` is installed, it runs, too. See docs/decisions/0006-licences.md.
 

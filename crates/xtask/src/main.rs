@@ -77,16 +77,14 @@ fn root() -> Result<PathBuf> {
 fn fix(root: &Path) -> Result<()> {
     codegen::run(root, false)?;
     settings::run(root, false)?;
-    // Update fuzz/Cargo.lock after our dependencies have changed. CI does not change it.
-    cargo(
-        root,
-        &[
-            "update",
-            "--workspace",
-            "--manifest-path",
-            "fuzz/Cargo.toml",
-        ],
-    )?;
+    // Update the other lock files after our dependencies have changed. CI does not change them.
+    for manifest in &workspaces::WORKSPACES[1..] {
+        cargo(
+            root,
+            &["update", "--workspace", "--manifest-path", manifest],
+        )?;
+    }
+    cargo(&root.join("sim/guest"), &["fmt"])?;
     cargo(root, &["fmt", "--all"])?;
     cargo(
         root,

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail};
 use serde::de::DeserializeOwned;
 
-pub(crate) const WORKSPACES: &[&str] = &["Cargo.toml", "fuzz/Cargo.toml"];
+pub(crate) const WORKSPACES: &[&str] = &["Cargo.toml", "fuzz/Cargo.toml", "sim/guest/Cargo.toml"];
 
 /// Runs `cargo metadata`.
 pub(crate) fn metadata<T: DeserializeOwned>(
