@@ -11,7 +11,7 @@ use world::SimEnv;
 
 use crate::site::{Site, Wire, frame, limits};
 
-fn what_is_committed() -> OffsetFetchRequest {
+pub fn what_is_committed() -> OffsetFetchRequest {
     OffsetFetchRequest {
         groups: vec![OffsetFetchRequestGroup {
             group_id: Str::from("g"),
@@ -23,7 +23,7 @@ fn what_is_committed() -> OffsetFetchRequest {
 }
 
 /// The committed offset, -1 for none, or the error.
-fn committed_in(answer: &OffsetFetchResponse) -> Result<i64, ErrorCode> {
+pub fn committed_in(answer: &OffsetFetchResponse) -> Result<i64, ErrorCode> {
     let group = &answer.groups[0];
     match ErrorCode(group.error_code) {
         ErrorCode::NONE => {
@@ -39,7 +39,7 @@ async fn committed(wire: &mut Wire) -> Result<i64, ErrorCode> {
     committed_in(&answer.expect("an answer"))
 }
 
-fn commit_of(offset: i64) -> OffsetCommitRequest {
+pub fn commit_of(offset: i64) -> OffsetCommitRequest {
     OffsetCommitRequest {
         group_id: Str::from("g"),
         generation_id_or_member_epoch: -1,

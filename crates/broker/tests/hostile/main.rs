@@ -4,6 +4,7 @@
 
 extern crate ottla_broker as broker;
 
+mod cluster;
 mod heap;
 mod machine;
 mod site;
@@ -21,5 +22,6 @@ mod memory;
 mod mutants;
 mod open_files;
 mod opening;
+mod replication;
 mod slow;
 mod snapshots;

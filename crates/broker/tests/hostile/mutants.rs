@@ -7,7 +7,7 @@ use types::ErrorCode;
 
 use crate::connections::waits_after_resets;
 use crate::coordinator::{told_of_a_commit_under_way, told_of_the_last_commit};
-use crate::{full_disk, snapshots};
+use crate::{full_disk, replication, snapshots};
 
 /// Runs a test with an active bug.
 fn with<T>(mutant: &str, told: impl FnOnce() -> T) -> T {
@@ -27,6 +27,10 @@ fn each_planted_bug_shows() {
     assert!(waited_ms > 60_000, "{waited_ms} ms");
     let unknown = with("STO-05/b", snapshots::topics_after_damage);
     assert_ne!(unknown, snapshots::TOPICS);
+    let removed = with("OTT-a", replication::answer_of_a_removed_leader);
+    assert_ne!(removed, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    let (refused, _) = with("OTT-l", replication::answers_around_a_small_isr);
+    assert_ne!(refused, ErrorCode::COORDINATOR_NOT_AVAILABLE);
     let ended = with("STO-40/b", full_disk::told_when_there_is_room_again);
     assert_ne!(ended, ErrorCode::NONE);
 }

@@ -42,6 +42,31 @@ pub fn limits() -> Limits {
     }
 }
 
+/// The configuration of a single node.
+pub fn config(limits: Limits, settings: &[(&str, &str)]) -> BrokerConfig {
+    let listener = |port| ListenerConfig {
+        name: format!("PLAINTEXT{port}"),
+        host: "0.0.0.0".to_owned(),
+        port,
+        advertised: Some(("broker".to_owned(), port)),
+    };
+    let settings = settings.iter();
+    BrokerConfig {
+        node_id: BrokerId(1),
+        cluster: broker::ClusterConfig::default(),
+        rack: None,
+        listeners: vec![listener(PORT), listener(OTHER_PORT)],
+        cluster_id: None,
+        log_dir: "/data".into(),
+        shards: 2,
+        open_mode: OpenMode::Buffered,
+        limits,
+        static_configs: settings
+            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+            .collect(),
+    }
+}
+
 /// A calm world whose connections take little that nobody reads.
 pub fn narrow() -> Profile {
     Profile {
@@ -61,27 +86,7 @@ impl Site {
 
     /// The same in another world.
     pub fn with(profile: Profile, limits: Limits, settings: &[(&str, &str)]) -> Site {
-        let listener = |port| ListenerConfig {
-            name: format!("PLAINTEXT{port}"),
-            host: "0.0.0.0".to_owned(),
-            port,
-            advertised: Some(("broker".to_owned(), port)),
-        };
-        let settings = settings.iter();
-        let config = BrokerConfig {
-            node_id: BrokerId(1),
-            cluster: broker::ClusterConfig::default(),
-            rack: None,
-            listeners: vec![listener(PORT), listener(OTHER_PORT)],
-            cluster_id: None,
-            log_dir: "/data".into(),
-            shards: 2,
-            open_mode: OpenMode::Buffered,
-            limits,
-            static_configs: settings
-                .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-                .collect(),
-        };
+        let config = config(limits, settings);
         let mut world = World::new(1, profile);
         let node = Running::default();
         let running = node.clone();
@@ -261,11 +266,11 @@ impl Wire {
 
     /// Connects.
     pub async fn to(env: &SimEnv, port: u16) -> Wire {
-        let connection = env
-            .network()
-            .connect("broker", port)
-            .await
-            .expect("it listens");
+        Wire::at(env, "broker", port).await
+    }
+
+    pub async fn at(env: &SimEnv, host: &str, port: u16) -> Wire {
+        let connection = env.network().connect(host, port).await.expect("it listens");
         let (reader, writer) = connection.split();
         Wire {
             env: env.clone(),

@@ -1,0 +1,140 @@
+//! One controller, three brokers in three racks, and a client. Each has a simulated machine.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker::{ClusterConfig, ListenerConfig, Node, Roles};
+use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::{CreateTopicsRequest, IncrementalAlterConfigsRequest, Request, Str};
+use types::{BrokerId, Uuid};
+use world::{Damage, NodeId, Profile, World};
+
+use crate::machine::{Descriptors, machine};
+use crate::site::{PORT, Wire, config, limits, make};
+
+const CONTROLLER: i32 = 0;
+
+pub struct Cluster {
+    pub world: World,
+    /// By node id.
+    pub nodes: Vec<NodeId>,
+    client: NodeId,
+}
+
+fn host(id: i32) -> String {
+    format!("node-{id}")
+}
+
+impl Cluster {
+    pub fn new(settings: &[(&str, &str)]) -> Cluster {
+        let mut profile = Profile::calm();
+        profile.disk.damage = Damage::Reported;
+        let mut world = World::new(1, profile);
+        let start = |id| {
+            let mut config = config(limits(), settings);
+            config.node_id = BrokerId(id);
+            config.rack = Some(format!("rack-{id}"));
+            config.cluster_id = Some(Uuid([7; 16]).into());
+            config.shards = 1;
+            config.listeners = vec![ListenerConfig {
+                advertised: Some((host(id), PORT)),
+                ..config.listeners.remove(0)
+            }];
+            config.cluster = ClusterConfig {
+                roles: if id == CONTROLLER {
+                    Roles::Controller
+                } else {
+                    Roles::Broker
+                },
+                voters: BTreeMap::from([(BrokerId(CONTROLLER), (host(CONTROLLER), PORT))]),
+                ..ClusterConfig::default()
+            };
+            world.start_node(&host(id), move |env| {
+                let starting = Node::start(machine(env, Descriptors::unlimited()), config.clone());
+                async move {
+                    let _node = starting.await.expect("it starts");
+                    std::future::pending().await
+                }
+            })
+        };
+        let nodes = (0..=3).map(start).collect();
+        let client = world.start_node("client", |_| std::future::pending());
+        let mut cluster = Cluster {
+            world,
+            nodes,
+            client,
+        };
+        cluster.wait(5_000);
+        cluster
+    }
+
+    pub fn wait(&mut self, ms: u64) {
+        let time = Duration::from_millis(ms);
+        self.world.run_for(time).expect("a clean run");
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        self.world.now_ns() / 1_000_000
+    }
+
+    pub fn ask<R>(&mut self, broker: i32, request: R, version: i16) -> R::Response
+    where
+        R: Request<Response: Send> + Send + Sync + 'static,
+    {
+        let env = self.world.env(self.client);
+        let asking = async move {
+            let mut wire = Wire::at(&env, &host(broker), PORT).await;
+            wire.ask(&request, version, 60_000).await
+        };
+        let answer = self.world.block_on(self.client, asking);
+        answer.expect("a clean run").expect("an answer")
+    }
+
+    /// Creates a topic with one partition. The first replica leads it.
+    pub fn create(&mut self, name: &str, replicas: &[i32]) -> Str {
+        let topic = CreatableTopic {
+            name: Str::from(name),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: vec![CreatableReplicaAssignment {
+                partition_index: 0,
+                broker_ids: replicas.to_vec(),
+            }],
+            configs: Vec::new(),
+        };
+        let request = CreateTopicsRequest {
+            topics: vec![topic],
+            ..Default::default()
+        };
+        assert_eq!(self.ask(1, request, 7).topics[0].error_code, 0);
+        self.wait(1_000);
+        Str::from(name)
+    }
+
+    /// Changes a setting of a topic, or of all brokers.
+    pub fn set(&mut self, topic: Option<&Str>, key: &str, value: &str) {
+        let resource = AlterConfigsResource {
+            resource_type: if topic.is_some() { 2 } else { 4 },
+            resource_name: topic.cloned().unwrap_or_default(),
+            configs: vec![AlterableConfig {
+                name: Str::from(key),
+                config_operation: 0,
+                value: Some(Str::from(value)),
+            }],
+        };
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![resource],
+            validate_only: false,
+        };
+        assert_eq!(self.ask(1, request, 1).responses[0].error_code, 0);
+    }
+
+    /// The leader and the sorted ISR of a topic's first partition, as broker 3 knows them.
+    pub fn leader_and_isr(&mut self, topic: &Str) -> (i32, Vec<i32>) {
+        let mut topic = self.ask(3, make(topic), 12).topics.remove(0);
+        let mut partition = topic.partitions.remove(0);
+        partition.isr_nodes.sort_unstable();
+        (partition.leader_id, partition.isr_nodes)
+    }
+}

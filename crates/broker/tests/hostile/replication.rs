@@ -1,0 +1,245 @@
+//! Stories of a replicated partition. Times are simulated.
+
+use std::path::PathBuf;
+
+use metadata::configs::broker::RACK_AWARE_SELECTOR;
+use protocol::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use protocol::fetch_response::PartitionData;
+use protocol::{AlterPartitionReassignmentsRequest, FindCoordinatorRequest, Str};
+use types::ErrorCode;
+
+use crate::answers::produce;
+use crate::cluster::Cluster;
+use crate::coordinator::{commit_of, committed_in, what_is_committed};
+use crate::site::await_a_record;
+
+const RECORD_BYTES: usize = 10_000;
+
+impl Cluster {
+    fn produce(&mut self, broker: i32, topic: &Str) -> ErrorCode {
+        let answer = self.ask(broker, produce(topic, RECORD_BYTES), 12);
+        ErrorCode(answer.responses[0].partition_responses[0].error_code)
+    }
+
+    fn fill(&mut self, topic: &Str, records: usize) {
+        for _ in 0..records {
+            assert_eq!(self.produce(1, topic), ErrorCode::NONE);
+        }
+    }
+
+    fn fetch(&mut self, broker: i32, topic: &Str, offset: i64, rack: &str) -> PartitionData {
+        let mut request = await_a_record(topic, 50);
+        request.rack_id = Str::from(rack);
+        request.topics[0].partitions[0].fetch_offset = offset;
+        let mut answer = self.ask(broker, request, 12);
+        answer.responses.remove(0).partitions.remove(0)
+    }
+
+    fn reassign(&mut self, topic: &Str, replicas: &[i32]) {
+        let request = AlterPartitionReassignmentsRequest {
+            topics: vec![ReassignableTopic {
+                name: topic.clone(),
+                partitions: vec![ReassignablePartition {
+                    partition_index: 0,
+                    replicas: Some(replicas.to_vec()),
+                }],
+            }],
+            ..Default::default()
+        };
+        let answer = self.ask(1, request, 0);
+        assert_eq!(answer.responses[0].partitions[0].error_code, 0);
+    }
+
+    /// The durable bytes of a log, without the zeros after its end.
+    fn log(&self, broker: usize, topic: &Str) -> Option<Vec<u8>> {
+        let bytes = self
+            .world
+            .durable_bytes(self.nodes[broker], &segment(topic))?;
+        let end = bytes.iter().rposition(|byte| *byte != 0);
+        Some(bytes[..end.map_or(0, |last| last + 1)].to_vec())
+    }
+
+    fn damage(&mut self, broker: usize, topic: &Str, record: usize) {
+        let at = record * RECORD_BYTES + RECORD_BYTES / 2;
+        let harm = (self.world).rot_at(self.nodes[broker], &segment(topic), at as u64);
+        assert!(harm.is_some());
+    }
+}
+
+fn segment(topic: &Str) -> PathBuf {
+    format!("/data/{topic}-0/{:020}.log", 0).into()
+}
+
+fn has_records(data: &PartitionData) -> bool {
+    data.records.as_ref().is_some_and(|it| !it.is_empty())
+}
+
+#[test]
+fn a_killed_leader_is_replaced_at_once_and_catches_up() {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1, 2, 3]);
+    cluster.fill(&topic, 3);
+    cluster.world.kill(cluster.nodes[1]);
+    cluster.wait(300);
+    let refused = cluster.ask(3, produce(&topic, 1), 12);
+    let hint = &refused.responses[0].partition_responses[0].current_leader;
+    assert_eq!(
+        (hint.leader_id, &*refused.node_endpoints[0].host),
+        (2, "node-2")
+    );
+    assert_eq!(cluster.produce(2, &topic), ErrorCode::NONE);
+    cluster.world.start(cluster.nodes[1]);
+    cluster.wait(5_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![1, 2, 3]));
+    assert!(cluster.log(1, &topic) == cluster.log(2, &topic));
+}
+
+#[test]
+fn the_news_of_a_sync_does_not_wait_behind_a_parked_fetch() {
+    let mut cluster = Cluster::new(&[("replica.fetch.wait.max.ms", "4000")]);
+    let topic = cluster.create("orders", &[1, 2]);
+    cluster.create("idle", &[1, 2]);
+    cluster.world.stall_disk(cluster.nodes[2], 100_000_000);
+    let began = cluster.now_ms();
+    cluster.fill(&topic, 1);
+    let took = cluster.now_ms() - began;
+    assert!((100..200).contains(&took), "{took} ms");
+}
+
+#[test]
+fn a_follower_that_lags_leaves_the_isr_and_returns() {
+    let mut cluster = Cluster::new(&[("replica.lag.time.max.ms", "2000")]);
+    let topic = cluster.create("orders", &[1, 2, 3]);
+    cluster.world.cut_link(cluster.nodes[2], cluster.nodes[1]);
+    let began = cluster.now_ms();
+    cluster.fill(&topic, 1);
+    let took = cluster.now_ms() - began;
+    assert!((2_000..3_200).contains(&took), "{took} ms");
+    cluster.wait(100);
+    assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 3]));
+    cluster.world.heal();
+    cluster.wait(10_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 2, 3]));
+}
+
+#[test]
+fn a_consumer_reads_in_its_rack() {
+    let mut cluster = Cluster::new(&[("replica.selector.class", RACK_AWARE_SELECTOR)]);
+    let topic = cluster.create("orders", &[1, 2, 3]);
+    cluster.fill(&topic, 1);
+    let sent_on = cluster.fetch(1, &topic, 0, "rack-3");
+    assert_eq!(
+        (sent_on.preferred_read_replica, has_records(&sent_on)),
+        (3, false)
+    );
+    assert!(has_records(&cluster.fetch(3, &topic, 0, "rack-3")));
+    assert!(has_records(&cluster.fetch(1, &topic, 0, "elsewhere")));
+    cluster.world.kill(cluster.nodes[3]);
+    cluster.wait(1_000);
+    assert!(has_records(&cluster.fetch(1, &topic, 0, "rack-3")));
+}
+
+#[test]
+fn a_throttled_reassignment_keeps_its_rate() {
+    for side in ["leader", "follower"] {
+        let mut cluster = Cluster::new(&[("replica.fetch.max.bytes", "20000")]);
+        let topic = cluster.create("orders", &[1]);
+        cluster.fill(&topic, 50);
+        let log = cluster.log(1, &topic);
+        let key = format!("{side}.replication.throttled");
+        cluster.set(None, &format!("{key}.rate"), "50000");
+        cluster.set(Some(&topic), &format!("{key}.replicas"), "*");
+        cluster.reassign(&topic, &[2]);
+        cluster.wait(8_000);
+        assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1]), "{side}");
+        cluster.wait(4_000);
+        assert_eq!(cluster.leader_and_isr(&topic), (2, vec![2]), "{side}");
+        assert!(cluster.log(2, &topic) == log && cluster.log(1, &topic).is_none());
+    }
+}
+
+/// The answer of a broker to a batch, after its partition has moved away.
+pub fn answer_of_a_removed_leader() -> ErrorCode {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1]);
+    cluster.reassign(&topic, &[2]);
+    cluster.wait(2_000);
+    cluster.produce(1, &topic)
+}
+
+#[test]
+fn a_removed_leader_takes_no_records() {
+    assert_eq!(
+        answer_of_a_removed_leader(),
+        ErrorCode::NOT_LEADER_OR_FOLLOWER
+    );
+}
+
+/// A topic with ten records, which the brokers must read from their disks.
+fn with_cold_topic(replicas: &[i32]) -> (Cluster, Str) {
+    let mut cluster = Cluster::new(&[("log.retention.check.interval.ms", "1000")]);
+    let topic = cluster.create("orders", replicas);
+    cluster.set(Some(&topic), "retention.ms", "-1");
+    cluster.fill(&topic, 10);
+    cluster.wait(2_000);
+    (cluster, topic)
+}
+
+#[test]
+fn a_damaged_leader_resigns_and_repairs_its_log() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
+    let log = cluster.log(1, &topic);
+    cluster.damage(1, &topic, 4);
+    let failed = cluster.fetch(1, &topic, 4, "");
+    assert_eq!(ErrorCode(failed.error_code), ErrorCode::KAFKA_STORAGE_ERROR);
+    cluster.wait(3_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![1, 2, 3]));
+    assert!(cluster.log(1, &topic) == log);
+}
+
+#[test]
+fn a_repair_never_cuts_the_last_good_copy() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2]);
+    cluster.damage(1, &topic, 2);
+    cluster.damage(2, &topic, 7);
+    let log = cluster.log(1, &topic);
+    cluster.fetch(1, &topic, 2, "");
+    cluster.wait(10_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![2]));
+    assert!(cluster.log(1, &topic) == log);
+}
+
+/// The answers to a commit below min ISR, and to a fetch of the offset when the ISR is back.
+pub fn answers_around_a_small_isr() -> (ErrorCode, Result<i64, ErrorCode>) {
+    let mut cluster = Cluster::new(&[("offsets.topic.num.partitions", "1")]);
+    cluster.create("orders", &[1]);
+    let find = FindCoordinatorRequest {
+        key: Str::from("g"),
+        ..Default::default()
+    };
+    cluster.ask(1, find.clone(), 3);
+    cluster.wait(1_000);
+    let coordinator = cluster.ask(1, find, 3).node_id;
+    cluster.ask(coordinator, commit_of(1), 8);
+    let others = (1..=3).filter(|id| *id != coordinator as usize);
+    others
+        .clone()
+        .for_each(|id| cluster.world.kill(cluster.nodes[id]));
+    cluster.wait(1_000);
+    let refused = cluster.ask(coordinator, commit_of(2), 8);
+    others.for_each(|id| cluster.world.start(cluster.nodes[id]));
+    cluster.wait(5_000);
+    let committed = committed_in(&cluster.ask(coordinator, what_is_committed(), 8));
+    (
+        ErrorCode(refused.topics[0].partitions[0].error_code),
+        committed,
+    )
+}
+
+#[test]
+fn a_coordinator_rests_while_its_isr_is_too_small() {
+    assert_eq!(
+        answers_around_a_small_isr(),
+        (ErrorCode::COORDINATOR_NOT_AVAILABLE, Ok(1))
+    );
+}
