@@ -12,6 +12,7 @@ use types::TopicPartition;
 
 use crate::config::BrokerConfig;
 use crate::fetch_session::Slots;
+use crate::first_batches::FirstBatches;
 use crate::forward::ControllerHandle;
 use crate::memory::Memory;
 use crate::producer_ids::ProducerIds;
@@ -34,6 +35,7 @@ pub(crate) struct Context<E: Env> {
     pub controller: ControllerHandle<E>,
     pub producer_ids: ProducerIds<E>,
     pub connection_slots: Arc<Semaphore>,
+    pub first_batches: Arc<FirstBatches>,
     pub fetch_session_slots: Slots,
     /// Memory for requests and answers.
     pub memory: Arc<Memory>,

@@ -43,6 +43,7 @@ mod cleaner;
 mod coordinators;
 mod disk_watch;
 mod fetch_session;
+mod first_batches;
 mod policy;
 mod producer_ids;
 

@@ -45,7 +45,7 @@ impl<D: Disk> Publisher<D> {
             if is_first {
                 strays::sweep(disk, &self.log_dir, &new).await;
             }
-            self.tell_shards(&new).await;
+            self.tell_shards(&new, is_first).await;
             self.image.send_replace(new.clone());
         } else if is_first && mutant!("OTT-h") {
             strays::sweep(disk, &self.log_dir, &new).await;
@@ -53,7 +53,7 @@ impl<D: Disk> Publisher<D> {
         self.applied.send_replace(new);
     }
 
-    async fn tell_shards(&self, new: &Image) {
+    async fn tell_shards(&self, new: &Image, is_first: bool) {
         let delta = Delta::between(&self.image.borrow().clone(), new);
         for change in delta.replicas_of(new.node_id()) {
             match change {
@@ -71,7 +71,10 @@ impl<D: Disk> Publisher<D> {
                     partition,
                     registration,
                 } => {
+                    let electable = [&registration.isr[..], &registration.elr].concat();
+                    let is_trusted = electable.contains(&new.node_id()) && electable.len() > 1;
                     let install = Install {
+                        expects_log: is_first && is_trusted && !mutant!("OTT-d/b"),
                         partition,
                         topic: topic.name.clone(),
                         registration,

@@ -15,6 +15,8 @@ pub enum Defect {
     Damaged(LeaderEpoch),
     /// The log cannot be used at all.
     Unusable,
+    /// The log was missing at the start. With an empty one, it would make the others cut theirs.
+    Lost,
 }
 
 /// What the metadata says about a replica.
@@ -24,7 +26,9 @@ pub struct Membership {
     pub leader_epoch: LeaderEpoch,
     /// Whether the replica is in the ISR or the ELR.
     pub is_electable: bool,
-    /// Whether another replica in the ISR or the ELR is running.
+    /// Whether another replica is in the ISR or the ELR.
+    pub has_other_copy: bool,
+    /// Whether such a replica is running.
     pub has_successor: bool,
 }
 
@@ -43,6 +47,8 @@ impl Defect {
         match self {
             Defect::DroppedAppends(epoch) if now.leader_epoch == epoch => Remedy::Resign,
             Defect::DroppedAppends(_) => Remedy::Wait,
+            Defect::Lost if now.is_electable && now.has_other_copy => Remedy::Resign,
+            Defect::Lost => Remedy::Repair,
             _ if !now.has_successor => Remedy::Wait,
             Defect::Damaged(_) if mutant!("OTT-repair") => Remedy::Repair,
             _ if now.is_electable => Remedy::Resign,
@@ -63,6 +69,7 @@ mod tests {
             leader: BrokerId(1),
             leader_epoch: LeaderEpoch(epoch),
             is_electable,
+            has_other_copy: true,
             has_successor,
         })
     }

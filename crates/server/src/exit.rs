@@ -152,7 +152,9 @@ impl Failure {
             StorageError::Io { .. } => {
                 "check that the disk is mounted and has space, and that this user may write to it"
             }
-            StorageError::Damaged { .. } | StorageError::Identity { .. } => {
+            StorageError::Missing { .. }
+            | StorageError::Damaged { .. }
+            | StorageError::Identity { .. } => {
                 "`ottla log verify DIR` shows which logs are damaged; restore those from a copy"
             }
         };

@@ -18,6 +18,8 @@ pub enum StorageError {
         found: Uuid,
         expected: Uuid,
     },
+    #[error("{dir}: the log is missing", dir = dir.display())]
+    Missing { dir: PathBuf },
     /// A file is damaged that a crash cannot damage. It was not changed.
     #[error("{path}: {reason}", path = path.display())]
     Damaged { path: PathBuf, reason: String },

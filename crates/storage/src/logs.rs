@@ -153,6 +153,27 @@ impl<D: Disk> Logs<D> {
         Arc::new(dir.owned(lease, self.budget.clone()))
     }
 
+    /// Opens a log, but does not create it.
+    ///
+    /// # Errors
+    /// [`StorageError::Missing`] unless the directory has the id of this topic, and those of [`Logs::open`].
+    pub async fn open_existing(
+        &self,
+        identity: LogIdentity,
+        config: LogConfig,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
+        let dir = self.path.join(identity.dir_name());
+        let one_of_few = self.opens.acquire().await;
+        let topic_id = read_metadata(&self.disk, &dir).await;
+        drop(one_of_few);
+        match topic_id {
+            Ok(found) if found != Some(identity.topic_id) => Err(StorageError::Missing { dir }),
+            Err(error) if error.is_starved() => Err(error),
+            _ => self.open(identity, config, now).await,
+        }
+    }
+
     /// Renames the directory of a deleted topic that is in the place of a new one.
     async fn set_aside_old_topic(
         &self,

@@ -162,12 +162,15 @@ impl State {
         let it = &node.metadata.partition;
         let electable = || it.isr.iter().chain(&it.elr).map(|id| id.0 as usize);
         let membership = Membership {
+            // Only a lost log depends on this, and the model loses whole disks.
+            has_other_copy: true,
             leader: it.leader,
             leader_epoch: it.leader_epoch,
             is_electable: electable().any(|other| other == n),
             has_successor: electable().any(|other| other != n && !node.metadata.is_fenced(other)),
         };
         let resignation = IsrChange {
+            log_is_lost: false,
             leader_epoch: it.leader_epoch,
             partition_epoch: it.partition_epoch,
             staying: Vec::new(),

@@ -18,7 +18,7 @@ use protocol::produce_response::{
 };
 use protocol::{ProduceRequest, ProduceResponse, Str};
 use tokio::sync::oneshot;
-use types::{ErrorCode, PartitionIndex, TopicPartition};
+use types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 
 use super::Call;
 use super::leader_hints::LeaderHints;
@@ -193,6 +193,11 @@ fn judge<E: Env>(
     acks: Option<Acks>,
     now: types::Wall,
 ) -> Result<(TopicPartition, records::Validated), Refusal> {
+    let bytes = batch.map(protocol::Records::into_bytes).unwrap_or_default();
+    if let Ok(header) = records::BatchHeader::parse(&bytes) {
+        let (context, topic) = (call.context, topic.map_or(Uuid::ZERO, |topic| topic.id));
+        (context.first_batches).arrived(context.env.clock(), topic, PartitionIndex(index), &header);
+    }
     let Some(topic) = topic else {
         let code = if call.to.version >= 13 {
             ErrorCode::UNKNOWN_TOPIC_ID
@@ -208,7 +213,6 @@ fn judge<E: Env>(
         topic_id: topic.id,
         partition: PartitionIndex(index),
     };
-    let bytes = batch.map(protocol::Records::into_bytes).unwrap_or_default();
     if acks.is_none() {
         return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
     }

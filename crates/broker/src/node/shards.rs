@@ -11,6 +11,7 @@ use types::Mono;
 
 use crate::cleaner::Cleaner;
 use crate::config::BrokerConfig;
+use crate::first_batches::FirstBatches;
 use crate::replication::Replication;
 use crate::shard::{Shard, ShardConfig, ShardMessage};
 
@@ -19,6 +20,7 @@ const QUEUE: usize = 1024;
 
 pub(super) struct Shards<E: Env> {
     pub queues: Vec<mpsc::Sender<ShardMessage<E::Disk>>>,
+    pub first_batches: Arc<FirstBatches>,
     tasks: Vec<<E::Spawner as Spawner>::Task>,
 }
 
@@ -46,6 +48,7 @@ impl<E: Env> Shards<E> {
             group: Arc::new(group_config(settings)),
             ran_out: ran_out.clone(),
             cleaner,
+            first_batches: Arc::default(),
             replication: replication.clone(),
             followers_serve: settings.replica_selector_is_rack_aware,
         };
@@ -56,7 +59,11 @@ impl<E: Env> Shards<E> {
                 (queue, env.spawner().spawn("shard", shard.run()))
             })
             .unzip();
-        Shards { queues, tasks }
+        Shards {
+            queues,
+            first_batches: shard_config.first_batches,
+            tasks,
+        }
     }
 
     /// Closes all logs, and stops the shards at `deadline` at the latest. Returns whether all

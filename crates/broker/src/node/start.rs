@@ -34,7 +34,7 @@ use crate::publish::Publisher;
 use crate::quorum::{Found, QuorumHandle, QuorumParts, QuorumTask, voters};
 use crate::rejections::{self, Rejections};
 use crate::replication::{Replication, send_isr_changes};
-use crate::shard::{Tally, say};
+use crate::shard::{Tally, log_recovery};
 use crate::surplus::SurplusReports;
 use crate::wait::within;
 
@@ -156,6 +156,7 @@ impl<E: Env> Node<E> {
             controller,
             connection_slots: Arc::new(Semaphore::new(connections)),
             node_slots: Arc::new(Semaphore::new(NODE_CONNECTIONS)),
+            first_batches: shards.first_batches.clone(),
             fetch_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),
             memory: Memory::new(bytes - session_bytes - ahead_bytes),
             node_memory: Memory::new(bytes / NODES_PART),
@@ -249,7 +250,7 @@ impl<E: Env> Node<E> {
                 .await
                 .is_ok()
             {
-                say(
+                log_recovery(
                     context.env.clock().clone(),
                     began,
                     tally,

@@ -102,6 +102,7 @@ fn topics(changes: &Changes) -> Vec<TopicData> {
             partition_index: partition.partition.0,
             leader_epoch: change.leader_epoch.0,
             partition_epoch: change.partition_epoch.0,
+            leader_recovery_state: change.log_is_lost.into(),
             new_isr_with_epochs: staying.chain(change.joining).map(member).collect(),
             ..Default::default()
         };

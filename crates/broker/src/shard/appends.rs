@@ -1,7 +1,7 @@
 //! Appends and deletions in a partition, and their answers.
 
 use env::{Env, Seen};
-use partition::{Acks, Appended, Input, Origin};
+use partition::{Acks, Appended, Input, Origin, Replica};
 use records::BatchHeader;
 use state_machine::{Proposal, Refused};
 use storage::batch_meta;
@@ -15,6 +15,16 @@ use super::work::Work;
 
 impl<E: Env> Partition<E> {
     pub fn produce(&mut self, work: &mut Work<E>, produce: Produce) {
+        let (topic, index, header) = (self.id.topic_id, self.id.partition, produce.batch.header);
+        let is_known =
+            |replica: &Replica| replica.producers().producer(header.producer_id).is_some();
+        if self.replica.is_leader()
+            && !is_known(&self.replica)
+            && (work.config.first_batches).would_overtake(work.env.clock(), topic, index, &header)
+            && !types::mutant!("OTT-overtake")
+        {
+            return produce.refuse(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+        }
         let Produce {
             batch, acks, reply, ..
         } = produce;
@@ -32,7 +42,10 @@ impl<E: Env> Partition<E> {
             origin: Origin::Client,
             expected: None,
         };
-        self.step(work, input, Some((&batch.bytes, &batch.header)));
+        self.step(work, input, Some((&batch.bytes, &header)));
+        if is_known(&self.replica) {
+            work.config.first_batches.appended(topic, index, &header);
+        }
     }
 
     /// Appends records of a coordinator. The coordinator checks itself when they are committed.

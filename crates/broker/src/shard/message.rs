@@ -65,6 +65,8 @@ pub(crate) enum ShardMessage<D: env::Disk> {
 pub(crate) struct Install {
     pub partition: TopicPartition,
     pub topic: Str,
+    /// Whether an earlier process of this node should have left a log with all committed records.
+    pub expects_log: bool,
     pub registration: Arc<PartitionRegistration>,
     pub config: Arc<TopicConfig>,
 }

@@ -47,17 +47,18 @@ pub(crate) use message::{
 
 pub(crate) use coordinator::Asked;
 pub(crate) use reads::read_error;
-pub(crate) use recovery::{Tally, say};
+pub(crate) use recovery::{Tally, log_recovery};
 
 use compaction::Compactions;
 use coordinator::Event;
-use open::{OpenFailures, Source};
+use open::OpenFailures;
 use parked::Parked;
 use slots::Slot;
 use timers::{Alarm, Timer};
 use work::{Job, JobFuture, Work};
 
 use crate::cleaner::Cleaner;
+use crate::first_batches::FirstBatches;
 use crate::log_driver::next_job;
 use crate::replication::Replication;
 
@@ -83,6 +84,7 @@ pub(crate) struct ShardConfig {
     pub ran_out: Arc<Notify>,
     /// Limits the compaction of the whole node.
     pub cleaner: Arc<Cleaner>,
+    pub first_batches: Arc<FirstBatches>,
     pub replication: Arc<Replication>,
     /// Whether consumers can read from followers (`replica.selector.class`).
     pub followers_serve: bool,
@@ -246,7 +248,7 @@ impl<E: Env> Shard<E> {
                 },
                 Timer::Open(partition) => {
                     if let Some(Slot::Opening(opening)) = self.slots.get_mut(&partition) {
-                        opening.start(&mut self.work, Source::Disk);
+                        opening.start_from_disk(&mut self.work);
                     }
                 }
                 Timer::Housekeeping => {

@@ -26,6 +26,8 @@ pub(crate) struct OpenLog<E: Env> {
 /// Where an open log comes from.
 pub(crate) enum Source<E: Env> {
     Disk,
+    /// Like `Disk`, but a missing log is not created.
+    Existing,
     /// What is left of this log after the cut.
     Cut(Box<Log<E::Disk>>, Cut),
     /// If the log cannot be opened, it is set aside and an empty one takes its place.
@@ -136,6 +138,7 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
         }
         let wall = clock.wall();
         let result = match source {
+            Source::Existing => logs.open_existing(identity, settings, wall).await,
             Source::Disk => logs.open(identity, settings, wall).await,
             Source::Cut(log, Cut::Truncate { to }) => logs.truncate(*log, to, wall).await,
             Source::Cut(log, Cut::Restart { at }) => logs.restart_at(*log, at, wall).await,

@@ -342,6 +342,7 @@ impl<E: Env> Partition<E> {
         Install {
             partition: self.id,
             topic: self.topic.clone(),
+            expects_log: false,
             registration: self.registration.clone(),
             config: self.config.clone(),
         }

@@ -92,6 +92,10 @@ impl<E: Env> Partition<E> {
         let mut answer = FetchAnswer::failed(wanted.index, ErrorCode::NONE);
         let end = match readable {
             Ok(Readable::UpTo(end)) => Some(end),
+            // Damaged batches at the end of an epoch can hide a later epoch, which the reader has.
+            Ok(Readable::Diverging(end)) if self.is_damaged_before(end.end) => {
+                return FetchAnswer::failed(wanted.index, ErrorCode::KAFKA_STORAGE_ERROR);
+            }
             Ok(Readable::Diverging(end)) => {
                 answer.diverging = Some((end.epoch, end.end));
                 None

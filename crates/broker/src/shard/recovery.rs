@@ -57,7 +57,7 @@ impl AddAssign for Tally {
 }
 
 /// Waits until the shards have opened all logs of the start, and logs a summary.
-pub(crate) async fn say<C: Clock, D: Disk>(
+pub(crate) async fn log_recovery<C: Clock, D: Disk>(
     clock: C,
     began: Mono,
     metadata: Tally,

@@ -41,6 +41,7 @@ impl<E: Env> Work<E> {
             leader: registration.leader,
             leader_epoch: registration.leader_epoch,
             is_electable: electable().any(|id| *id == me),
+            has_other_copy: electable().any(is_other),
             has_successor: electable().any(|id| is_other(id) && image.is_active(*id)),
         });
         if remedy == Remedy::Resign {
@@ -49,6 +50,7 @@ impl<E: Env> Work<E> {
                 partition_epoch: registration.partition_epoch,
                 staying: registration.isr.iter().copied().filter(is_other).collect(),
                 joining: None,
+                log_is_lost: defect == Defect::Lost,
             };
             self.config.replication.isr_changes.add(partition, change);
         }
@@ -103,6 +105,13 @@ impl<E: Env> Partition<E> {
         if before.or(self.damage).is_some() {
             work.dirty.push(self.id);
         }
+    }
+
+    /// Whether the last record before `end` is damaged.
+    pub fn is_damaged_before(&self, end: NextOffset) -> bool {
+        let mut faulty = self.driver.log.faulty().iter();
+        faulty.any(|range| range.from.is_before(end) && end <= range.to)
+            && !types::mutant!("OTT-hidden-epoch")
     }
 
     fn first_damaged(&self) -> Option<Offset> {

@@ -47,6 +47,7 @@ pub(super) struct Opening {
     is_under_way: bool,
     /// Whether the summary of the node's start waits for this attempt.
     is_first: bool,
+    expects_log: bool,
     is_removed: bool,
     is_replacement: bool,
     dropped_appends_in: Option<LeaderEpoch>,
@@ -60,13 +61,21 @@ impl Opening {
             failures: 0,
             is_under_way: false,
             is_first: false,
+            expects_log: false,
             is_removed: false,
             is_replacement: false,
             dropped_appends_in: None,
         })
     }
 
-    pub fn start<E: Env>(&mut self, work: &mut Work<E>, source: Source<E>) {
+    pub fn start_from_disk<E: Env>(&mut self, work: &mut Work<E>) {
+        match self.expects_log {
+            true => self.start(work, Source::Existing),
+            false => self.start(work, Source::Disk),
+        }
+    }
+
+    fn start<E: Env>(&mut self, work: &mut Work<E>, source: Source<E>) {
         // A timer from before the log was closed can still exist.
         if !std::mem::replace(&mut self.is_under_way, true) {
             open::open(work, &self.install, source);
@@ -143,7 +152,8 @@ impl<E: Env> Shard<E> {
                 let (partition, mut opening) = (install.partition, Opening::new(install));
                 opening.is_first = true;
                 self.work.recovering += 1;
-                opening.start(&mut self.work, Source::Disk);
+                opening.expects_log = opening.install.expects_log;
+                opening.start_from_disk(&mut self.work);
                 self.slots.insert(partition, Slot::Opening(opening));
             }
         }
@@ -181,10 +191,13 @@ impl<E: Env> Shard<E> {
                     %error, "a log cannot be opened: the partition is offline");
                 self.work.env.observe(Seen::WentOffline { partition });
                 opening.refuse_all(ErrorCode::KAFKA_STORAGE_ERROR);
-                let defect = match opening.is_replacement {
-                    true => Defect::Unusable,
-                    false => Defect::Damaged(opening.install.registration.leader_epoch),
+                let registration = &opening.install.registration;
+                let defect = match error {
+                    StorageError::Missing { .. } => Defect::Lost,
+                    _ if opening.is_replacement => Defect::Unusable,
+                    _ => Defect::Damaged(registration.leader_epoch),
                 };
+                self.work.treat(partition, registration, defect);
                 Slot::Offline(Box::new(opening.install), defect)
             }
         };

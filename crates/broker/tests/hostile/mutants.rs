@@ -31,6 +31,13 @@ fn each_planted_bug_shows() {
     assert_ne!(removed, ErrorCode::NOT_LEADER_OR_FOLLOWER);
     let (refused, _) = with("OTT-l", replication::answers_around_a_small_isr);
     assert_ne!(refused, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+    assert!(!with("OTT-d/b", replication::survives_a_missing_directory));
+    assert!(!with(
+        "OTT-hidden-epoch",
+        replication::survives_damage_of_a_whole_epoch
+    ));
+    let [_, second, ..] = with("OTT-overtake", replication::answers_to_first_batches);
+    assert_eq!(second, ErrorCode::NONE);
     let ended = with("STO-40/b", full_disk::told_when_there_is_room_again);
     assert_ne!(ended, ErrorCode::NONE);
 }

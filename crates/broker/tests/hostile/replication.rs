@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 
+use env::{Disk, Env};
 use metadata::configs::broker::RACK_AWARE_SELECTOR;
 use protocol::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::{AlterPartitionReassignmentsRequest, FindCoordinatorRequest, Str};
-use types::ErrorCode;
+use records::{BatchBuilder, Codec};
+use types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 use crate::answers::produce;
 use crate::cluster::Cluster;
@@ -207,6 +209,90 @@ fn a_repair_never_cuts_the_last_good_copy() {
     cluster.wait(10_000);
     assert_eq!(cluster.leader_and_isr(&topic), (2, vec![2]));
     assert!(cluster.log(1, &topic) == log);
+}
+
+/// Stops both replicas, and starts first the one that `harm` has hit. Returns whether the last
+/// record can still be read.
+fn survives(harm: impl FnOnce(&mut Cluster, &Str)) -> bool {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2]);
+    cluster.set(Some(&topic), "min.insync.replicas", "2");
+    // The last record is the only one of its epoch.
+    cluster.world.kill(cluster.nodes[1]);
+    cluster.world.start(cluster.nodes[1]);
+    cluster.wait(5_000);
+    assert_eq!(cluster.produce(2, &topic), ErrorCode::NONE);
+    cluster.wait(2_000);
+    harm(&mut cluster, &topic);
+    for broker in [1, 2] {
+        cluster.world.kill(cluster.nodes[broker]);
+    }
+    for broker in [1, 2] {
+        cluster.wait(5_000);
+        cluster.world.start(cluster.nodes[broker]);
+    }
+    cluster.wait(10_000);
+    let (leader, isr) = cluster.leader_and_isr(&topic);
+    isr == [1, 2] && has_records(&cluster.fetch(leader, &topic, 10, ""))
+}
+
+pub fn survives_a_missing_directory() -> bool {
+    survives(|cluster, topic| {
+        let (node, dir) = (cluster.nodes[1], format!("/data/{topic}-0"));
+        let moving = cluster
+            .world
+            .env(node)
+            .disk()
+            .rename(dir.as_ref(), "/gone".as_ref());
+        cluster.world.block_on(node, moving).unwrap().unwrap();
+    })
+}
+
+pub fn survives_damage_of_a_whole_epoch() -> bool {
+    survives(|cluster, topic| cluster.damage(1, topic, 10))
+}
+
+#[test]
+fn a_replica_without_its_log_does_not_lead() {
+    assert!(survives_a_missing_directory());
+}
+
+#[test]
+fn a_damaged_leader_makes_no_follower_cut_good_records() {
+    assert!(survives_damage_of_a_whole_epoch());
+}
+
+/// The answers to the first two batches of a producer and to their retries. The broker becomes the
+/// leader between the two.
+pub fn answers_to_first_batches() -> [ErrorCode; 4] {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1, 2]);
+    [0, 1, 0, 1].map(|sequence| {
+        let mut batch = BatchBuilder::new(Codec::None).producer(
+            ProducerId(5),
+            ProducerEpoch(0),
+            Sequence(sequence),
+        );
+        batch.append(TimestampMs(1_000), None, None, &[]);
+        let mut request = produce(&topic, 0);
+        request.topic_data[0].partition_data[0].records = Some(batch.build().into());
+        let answer = cluster.ask(2, request, 12);
+        cluster.world.kill(cluster.nodes[1]);
+        cluster.wait(1_000);
+        ErrorCode(answer.responses[0].partition_responses[0].error_code)
+    })
+}
+
+#[test]
+fn the_second_batch_of_a_producer_does_not_overtake_the_first() {
+    assert_eq!(
+        answers_to_first_batches(),
+        [
+            ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+            ErrorCode::NONE,
+            ErrorCode::NONE
+        ]
+    );
 }
 
 /// The answers to a commit below min ISR, and to a fetch of the offset when the ISR is back.

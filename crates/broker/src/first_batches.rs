@@ -1,0 +1,71 @@
+//! Keeps the second batch of a new producer from overtaking its first.
+//!
+//! A partition accepts any sequence from a producer that it does not know, because it may have
+//! forgotten the producer. A producer sends several batches without waiting. So if its first batch
+//! is refused for a passing reason (this broker is not the leader yet, the disk is busy), the second
+//! could be appended, and the first never.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+
+use env::Clock;
+use records::BatchHeader;
+use types::{Mono, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
+
+/// Beyond this number, the batches of the oldest producers are forgotten.
+const BATCHES_MAX: usize = 16_384;
+/// The batches that were sent behind a first one arrive within this time.
+const KEEP_MS: i64 = 30_000;
+
+/// The topic id is zero if this node did not know the topic yet.
+type Key = (ProducerId, ProducerEpoch, PartitionIndex, Uuid);
+
+/// The batches with sequence 0 that have reached this node, but not their log.
+#[derive(Default)]
+pub(crate) struct FirstBatches(Mutex<BTreeMap<Key, Mono>>);
+
+impl FirstBatches {
+    pub fn arrived(
+        &self,
+        clock: &impl Clock,
+        topic: Uuid,
+        index: PartitionIndex,
+        batch: &BatchHeader,
+    ) {
+        if batch.base_sequence == Sequence(0) {
+            let mut missing = self.lock();
+            missing.insert(key(topic, index, batch), clock.mono().after_ms(KEEP_MS));
+            if missing.len() > BATCHES_MAX {
+                missing.pop_first();
+            }
+        }
+    }
+
+    pub fn appended(&self, topic: Uuid, index: PartitionIndex, batch: &BatchHeader) {
+        if batch.base_sequence == Sequence(0) {
+            for topic in [topic, Uuid::ZERO] {
+                self.lock().remove(&key(topic, index, batch));
+            }
+        }
+    }
+
+    /// Whether `batch` was sent behind a first batch that is still missing.
+    pub fn would_overtake(
+        &self,
+        clock: &impl Clock,
+        topic: Uuid,
+        index: PartitionIndex,
+        batch: &BatchHeader,
+    ) -> bool {
+        let is_missing = |topic| self.lock().get(&key(topic, index, batch)) > Some(&clock.mono());
+        batch.base_sequence > Sequence(0) && (is_missing(topic) || is_missing(Uuid::ZERO))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Mono>> {
+        self.0.lock().expect("no holder of this lock panics")
+    }
+}
+
+fn key(topic: Uuid, index: PartitionIndex, batch: &BatchHeader) -> Key {
+    (batch.producer_id, batch.producer_epoch, index, topic)
+}
