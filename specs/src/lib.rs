@@ -12,6 +12,7 @@
 
 mod lone_voter;
 mod parts;
+mod quorum;
 mod replication;
 mod run;
 mod scenario;

@@ -12,6 +12,9 @@ use std::time::Instant;
 
 use ottla_specs::{Scenario, Verdict};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const USAGE: &str = "\
 Usage: ottla-specs [check [MODEL]...]        find nothing in the shipped cores
        ottla-specs hunt [MODEL]...           find every planted bug (needs --features mutants)

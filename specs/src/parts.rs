@@ -1,10 +1,11 @@
 //! Parts that the models of several nodes have in common.
 
 use std::fmt::{self, Debug};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock};
 
+use foldhash::quality::FixedState;
 use types::{BrokerId, NextOffset};
 
 /// A part of a state. A step copies and hashes only the parts that it changes.
@@ -36,17 +37,13 @@ impl<T: Clone> DerefMut for Shared<T> {
 impl<T: Hash> Hash for Shared<T> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let (value, hash) = &*self.0;
-        hasher.write_u64(*hash.get_or_init(|| {
-            let mut hasher = DefaultHasher::new();
-            value.hash(&mut hasher);
-            hasher.finish()
-        }));
+        hasher.write_u64(*hash.get_or_init(|| FixedState::default().hash_one(value)));
     }
 }
 
 impl<T: PartialEq> PartialEq for Shared<T> {
     fn eq(&self, other: &Self) -> bool {
-        **self == **other
+        Arc::ptr_eq(&self.0, &other.0) || **self == **other
     }
 }
 

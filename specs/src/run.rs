@@ -12,7 +12,7 @@ use stateright::{Checker, Expectation, HasDiscoveries, Model, Property};
 pub(crate) const CORE_CHECKS: &str = "the core's own checks hold";
 
 /// A search gives up after so many steps, before it runs out of memory.
-const STEPS_MAX: usize = 6_000_000;
+const STEPS_MAX: usize = 1_200_000;
 const WALK_STEPS: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

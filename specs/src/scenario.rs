@@ -6,7 +6,7 @@ use std::hash::Hash;
 use stateright::Model;
 
 use crate::run::{Outcome, check, walk};
-use crate::{lone_voter, replication, single};
+use crate::{lone_voter, quorum, replication, single};
 
 pub struct Scenario {
     pub name: &'static str,
@@ -23,6 +23,7 @@ impl Scenario {
             single::scenarios(),
             lone_voter::scenarios(),
             replication::scenarios::all(),
+            quorum::scenarios::all(),
         ];
         models.into_iter().flatten().collect()
     }

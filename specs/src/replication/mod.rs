@@ -107,7 +107,6 @@ pub(crate) struct State {
     late: Vec<Message>,
     /// Every record that was ever below a high watermark.
     committed: Vec<Record>,
-    produced: u8,
     spent: Spent,
     broken: Broken,
 }
@@ -116,7 +115,7 @@ pub(crate) struct State {
 pub(crate) struct Replication {
     durability: Durability,
     min_isr: usize,
-    /// The size of the ISR at the start. Node 0 leads.
+    /// The size of the ISR at the start. Node 0 leads, and has committed one record.
     isr: usize,
     bounds: Bounds<Event>,
 }
@@ -148,11 +147,17 @@ impl Model for Replication {
             control,
             late: Vec::new(),
             committed: Vec::new(),
-            produced: 0,
             spent: Spent::default(),
             broken: Broken::default(),
         };
-        let survived = survives(|| (0..NODES).for_each(|n| state.learn(n)));
+        let survived = survives(|| {
+            (0..NODES).for_each(|n| state.learn(n));
+            state.produce(0);
+            // The first fetch copies the record, the second commits it, the third learns that.
+            for n in (0..3).flat_map(|_| 1..self.isr) {
+                state.act(Action::Fetch(n));
+            }
+        });
         state.broken.unless(survived, CORE_CHECKS);
         vec![state]
     }
@@ -185,14 +190,18 @@ impl Model for Replication {
 
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
         let mut next = state.clone();
-        if let Action::On(_, event) = action {
-            next.spent.spend(self.bounds, event);
-        }
         let survived = survives(|| {
             next.act(action);
+            next.update_followers();
             next.check();
         });
         next.broken.unless(survived, CORE_CHECKS);
+        if next == *state {
+            return None;
+        }
+        if let Action::On(_, event) = action {
+            next.spent.spend(self.bounds, event);
+        }
         Some(next)
     }
 
@@ -214,7 +223,7 @@ impl Model for Replication {
                 let partition = &state.control.metadata.partition;
                 let is_over = state.spent.left(model.bounds).next().is_none();
                 is_over
-                    && !state.committed.is_empty()
+                    && state.committed.len() > 1
                     && partition.isr.len() == partition.replicas.len()
             },
         ));
@@ -263,13 +272,11 @@ impl State {
         match event {
             Event::Produce => self.produce(n),
             Event::Elect => self.control.elect(n),
-            Event::Lag => self.step(
-                n,
-                Input::CheckFollowers {
-                    required: Some(node.replica.log_end()),
-                },
-                None,
-            ),
+            Event::Lag => {
+                for required in [Some(node.replica.log_end()), None] {
+                    self.step(n, Input::CheckFollowers { required }, None);
+                }
+            }
             Event::Timeout => self.step(
                 n,
                 Input::IsrChangeFailed {
@@ -293,6 +300,19 @@ impl State {
             }),
             Event::MinIsr => self.control.change_min_isr(),
             Event::Reassign => self.control.add_or_remove(n),
+        }
+    }
+
+    /// Within a leader epoch, newer metadata does not change what a healthy follower does. So it need
+    /// not be late, which saves many states.
+    fn update_followers(&mut self) {
+        for n in 0..NODES {
+            let (node, newest) = (&self.nodes[n], &self.control.metadata);
+            let follows = node.replica.is_follower()
+                && node.replica.leader_epoch() == newest.partition.leader_epoch;
+            if follows && node.damaged_in.is_none() && node.metadata != *newest {
+                self.learn(n);
+            }
         }
     }
 

@@ -20,8 +20,8 @@ const FENCE: Fence = Fence(0);
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
 pub(super) struct Record {
     pub epoch: LeaderEpoch,
-    /// Unique. Also the token of the request.
-    value: u8,
+    /// Says which process wrote it, when and where. Also the token of the request.
+    value: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Hash)]
@@ -62,15 +62,20 @@ impl Node {
 
 impl State {
     pub(super) fn produce(&mut self, n: usize) {
-        self.produced += 1;
+        let node = &self.nodes[n];
+        let (process, at) = (node.metadata.epoch(n), node.replica.position());
+        let parts = [n as i64, process, at.leader_epoch.0.into(), at.log_end.0];
+        let value = parts
+            .iter()
+            .fold(0, |value, part| value * 100 + *part as u64);
         let input = Input::Append {
-            token: self.produced.into(),
+            token: value,
             batch: batch_at(self.nodes[n].log.len()),
             acks: Acks::All,
             origin: Origin::Client,
             expected: None,
         };
-        self.step(n, input, Some(self.produced));
+        self.step(n, input, Some(value));
     }
 
     pub(super) fn learn(&mut self, n: usize) {
@@ -306,7 +311,7 @@ impl State {
     }
 
     /// `value` belongs to the batch of the input.
-    pub(super) fn step(&mut self, n: usize, input: Input, value: Option<u8>) {
+    pub(super) fn step(&mut self, n: usize, input: Input, value: Option<u64>) {
         let mut effects = Vec::new();
         self.nodes[n].replica.step(Mono(0), input, &mut effects);
         self.nodes[n].replica.check_all();
@@ -315,7 +320,7 @@ impl State {
         }
     }
 
-    fn carry_out(&mut self, n: usize, effect: Effect, value: Option<u8>) {
+    fn carry_out(&mut self, n: usize, effect: Effect, value: Option<u64>) {
         let log = &mut self.nodes[n].log;
         match effect {
             Effect::Append {
@@ -346,7 +351,7 @@ impl State {
                     .extend(visible.iter().skip(self.committed.len()));
             }
             Effect::Appended { token, result } => {
-                let is_it = |record: &Record| u64::from(record.value) == token;
+                let is_it = |record: &Record| record.value == token;
                 let is_true = match result {
                     Ok(at) => self
                         .committed

@@ -1,0 +1,45 @@
+//! The bounds of M3 and M4, and the planted bugs that each scenario must find.
+
+use super::Event::{self, *};
+use super::Quorum;
+use super::Start::{self, *};
+use crate::Scenario;
+use crate::parts::Bounds;
+
+#[rustfmt::skip]
+const EVERYTHING: Bounds<Event> = &[
+    (3, Propose), (10, Timeout), (2, PowerLoss), (1, Restart), (3, SlowDisk), (3, LateRequest),
+    (3, LateAnswer), (2, Snapshot), (2, AddVoter), (2, RemoveVoter), (1, DiskLoss),
+];
+
+fn model(nodes: usize, start: Start, bounds: Bounds<Event>) -> Quorum {
+    Quorum {
+        nodes,
+        start,
+        bounds,
+    }
+}
+
+#[rustfmt::skip]
+pub(crate) fn all() -> Vec<Scenario> {
+    vec![
+        Scenario::new("m3-election", model(3, Leaderless, &[(2, Timeout)]))
+            .kills(&["CON-06", "CON-06/b"]),
+        Scenario::new("m3-commit", model(3, Led, &[(1, Propose), (2, Timeout)]))
+            .kills(&["CON-02", "CON-07", "CON-07/b", "CON-44", "CON-46"]),
+        Scenario::new("m3-sync", model(3, Led, &[(1, Propose), (1, Timeout), (1, SlowDisk), (1, PowerLoss)]))
+            .kills(&["CON-39", "CON-51/b", "STO-35"]),
+        Scenario::new("m3-late-request", model(3, Led, &[(1, Propose), (1, Timeout), (1, LateRequest)])),
+        Scenario::new("m3-late-answer", model(3, Led, &[(1, Propose), (1, Timeout), (1, LateAnswer)]))
+            .kills(&["CON-40"]),
+        Scenario::new("m3-walks", model(3, Led, &EVERYTHING[..8])).by_walks(1_000),
+        Scenario::new("m4-voters", model(4, Led, &[(1, AddVoter), (1, RemoveVoter), (1, Timeout)]))
+            .kills(&["CON-15", "CON-18", "CON-20", "CON-52/b"]),
+        Scenario::new("m4-empty-disk", model(3, Led, &[(1, DiskLoss), (1, RemoveVoter), (1, AddVoter), (1, Timeout)]))
+            .kills(&["CON-51/c"]),
+        Scenario::new("m4-snapshot", model(3, Led, &[(1, RemoveVoter), (1, Snapshot), (1, Timeout), (1, PowerLoss)])),
+        Scenario::new("m4-founding", model(3, Founding, &[(1, DiskLoss), (1, Timeout)])),
+        Scenario::new("m4-walks", model(4, Led, EVERYTHING)).by_walks(1_000),
+        Scenario::new("m4-walks-founding", model(3, Founding, EVERYTHING)).by_walks(1_000),
+    ]
+}
