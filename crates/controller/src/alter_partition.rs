@@ -45,12 +45,10 @@ fn alter(
     topic_id: Uuid,
     asked: &Asked,
 ) -> Result<PartitionData, ErrorCode> {
-    // No leader is ever in the state RECOVERING.
-    if asked.leader_recovery_state != 0 {
-        return Err(ErrorCode::INVALID_REQUEST);
-    }
     let request = IsrRequest {
         sender,
+        // No leader is ever in the state RECOVERING, so a resignation can use this field.
+        log_is_lost: asked.leader_recovery_state != 0,
         leader_epoch: LeaderEpoch(asked.leader_epoch),
         partition_epoch: PartitionEpoch(asked.partition_epoch),
         isr: match &asked.new_isr_with_epochs[..] {

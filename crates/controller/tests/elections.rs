@@ -260,3 +260,15 @@ fn an_unregistered_broker_is_not_eligible() {
         ErrorCode::BROKER_ID_NOT_REGISTERED
     );
 }
+
+#[test]
+fn only_a_lost_log_makes_way_for_a_fenced_replica() {
+    let mut host = Host::cluster(&[]);
+    host.kill(&[3, 2]);
+    host.alter_isr(1, &[]);
+    assert_eq!(host.state(), "leader 1 isr [1] elr [2]");
+    let mut lost = host.isr_request(1, &[]);
+    lost.topics[0].partitions[0].leader_recovery_state = 1;
+    assert_eq!(host.send(lost), ErrorCode::NONE);
+    assert_eq!(host.state(), "leader -1 elr [2]");
+}

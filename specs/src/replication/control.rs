@@ -91,6 +91,7 @@ impl Control {
         let staying = change.staying.into_iter().map(|id| (id, -1));
         let request = IsrRequest {
             sender: id(n),
+            log_is_lost: change.log_is_lost,
             leader_epoch: change.leader_epoch,
             partition_epoch: change.partition_epoch,
             isr: staying.chain(change.joining).collect(),

@@ -12,6 +12,8 @@ pub struct IsrRequest {
     pub partition_epoch: PartitionEpoch,
     /// Each member with the broker epoch of its last fetch, or -1 if the sender does not say.
     pub isr: Vec<(BrokerId, i64)>,
+    /// The sender resigns because its log is gone, and not only damaged.
+    pub log_is_lost: bool,
 }
 
 impl IsrRequest {
@@ -29,13 +31,14 @@ impl Change<'_> {
         self.check_epochs(request)?;
         let before = self.before;
         if request.is_resignation() && before.replicas.contains(&request.sender) {
-            self.resign(request.sender);
+            self.resign(request.sender, request.log_is_lost);
             return Ok(());
         }
         // In the order of the replicas, without strangers and duplicates.
         let mut isr = before.replicas.clone();
         isr.retain(|id| request.isr.iter().any(|(member, _)| member == id));
-        if request.sender != before.leader || isr.len() != request.isr.len() {
+        if request.sender != before.leader || request.log_is_lost || isr.len() != request.isr.len()
+        {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         let mut joining = request
@@ -73,9 +76,11 @@ impl Change<'_> {
             && (!self.brokers.is_fenced(id) || mutant!("REP-21"))
     }
 
-    /// The last complete replica stays: a damaged copy is better than none.
-    fn resign(&mut self, id: BrokerId) {
-        if self.complete_replicas().any(|other| other != id) {
+    /// A damaged replica stays unless another can lead now. A lost one also makes way for a replica
+    /// that is fenced.
+    fn resign(&mut self, id: BrokerId, log_is_lost: bool) {
+        let can_succeed = |other| other != id && (log_is_lost || !self.brokers.is_fenced(other));
+        if self.complete_replicas().any(can_succeed) {
             self.disqualify(id);
         }
         // The replica will cut its log, so what it has fetched must not bring it back into the ISR.
