@@ -14,6 +14,8 @@ pub struct GroupConfig {
     /// value.
     pub new_member_join_timeout_ms: i32,
     pub offset_metadata_bytes_max: usize,
+    /// `offsets.commit.timeout.ms`: how long any answer waits until its records are committed.
+    pub commit_timeout_ms: i32,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
     pub offsets_retention_check_interval_ms: i64,
@@ -26,6 +28,7 @@ impl Default for GroupConfig {
     fn default() -> GroupConfig {
         GroupConfig {
             initial_rebalance_delay_ms: 3_000,
+            commit_timeout_ms: 5_000,
             session_timeout_ms_min: 6_000,
             session_timeout_ms_max: 30 * 60 * 1_000,
             size_max: i32::MAX as usize,

@@ -166,6 +166,10 @@ impl StateMachine for GroupCoordinator {
     type Record = Record;
     type Soft = Soft;
 
+    fn commit_timeout_ms(&self) -> Option<i64> {
+        Some(self.config.commit_timeout_ms.into())
+    }
+
     /// # Panics
     ///
     /// If `activate` was not called.

@@ -122,6 +122,12 @@ pub trait StateMachine {
     /// The next time at which [`StateMachine::tick`] has something to do.
     fn deadline(&self, soft: &Self::Soft) -> Option<Mono>;
 
+    /// How long an answer waits for its commit. Then the request gets none: its outcome is unknown.
+    /// `None` suits a log whose leader steps down when it cannot commit.
+    fn commit_timeout_ms(&self) -> Option<i64> {
+        None
+    }
+
     /// Prepares a new leader, for example the session timers of the members. Called once, after the
     /// whole log was replayed and before the first request.
     fn activate(

@@ -14,7 +14,7 @@
 //! * An answer waits until everything that was in the log at its decision is committed, even if it
 //!   has no records. So a crash cannot take it back.
 //! * If the core is dropped, waiting requests get no answer, because nobody knows whether their
-//!   records are in the log.
+//!   records are in the log. The same holds after [`StateMachine::commit_timeout_ms`].
 //!
 //! The runtime does no I/O. It uses its [`Host`], and gets the results of reads in
 //! [`Runtime::replay`].
@@ -109,8 +109,8 @@ pub struct Runtime<M: StateMachine, W> {
     phase: Phase<M>,
     waiting: LookupMap<Ticket, W>,
     next_ticket: u64,
-    /// Answers, and the offset that must be committed before each is sent.
-    parked: VecDeque<(NextOffset, Ticket, M::Response)>,
+    /// Answers, the offset that must be committed before each is sent, and the time of its decision.
+    parked: VecDeque<(NextOffset, Mono, Ticket, M::Response)>,
     /// The leader epoch that the core was loaded in.
     epoch: LeaderEpoch,
     /// The number of loads. Batches of earlier loads are ignored.
@@ -148,10 +148,19 @@ impl<M: StateMachine, W> Runtime<M, W> {
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
         match &self.phase {
-            Phase::Active(active) => active.0.deadline(&active.1),
+            Phase::Active(active) => {
+                let deadlines = [active.0.deadline(&active.1), self.commit_deadline()];
+                deadlines.into_iter().flatten().min()
+            }
             Phase::Failed { retry_at } => Some(*retry_at),
             Phase::Idle | Phase::Loading { .. } => None,
         }
+    }
+
+    /// When the oldest answer has waited too long.
+    fn commit_deadline(&self) -> Option<Mono> {
+        let (_, decided_at, ..) = self.parked.front()?;
+        Some(decided_at.after_ms(self.core()?.commit_timeout_ms()?))
     }
 
     /// Reacts to changes of the log: a new leader, a new high watermark. Call it after every change
@@ -202,6 +211,11 @@ impl<M: StateMachine, W> Runtime<M, W> {
 
     pub fn tick(&mut self, now: Now, host: &mut impl Host<M, Waiter = W>) {
         self.follow(now, host);
+        while self.commit_deadline().is_some_and(|at| at <= now.mono)
+            && let Some((_, _, ticket, _)) = self.parked.pop_front()
+        {
+            self.waiting.remove(&ticket);
+        }
         if self.deadline().is_none_or(|at| at > now.mono) {
             return;
         }
@@ -265,18 +279,18 @@ impl<M: StateMachine, W> Runtime<M, W> {
             }
         } else if mutant!("GRP-21") {
             for (ticket, response) in decision.replies.drain(..) {
-                (self.parked).push_front((NextOffset(0), ticket, response));
+                (self.parked).push_front((NextOffset(0), now.mono, ticket, response));
             }
         }
         for (ticket, response) in decision.replies {
-            self.parked.push_back((end, ticket, response));
+            self.parked.push_back((end, now.mono, ticket, response));
         }
         self.answer_committed(host);
     }
 
     fn answer_committed(&mut self, host: &mut impl Host<M, Waiter = W>) {
         let committed = host.standing().high_watermark;
-        while let Some((_, ticket, response)) =
+        while let Some((_, _, ticket, response)) =
             self.parked.pop_front_if(|(end, ..)| *end <= committed)
         {
             if let Some(waiter) = self.waiting.remove(&ticket) {

@@ -10,6 +10,8 @@ use proptest::prelude::*;
 use records::layout::set_base_offset;
 use types::{LeaderEpoch, LogPosition, Mono, NextOffset, Now, Offset, Wall};
 
+const DAY_MS: i64 = 86_400_000;
+
 /// A core that adds numbers.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Counter {
@@ -80,6 +82,10 @@ impl StateMachine for Counter {
 
     fn deadline(&self, _soft: &Soft) -> Option<Mono> {
         None
+    }
+
+    fn commit_timeout_ms(&self) -> Option<i64> {
+        Some(DAY_MS)
     }
 
     fn activate(&self, _soft: &mut Soft, _now: Now, _out: &mut Decision<Add, i64>) {}
@@ -244,6 +250,19 @@ fn answers_wait_until_what_they_were_decided_upon_is_committed() {
     );
     let get = world.ask(Request::Get);
     assert_eq!(world.answers(), [(get, Ok(3))]);
+}
+
+#[test]
+fn an_answer_does_not_wait_for_ever() {
+    let mut world = World::new();
+    world.elect();
+    world.ask(Request::Add(1));
+    world.later(DAY_MS - 1);
+    let second = world.ask(Request::Add(2));
+    assert_eq!(world.runtime.deadline(), Some(world.now.mono.after_ms(1)));
+    world.later(1);
+    world.commit();
+    assert_eq!(world.answers(), [(second, Ok(3))]);
 }
 
 #[test]

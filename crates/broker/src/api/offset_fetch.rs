@@ -26,6 +26,12 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: OffsetFetchReques
             for topic in topics {
                 let mut named = Repeats::new();
                 topic.partitions.retain(|index| named.admit(*index));
+                if version < 10
+                    && let Some(found) = image.topic(&topic.name)
+                {
+                    // The coordinator may have missed the deletion of an earlier topic with this name.
+                    topic.topic_id = found.id;
+                }
             }
         }
         // Version 10 uses topic ids. Unknown ids are answered here.

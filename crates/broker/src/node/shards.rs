@@ -98,6 +98,7 @@ fn group_config(config: &metadata::BrokerConfig) -> GroupConfig {
         session_timeout_ms_max: config.group_max_session_timeout_ms,
         size_max: usize::try_from(config.group_max_size).unwrap_or(usize::MAX),
         offset_metadata_bytes_max: usize::try_from(config.offset_metadata_max_bytes).unwrap_or(0),
+        commit_timeout_ms: config.offsets_commit_timeout_ms,
         offsets_retention_ms: config.offsets_retention_ms,
         offsets_retention_check_interval_ms: config.offsets_retention_check_interval_ms,
         batch_bytes_max: usize::try_from(config.message_max_bytes).unwrap_or(0),

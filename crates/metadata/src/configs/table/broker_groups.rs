@@ -14,7 +14,7 @@ keys! {
     "offset.metadata.max.bytes" Int "4096" [Any] High ReadOnly
         "The largest metadata that a client may commit with an offset." Implemented;
     "offsets.commit.timeout.ms" Int "5000" [AtLeast(1)] High ReadOnly
-        "How long a commit may take before it counts as failed." NoEffect("Ottla answers a commit when it is done or has failed.");
+        "How long a commit may take before the client is told that its outcome is unknown." Implemented;
     "offsets.load.buffer.size" Int "5242880" [AtLeast(1)] High ReadOnly
         "How much is read at once when offsets are loaded." NoEffect(LOADBUF);
     "offsets.retention.check.interval.ms" Long "600000" [AtLeast(1)] High ReadOnly
