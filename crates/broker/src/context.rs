@@ -39,8 +39,9 @@ pub(crate) struct Context<E: Env> {
     pub fetch_session_slots: Slots,
     /// Memory for requests and answers.
     pub memory: Arc<Memory>,
-    /// Connections and memory that only other nodes get, so that clients cannot starve them.
+    /// Connections, sessions and memory that only other nodes get, so that clients cannot starve them.
     pub node_slots: Arc<Semaphore>,
+    pub node_session_slots: Slots,
     pub node_memory: Arc<Memory>,
     /// Records that consumers will ask for next.
     pub read_ahead: ReadAhead<E::Disk>,

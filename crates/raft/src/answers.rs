@@ -167,6 +167,7 @@ impl QuorumReplica {
         let followed =
             matches!(self.role, Role::Follower { leader: followed, .. } if followed == leader);
         if followed {
+            self.ended_epoch = epoch;
             self.step_down(out);
             self.fetch(out);
         }

@@ -69,6 +69,8 @@ pub struct QuorumReplica {
     pub(crate) is_founding: bool,
     /// Whether the election timer was shortened because the leader seems to be gone.
     pub(crate) suspects_leader: bool,
+    /// The last epoch whose leader has said that it resigns. Others may still name that leader.
+    pub(crate) ended_epoch: LeaderEpoch,
     /// Messages that wait until epoch and vote are durable.
     held_back: VecDeque<Effect>,
 }
@@ -94,6 +96,7 @@ impl QuorumReplica {
             founders_met: BTreeMap::new(),
             is_founding: false,
             suspects_leader: false,
+            ended_epoch: LeaderEpoch::NONE,
             held_back: VecDeque::new(),
             config,
         };
@@ -217,7 +220,9 @@ impl QuorumReplica {
             }
         }
         let is_news = match self.role {
-            Role::Unattached | Role::Prospective { .. } | Role::Candidate(_) => true,
+            Role::Unattached | Role::Prospective { .. } | Role::Candidate(_) => {
+                epoch > self.ended_epoch
+            }
             Role::Leader(_) | Role::Follower { .. } | Role::Resigned => false,
         };
         // If this replica has led this epoch and forgotten it in a crash, it must not follow

@@ -49,6 +49,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     let arrived = call.context.env.clock().mono();
     let reader = reader(call.context, &request);
     let is_follower = matches!(reader, Reader::Follower(_));
+    if is_follower && !config.serves_nodes(listener) {
+        let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
+        return call.to.now(&FetchResponse {
+            error_code,
+            ..Default::default()
+        });
+    }
     let (parked, superseded) = is_follower.then(oneshot::channel).unzip();
     call.peer.sessions.parked = parked;
     let wanted = wanted(std::mem::take(&mut request.topics), is_follower);

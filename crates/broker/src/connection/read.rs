@@ -20,6 +20,7 @@ use super::{End, Peer, Pending, len};
 use crate::answer::{Outcome, Reply};
 use crate::context::Context;
 use crate::dispatch;
+use crate::fetch_session::Sessions;
 use crate::link::CLIENT_ID;
 use crate::memory::{Account, Grown, Held, OVER_LIMIT_MS_MAX, PRIVATE_BYTES};
 use crate::rejections::{Closing, Reason};
@@ -107,6 +108,7 @@ pub(super) async fn read_loop<E: Env>(
             Some(Err(end)) => return end,
             Some(Ok(true)) => {
                 peer.is_node = true;
+                peer.sessions = Sessions::new(context.node_session_slots.clone());
                 account.use_pool(&context.node_memory);
             }
             _ if must_be_node => {

@@ -25,6 +25,8 @@ pub(crate) use self::voters::{describe_request, partition_of};
 const SEARCH_MS: i64 = 5_000;
 /// How long the controller may take for the request of a client, and this node to apply the result.
 const DECISION_MS: i64 = 5_000;
+/// The answer of a controller that resigns can arrive after the news of its successor.
+const LAST_ANSWER_MS: i64 = 100;
 const RETRY_MS_MIN: i64 = 5;
 const RETRY_MS_MAX: i64 = 200;
 /// Requests of clients that are forwarded at one time. Each takes a connection.
@@ -100,18 +102,17 @@ impl<E: Env> ControllerHandle<E> {
                 }) => {
                     let is_replaced =
                         |it: &Status| it.leader.as_ref().is_some_and(|it| it.epoch > epoch);
-                    match race(
-                        Box::pin(self.send(&address, &request)),
-                        status.wait_for(is_replaced),
-                    )
-                    .await
-                    {
+                    let replaced = async {
+                        let _ = status.wait_for(is_replaced).await;
+                        pause(env, LAST_ANSWER_MS).await;
+                    };
+                    match race(Box::pin(self.send(&address, &request)), replaced).await {
                         Either::First(Ok(response)) if matches!(R::ROUTE, Route::Write) => {
                             within(env, DECISION_MS, Box::pin(self.catch_up())).await;
                             Ok(response)
                         }
                         Either::First(result) => result,
-                        Either::Second(_) => break,
+                        Either::Second(()) => break,
                     }
                 }
                 _ => Err(ErrorCode::NOT_CONTROLLER),

@@ -127,7 +127,7 @@ async fn change(
         ),
         ChangeRefusal::NotCaughtUp => (
             ErrorCode::REQUEST_TIMED_OUT,
-            "The voters after this change must be running and have the metadata log. Start them and try again.",
+            "A new voter, and a majority of the voters after the change, must be running and up to date. Start them and try again.",
         ),
         ChangeRefusal::DoesNotApply if adds => (
             ErrorCode::DUPLICATE_VOTER,

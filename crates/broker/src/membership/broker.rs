@@ -29,8 +29,6 @@ pub(crate) struct Lifecycle<E: Env> {
     pub context: Arc<Context<E>>,
     pub incarnation_id: Uuid,
     pub log_dirs: Vec<Uuid>,
-    /// The newest image, even if it lacks this process.
-    pub applied: watch::Receiver<Arc<Image>>,
     pub are_logs_open: watch::Receiver<bool>,
 }
 
@@ -47,8 +45,8 @@ impl<E: Env> Lifecycle<E> {
                 Some(broker) => broker.epoch > epoch,
                 None => image.position().0.0 > epoch,
             };
-            let _ = self.applied.wait_for(knows).await;
-            match self.applied.borrow().broker(me) {
+            let _ = self.context.applied.clone().wait_for(knows).await;
+            match self.context.applied.borrow().broker(me) {
                 None => return Err(QuorumError::Removed(me)),
                 Some(other) if other.log_dirs != self.log_dirs => break,
                 Some(_) => {}

@@ -79,7 +79,7 @@ impl<E: Env> Shards<E> {
             let mut is_clean = true;
             for done in closed {
                 // If the channel was dropped, the shard has ended.
-                is_clean &= done.await.is_ok();
+                is_clean &= done.await == Ok(true);
             }
             is_clean
         };

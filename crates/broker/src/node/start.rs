@@ -159,6 +159,7 @@ impl<E: Env> Node<E> {
             first_batches: shards.first_batches.clone(),
             fetch_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),
             memory: Memory::new(bytes - session_bytes - ahead_bytes),
+            node_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),
             node_memory: Memory::new(bytes / NODES_PART),
             read_ahead: ReadAhead::new(ahead_bytes, limits.read_ahead_piece_bytes),
             rejections: Arc::new(Rejections::new()),
@@ -233,7 +234,6 @@ impl<E: Env> Node<E> {
         let (opened, are_logs_open) = watch::channel(false);
         let context = self.context.clone();
         let lifecycle = Lifecycle {
-            applied: context.applied.clone(),
             context: context.clone(),
             incarnation_id,
             log_dirs,

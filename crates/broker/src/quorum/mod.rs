@@ -40,7 +40,7 @@ mod snapshot;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ::controller::{Controller, Response};
+use ::controller::{Controller, Request, Response};
 use bytes::Bytes;
 use env::{Clock, Either, Either3, Env, race, race3};
 use futures_util::FutureExt;
@@ -311,7 +311,9 @@ impl<E: Env> QuorumTask<E> {
         let more = std::iter::from_fn(|| self.mailbox.questions.try_recv().ok());
         for (request, reply) in std::iter::once(first).chain(more).take(QUESTIONS_PER_TURN) {
             let is_full = |log: &MetadataLog<E>| log.replica.is_leader() && !log.store.has_room();
-            if self.quorum.log.as_ref().is_none_or(is_full) {
+            // Sessions run out meanwhile, and most heartbeats write nothing.
+            let is_heartbeat = matches!(request, Request::BrokerHeartbeat(_));
+            if self.quorum.log.as_ref().is_none_or(is_full) && !is_heartbeat {
                 // The caller may have gone.
                 let _ = reply.send(Err(ErrorCode::KAFKA_STORAGE_ERROR));
             } else {
@@ -377,8 +379,9 @@ impl<E: Env> QuorumTask<E> {
             }
             Job::Committed { batches, .. } => {
                 let bytes = batches.as_ref().map_or(0, Bytes::len);
-                quorum.replay.is_reading = false;
-                let last = replay::apply(&mut quorum.replay.image, batches)?;
+                let Some(last) = quorum.replay.finish(batches)? else {
+                    return Ok(());
+                };
                 quorum.snapshots.applied(now.mono, bytes, &last);
                 if quorum.env.buggify("quorum: early snapshot") {
                     quorum.snapshots.hurry();

@@ -216,7 +216,10 @@ impl<E: Env> Quorum<E> {
         let is_gone = match &result {
             Ok(answered) => answered.reply.outcome == Outcome::Refused(Refusal::NotLeader),
             Err(Failure::Call(CallError::NotSent(error))) => error.is_refused(),
-            Err(Failure::Refused(error)) => *error == ErrorCode::KAFKA_STORAGE_ERROR,
+            Err(Failure::Refused(error)) => matches!(
+                *error,
+                ErrorCode::KAFKA_STORAGE_ERROR | ErrorCode::NOT_CONTROLLER
+            ),
             Err(_) => false,
         };
         if let (true, Some(leader), Request::Fetch { .. }) = (is_gone, call.to, &call.request) {

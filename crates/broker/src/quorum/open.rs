@@ -19,7 +19,7 @@ use types::{BrokerId, ClusterId, NextOffset, Offset, PartitionIndex, Uuid};
 
 use super::checkpoint::Snapshot;
 use super::identity::Identity;
-use super::replay::{READ_BYTES, read};
+use super::replay::{READ_BYTES, READ_FAILURES_MAX, read};
 use super::snapshot::Snapshots;
 use super::state_file::StateFile;
 use super::store::Cut;
@@ -29,8 +29,6 @@ use crate::shard::Tally;
 
 /// Segments are deleted as a whole, when snapshots contain their records.
 const SEGMENT_BYTES: u32 = 32 << 20;
-/// Records count as damaged when the disk has refused so often to read them.
-const READ_FAILURES_MAX: usize = 5;
 
 /// What a node finds when it starts.
 pub(crate) struct Found<E: Env> {
@@ -63,10 +61,20 @@ impl<E: Env> Found<E> {
     ) -> Result<Found<E>, StorageError> {
         let (disk, path) = (env.disk(), directory(logs.path()));
         let mut identity = Identity::load(disk, logs.path(), key, fresh).await?;
-        if identity.is_stored && is_missing(disk, &path).await? {
+        let has_others = !identity.voters.is_empty() || !config.founds_alone();
+        if is_missing(disk, &path).await?
+            && (identity.is_stored || has_partitions(disk, logs.path()).await?)
+        {
+            if !has_others {
+                let reason = "is missing, although this node has run before: restore it from a copy, \
+                              or start with --join if the cluster has other voters";
+                return Err(StorageError::Damaged {
+                    path,
+                    reason: reason.into(),
+                });
+            }
             identity.renew(disk, fresh).await?;
         }
-        let has_others = !identity.voters.is_empty() || !config.founds_alone();
         let found = match Found::read(env, logs, empty, identity.clone()).await {
             Err(error @ StorageError::Damaged { .. }) if has_others => {
                 identity.renew(disk, fresh).await?;
@@ -239,6 +247,11 @@ pub(super) fn contains(epochs: &EpochCache, log_end: NextOffset, snapshot: Snaps
 
 pub(super) fn directory(log_dir: &Path) -> PathBuf {
     log_dir.join(format!("{METADATA_TOPIC}-0"))
+}
+
+async fn has_partitions(disk: &impl Disk, log_dir: &Path) -> Result<bool, StorageError> {
+    let found = storage::log_dir::partitions(disk, log_dir).await?;
+    Ok(found.iter().any(|dir| dir.topic != METADATA_TOPIC))
 }
 
 async fn is_missing(disk: &impl Disk, path: &Path) -> Result<bool, StorageError> {

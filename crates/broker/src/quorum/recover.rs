@@ -119,9 +119,20 @@ fn skip_ahead(old: &Image) -> Result<Image, metadata::ImageError> {
     }
     let mut new = Image::new(old.cluster_id());
     for mut record in old.records() {
-        if let MetadataRecord::PartitionRecord(partition) = &mut record {
-            partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCHS_SKIPPED);
-            partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCHS_SKIPPED);
+        match &mut record {
+            MetadataRecord::RegisterBrokerRecord(broker) => broker.fenced = true,
+            MetadataRecord::PartitionRecord(partition) => {
+                partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCHS_SKIPPED);
+                partition.partition_epoch =
+                    partition.partition_epoch.saturating_add(EPOCHS_SKIPPED);
+                // All brokers are down. Whichever in-sync replica returns first with its disk can lead.
+                partition.leader = BrokerId::NONE.0;
+                partition
+                    .eligible_leader_replicas
+                    .get_or_insert_default()
+                    .append(&mut partition.isr);
+            }
+            _ => {}
         }
         new.apply(&record)?;
     }

@@ -16,9 +16,13 @@ use storage::log::Log;
 use types::{NextOffset, Offset};
 
 use super::{Job, Jobs, METADATA_PARTITION, QuorumError};
+use crate::log_driver::RETRY_MS;
 use crate::publish::Publisher;
+use crate::wait::pause;
 
 pub(super) const READ_BYTES: usize = 1 << 20;
+/// Records count as damaged when the disk has refused so often to read them.
+pub(super) const READ_FAILURES_MAX: usize = 10;
 
 /// Reads whole batches from `from` up to `end`.
 pub(super) fn read<D: Disk>(
@@ -44,6 +48,8 @@ pub(super) struct Replay<E: Env> {
     goal: NextOffset,
     pub is_reading: bool,
     is_publishing: bool,
+    /// Failed reads in a row.
+    failures: usize,
 }
 
 impl<E: Env> Replay<E> {
@@ -57,6 +63,7 @@ impl<E: Env> Replay<E> {
             goal: published,
             is_reading: false,
             is_publishing: false,
+            failures: 0,
         }
     }
 
@@ -76,7 +83,7 @@ impl<E: Env> Replay<E> {
             let env = env.clone();
             jobs.push(Box::pin(async move {
                 if env.buggify("quorum: publish late") {
-                    crate::wait::pause(&env, 50).await;
+                    pause(&env, 50).await;
                 }
                 publisher.publish(env.disk(), image).await;
                 Job::Published(end)
@@ -98,13 +105,31 @@ impl<E: Env> Replay<E> {
                 READ_BYTES
             };
             let read = read(log, end.position(), self.goal, bytes_max);
+            let (env, pause_ms) = (env.clone(), if self.failures > 0 { RETRY_MS } else { 0 });
             jobs.push(Box::pin(async move {
+                pause(&env, pause_ms).await;
                 Job::Committed {
                     generation,
                     batches: read.await,
                 }
             }));
         }
+    }
+
+    /// A read has ended. Returns the header of the last batch, or `None` if the read is repeated.
+    pub fn finish(
+        &mut self,
+        batches: Result<Bytes, ReadError>,
+    ) -> Result<Option<BatchHeader>, QuorumError> {
+        self.is_reading = false;
+        if !matches!(batches, Ok(_) | Err(ReadError::Faulty { .. }))
+            && self.failures < READ_FAILURES_MAX
+        {
+            self.failures += 1;
+            return Ok(None);
+        }
+        self.failures = 0;
+        apply(&mut self.image, batches).map(Some)
     }
 
     /// Goes on with the image of a snapshot, if that is newer.

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use env::Env;
+use env::{Clock, Env};
 use protocol::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use protocol::{DescribeQuorumResponse, Str};
 use raft::{ChangeRefusal, Input, Outcome, ReplicaKey, Request, VoterChange};
-use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, TimestampMs};
+use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, TimestampMs};
 
 use super::handle::Reply;
 use super::replay::{READ_BYTES, read};
@@ -34,11 +34,13 @@ pub(super) struct Served {
 
 #[derive(Clone, Copy)]
 struct Contact {
+    at: Option<Mono>,
     fetched: TimestampMs,
     caught_up: TimestampMs,
 }
 
 const NEVER: Contact = Contact {
+    at: None,
     fetched: TimestampMs::NONE,
     caught_up: TimestampMs::NONE,
 };
@@ -71,15 +73,16 @@ impl Served {
         Some((reply, bytes_max))
     }
 
-    fn note_fetch(&mut self, replica: ReplicaKey, now: TimestampMs, is_caught_up: bool) {
+    fn note_fetch(&mut self, replica: ReplicaKey, now: Now, is_caught_up: bool) {
         if self.contacts.len() >= CONTACTS_MAX {
             // Live replicas are back with their next fetch.
             self.contacts.clear();
         }
         let contact = self.contacts.entry(replica).or_insert(NEVER);
-        contact.fetched = now;
+        contact.at = Some(now.mono);
+        contact.fetched = now.wall.into();
         if is_caught_up {
-            contact.caught_up = now;
+            contact.caught_up = contact.fetched;
         }
     }
 }
@@ -107,8 +110,7 @@ impl<E: Env> Quorum<E> {
         match request {
             Request::Fetch { replica, from, .. } => {
                 let is_caught_up = from >= log.replica.high_watermark();
-                log.served
-                    .note_fetch(replica, now.wall.into(), is_caught_up);
+                log.served.note_fetch(replica, now, is_caught_up);
                 log.served.expiries.insert((expiry, token));
             }
             // Nobody can be elected without the only voter, so nobody may end its epoch.
@@ -201,6 +203,20 @@ impl<E: Env> Quorum<E> {
             let _ = reply.send(Err(ErrorCode::LISTENER_NOT_FOUND));
             return;
         }
+        // A change counts at once. Without a majority of the new voters nobody could take it back.
+        let (now, silence_ms) = (
+            self.env.clock().mono(),
+            self.settings.controller_quorum_fetch_timeout_ms,
+        );
+        let contacts = log.served.contacts.iter();
+        let running =
+            contacts.filter(|(_, it)| it.at.is_some_and(|at| now < at.after_ms(silence_ms)));
+        let running = running.map(|(key, _)| *key).chain([self.me]).collect();
+        let changed = log.replica.voters().latest().changed(&change);
+        if changed.is_some_and(|voters| !voters.is_empty() && !voters.is_majority(&running)) {
+            let _ = reply.send(Ok(Err(ChangeRefusal::NotCaughtUp)));
+            return;
+        }
         let token = log.served.next_token();
         log.served.changes.insert(token, reply);
         self.step(Input::ChangeVoters { token, change });
@@ -217,6 +233,7 @@ impl<E: Env> Quorum<E> {
         let state = |key: ReplicaKey| {
             let contact = match key == self.me {
                 true => Contact {
+                    at: None,
                     fetched: now,
                     caught_up: now,
                 },

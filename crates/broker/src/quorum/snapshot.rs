@@ -63,6 +63,7 @@ impl Snapshots {
                     damaged.extend(is_damaged.then_some(id));
                     if mutant!("STO-05/b") {
                         image.advance(id.end, id.epoch);
+                        newest.id = id;
                         break;
                     }
                 }

@@ -57,7 +57,8 @@ pub(crate) enum ShardMessage<D: env::Disk> {
     /// replayed.
     Recovered(oneshot::Sender<Tally>),
     /// Closes all logs, and answers when that is done.
-    Stop(oneshot::Sender<()>),
+    /// The answer tells whether all records are durable.
+    Stop(oneshot::Sender<bool>),
 }
 
 /// A partition that this node hosts.

@@ -96,7 +96,9 @@ pub(crate) struct Shard<E: Env> {
     jobs: FuturesUnordered<JobFuture<E>>,
     work: Work<E>,
     parked: Parked<E::Disk>,
-    stopped: Option<oneshot::Sender<()>>,
+    stopped: Option<oneshot::Sender<bool>>,
+    /// Whether every log that the stop has reached was closed cleanly.
+    is_clean: bool,
     /// Where to report what recovery found, when all recoveries are done.
     recovered: Option<oneshot::Sender<Tally>>,
     open_failures: OpenFailures,
@@ -121,6 +123,7 @@ impl<E: Env> Shard<E> {
             work: Work::new(env, logs, config),
             parked: Parked::default(),
             stopped: None,
+            is_clean: true,
             recovered: None,
             open_failures: OpenFailures::default(),
             fetch_alarm: Alarm::default(),
@@ -165,7 +168,7 @@ impl<E: Env> Shard<E> {
             if self.stopped.is_some() && self.jobs.is_empty() && self.slots.is_empty() {
                 if let Some(stopped) = self.stopped.take() {
                     // The caller may have gone.
-                    let _ = stopped.send(());
+                    let _ = stopped.send(self.is_clean);
                 }
                 return;
             }
@@ -214,6 +217,7 @@ impl<E: Env> Shard<E> {
             Job::Closed(partition, result) => {
                 if let Err(error) = result {
                     tracing::error!(?partition, %error, "a log could not be closed cleanly");
+                    self.is_clean = false;
                 }
             }
             Job::Deleted(partition, result) => {
@@ -362,7 +366,7 @@ impl<E: Env> Shard<E> {
     }
 
     /// Each log is closed as soon as it has no running operation.
-    fn stop(&mut self, reply: oneshot::Sender<()>) {
+    fn stop(&mut self, reply: oneshot::Sender<bool>) {
         self.stopped = Some(reply);
         self.work.dirty.extend(self.slots.keys());
     }

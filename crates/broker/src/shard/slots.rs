@@ -264,6 +264,8 @@ impl<E: Env> Shard<E> {
         };
         if is_due && let Some(Slot::Open(hosted)) = self.slots.remove(&id) {
             self.close(hosted.partition);
+        } else if is_due {
+            self.is_clean = false;
         }
     }
 

@@ -49,7 +49,7 @@ pub fn told_when_there_is_room_again() -> ErrorCode {
         for _ in 0..5 {
             // More than the allocated space of the log.
             let refused = create(&mut wire, "large", 2_000).await;
-            let may_be_tried_again = [ErrorCode::NOT_CONTROLLER, ErrorCode::KAFKA_STORAGE_ERROR];
+            let may_be_tried_again = [ErrorCode::REQUEST_TIMED_OUT, ErrorCode::KAFKA_STORAGE_ERROR];
             assert!(may_be_tried_again.contains(&refused), "{refused:?}");
             assert_eq!(topics(&mut wire).await, ["before"]);
             wire.pause(1_000).await;

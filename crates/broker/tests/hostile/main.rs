@@ -1,5 +1,5 @@
-//! Clients that request too much, by mistake or on purpose. The broker runs in the simulator, so
-//! hours pass in milliseconds.
+//! Clients that request too much, by mistake or on purpose, and nodes that fail. The broker runs in
+//! the simulator, so hours pass in milliseconds.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 extern crate ottla_broker as broker;
@@ -7,6 +7,7 @@ extern crate ottla_broker as broker;
 mod cluster;
 mod heap;
 mod machine;
+mod nodes;
 mod site;
 
 mod answers;
@@ -22,6 +23,7 @@ mod memory;
 mod mutants;
 mod open_files;
 mod opening;
+mod quorum;
 mod replication;
 mod slow;
 mod snapshots;

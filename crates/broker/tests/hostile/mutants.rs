@@ -7,7 +7,8 @@ use types::ErrorCode;
 
 use crate::connections::waits_after_resets;
 use crate::coordinator::{told_of_a_commit_under_way, told_of_the_last_commit};
-use crate::{full_disk, replication, snapshots};
+use crate::nodes::{Nodes, founder};
+use crate::{full_disk, quorum, replication, snapshots};
 
 /// Runs a test with an active bug.
 fn with<T>(mutant: &str, told: impl FnOnce() -> T) -> T {
@@ -38,6 +39,14 @@ fn each_planted_bug_shows() {
     ));
     let [_, second, ..] = with("OTT-overtake", replication::answers_to_first_batches);
     assert_eq!(second, ErrorCode::NONE);
+    assert!(with("OTT-h", || quorum::sets_data_aside_after_damage(
+        "quorum-state",
+        0
+    )));
+    let started = with("OTT-o", || {
+        quorum::start_with_an_emptied_disk(&mut Nodes::new(1, 3, founder), 2)
+    });
+    assert!(started.is_err());
     let ended = with("STO-40/b", full_disk::told_when_there_is_room_again);
     assert_ne!(ended, ErrorCode::NONE);
 }

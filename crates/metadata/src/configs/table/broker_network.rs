@@ -10,9 +10,9 @@ keys! {
     "listener.security.protocol.map" String "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT" [Any] Low ReadOnly
         "Which security protocol each listener name stands for." Partly(PLAINTEXT);
     "inter.broker.listener.name" String null [Any] Medium ReadOnly
-        "The listener that brokers use among themselves." NoEffect(ONE);
+        "The listener that brokers use among themselves." Implemented;
     "security.inter.broker.protocol" String "PLAINTEXT" [OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"])] Medium ReadOnly
-        "The security protocol that brokers use among themselves." NoEffect(ONE);
+        "The security protocol that brokers use among themselves." NoEffect("Nodes use inter.broker.listener.name, or the first listener for clients. All listeners are PLAINTEXT.");
     "early.start.listeners" List null [Any] High ReadOnly
         "Listeners that open before the broker has finished starting." NoEffect("All listeners open when the broker is ready.");
     "controller.listener.names" List required [Any] High ReadOnly
@@ -42,15 +42,15 @@ keys! {
     "socket.request.max.bytes" Int "104857600" [AtLeast(1)] High ReadOnly
         "The largest request that a connection may send." Implemented;
     "socket.connection.setup.timeout.ms" Long "10000" [Any] Medium ReadOnly
-        "How long to wait for a connection to another node at first." NoEffect(ONE);
+        "How long to wait for a connection to another node at first." NoEffect("Ottla waits at most five seconds for a connection.");
     "socket.connection.setup.timeout.max.ms" Long "30000" [Any] Medium ReadOnly
-        "How long to wait for a connection to another node at most." NoEffect(ONE);
+        "How long to wait for a connection to another node at most." NoEffect("Ottla waits at most five seconds for a connection.");
     "queued.max.requests" Int "500" [AtLeast(1)] High ReadOnly
         "How many requests may wait for a thread." NoEffect("Ottla limits the size of queued requests, not their number.");
     "queued.max.request.bytes" Long "-1" [Any] Medium ReadOnly
         "How much memory requests and their answers may use at a time, in bytes, over all clients. Each connection may use 32 KiB more. -1 means a quarter of the memory that the process may use." Implemented;
     "request.timeout.ms" Int "30000" [Any] High ReadOnly
-        "How long the broker waits for the answer of another node." NoEffect(ONE);
+        "How long the broker waits for the answer of another node." NoEffect("Ottla uses controller.quorum.request.timeout.ms and replica.socket.timeout.ms.");
     "max.request.partition.size.limit" Int "2000" [AtLeast(1)] Medium ReadOnly
         "How many partitions one DescribeTopicPartitions answer holds at most." NoEffect("A page holds 2,000 partitions at most.");
     "num.network.threads" Int "3" [AtLeast(1)] High ClusterWide

@@ -10,7 +10,7 @@ keys! {
     "broker.rack" String null [Any] Medium ReadOnly
         "The rack or zone of the broker, told to clients." Implemented;
     "process.roles" List required [ListOf(&["broker", "controller"])] High ReadOnly
-        "What the node is: broker, controller or both." Partly(COMBINED);
+        "What the node is: broker, controller or both." Implemented;
     "auto.create.topics.enable" Boolean "true" [Any] High ReadOnly
         "Whether a topic is created when a client asks for it and it does not exist." Implemented;
     "delete.topic.enable" Boolean "true" [Any] High ReadOnly
@@ -38,7 +38,7 @@ keys! {
     "kafka.metrics.polling.interval.secs" Int "10" [AtLeast(1)] Low ReadOnly
         "How often the classes of kafka.metrics.reporters are called." NoEffect(METRICS);
     "controlled.shutdown.enable" Boolean "true" [Any] Medium ReadOnly
-        "Whether a stopping broker hands its leaderships over first." NoEffect(ONE);
+        "Whether a stopping broker hands its leaderships over first." Implemented;
     hidden "server.max.startup.time.ms" Long "9223372036854775807" [AtLeast(0)] Medium ReadOnly
         "How long starting may take before it counts as failed." NoEffect("Ottla has no such limit.");
     hidden "unstable.feature.versions.enable" Boolean "false" [Any] High ReadOnly

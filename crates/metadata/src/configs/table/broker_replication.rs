@@ -54,11 +54,11 @@ keys! {
     hidden "replica.alter.log.dirs.io.max.bytes.per.second" Long "9223372036854775807" [AtLeast(0)] Medium ClusterWide
         "Bytes a second for moves between directories." NoEffect(QUOTA);
     "broker.heartbeat.interval.ms" Int "2000" [Any] Medium ReadOnly
-        "How often a broker tells the controller that it lives." NoEffect(ONE);
+        "How often a broker tells the controller that it lives." Implemented;
     "broker.session.timeout.ms" Int "9000" [Any] Medium ReadOnly
         "After how long without a heartbeat a broker is fenced." Implemented;
     "initial.broker.registration.timeout.ms" Int "60000" [Any] Medium ReadOnly
-        "How long a starting broker tries to register." NoEffect(ONE);
+        "How long a starting broker tries to register." NoEffect("A node waits for its quorum without a limit, and logs why.");
     "controller.socket.timeout.ms" Int "30000" [Any] Medium ReadOnly
-        "How long a broker waits for the controller's answer." NoEffect(ONE);
+        "How long a broker waits for the controller's answer." NoEffect("Ottla uses controller.quorum.request.timeout.ms and replica.socket.timeout.ms.");
 }

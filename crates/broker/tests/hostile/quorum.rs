@@ -1,0 +1,383 @@
+//! Nodes that found a cluster, join it, die, lose their disks, or do not belong to it.
+
+use std::path::Path;
+
+use broker::{BrokerConfig, Roles};
+use env::{Disk, Env};
+use protocol::{
+    ApiVersionsRequest, BrokerHeartbeatRequest, InitProducerIdRequest, MetadataRequest,
+    RemoveRaftVoterRequest, UnregisterBrokerRequest,
+};
+use types::{BrokerId, ErrorCode, Uuid};
+
+use crate::machine::{Descriptors, machine};
+use crate::nodes::{Nodes, founder, host, joiner, listener, single};
+use crate::site::{OTHER_PORT, PORT, Wire};
+
+fn with(mut config: BrokerConfig, key: &str, value: &str) -> BrokerConfig {
+    config.static_configs.insert(key.into(), value.into());
+    config
+}
+
+fn with_snapshots(config: BrokerConfig) -> BrokerConfig {
+    let config = with(config, "controller.quorum.fetch.snapshot.max.bytes", "200");
+    with(
+        config,
+        "metadata.log.max.record.bytes.between.snapshots",
+        "300",
+    )
+}
+
+fn producer_id(cluster: &mut Nodes, n: i32) -> i64 {
+    let response = cluster.ask(
+        n,
+        InitProducerIdRequest {
+            transactional_id: None,
+            ..Default::default()
+        },
+    );
+    assert_eq!(response.error_code, 0);
+    response.producer_id
+}
+
+#[test]
+fn leaders_move_at_once_when_a_process_ends() {
+    for seed in 0..10 {
+        let mut cluster = Nodes::new(seed, 3, founder);
+        cluster.create(2, "orders", 3);
+        for kills_controller in [true, false, true, true] {
+            let controller = cluster.quorum(1).leader_id;
+            let victim = if kills_controller {
+                controller
+            } else {
+                controller % 3 + 1
+            };
+            cluster.kill(victim);
+            cluster.pause(if kills_controller { 400 } else { 100 });
+            let witness = victim % 3 + 1;
+            assert_eq!(
+                cluster
+                    .ask(witness, MetadataRequest::default())
+                    .brokers
+                    .len(),
+                2,
+                "seed {seed}"
+            );
+            let leaders = cluster.leaders(witness, "orders");
+            assert!(
+                !leaders.contains(&victim) && !leaders.contains(&-1),
+                "seed {seed}: {leaders:?}"
+            );
+            cluster.start(victim);
+            cluster.ready(victim).unwrap();
+            cluster.pause(3_000);
+        }
+    }
+}
+
+#[test]
+fn a_node_hands_over_before_it_stops_and_the_last_does_not_hang() {
+    let mut cluster = Nodes::new(1, 3, founder);
+    cluster.create(2, "orders", 3);
+    assert!(cluster.stop(1) < 500);
+    assert!(!cluster.leaders(2, "orders").contains(&1));
+    assert!(cluster.stop(2) < 500);
+    assert_eq!(cluster.leaders(3, "orders"), [3; 3]);
+    assert!(cluster.stop(3) < 2_500);
+}
+
+#[test]
+fn a_single_node_grows_to_three_and_can_then_be_lost() {
+    let mut cluster = Nodes::new(1, 1, |n| with_snapshots(single(n)));
+    cluster.create(1, "old", 1);
+    for n in [2, 3] {
+        cluster.add(n, joiner(n, n - 1));
+    }
+    cluster.pause(5_000);
+    assert_eq!(cluster.voters(3).len(), 3);
+    assert_eq!(cluster.leaders(3, "old"), [1; 3]);
+    cluster.kill(1);
+    cluster.pause(1_000);
+    cluster.create(3, "new", 2);
+    cluster.start(1);
+    cluster.ready(1).unwrap();
+    assert_eq!(cluster.leaders(1, "new").len(), 3);
+}
+
+pub fn start_with_an_emptied_disk(cluster: &mut Nodes, n: i32) -> Result<(), String> {
+    cluster.destroy(n);
+    cluster.start(n);
+    cluster.ready(n)
+}
+
+#[test]
+fn every_voter_can_lose_its_disk_in_turn() {
+    let mut cluster = Nodes::new(1, 3, |n| with_snapshots(founder(n)));
+    cluster.create(2, "orders", 3);
+    let before = cluster.voters(1);
+    for n in 1..=3 {
+        start_with_an_emptied_disk(&mut cluster, n).unwrap();
+        cluster.pause(10_000);
+        assert_ne!(cluster.voters(n)[&n], before[&n]);
+        assert_eq!(cluster.leaders(n, "orders").len(), 3);
+    }
+}
+
+#[test]
+fn two_emptied_disks_found_nothing_and_the_survivor_recovers_the_quorum() {
+    let mut cluster = Nodes::new(1, 3, founder);
+    cluster.create(3, "orders", 3);
+    let (survivor, others) = (cluster.machines[&3], [1, 2]);
+    // The survivor never learns of this block of producer ids.
+    cluster.world.lose_power(survivor);
+    cluster.kill(3);
+    let used = producer_id(&mut cluster, 1);
+    for n in others {
+        cluster.destroy(n);
+        cluster.start(n);
+    }
+    assert_eq!(cluster.ready(1).unwrap_err(), "still starting");
+    cluster.start(3);
+    assert_eq!(cluster.ready(3).unwrap_err(), "still starting");
+    cluster.kill(3);
+
+    let workshop = cluster
+        .world
+        .add_node("workshop", |_| std::future::pending());
+    cluster.world.swap_disks(survivor, workshop);
+    cluster.world.start(workshop);
+    let env = machine(cluster.world.env(workshop), Descriptors::unlimited());
+    let recovering =
+        async move { broker::recover_quorum(&env, Path::new("/data"), BrokerId(3), true).await };
+    let recovery = cluster
+        .world
+        .block_on(workshop, recovering)
+        .unwrap()
+        .unwrap();
+    assert_eq!((recovery.voters.len(), recovery.topics), (3, 1));
+    cluster.world.lose_power(workshop);
+    cluster.world.swap_disks(survivor, workshop);
+
+    cluster.start(3);
+    (1..=3).for_each(|n| cluster.ready(n).unwrap());
+    assert_eq!(cluster.leaders(3, "orders"), [3; 3]);
+    assert!(producer_id(&mut cluster, 3) >= used + 1_000);
+    cluster.pause(5_000);
+    assert_eq!(cluster.voters(1).len(), 3);
+}
+
+/// Damages a file of a voter's metadata log. Returns whether logs of partitions were set aside.
+pub fn sets_data_aside_after_damage(file: &str, offset: u64) -> bool {
+    let mut cluster = Nodes::new(1, 3, |n| {
+        with(founder(n), "controller.quorum.fetch.max.bytes", "1")
+    });
+    cluster.create(1, "orders", 3);
+    let (before, disk) = (cluster.voters(1), cluster.machines[&1]);
+    cluster.pause(1_000);
+    cluster.damage(1, format!("/data/__cluster_metadata-0/{file}"), offset);
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.ready(1).unwrap();
+    cluster.pause(5_000);
+    assert_ne!(cluster.voters(2)[&1], before[&1]);
+    cluster
+        .world
+        .files(disk)
+        .keys()
+        .any(|path| path.contains("orders") && path.contains("stray"))
+}
+
+#[test]
+fn a_voter_with_damaged_metadata_returns_as_a_new_one_and_keeps_its_partitions() {
+    assert!(!sets_data_aside_after_damage(
+        "00000000000000000000.log",
+        100
+    ));
+    assert!(!sets_data_aside_after_damage("quorum-state", 0));
+}
+
+#[test]
+fn a_leader_with_a_damaged_snapshot_writes_another_for_a_new_node() {
+    let mut cluster = Nodes::new(1, 1, |n| with_snapshots(single(n)));
+    cluster.create(1, "orders", 1);
+    cluster.pause(1_000);
+    let disk = cluster.machines[&1];
+    let newest = cluster
+        .world
+        .files(disk)
+        .into_keys()
+        .rfind(|path| path.ends_with(".checkpoint"));
+    cluster.damage(1, newest.unwrap(), 70);
+    cluster.add(2, joiner(2, 1));
+    cluster.ready(2).unwrap();
+}
+
+#[test]
+fn only_a_node_with_other_voters_starts_without_its_metadata_log() {
+    for (mut cluster, starts) in [
+        (Nodes::new(1, 1, single), false),
+        (Nodes::new(1, 3, founder), true),
+    ] {
+        cluster.create(1, "orders", 1);
+        cluster.pause(1_000);
+        let disk = cluster.world.env(cluster.machines[&1]).disk().clone();
+        let moving = async move {
+            disk.rename("/data/__cluster_metadata-0".as_ref(), "/data/gone".as_ref())
+                .await
+        };
+        cluster
+            .world
+            .block_on(cluster.machines[&1], moving)
+            .unwrap()
+            .unwrap();
+        cluster.kill(1);
+        cluster.start(1);
+        assert_eq!(cluster.ready(1).is_ok(), starts);
+    }
+}
+
+#[test]
+fn a_taken_id_and_another_cluster_are_refused() {
+    let mut cluster = Nodes::new(1, 3, founder);
+    let before = cluster.voters(1);
+    // The id of the active controller, and that of another node.
+    for (n, id) in [(4, 1), (5, 2)] {
+        cluster.add(
+            n,
+            BrokerConfig {
+                node_id: BrokerId(id),
+                ..joiner(n, 3)
+            },
+        );
+        let error = cluster.ready(n).unwrap_err();
+        assert!(
+            error.starts_with("another running node has the id"),
+            "{error}"
+        );
+    }
+    cluster.add(
+        6,
+        BrokerConfig {
+            cluster_id: Some(Uuid([8; 16]).into()),
+            ..joiner(6, 3)
+        },
+    );
+    assert!(
+        cluster
+            .ready(6)
+            .unwrap_err()
+            .starts_with("this node belongs to cluster")
+    );
+    let mut nameless = joiner(7, 3);
+    nameless.cluster.host_name = None;
+    cluster.add(7, nameless);
+    assert!(
+        cluster
+            .ready(7)
+            .unwrap_err()
+            .ends_with("set advertised.listeners")
+    );
+    assert_eq!(cluster.voters(1), before);
+}
+
+#[test]
+fn a_voter_is_removed_only_if_a_majority_of_the_rest_runs() {
+    let mut cluster = Nodes::new(1, 3, founder);
+    let remove = RemoveRaftVoterRequest {
+        cluster_id: None,
+        voter_id: 1,
+        voter_directory_id: cluster.voters(1)[&1],
+    };
+    cluster.kill(3);
+    cluster.pause(3_000);
+    assert_eq!(
+        cluster.ask(2, remove.clone()).error_code,
+        ErrorCode::REQUEST_TIMED_OUT.0
+    );
+    cluster.start(3);
+    cluster.ready(3).unwrap();
+    assert_eq!(cluster.ask(2, remove).error_code, 0);
+    cluster.pause(10_000);
+    assert!(cluster.voters(1).keys().eq(&[2, 3]));
+
+    assert_eq!(
+        cluster
+            .ask(2, UnregisterBrokerRequest { broker_id: 1 })
+            .error_code,
+        0
+    );
+    let node = cluster.take(1);
+    let failed = cluster
+        .world
+        .block_on(cluster.client, async move { node.failed().await });
+    assert!(matches!(*failed.unwrap(), broker::QuorumError::Removed(_)));
+}
+
+#[test]
+fn dedicated_controllers_serve_only_their_own_listener() {
+    let mut cluster = Nodes::new(1, 5, |n| {
+        let mut config = founder(n);
+        config
+            .cluster
+            .voters
+            .values_mut()
+            .for_each(|(_, port)| *port = OTHER_PORT);
+        config.cluster.controller_listener = Some("CONTROLLER".into());
+        config.cluster.roles = Roles::Broker;
+        if n <= 3 {
+            config.cluster.roles = Roles::Controller;
+            config.listeners = vec![listener("CONTROLLER", OTHER_PORT)];
+        }
+        config
+    });
+    cluster.create(4, "orders", 2);
+    assert_ne!(producer_id(&mut cluster, 4), producer_id(&mut cluster, 5));
+    assert_eq!(cluster.quorum(5).observers.len(), 2);
+    assert!(
+        cluster
+            .ask_at(1, OTHER_PORT, BrokerHeartbeatRequest::default())
+            .is_some()
+    );
+    assert!(
+        cluster
+            .ask_at(1, OTHER_PORT, MetadataRequest::default())
+            .is_none()
+    );
+    assert!(
+        cluster
+            .ask_at(4, PORT, BrokerHeartbeatRequest::default())
+            .is_none()
+    );
+    cluster.kill(1);
+    cluster.kill(4);
+    cluster.pause(500);
+    assert_eq!(cluster.leaders(5, "orders"), [5; 3]);
+}
+
+#[test]
+fn clients_that_take_all_connections_keep_no_node_out() {
+    let mut cluster = Nodes::new(1, 3, |n| {
+        let mut config = founder(n);
+        config.limits.open_files.connections = 20;
+        config
+    });
+    cluster.kill(3);
+    cluster.pause(1_000);
+    let env = cluster.world.env(cluster.client);
+    let storm = async move {
+        let mut wires = Vec::new();
+        for n in 0..100 {
+            wires.push(Wire::at(&env, &host(1 + n % 2), PORT).await);
+        }
+        wires
+    };
+    let _wires = cluster.world.block_on(cluster.client, storm).unwrap();
+    assert!(
+        cluster
+            .ask_at(1, PORT, ApiVersionsRequest::default())
+            .is_none()
+    );
+    cluster.start(3);
+    cluster.ready(3).unwrap();
+    cluster.create(3, "orders", 3);
+}
