@@ -26,6 +26,8 @@ pub struct Campaign {
     pub shrink: bool,
     /// The distance from one seed to the next.
     pub step: u64,
+    /// The number of nodes. `None`: each seed chooses.
+    pub nodes: Option<usize>,
     /// Stop at this time, even if seeds are left.
     pub until: Option<Instant>,
 }
@@ -40,6 +42,7 @@ impl Campaign {
             failures: None,
             shrink: false,
             step: 1,
+            nodes: None,
             until: None,
         }
     }
@@ -58,6 +61,10 @@ pub struct Failed {
     pub invariant: String,
     /// What happened.
     pub detail: String,
+    /// The commit of the sources. A run is the same only on the same commit.
+    pub commit: String,
+    /// The cluster, and the faults of the simulated environment.
+    pub scenario: String,
     /// The number of faults before and after shrinking.
     pub shrunk: Option<(usize, usize)>,
     /// The remaining faults.
@@ -133,7 +140,7 @@ pub fn run_with(campaign: &Campaign, mut after_seed: impl FnMut(Option<&str>)) -
             break;
         }
         let seed = campaign.start + number * campaign.step;
-        let scenario = swarm::draw(seed);
+        let scenario = swarm::draw_with(seed, campaign.nodes);
         let (outcome, _) = run_scenario(&scenario, TraceOptions::default());
         report.take(&outcome);
         if let Some(failure) = &outcome.failure {
@@ -153,12 +160,10 @@ pub fn run_with(campaign: &Campaign, mut after_seed: impl FnMut(Option<&str>)) -
                 seed,
                 invariant: violation.invariant.to_owned(),
                 detail: violation.detail.clone(),
+                commit: commit(),
+                scenario: summary(&smaller),
                 shrunk,
-                faults: smaller
-                    .faults
-                    .iter()
-                    .map(|p| format!("{:>8.3}s  {:?}", p.at_ms as f64 / 1e3, p.fault))
-                    .collect(),
+                faults: smaller.faults.iter().map(ToString::to_string).collect(),
                 file: file.map(|path| path.display().to_string()),
             };
             after_seed(Some(&describe(&failed)));
@@ -198,6 +203,49 @@ pub fn write_failure(dir: &Path, scenario: &Scenario, what: &str) -> std::io::Re
     Ok(path)
 }
 
+/// The commit of the sources, if they are still where the program was built. Otherwise its version.
+fn commit() -> String {
+    let mut git = std::process::Command::new("git");
+    git.args([
+        "-C",
+        env!("CARGO_MANIFEST_DIR"),
+        "describe",
+        "--always",
+        "--dirty",
+    ]);
+    match git.output() {
+        Ok(output) if output.status.success() => {
+            String::from_utf8_lossy(&output.stdout).trim().to_owned()
+        }
+        _ => format!("of version {}", env!("CARGO_PKG_VERSION")),
+    }
+}
+
+fn summary(scenario: &Scenario) -> String {
+    let (cluster, world) = (&scenario.cluster, scenario.world);
+    let roles: Vec<_> = cluster.nodes.iter().map(|node| node.role).collect();
+    let classes = [
+        (world.network, ", network faults"),
+        (world.disk_errors, ", disk errors"),
+        (world.disk_slow, ", slow disks"),
+        (world.clocks, ", wrong clocks"),
+        (world.scheduling, ", unfair scheduling"),
+        (world.buggify, ", buggify"),
+        (world.damage, ", damage"),
+        (world.damage_hides, " that hides"),
+    ];
+    let classes: String = classes
+        .iter()
+        .filter_map(|(is_on, name)| is_on.then_some(*name))
+        .collect();
+    format!(
+        "{roles:?}, node {} is fragile, {} replicas, min ISR {}{classes}",
+        cluster.fragile + 1,
+        cluster.replicas(),
+        cluster.min_isr()
+    )
+}
+
 /// A failure as text.
 #[must_use]
 pub fn describe(failed: &Failed) -> String {
@@ -205,13 +253,15 @@ pub fn describe(failed: &Failed) -> String {
         seed,
         invariant,
         detail,
+        commit,
+        scenario,
         ..
     } = failed;
     let shrunk = failed.shrunk.map_or(String::new(), |(from, to)| {
         format!("  shrunk {from} -> {to} faults")
     });
     let mut text = format!(
-        "FAIL {} {invariant}  seed {seed:#x}{shrunk}\n  {detail}\n",
+        "FAIL {} {invariant}  seed {seed:#x}  commit {commit}{shrunk}\n  {detail}\n  {scenario}\n",
         name_of(invariant)
     );
     for (number, fault) in failed.faults.iter().enumerate() {
@@ -231,8 +281,12 @@ mod tests {
     #[test]
     fn a_failure_reads_like_this() {
         let fault = |at_ms: u64, fault: Fault| {
-            let planned = Planned { at_ms, fault };
-            format!("{:>8.3}s  {:?}", planned.at_ms as f64 / 1e3, planned.fault)
+            Planned {
+                at_ms,
+                on: crate::faults::Target::Controller,
+                fault,
+            }
+            .to_string()
         };
         let failed = Failed {
             seed: 0x1eb,
@@ -240,6 +294,8 @@ mod tests {
             detail: "partition 1fd2..-3 offset 22 (0/7, Synced) was acknowledged and is gone"
                 .to_owned(),
             shrunk: Some((30, 2)),
+            commit: "4aa4678".to_owned(),
+            scenario: "3 replicas".to_owned(),
             faults: vec![
                 fault(188, Fault::SlowDisk { factor: 8, ms: 49 }),
                 fault(367, Fault::PowerLoss { down_ms: 5 }),
@@ -247,10 +303,11 @@ mod tests {
             file: Some("failures/1eb.toml".to_owned()),
         };
         insta::assert_snapshot!(describe(&failed), @"
-        FAIL no-acked-loss R10  seed 0x1eb  shrunk 30 -> 2 faults
+        FAIL no-acked-loss R10  seed 0x1eb  commit 4aa4678  shrunk 30 -> 2 faults
           partition 1fd2..-3 offset 22 (0/7, Synced) was acknowledged and is gone
-           1     0.188s  SlowDisk { factor: 8, ms: 49 }
-           2     0.367s  PowerLoss { down_ms: 5 }
+          3 replicas
+           1     0.188s  SlowDisk { factor: 8, ms: 49 } on Controller
+           2     0.367s  PowerLoss { down_ms: 5 } on Controller
         replay: ottla sim replay failures/1eb.toml --trace
         ");
     }

@@ -18,7 +18,7 @@ use world::meta::{self, Ask, MetaError, Verdict};
 
 use crate::campaign::{Campaign, Report, merge, run_with};
 use crate::gate::{self, Gate, Hunt};
-use crate::run::run_scenario;
+use crate::run::{quiet_panics, run_scenario};
 use crate::scenario::Scenario;
 use crate::scoreboard::Board;
 use crate::{scoreboard, swarm};
@@ -84,6 +84,9 @@ pub struct Run {
     /// Number of threads.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
     threads: u64,
+    /// Number of nodes. Without it, each seed chooses 1 to 5.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
+    nodes: Option<u8>,
     /// Directory for the files of failures.
     #[arg(long, value_name = "DIR", default_value = "failures")]
     failures: PathBuf,
@@ -113,6 +116,9 @@ pub struct Replay {
 pub struct Draw {
     #[arg(long, value_name = "SEED", value_parser = seed)]
     seed: u64,
+    /// Number of nodes. Without it, each seed chooses 1 to 5.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
+    nodes: Option<u8>,
 }
 
 /// The options of `meta`.
@@ -134,7 +140,7 @@ pub struct Scoreboard {
     /// The first seed.
     #[arg(long, value_name = "SEED", default_value = "0", value_parser = seed)]
     start: u64,
-    /// Only bugs whose names contain this text.
+    /// Only bugs whose names contain this text, or one of several with commas between them.
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
     /// Also write the table to this file.
@@ -311,6 +317,7 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
             let campaign = Campaign {
                 failures: Some(args.failures.clone()),
                 shrink: !args.no_shrink,
+                nodes: args.nodes.map(usize::from),
                 ..Campaign::new(args.start, args.seeds)
             };
             let begun = Instant::now();
@@ -322,7 +329,10 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
             })
         }
         Command::Replay(args) => replay(&args.file, args.trace.then_some(args.tail), log),
-        Command::Draw(args) => Ok(Done::Draw(swarm::draw(args.seed))),
+        Command::Draw(args) => Ok(Done::Draw(swarm::draw_with(
+            args.seed,
+            args.nodes.map(usize::from),
+        ))),
         Command::Meta(args) => match &args.child {
             None => compare(args.seed),
             Some(ask) => {
@@ -332,11 +342,6 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
         },
         Command::Scoreboard(args) => scores(args),
     }
-}
-
-/// A panic is reported as the failure of its seed, not printed where it happens.
-fn quiet_panics() {
-    std::panic::set_hook(Box::new(|_| {}));
 }
 
 impl Done {
@@ -507,14 +512,15 @@ fn report_text(report: &Report, seconds: f64, lists_holes: bool) -> String {
     text
 }
 
-/// Simulated time and the number of the event, as in the trace.
+/// Simulated time, the machine, and the number of the event. A node's machine has the node's id.
 struct WorldTime;
 
 impl FormatTime for WorldTime {
     fn format_time(&self, w: &mut Writer<'_>) -> std::fmt::Result {
         let (now, ordinal) = world::trace::moment();
         let (seconds, rest) = (now / 1_000_000_000, now % 1_000_000_000);
-        write!(w, "{seconds:>4}.{rest:09} {ordinal:>8}")
+        let machine = world::trace::polled_node() + 1;
+        write!(w, "{seconds:>4}.{rest:09} #{machine:<2} {ordinal:>8}")
     }
 }
 

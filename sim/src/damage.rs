@@ -1,4 +1,4 @@
-//! Records which of the broker's files were damaged, so that the checks allow only the effects of
+//! Records which of a node's files were damaged, so that the checks allow only the effects of
 //! real damage.
 //!
 //! The possibility of damage alone allows nothing. Only if the simulated disk reports damage in a
@@ -21,9 +21,6 @@ use world::{Harm, HarmKind, HarmLog};
 
 /// The suffixes of files that can be rebuilt from the records.
 pub const DERIVED: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
-
-/// The reserve for a full disk.
-const RESERVE: &str = "disk-reserve";
 
 /// What the damage of some files allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,22 +46,22 @@ pub enum Hidden {
 
 /// The damage to the files of a log.
 #[derive(Clone, Copy, Debug, Default)]
-struct Befallen {
+struct LogDamage {
     any: bool,
     /// Batches are damaged.
     batches: bool,
     /// A write of batches was misdirected, or reads of them return old data.
-    astray: bool,
+    misplaced: bool,
     /// The claims or `log-state` are damaged.
     evidence: bool,
 }
 
-impl Befallen {
+impl LogDamage {
     fn add(&mut self, file: &str, kind: HarmKind) {
         self.any = true;
         if file.ends_with(".log") {
             self.batches = true;
-            self.astray |= match kind {
+            self.misplaced |= match kind {
                 HarmKind::MisdirectedAway | HarmKind::MisdirectedHere | HarmKind::StaleRead => true,
                 // These sectors were written at the right place.
                 HarmKind::TailGarbage
@@ -82,12 +79,14 @@ impl Befallen {
 
     fn marks(self) -> Marks {
         let hides = match self {
-            Befallen {
+            LogDamage {
                 batches: true,
                 evidence: true,
                 ..
             } => Hidden::Anything,
-            Befallen { astray: true, .. } => Hidden::LastSync,
+            LogDamage {
+                misplaced: true, ..
+            } => Hidden::LastSync,
             _ => Hidden::Nothing,
         };
         Marks {
@@ -113,9 +112,9 @@ pub struct Damage {
     heard: usize,
     /// The files of the log directory itself. Everything depends on them.
     whole: Marks,
-    metadata: Befallen,
-    offsets: Befallen,
-    others: BTreeMap<String, Befallen>,
+    metadata: LogDamage,
+    offsets: LogDamage,
+    others: BTreeMap<String, LogDamage>,
 }
 
 impl Damage {
@@ -146,7 +145,7 @@ impl Damage {
         let (dir, file) = match (names.next(), names.next(), names.next()) {
             (_, Some(dir), Some(file)) => (dir, file),
             // A file without a name cannot be opened any more.
-            (None, _, _) | (_, Some(RESERVE), _) => return,
+            (None, _, _) | (_, Some("disk-reserve" | "start-reserve"), _) => return,
             _ => {
                 self.whole.any = true;
                 return;
@@ -284,18 +283,18 @@ mod tests {
         ] {
             assert_eq!(hides(&[(log, kind)]), Hidden::Nothing, "{kind:?}");
         }
-        let astray = (log, HarmKind::MisdirectedAway);
-        assert_eq!(hides(&[astray]), Hidden::LastSync);
+        let misplaced = (log, HarmKind::MisdirectedAway);
+        assert_eq!(hides(&[misplaced]), Hidden::LastSync);
         assert_eq!(
             hides(&[(claims, HarmKind::MisdirectedAway)]),
             Hidden::Nothing
         );
         assert_eq!(
-            hides(&[astray, (claims, HarmKind::TailGarbage)]),
+            hides(&[misplaced, (claims, HarmKind::TailGarbage)]),
             Hidden::LastSync
         );
         assert_eq!(
-            hides(&[astray, (claims, HarmKind::BitRot)]),
+            hides(&[misplaced, (claims, HarmKind::BitRot)]),
             Hidden::Anything
         );
     }

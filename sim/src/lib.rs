@@ -1,4 +1,4 @@
-//! The simulator: runs the broker and clients with faults, and checks the results.
+//! The simulator: runs a cluster and clients with faults, and checks the results.
 //!
 //! The crate `world` has the simulated environment. It knows only the traits of `env`, and is
 //! re-exported here.
@@ -10,7 +10,8 @@
 //! | [`workloads`] | the clients: producers, consumers, groups, admins, and invalid requests |
 //! | [`oracles`] | the checks, with a file for each family of invariants |
 //! | [`damage`] | which files were damaged, and what the checks allow because of that |
-//! | [`run`] | runs a scenario |
+//! | [`history`] | the state of all checks |
+//! | [`cluster`], [`run`] | the settings of the nodes; runs a scenario |
 //! | [`campaign`], [`cli`] | runs many seeds; the command line |
 //! | [`gate`], [`known`] | the seeds that each change must pass, and known bugs |
 //! | [`shrink`] | removes faults that a failure does not need |
@@ -26,6 +27,7 @@ pub use ::world::*;
 
 pub mod campaign;
 pub mod cli;
+pub mod cluster;
 pub mod damage;
 pub mod faults;
 pub mod gate;

@@ -1,32 +1,40 @@
 //! Runs a scenario: first with faults, then without, until all clients have finished. Then
 //! everything is read back and checked.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker::{BrokerConfig, Limits, ListenerConfig};
-use env::OpenMode;
-use types::BrokerId;
-use world::{Damage, Failure, Fingerprint, Profile, SimEnv, TraceOptions, World};
+use world::{Failure, Fingerprint, TraceOptions, World};
 
-use crate::faults::supervisor::{Control, DiskIn, Site, broker_process};
-use crate::faults::{self, CLUSTER, Fault, Planned};
-use crate::history::{History, Needs};
+use crate::cluster::{broker_config, profile, redundancy};
+use crate::faults;
+use crate::faults::process::{DiskIn, Server};
+use crate::faults::supervisor::Site;
+use crate::history::History;
 use crate::oracles::{NO_PANIC, Violation, liveness};
 use crate::scenario::{Ending, Scenario};
-use crate::workloads::{Client, admin, audit, consume, group, hostile, produce, table, team};
+use crate::workloads::start::{add_auditor, add_clients};
 
 const MS: u64 = 1_000_000;
 /// How much simulated time passes between two checks for violations.
 const SLICE_MS: u64 = 20;
 /// The shortest time that clients get to finish, unless something that they need is damaged.
 const DRAIN_MS: u64 = 120_000;
-/// How long a client waits for an answer, in ms of its own clock.
-const PATIENCE_MS: u64 = 3_000;
-/// The same for the client that reads everything back.
-const AUDIT_PATIENCE_MS: u64 = 5_000;
+/// How long after the last fault the cluster must work again.
+const RECOVERY_MS: u64 = 30_000;
+
+thread_local! {
+    /// The file and line of the last panic on this thread.
+    static PANIC_PLACE: Cell<Option<String>> = const { Cell::new(None) };
+}
+
+/// From now on, a panic is reported with the failure of its run, not printed where it happens.
+pub fn quiet_panics() {
+    std::panic::set_hook(Box::new(|panic| {
+        PANIC_PLACE.set(panic.location().map(ToString::to_string))
+    }));
+}
 
 /// A broken invariant, and the time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +68,7 @@ pub struct Outcome {
 #[must_use]
 pub fn run_scenario(scenario: &Scenario, trace: TraceOptions) -> (Outcome, World) {
     let mut world = World::traced(scenario.schedule, profile(scenario), trace);
-    let history = History::new(!scenario.world.disk_errors);
+    let history = History::default();
     let end = drive(&mut world, scenario, &history);
     if let Err(failure) = end {
         judge_failure(&failure, &history);
@@ -101,349 +109,120 @@ fn judge_failure(failure: &Failure, history: &History) {
         | Failure::TimedOut
         | Failure::Stopped(_) => "V1",
     };
-    history.violated(invariant, failure.to_string());
+    let place = PANIC_PLACE
+        .take()
+        .map_or(String::new(), |place| format!(" (at {place})"));
+    history.violated(invariant, format!("{failure}{place}"));
 }
 
-/// The settings of the simulated environment, with the faults that the scenario allows.
-fn profile(scenario: &Scenario) -> Profile {
-    let allowed = &scenario.world;
-    let damage = if allowed.damage {
-        Damage::Reported
-    } else {
-        Damage::None
-    };
-    let (calm, mut profile) = (Profile::calm(), Profile::swarm(scenario.schedule, damage));
-    if allowed.network {
-        // A run is short, so very small windows on slow connections would show nothing.
-        let network = &mut profile.network;
-        network.window.start = network.window.start.max(4_096);
-        network.window.end = network.window.end.max(8_192);
-        network.stall_ns_max = network.stall_ns_max.min(10_000 * MS);
-        network.connect_timeout_ns = network.connect_timeout_ns.min(10_000 * MS);
-        network.retransmit_ns = 2_000 * MS..10_000 * MS;
-    } else {
-        profile.network = calm.network;
-    }
-    if !allowed.disk_errors {
-        let disk = &mut profile.disk;
-        for chance in [
-            &mut disk.read_error_ppm,
-            &mut disk.write_error_ppm,
-            &mut disk.sync_error_ppm,
-            &mut disk.no_space_ppm,
-        ] {
-            *chance = 0;
-        }
-    }
-    if !allowed.disk_slow {
-        let disk = &mut profile.disk;
-        (disk.slow_ppm, disk.stall_ppm) = (0, 0);
-    }
-    if !allowed.clocks {
-        profile.clock_rate_ppm_max = 0;
-        profile.wall_offset_ms_max = 0;
-    }
-    if !allowed.scheduling {
-        profile.schedule = calm.schedule;
-        profile.spurious_poll_ppm = 0;
-        profile.poll_cost_ns_max = 0;
-        profile.timer_slack_ns_max = 0;
-    }
-    profile.buggify = allowed.buggify;
-    if allowed.damage {
-        // Sectors are rarely written again, so use a higher rate.
-        profile.disk.tail_garbage_ppm = profile.disk.tail_garbage_ppm.max(300_000);
-    } else {
-        profile.disk.tail_garbage_ppm = 0;
-        // An unreadable sector counts as damage.
-        profile.disk.read_error_ppm = 0;
-        profile.disk.sticky_error_ppm = 0;
-    }
-    profile.disk.capacity_bytes = 8 << 30;
-    profile.disk.has_quota = scenario.schedule.is_multiple_of(4);
-    profile.limits.polls_max = 30_000_000;
-    profile
-}
-
-/// Whether the disk will be full until records are deleted.
-fn has_full_disk(scenario: &Scenario) -> bool {
-    let full = |planned: &Planned| matches!(planned.fault, Fault::DiskFullForGood { .. });
-    scenario.faults.iter().any(full)
-}
-
-/// The broker can detect the disk of another cluster only if its settings contain the cluster id.
-fn is_told_its_cluster(scenario: &Scenario) -> bool {
-    let foreign = |planned: &Planned| matches!(planned.fault, Fault::ForeignDisk { .. });
-    scenario.faults.iter().any(foreign)
-}
-
-fn broker_config(scenario: &Scenario) -> BrokerConfig {
+/// Adds all machines. The nodes come first, so a node and its machine have the same index.
+fn build(world: &mut World, scenario: &Scenario, history: &History) -> Result<Site, Failure> {
     let cluster = &scenario.cluster;
-    BrokerConfig {
-        node_id: BrokerId(1),
-        cluster: broker::ClusterConfig::default(),
-        rack: None,
-        listeners: vec![ListenerConfig {
-            name: "PLAINTEXT".to_owned(),
-            host: "0.0.0.0".to_owned(),
-            port: 9092,
-            advertised: Some(("broker".to_owned(), 9092)),
-        }],
-        cluster_id: is_told_its_cluster(scenario)
-            .then(|| CLUSTER.parse().expect("the text of an id")),
-        log_dir: "/data".into(),
-        shards: cluster.shards,
-        open_mode: if cluster.direct {
-            OpenMode::Direct
+    history.lock().redundancy = redundancy(scenario);
+    let mut servers = Vec::new();
+    for index in 0..cluster.nodes.len() {
+        let server = Server::add(world, broker_config(scenario, index), history);
+        if index == cluster.fragile {
+            history.follow_damage(server.id, world.harm_log(server.machine));
         } else {
-            OpenMode::Buffered
-        },
-        limits: Limits {
-            in_flight_max: cluster.in_flight_max,
-            fetch_sessions_max: cluster.fetch_sessions_max,
-            queued_request_bytes_max: cluster.queued_bytes_max,
-            request_bytes_max: cluster.queued_bytes_max,
-            disk_reserve_bytes: if has_full_disk(scenario) {
-                256 << 10
-            } else {
-                1 << 20
-            },
-            segment_bytes_max: cluster.segment_bytes_max,
-            read_ahead_piece_bytes: 4 << 10,
-            ..Limits::default()
-        },
-        static_configs: cluster.configs.clone(),
-    }
-}
-
-/// Adds a client on its own machine. Its process runs `body`.
-fn add_client<F>(
-    world: &mut World,
-    history: &History,
-    name: String,
-    needs: Needs,
-    patience_ms: u64,
-    body: impl Fn(Client, u64) -> F + Send + Sync + 'static,
-) -> world::NodeId
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    let (history, processes) = (history.clone(), AtomicU64::new(0));
-    history.register(&name);
-    history.needs(&name, needs);
-    world.add_node(&name.clone(), move |env: SimEnv| {
-        let client = Client {
-            env,
-            name: name.clone(),
-            history: history.clone(),
-            patience_ms,
-        };
-        history.register(&name);
-        let body = body(client, processes.fetch_add(1, Ordering::Relaxed));
-        async move {
-            body.await;
-            std::future::pending::<()>().await;
+            world.protect_disk(server.machine);
         }
-    })
-}
-
-/// Adds the clients of a scenario, in order.
-struct Clients<'a> {
-    world: &'a mut World,
-    history: &'a History,
-    nodes: Vec<world::NodeId>,
-}
-
-impl Clients<'_> {
-    fn add<F>(
-        &mut self,
-        name: String,
-        needs: Needs,
-        body: impl Fn(Client, u64) -> F + Send + Sync + 'static,
-    ) where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        let (world, history) = (&mut *self.world, self.history);
-        let node = add_client(world, history, name, needs, PATIENCE_MS, body);
-        self.nodes.push(node);
-    }
-}
-
-fn add_clients(world: &mut World, scenario: &Scenario, history: &History) -> Vec<world::NodeId> {
-    let mut clients = Clients {
-        world,
-        history,
-        nodes: Vec::new(),
-    };
-    let name_of = |index: usize| scenario.topics[index].name.clone();
-    for (number, spec) in scenario.producers.iter().enumerate() {
-        let (spec, topic) = (spec.clone(), name_of(spec.topic));
-        let needs = Needs::Topic(topic.clone());
-        clients.add(format!("producer-{number}"), needs, move |client, _| {
-            produce::run(client, spec.clone(), topic.clone())
-        });
-    }
-    for (number, spec) in scenario.consumers.iter().enumerate() {
-        let (spec, topic) = (spec.clone(), name_of(spec.topic));
-        let needs = Needs::Topic(topic.clone());
-        clients.add(format!("consumer-{number}"), needs, move |client, _| {
-            consume::run(client, spec.clone(), topic.clone())
-        });
-    }
-    for spec in &scenario.groups {
-        for number in 0..spec.members {
-            let (spec, topic) = (spec.clone(), name_of(spec.topic));
-            let name = format!("{}-member-{number}", spec.id);
-            let needs = Needs::GroupsAnd(topic.clone());
-            clients.add(name, needs, move |client, _| {
-                group::run(client, spec.clone(), number, topic.clone())
-            });
+        if scenario.world.disk_errors {
+            history.disk_may_fail(server.id);
         }
+        servers.push(server);
     }
-    for (number, spec) in scenario.admins.iter().enumerate() {
-        let (name, spec) = (format!("admin-{number}"), spec.clone());
-        clients.add(name, Needs::Everything, move |client, process| {
-            admin::run(client, spec.clone(), process)
-        });
+    if let Some(minutes) = cluster.number("offsets.retention.minutes") {
+        history.offsets_expire_after(minutes as i64 * 60_000);
     }
-    for (number, spec) in scenario.hostiles.iter().enumerate() {
-        let (name, spec) = (format!("hostile-{number}"), spec.clone());
-        clients.add(name, Needs::Everything, move |client, _| {
-            hostile::run(client, spec.clone())
-        });
-    }
-    if has_full_disk(scenario) {
-        clients.add("janitor".to_owned(), Needs::Everything, |client, _| {
-            admin::clean_up(client)
-        });
-    }
-    let topics = scenario.topics.clone();
-    clients.add("preparer".to_owned(), Needs::Metadata, move |client, _| {
-        admin::prepare(client, topics.clone())
+    let clients = add_clients(world, scenario, history);
+    let spares = faults::prepare_disks(world, &scenario.faults)?;
+    let site = Site::new(servers, cluster.fragile, clients, spares, history);
+    let (servers, history) = (site.servers.clone(), history.clone());
+    world.observe(move |event: &world::SeenAt| {
+        tracing::debug!("{:?}", event.seen);
+        let mut state = servers[event.node.index()].state();
+        state.is_offline |= matches!(event.seen, env::Seen::WentOffline { .. });
+        if state.disk_in == DiskIn::Empty {
+            history.seen_on_an_empty_disk(event)
+        } else {
+            history.seen(event)
+        }
     });
-    for spec in &scenario.teams {
-        for number in 0..spec.members {
-            let (spec, topic) = (spec.clone(), name_of(spec.topic));
-            let name = format!("{}-member-{number}", spec.id);
-            let needs = Needs::GroupsAnd(topic.clone());
-            clients.add(name, needs, move |client, process| {
-                team::run(client, spec.clone(), number, topic.clone(), process)
-            });
-        }
-    }
-    for (number, spec) in scenario.tables.iter().enumerate() {
-        let spec = spec.clone();
-        clients.add(
-            format!("table-{number}"),
-            Needs::Everything,
-            move |client, process| table::run(client, spec.clone(), process),
-        );
-    }
-    clients.nodes
+    Ok(site)
 }
 
 fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<(), Failure> {
-    let control = Arc::new(Control::default());
-    let config = broker_config(scenario);
-    if config.cluster_id.is_some() {
-        control.tell_its_cluster();
-    }
-    let broker = world.add_node("broker", {
-        let control = control.clone();
-        let history = history.clone();
-        move |env| broker_process(env, config.clone(), control.clone(), history.clone())
-    });
-    history.follow_damage(world.harm_log(broker));
-    let clients = add_clients(world, scenario, history);
-    let minutes = (scenario.cluster.configs.get("offsets.retention.minutes"))
-        .and_then(|minutes| minutes.parse::<i64>().ok());
-    if let Some(minutes) = minutes {
-        history.offsets_expire_after(minutes * 60_000);
-    }
-    let site = Site {
-        broker,
-        clients: Arc::new(clients),
-        history: history.clone(),
-        control: control.clone(),
-        spares: faults::prepare_disks(world, &scenario.faults)?,
-    };
-    world.observe({
-        let (history, control) = (history.clone(), control.clone());
-        move |seen: &world::SeenAt| {
-            if let env::Seen::WentOffline { .. } = seen.seen {
-                control.went_offline();
-            }
-            if control.disk_in() == DiskIn::Empty {
-                history.seen_on_an_empty_disk(seen)
-            } else {
-                history.seen(seen)
-            }
-        }
-    });
-    world.start(broker);
-    for client in site.clients.iter() {
-        world.start(*client);
-    }
+    let site = build(world, scenario, history)?;
     site.supervise(world);
-    for planned in &scenario.faults {
-        let (site, fault) = (site.clone(), planned.fault.clone());
-        world.at(planned.at_ms * MS, move |world| {
-            faults::apply(world, &site, &fault);
+    turn(world, history, scenario.warm_up_ms, |history| {
+        history.lock().topics_are_there(scenario.topics.len())
+    })?;
+    for planned in scenario.faults.iter().cloned() {
+        site.later(world, planned.at_ms, move |world, site| {
+            faults::apply(world, site, &planned)
         });
     }
     turn(world, history, scenario.storm_ms, |_| false)?;
-    // All running faults end here.
     site.heal(world);
-    turn(world, history, 300, |_| false)?;
-    if !history.lock().topics_are_there(scenario.topics.len()) {
-        let all = scenario.topics.len();
-        turn(world, history, scenario.drain_ms, |history| {
-            history.lock().topics_are_there(all)
-        })?;
-    }
     history.drain();
-    finish(world, scenario, history, &control)?;
-    end(world, scenario, &site)?;
-    let groups = scenario.groups.clone();
-    let topics: Vec<String> = scenario
-        .topics
-        .iter()
-        .map(|topic| topic.name.clone())
-        .collect();
-    let offsets = (scenario.cluster.configs.get("offsets.topic.num.partitions"))
-        .and_then(|count| count.parse().ok());
-    let auditor = add_client(
-        world,
-        history,
-        "auditor".to_owned(),
-        Needs::Everything,
-        AUDIT_PATIENCE_MS,
-        move |client, _| audit::run(client, groups.clone(), topics.clone(), offsets),
+    turn(world, history, RECOVERY_MS, |history| {
+        history.recovering().is_empty()
+    })?;
+    let (waiting, down) = (history.recovering(), site.not_serving());
+    liveness::judge(
+        "V5",
+        &waiting,
+        RECOVERY_MS,
+        &down,
+        &mut history.lock().judge,
     );
+    verdict(history)?;
+    finish(world, scenario, &site)?;
+    end(world, scenario, &site)?;
+    let auditor = add_auditor(world, scenario, history);
     world.start(auditor);
-    finish(world, scenario, history, &control)
+    finish(world, scenario, &site)
 }
 
-/// Applies the ending of the scenario to the broker.
+/// Applies the ending of the scenario to all nodes at once.
 fn end(world: &mut World, scenario: &Scenario, site: &Site) -> Result<(), Failure> {
     if scenario.last_jump_ms != 0 {
-        site.jump_broker_wall(world, scenario.last_jump_ms);
+        for server in site.servers.iter() {
+            site.jump_wall(world, server, scenario.last_jump_ms);
+        }
         turn(world, &site.history, 500, |_| false)?;
     }
-    match scenario.ending {
-        Ending::Nothing => return Ok(()),
-        Ending::CleanRestart => site.stop_cleanly(world, 30_000, 10),
-        Ending::Kill => {
-            world.kill(site.broker);
-            site.broker_down_until(world, 10);
-        }
-        Ending::PowerLoss => {
-            site.history.power_lost();
-            world.lose_power(site.broker);
-            site.broker_down_until(world, 10);
+    for server in site.servers.iter() {
+        match scenario.ending {
+            Ending::Nothing => {}
+            Ending::CleanRestart => site.stop_cleanly(world, server, 5_000, 10),
+            Ending::Kill => site.crash(world, server, false, 10),
+            Ending::PowerLoss => site.crash(world, server, true, 10),
         }
     }
-    turn(world, &site.history, 100, |_| false)
+    // A single node may be unable to start from a damaged disk.
+    if site.servers.len() == 1 && site.history.lock().has_damage() {
+        return turn(world, &site.history, 100, |_| false);
+    }
+    turn(world, &site.history, RECOVERY_MS, |_| {
+        site.not_serving().is_empty()
+    })?;
+    let down = site.not_serving();
+    liveness::judge(
+        "V5",
+        &down,
+        RECOVERY_MS,
+        &[],
+        &mut site.history.lock().judge,
+    );
+    verdict(&site.history)
+}
+
+fn verdict(history: &History) -> Result<(), Failure> {
+    history.violation().map_or(Ok(()), |violation| {
+        Err(Failure::Violation(violation.to_string()))
+    })
 }
 
 /// Runs until `done`, for this time, or until there is a violation.
@@ -457,20 +236,14 @@ fn turn(
     while world.now_ns() < until && !done(history) {
         let slice = (until - world.now_ns()).min(SLICE_MS * MS);
         world.run_for(Duration::from_nanos(slice))?;
-        if let Some(violation) = history.violation() {
-            return Err(Failure::Violation(violation.to_string()));
-        }
+        verdict(history)?;
     }
     Ok(())
 }
 
 /// All clients must finish in time.
-fn finish(
-    world: &mut World,
-    scenario: &Scenario,
-    history: &History,
-    control: &Control,
-) -> Result<(), Failure> {
+fn finish(world: &mut World, scenario: &Scenario, site: &Site) -> Result<(), Failure> {
+    let history = &site.history;
     turn(world, history, scenario.drain_ms, |history| {
         history.unfinished().is_empty()
     })?;
@@ -486,16 +259,7 @@ fn finish(
         return Ok(());
     }
     let because = history.unfinished_because();
-    let error = control.last_start_error().filter(|_| !control.is_serving());
-    let mut inner = history.lock();
-    liveness::judge_finish(
-        &because,
-        scenario.drain_ms.max(DRAIN_MS),
-        error.as_deref(),
-        &mut inner.judge,
-    );
-    match &inner.judge.violation {
-        Some(violation) => Err(Failure::Violation(violation.to_string())),
-        None => Ok(()),
-    }
+    let (bound_ms, down) = (scenario.drain_ms.max(DRAIN_MS), site.not_serving());
+    liveness::judge("V1", &because, bound_ms, &down, &mut history.lock().judge);
+    verdict(history)
 }

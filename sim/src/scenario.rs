@@ -1,8 +1,9 @@
-//! A run as data: the broker, the clients and the faults. Everything else depends on a seed.
+//! A run as data: the cluster, the clients and the faults. Everything else depends on a seed.
 
 use serde::{Deserialize, Serialize};
+use types::BrokerId;
 
-use crate::faults::Planned;
+use crate::faults::{Fault, Planned};
 
 /// A run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -12,16 +13,19 @@ pub struct Scenario {
     pub seed: u64,
     /// The seed of the simulated environment: scheduling, delays, torn writes.
     pub schedule: u64,
+    /// How long the planned faults wait for the topics to exist, at most, in simulated ms.
+    #[serde(default)]
+    pub warm_up_ms: u64,
     /// How long there are faults, in simulated ms.
     pub storm_ms: u64,
     /// How long clients can then take to finish, in simulated ms.
     pub drain_ms: u64,
-    /// What happens to the broker before everything is read back.
+    /// What happens to each node before everything is read back.
     pub ending: Ending,
     /// How far the broker's wall clock jumps before that, in ms.
     #[serde(default)]
     pub last_jump_ms: i64,
-    /// The broker.
+    /// The cluster.
     pub cluster: Cluster,
     /// The faults of the simulated environment.
     pub world: WorldFaults,
@@ -48,12 +52,14 @@ pub struct Scenario {
     /// Clients that send invalid requests.
     #[serde(default)]
     pub hostiles: Vec<Hostile>,
+    /// The client that moves leaders, replicas and voters.
+    pub operator: Option<Operator>,
     /// The planned faults.
     #[serde(default)]
     pub faults: Vec<Planned>,
 }
 
-/// What happens to the broker before everything is read back.
+/// What happens to each node before everything is read back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Ending {
@@ -67,10 +73,19 @@ pub enum Ending {
     PowerLoss,
 }
 
-/// The broker.
+/// The cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
+    /// The nodes. Their ids count from 1.
+    #[serde(default = "one_node")]
+    pub nodes: Vec<Node>,
+    /// The index of the only node whose disk can be damaged or destroyed.
+    #[serde(default)]
+    pub fragile: usize,
+    /// Whether controllers have a listener of their own.
+    #[serde(default)]
+    pub controller_listener: bool,
     /// The number of shards.
     pub shards: usize,
     /// Whether logs use direct I/O.
@@ -85,6 +100,90 @@ pub struct Cluster {
     pub segment_bytes_max: u32,
     /// The memory for requests in bytes.
     pub queued_bytes_max: usize,
+}
+
+impl Cluster {
+    /// A setting that is a number.
+    #[must_use]
+    pub fn number(&self, key: &str) -> Option<usize> {
+        self.configs.get(key)?.parse().ok()
+    }
+
+    /// The replication factor of new topics.
+    #[must_use]
+    pub fn replicas(&self) -> usize {
+        self.number("default.replication.factor").unwrap_or(1)
+    }
+
+    /// `min.insync.replicas`. The operator never sets less.
+    #[must_use]
+    pub fn min_isr(&self) -> usize {
+        self.number("min.insync.replicas").unwrap_or(1)
+    }
+
+    /// The nodes that serve clients.
+    #[must_use]
+    pub fn brokers(&self) -> Vec<BrokerId> {
+        self.ids(|node| node.role != Role::Controller)
+    }
+
+    /// The voters that found the cluster.
+    #[must_use]
+    pub fn founders(&self) -> Vec<BrokerId> {
+        self.ids(|node| matches!(node.role, Role::Combined | Role::Controller))
+    }
+
+    /// Whether the cluster must keep everything, and go on, if it loses the disk of the fragile node.
+    #[must_use]
+    pub fn survives_a_disk(&self) -> bool {
+        let role = self.nodes[self.fragile].role;
+        (role == Role::Broker || self.founders().len() >= 3)
+            && (role == Role::Controller || self.min_isr() >= 2)
+    }
+
+    fn ids(&self, wanted: impl Fn(&Node) -> bool) -> Vec<BrokerId> {
+        (0..self.nodes.len())
+            .filter(|index| wanted(&self.nodes[*index]))
+            .map(node_id)
+            .collect()
+    }
+}
+
+/// The id of the node with this index in [`Cluster::nodes`].
+#[must_use]
+pub fn node_id(index: usize) -> BrokerId {
+    BrokerId(index as i32 + 1)
+}
+
+fn one_node() -> Vec<Node> {
+    vec![Node {
+        role: Role::Combined,
+        rack: None,
+    }]
+}
+
+/// A node of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Node {
+    /// What it does.
+    pub role: Role,
+    /// Its rack.
+    pub rack: Option<String>,
+}
+
+/// What a node does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Role {
+    /// It is a broker and one of the first voters.
+    Combined,
+    /// It is one of the first voters, and no broker.
+    Controller,
+    /// It is a broker and never votes.
+    Broker,
+    /// It is a broker, and asks to become a voter, as with `serve --join`.
+    Joiner,
 }
 
 /// Which kinds of faults the simulated environment makes. The seed decides how often.
@@ -106,6 +205,9 @@ pub struct WorldFaults {
     /// Durable data is damaged. The broker may report damaged records, but must not serve or skip
     /// them.
     pub damage: bool,
+    /// The damage is of the kind that hides (misdirected writes, stale reads), instead of the kind
+    /// that shows (unreadable sectors, flipped bits).
+    pub damage_hides: bool,
 }
 
 /// A topic.
@@ -190,6 +292,9 @@ pub struct Consumer {
     pub sessions: bool,
     /// Whether it uses `read_committed`.
     pub committed: bool,
+    /// Whether it reads from any replica.
+    #[serde(default)]
+    pub from_followers: bool,
 }
 
 /// A consumer group with the classic protocol.
@@ -229,6 +334,8 @@ pub struct Team {
     pub fixed: bool,
     /// Whether members keep their partitions during a rebalance.
     pub cooperative: bool,
+    /// The rack of the members.
+    pub rack: Option<String>,
     /// The session timeout in ms.
     pub session_ms: u64,
     /// The rebalance timeout in ms.
@@ -274,6 +381,32 @@ pub struct Admin {
     pub deletes_records: bool,
 }
 
+/// A client that changes the cluster under load.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Operator {
+    /// What it does, in random order, until the faults end.
+    pub operations: Vec<Operation>,
+    /// The longest pause between operations, in ms.
+    pub pause_ms_max: u64,
+}
+
+/// What an operator does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Operation {
+    /// Moves a partition to other brokers, or cancels a move.
+    Reassign,
+    /// Hands the leadership of a partition around quickly. Most epochs get no record.
+    PingPong,
+    /// Drains a broker, or ends that.
+    Drain,
+    /// Removes a voter, or adds it again.
+    ChangeVoters,
+    /// Changes `min.insync.replicas` or a throttle.
+    ChangeSettings,
+}
+
 /// A client that sends invalid requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -285,12 +418,37 @@ pub struct Hostile {
 }
 
 impl Scenario {
+    /// Whether such a fault is planned.
+    pub fn plans(&self, is_it: impl Fn(&Fault) -> bool) -> bool {
+        self.faults.iter().any(|planned| is_it(&planned.fault))
+    }
+
+    /// The brokers that are certainly there after the last fault.
+    #[must_use]
+    pub fn surviving_brokers(&self) -> Vec<BrokerId> {
+        let mut brokers = self.cluster.brokers();
+        if self.plans(|fault| *fault == Fault::LoseNode) {
+            brokers.retain(|id| *id != node_id(self.cluster.fragile));
+        }
+        brokers
+    }
+
     /// Reads a scenario file.
     ///
     /// # Errors
     /// Returns what is wrong with it.
     pub fn from_toml(text: &str) -> Result<Scenario, String> {
         let scenario: Scenario = toml::from_str(text).map_err(|error| error.to_string())?;
+        let cluster = &scenario.cluster;
+        if scenario.surviving_brokers().is_empty()
+            || cluster.founders().is_empty()
+            || cluster.fragile >= cluster.nodes.len()
+        {
+            return Err(
+                "the cluster needs a broker and a voter, and `fragile` must be the index of a node"
+                    .to_owned(),
+            );
+        }
         let topics = scenario.topics.len();
         let named = (scenario.producers.iter().map(|p| p.topic))
             .chain(scenario.consumers.iter().map(|c| c.topic))

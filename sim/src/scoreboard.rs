@@ -1,11 +1,11 @@
 //! Runs the simulator with each planted bug, and reports which are found, how soon, and by which
-//! invariant. Also runs it without planted bugs, where it must find nothing.
+//! invariant. A seed counts only if it passes without the bug.
 
 use std::fmt::Write as _;
 
 use world::TraceOptions;
 
-use crate::mutants::{MUTANTS, Mutant};
+use crate::mutants::{INVISIBLE, MUTANTS, Mutant};
 use crate::run::run_scenario;
 use crate::swarm;
 
@@ -44,30 +44,32 @@ fn activate(name: Option<&'static str>) {
     assert!(name.is_none(), "nothing is planted in this program");
 }
 
-/// Runs the control, and then each planted bug with up to `seeds` seeds.
+/// Runs each planted bug until a seed finds it, with up to `seeds` seeds. `only` has parts of names,
+/// separated by commas.
 pub fn run(seeds: u64, start: u64, only: Option<&str>, mut tell: impl FnMut(&str)) -> Board {
     let mut board = Board {
         seeds,
         start,
         ..Board::default()
     };
-    activate(None);
-    for seed in start..start + seeds {
-        if let Some(violation) = verdict(seed) {
-            tell(&format!("control: seed {seed}: {violation}"));
-            board.control.push((seed, violation.to_string()));
-        }
-    }
-    let bad: Vec<u64> = board.control.iter().map(|(seed, _)| *seed).collect();
     for mutant in MUTANTS {
-        if only.is_some_and(|only| !mutant.name.contains(only)) {
+        if only.is_some_and(|only| !only.split(',').any(|part| mutant.name.contains(part))) {
             continue;
         }
-        activate(Some(mutant.name));
-        // Skip seeds that also fail without the bug.
-        let found = (start..start + seeds)
-            .filter(|seed| !bad.contains(seed))
-            .find_map(|seed| Some((seed - start + 1, verdict(seed)?)));
+        let found = (start..start + seeds).find_map(|seed| {
+            if board.control.iter().any(|(bad, _)| *bad == seed) {
+                return None;
+            }
+            activate(Some(mutant.name));
+            let violation = verdict(seed)?;
+            activate(None);
+            let Some(own) = verdict(seed) else {
+                return Some((seed - start + 1, violation));
+            };
+            tell(&format!("control: seed {seed}: {own}"));
+            board.control.push((seed, own.to_string()));
+            None
+        });
         match &found {
             Some((after, violation)) => {
                 tell(&format!("{}: after {after}: {violation}", mutant.name))
@@ -109,14 +111,23 @@ impl Board {
                 names.join(", ")
             }
         };
+        let visible = self
+            .rows
+            .iter()
+            .filter(|row| row.mutant.is_visible_in_a_cluster());
+        let (seen, visible) = (
+            visible.clone().filter(|row| row.found.is_some()).count(),
+            visible.count(),
+        );
         let mut text = format!(
             "# Planted bugs\n\n\
              Bugs that some system really had, planted in the code (`docs/HACKING.md`), and who finds them. \
              Written by `ottla-sim scoreboard --write` of a program with the feature `mutants`.\n\n\
              * The simulator finds {found} of {} within {} seeds each, from seed {} on.\n\
-             * Control, the same seeds with nothing planted: {} failed.\n\
+             * Of the {visible} bugs of the cluster (REP, CON, CTL, OTT) that can be seen from outside, it finds {seen}.\n\
+             * Control, each seed that failed once more with nothing planted: {} failed.\n\
              * Found by tests or models alone: {}.\n\
-             * Found by nobody: {}.\n\n\
+             * Missed, and no test is listed for them here (see `specs/README.md` for the models): {}.\n\n\
              \"Seeds\" counts up to the one that found it; \"broken\" is the invariant that it broke there, and \
              the next column whether that is one that it was expected to break. The last column names the \
              crates whose own tests of planted bugs, or the models of `specs`, find it, too.\n\n\
@@ -146,6 +157,10 @@ impl Board {
                 "| {} | {} | {} | {seeds} | {broken} | {right} | {} |",
                 mutant.name, mutant.at, mutant.what, mutant.tests
             );
+        }
+        text.push_str("\nThese bugs of the cluster cannot be seen from outside:\n\n");
+        for (name, why) in INVISIBLE {
+            let _ = writeln!(text, "* {name}: {why}.");
         }
         text
     }

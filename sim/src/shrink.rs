@@ -43,7 +43,9 @@ pub fn shrink_with(scenario: &Scenario, mut fails: impl FnMut(&Scenario) -> bool
         }
         size /= 2;
     }
-    let switches: [fn(&mut Scenario); 11] = [
+    let switches: [fn(&mut Scenario); 13] = [
+        |s| s.operator = None,
+        |s| s.teams.clear(),
         |s| s.world.network = false,
         |s| s.world.disk_errors = false,
         |s| s.world.disk_slow = false,

@@ -156,7 +156,7 @@ fn history(steps: &[Step]) -> (History, Judge) {
                     all.seen.push((incarnation, acked(base, end)));
                     for (offset, stamp) in (base..end).zip(stamps) {
                         all.ledger
-                            .acked(AT, offset, stamp, Promise::Synced, &mut judge);
+                            .acked(AT, offset, stamp, Promise::Committed, &mut judge);
                         all.acked.push((offset, stamp));
                     }
                 }
@@ -205,6 +205,8 @@ fn of_the_log(all: &History, seen: &[(u32, Seen)]) -> Option<&'static str> {
         synced: true,
         retention: false,
         deleted_before: all.start,
+        is_shared: false,
+        has_gaps: false,
         harmed: Marks::default(),
     };
     for (incarnation, seen) in seen {
@@ -263,7 +265,7 @@ proptest! {
             prop_assert_eq!(at_the_end(&all, &other), Some("L11"));
             let mut again = all.clone();
             let mut judge = Judge::default();
-            again.ledger.acked(AT, offset + 1_000, stamp, Promise::Synced, &mut judge);
+            again.ledger.acked(AT, offset + 1_000, stamp, Promise::Committed, &mut judge);
             prop_assert_eq!(judged(judge), Some("P3"));
         }
         if !all.records.is_empty() {

@@ -23,7 +23,7 @@ fn facts(retention: bool) -> TopicFacts {
 
 /// A topic with three acknowledged records, and the answer that returns them.
 fn history() -> (History, Answer) {
-    let history = History::new(true);
+    let history = History::default();
     history.topic_created(facts(false));
     let at = partition_of(ID, 0);
     let mut batch = BatchBuilder::new(Codec::None);
@@ -38,7 +38,7 @@ fn history() -> (History, Answer) {
         from: 0,
         high_watermark: 3,
         bytes: batch.build(),
-        asked: history.asking(at),
+        asked: history.asking(at, types::BrokerId(1)),
     };
     (history, answer)
 }

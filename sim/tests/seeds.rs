@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use ottla_sim::TraceOptions;
-use ottla_sim::faults::{Fault, Planned};
+use ottla_sim::faults::{Fault, Planned, Target};
 use ottla_sim::known::Known;
 use ottla_sim::run::run_scenario;
 use ottla_sim::scenario::{Ending, WorldFaults};
@@ -62,7 +62,7 @@ fn what_failed_once_passes() {
 
 /// A run with one group, without any faults except these.
 fn with_faults(faults: Vec<Planned>) -> Scenario {
-    let drawn = (0..).map(swarm::draw);
+    let drawn = (0..).map(|seed| swarm::draw_with(seed, Some(1)));
     let found = drawn.into_iter().find(|scenario| {
         let mild = !scenario.world.damage && !scenario.world.disk_errors;
         mild && scenario.groups.len() == 1
@@ -79,6 +79,7 @@ fn with_faults(faults: Vec<Planned>) -> Scenario {
 fn a_crash_loop_crashes_what_has_come_up() {
     let scenario = with_faults(vec![Planned {
         at_ms: 500,
+        on: Target::All,
         fault: Fault::CrashLoop {
             times: 5,
             up_ms: 20,

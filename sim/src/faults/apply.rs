@@ -3,194 +3,218 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use world::{AfterFailure, World};
+use world::{AfterFailure, NodeId, World};
 
-use super::supervisor::{DiskIn, Site};
-use super::{AfterSync, Fault, disks};
+use super::process::{DiskIn, Server};
+use super::supervisor::Site;
+use super::{AfterSync, Direction, Fault, Planned, disks, links};
 
 const MS: u64 = 1_000_000;
 
-/// Applies `fault` to the nodes. Faults with an immediate effect are counted here, if there was a
-/// running process. Others are counted by the simulated environment when they have an effect.
-pub fn apply(world: &mut World, site: &Site, fault: &Fault) {
-    if site.is_healing() {
-        return;
-    }
-    if Fault::OF_DISKS.contains(&fault.name()) {
-        site.history.disk_may_fail();
-    }
-    let broker = site.broker;
-    let count = |world: &World, node| {
-        if world.is_running(node) {
-            site.history.exercised(fault.name());
-        }
-    };
+/// Applies a fault. Faults with an immediate effect are counted here, if there was a running
+/// process. Others are counted by the simulated environment when they have an effect.
+pub fn apply(world: &mut World, site: &Site, planned: &Planned) {
+    let (fault, hit) = (&planned.fault, site.resolve(&planned.on));
+    tracing::info!(nodes = ?hit.iter().map(|server| server.id.0).collect::<Vec<_>>(), "{fault:?}");
+    let mut others: Vec<_> = site.servers.iter().map(|server| server.machine).collect();
+    others.retain(|other| hit.iter().all(|server| server.machine != *other));
     match *fault {
-        Fault::Kill { down_ms } => {
-            count(world, broker);
-            world.kill(broker);
-            site.broker_down_until(world, down_ms);
-        }
-        Fault::PowerLoss { down_ms } => {
-            count(world, broker);
-            site.history.power_lost();
-            world.lose_power(broker);
-            site.broker_down_until(world, down_ms);
-        }
-        Fault::SlowBoot {
-            down_ms,
-            factor,
-            ms,
-        } => {
-            count(world, broker);
-            site.history.power_lost();
-            world.lose_power(broker);
-            site.broker_down_until(world, down_ms);
-            world.slow_disk(broker, factor, (down_ms + ms) * MS);
-        }
-        Fault::CrashLoop {
-            times,
-            up_ms,
-            power,
-        } => crash_loop(world, site, times, up_ms, power, false),
-        Fault::CleanRestart {
-            down_ms,
-            patience_ms,
-        } => {
-            count(world, broker);
-            site.stop_cleanly(world, patience_ms, down_ms);
-        }
-        Fault::Pause { ms, clock_goes_on } => {
-            count(world, broker);
-            world.pause(broker, ms * MS, clock_goes_on);
-        }
         Fault::KillClient { client, down_ms } => {
-            let client = site.client(client);
-            count(world, client);
-            world.kill(client);
-            site.client_down_until(world, client, down_ms);
+            world.kill(site.client(client));
+            site.keep_down(world, site.client(client), down_ms);
         }
-        Fault::PauseClient { client, ms } => {
-            let client = site.client(client);
-            count(world, client);
-            world.pause(client, ms * MS, true);
-        }
-        Fault::ForeignDisk { ms, .. } | Fault::EmptyDisk { ms } => {
-            disks::put_in(world, site, fault, ms);
-        }
-        Fault::FailSync { after } => {
-            site.history.disk_failed();
-            let after = match after {
-                AfterSync::Dropped => AfterFailure::Dropped,
-                AfterSync::Kept => AfterFailure::KeptUntilEvicted,
-                AfterSync::Dirty => AfterFailure::Dirty,
-            };
-            world.fail_next_sync(broker, after);
-        }
-        Fault::IoErrors { reads, writes } => {
-            site.history.disk_failed();
-            world.fail_next_calls(broker, reads, writes);
-        }
-        Fault::NoSpace { calls } => {
-            site.history.disk_failed();
-            world.deny_space(broker, calls);
-        }
-        Fault::DiskFull { ms, bytes_left } => {
-            site.history.disk_failed();
-            world.set_free_bytes(broker, bytes_left);
-            let until = world.now_ns() + ms * MS;
-            let control = site.control.clone();
-            world.at(until, move |world| {
-                // The full disk may be in another machine now.
-                for node in [Some(broker), control.spare()].into_iter().flatten() {
-                    world.set_free_bytes(node, 8 << 30);
-                }
-            });
-        }
-        Fault::DiskFullForGood { bytes_left } => fill_for_good(world, site, bytes_left),
-        Fault::SlowDisk { factor, ms } => world.slow_disk(broker, factor, ms * MS),
-        Fault::StallDisk { ms } => world.stall_disk(broker, ms * MS),
+        Fault::PauseClient { client, ms } => world.pause(site.client(client), ms * MS, true),
         Fault::Partition {
             client,
             ms,
             to_broker,
             from_broker,
         } => {
-            let client = site.client(client);
-            if to_broker || from_broker {
-                site.history.exercised(fault.name());
+            let direction = match (to_broker, from_broker) {
+                (true, true) => Direction::Both,
+                (true, false) => Direction::In,
+                (false, true) => Direction::Out,
+                (false, false) => return,
+            };
+            links::cut(
+                world,
+                site,
+                links::between(&hit, &[site.client(client)], direction),
+                ms,
+            );
+        }
+        Fault::Isolate {
+            ms,
+            direction,
+            from_clients,
+        } => {
+            others.extend(site.clients.iter().filter(|_| from_clients));
+            links::cut(world, site, links::between(&hit, &others, direction), ms);
+        }
+        Fault::CutLink {
+            ms,
+            direction,
+            peer,
+        } => {
+            let peer = others.into_iter().cycle().nth(peer);
+            links::cut(
+                world,
+                site,
+                links::between(&hit, peer.as_slice(), direction),
+                ms,
+            );
+        }
+        Fault::Flap {
+            times,
+            down_ms,
+            up_ms,
+        } => {
+            let links = links::between(&hit, &others, Direction::Both);
+            links::flap(world, site, links, times, down_ms, up_ms);
+        }
+        Fault::MuteUntilReplaced => {
+            let links = links::between(&hit, &others, Direction::Out);
+            links::cut_until_replaced(world, site, links, links::leader_changes(site));
+        }
+        Fault::RollingRestart { down_ms } => roll(world, site, hit, down_ms),
+        _ => {
+            for server in &hit {
+                hit_node(world, site, server, fault);
             }
-            let mut cut = Vec::new();
-            if to_broker {
-                cut.push((client, broker));
-            }
-            if from_broker {
-                cut.push((broker, client));
-            }
-            for (from, to) in &cut {
-                world.cut_link(*from, *to);
-            }
-            let until = world.now_ns() + ms * MS;
-            let control = site.control.clone();
-            world.at(until, move |world| {
-                // With an empty disk in the broker, the links stay interrupted until its own disk
-                // is back.
-                if control.disk_in() == DiskIn::Empty {
-                    return;
-                }
-                for (from, to) in cut {
-                    world.free_link(from, to);
+            return;
+        }
+    }
+    site.history.exercised(fault.name());
+}
+
+fn hit_node(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
+    let (machine, mut name) = (server.machine, fault.name());
+    let was_running = world.is_running(machine);
+    match *fault {
+        Fault::Kill { down_ms } => site.crash(world, server, false, down_ms),
+        Fault::PowerLoss { down_ms } => site.crash(world, server, true, down_ms),
+        Fault::SlowBoot {
+            down_ms,
+            factor,
+            ms,
+        } => {
+            site.crash(world, server, true, down_ms);
+            world.slow_disk(machine, factor, (down_ms + ms) * MS);
+        }
+        Fault::CrashLoop {
+            times,
+            up_ms,
+            power,
+        } => return crash_loop(world, site, server.clone(), times, up_ms, power),
+        Fault::CleanRestart {
+            down_ms,
+            patience_ms,
+        } => site.stop_cleanly(world, server, patience_ms, down_ms),
+        Fault::Pause { ms, clock_goes_on } => world.pause(machine, ms * MS, clock_goes_on),
+        Fault::HoldBack { ms } => world.hold_back(machine, ms * MS),
+        // A cluster needs all its nodes once: to be founded, and to place replicas.
+        Fault::ReplaceDisk { .. } | Fault::LoseNode
+            if !site.servers.iter().all(|it| it.state().has_served) =>
+        {
+            return;
+        }
+        Fault::ReplaceDisk { down_ms } => site.replace_disk(world, server, down_ms),
+        Fault::LoseNode => {
+            site.replace_disk(world, server, 0);
+            server.state().is_lost = true;
+        }
+        Fault::WallJump { by_ms } => {
+            name = if by_ms < 0 {
+                "wall-jump-back"
+            } else {
+                "wall-jump-forward"
+            };
+            site.jump_wall(world, server, by_ms);
+        }
+        Fault::ClockRate { ppm } => return world.set_clock_rate(machine, ppm),
+        _ => return hit_disk(world, site, server, fault),
+    }
+    if was_running {
+        site.history.exercised(name);
+    }
+}
+
+fn hit_disk(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
+    if !matches!(fault, Fault::SlowDisk { .. } | Fault::StallDisk { .. }) {
+        site.history.disk_may_fail(server.id);
+    }
+    let machine = server.machine;
+    match *fault {
+        Fault::ForeignDisk { ms, .. } | Fault::EmptyDisk { ms } => {
+            disks::put_in(world, site, server, fault, ms)
+        }
+        Fault::FailSync { after } => {
+            let after = match after {
+                AfterSync::Dropped => AfterFailure::Dropped,
+                AfterSync::Kept => AfterFailure::KeptUntilEvicted,
+                AfterSync::Dirty => AfterFailure::Dirty,
+            };
+            world.fail_next_sync(machine, after);
+        }
+        Fault::IoErrors { reads, writes } => world.fail_next_calls(machine, reads, writes),
+        Fault::NoSpace { calls } => world.deny_space(machine, calls),
+        Fault::DiskFull { ms, bytes_left } => {
+            world.set_free_bytes(machine, bytes_left);
+            let server = server.clone();
+            world.at(world.now_ns() + ms * MS, move |world| {
+                // The full disk may be in another machine now.
+                for machine in server.state().spare.into_iter().chain([machine]) {
+                    world.set_free_bytes(machine, 8 << 30);
                 }
             });
         }
-        Fault::WallJump { by_ms } => {
-            if world.is_running(broker) {
-                site.history.exercised(if by_ms < 0 {
-                    "wall-jump-back"
-                } else {
-                    "wall-jump-forward"
-                });
-            }
-            site.jump_broker_wall(world, by_ms);
-        }
-        Fault::ClockRate { ppm } => world.set_clock_rate(broker, ppm),
+        Fault::DiskFullForGood { bytes_left } => fill_for_good(world, site, machine, bytes_left),
+        Fault::SlowDisk { factor, ms } => world.slow_disk(machine, factor, ms * MS),
+        Fault::StallDisk { ms } => world.stall_disk(machine, ms * MS),
         Fault::BitRot => {
-            world.rot_a_bit(broker);
+            let harm = world.rot_a_bit(machine);
+            tracing::info!(?harm);
         }
         Fault::LatentSector => {
-            world.lose_a_sector(broker);
+            let harm = world.lose_a_sector(machine);
+            tracing::info!(?harm);
         }
-        Fault::Misdirect => world.misdirect_next_write(broker),
-        Fault::StaleReads => world.stale_reads_after_next_write(broker),
+        Fault::Misdirect => world.misdirect_next_write(machine),
+        Fault::StaleReads => world.stale_reads_after_next_write(machine),
         Fault::DamagedEnd {
             power,
             down_ms,
             log,
             back,
         } => {
-            if power {
-                site.history.power_lost();
-                world.lose_power(broker);
-            } else {
-                world.kill(broker);
-            }
-            site.broker_down_until(world, down_ms);
-            if site.control.disk_in() == DiskIn::Own && damage_end(world, site, log, back) {
+            site.crash(world, server, power, down_ms);
+            if server.state().disk_in == DiskIn::Own && damage_end(world, machine, log, back) {
                 site.history.exercised(fault.name());
             }
         }
+        _ => unreachable!("{fault:?} is not a fault of a disk"),
     }
 }
 
+/// Restarts the nodes that are `left`, each when all nodes serve.
+fn roll(world: &mut World, site: &Site, mut left: Vec<Server>, down_ms: u64) {
+    if site.not_serving().is_empty() {
+        let Some(server) = left.pop() else { return };
+        site.stop_cleanly(world, &server, 5_000, down_ms);
+    }
+    site.later(world, 50, move |world, site| {
+        roll(world, site, left, down_ms)
+    });
+}
+
 /// Flips a bit shortly before the end of a log. Returns false if there is no durable byte.
-fn damage_end(world: &mut World, site: &Site, log: usize, back: u64) -> bool {
-    let broker = site.broker;
+fn damage_end(world: &mut World, machine: NodeId, log: usize, back: u64) -> bool {
     let is_log = |path: &&String| path.ends_with(".log") && !path.contains("/__cluster_metadata-");
-    let files = world.files(broker);
+    let files = world.files(machine);
     let ends: Vec<(PathBuf, u64)> = (files.keys().filter(is_log))
         .filter_map(|path| {
             let path = PathBuf::from(path);
-            let bytes = world.visible_bytes(broker, &path)?;
+            let bytes = world.visible_bytes(machine, &path)?;
             // After the last batch there is allocated space, which is zeros.
             let last = bytes.iter().rposition(|byte| *byte != 0)?;
             Some((path, last as u64))
@@ -204,7 +228,7 @@ fn damage_end(world: &mut World, site: &Site, log: usize, back: u64) -> bool {
     let mut places = (0..)
         .map_while(|sector| last.checked_sub(back + sector * 512))
         .take(16);
-    places.any(|offset| world.rot_at(broker, path, offset).is_some())
+    places.any(|offset| world.rot_at(machine, path, offset).is_some())
 }
 
 /// The smallest amount of data that clients must be able to delete before the disk is filled, in
@@ -212,8 +236,8 @@ fn damage_end(world: &mut World, site: &Site, log: usize, back: u64) -> bool {
 const DELETABLE_MIN: u64 = 1 << 20;
 
 /// Fills the disk as soon as the closed segments of the load are large enough.
-fn fill_for_good(world: &mut World, site: &Site, bytes_left: u64) {
-    let segments: BTreeMap<String, u64> = (world.files(site.broker).into_iter())
+fn fill_for_good(world: &mut World, site: &Site, machine: NodeId, bytes_left: u64) {
+    let segments: BTreeMap<String, u64> = (world.files(machine).into_iter())
         .filter(|(path, _)| path.starts_with("/data/load-") && path.ends_with(".log"))
         .collect();
     let dir_of = |path: &str| path.rsplit_once('/').map(|(dir, _)| dir.to_owned());
@@ -224,43 +248,30 @@ fn fill_for_good(world: &mut World, site: &Site, bytes_left: u64) {
         .map(|((_, bytes), _)| bytes)
         .sum();
     if deletable >= DELETABLE_MIN {
-        site.history.disk_failed();
         site.history.exercised("disk-full-for-good");
-        world.set_free_bytes(site.broker, bytes_left);
+        world.set_free_bytes(machine, bytes_left);
         return;
     }
-    let (site, soon) = (site.clone(), world.now_ns() + 50 * MS);
-    world.at(soon, move |world| {
-        if !site.is_healing() {
-            fill_for_good(world, &site, bytes_left);
-        }
+    site.later(world, 50, move |world, site| {
+        fill_for_good(world, site, machine, bytes_left)
     });
 }
 
-/// Crashes the broker now, and again soon after each start. It counts as a crash loop from the
+/// Crashes the node now, and again soon after each start. It counts as a crash loop from the
 /// second crash on.
-fn crash_loop(world: &mut World, site: &Site, times: u32, up_ms: u64, power: bool, follows: bool) {
-    if follows && world.is_running(site.broker) {
-        site.history.exercised("crash-loop");
-    }
-    if power {
-        site.history.power_lost();
-        world.lose_power(site.broker);
-    } else {
-        world.kill(site.broker);
-    }
-    site.broker_down_until(world, 1);
-    let (site, up) = (site.clone(), world.now_ns() + MS);
-    world.at(up, move |world| {
-        // A service manager restarts a program at once, unlike the simulated operator.
-        site.start_if_due(world, site.broker);
-        let crash = world.now_ns() + up_ms * MS;
-        if times > 1 {
-            world.at(crash, move |world| {
-                if !site.is_healing() {
-                    crash_loop(world, &site, times - 1, up_ms, power, true);
-                }
-            });
-        }
+fn crash_loop(world: &mut World, site: &Site, server: Server, times: u32, up_ms: u64, power: bool) {
+    let machine = server.machine;
+    site.crash(world, &server, power, 1);
+    // A service manager restarts a program at once, unlike the supervisor.
+    site.later(world, 1, move |world, site| {
+        site.start_if_due(world, machine)
     });
+    if times > 1 {
+        site.later(world, 1 + up_ms, move |world, site| {
+            if world.is_running(machine) {
+                site.history.exercised("crash-loop");
+            }
+            crash_loop(world, site, server, times - 1, up_ms, power);
+        });
+    }
 }

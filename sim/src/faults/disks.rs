@@ -1,4 +1,4 @@
-//! Faults that put another disk into the broker's machine: of another node, of another cluster, of
+//! Faults that put another disk into a single node's machine: of another node, of another cluster, of
 //! an unknown owner, or an empty one.
 //!
 //! The checks follow `docs/operating/durability.md`. The broker must not start on a directory of
@@ -12,13 +12,12 @@ use std::time::Duration;
 use env::{Disk, Env, File, OpenMode, OpenOptions};
 use world::{NodeId, SimEnv, World};
 
-use super::supervisor::{DiskIn, Site};
+use super::process::{DiskIn, Server};
+use super::supervisor::Site;
 use super::{Fault, Planned, Whose};
+use crate::cluster::CLUSTER;
 
-const MS: u64 = 1_000_000;
 const META: &str = "/data/meta.properties";
-/// The cluster id in the broker's settings, if it has one.
-pub const CLUSTER: &str = "wcHBwcHBwcHBwcHBwcHBwQ";
 const OTHER_CLUSTER: &str = "wsLCwsLCwsLCwsLCwsLCwg";
 const OTHER_DIRECTORY: &str = "0dHR0dHR0dHR0dHR0dHR0Q";
 
@@ -97,7 +96,7 @@ async fn prepare(env: &SimEnv, whose: Whose) -> Option<()> {
 }
 
 /// Replaces the broker's disk by another, and puts it back later.
-pub(super) fn put_in(world: &mut World, site: &Site, fault: &Fault, ms: u64) {
+pub(super) fn put_in(world: &mut World, site: &Site, server: &Server, fault: &Fault, ms: u64) {
     let (whose, kind) = match *fault {
         Fault::ForeignDisk { whose, .. } => (Some(whose), DiskIn::Foreign),
         _ => (None, DiskIn::Empty),
@@ -105,21 +104,24 @@ pub(super) fn put_in(world: &mut World, site: &Site, fault: &Fault, ms: u64) {
     let Some(spare) = site.spares.of(whose) else {
         return;
     };
-    if site.control.disk_in() != DiskIn::Own {
+    if server.state().disk_in != DiskIn::Own {
         return;
     }
     site.history.exercised(fault.name());
-    swap(world, site, spare);
-    site.control.put_in(kind, own_identity(world, spare));
+    swap(world, site, server, spare);
+    server.state().disk_in = kind;
+    server.state().own_identity = own_identity(world, spare);
     if kind == DiskIn::Empty {
         // Clients must not reach the new node, because what they write there is lost with its disk.
         for client in site.clients.iter() {
-            world.cut_link(*client, site.broker);
-            world.cut_link(site.broker, *client);
+            world.cut_link(*client, server.machine);
+            world.cut_link(server.machine, *client);
         }
     }
-    let (site, until) = (site.clone(), world.now_ns() + ms * MS);
-    world.at(until, move |world| give_back(world, &site));
+    let server = server.clone();
+    site.later(world, ms, move |world, site| {
+        give_back(world, site, &server)
+    });
 }
 
 /// The `meta.properties` of the broker's own disk.
@@ -129,44 +131,42 @@ fn own_identity(world: &World, spare: NodeId) -> Option<String> {
 }
 
 /// Puts the broker's own disk back, if another one is in.
-pub fn give_back(world: &mut World, site: &Site) {
-    let kind = site.control.disk_in();
+pub fn give_back(world: &mut World, site: &Site, server: &Server) {
+    let kind = server.state().disk_in;
     let spare = match kind {
         DiskIn::Own => return,
-        DiskIn::Foreign | DiskIn::Empty => site.control.spare(),
+        DiskIn::Foreign | DiskIn::Empty => server.state().spare,
     };
     let Some(spare) = spare else { return };
     if kind == DiskIn::Empty {
-        judge_empty(world, site);
+        judge_empty(world, site, server);
     }
-    swap(world, site, spare);
-    site.control.put_in(DiskIn::Own, None);
+    swap(world, site, server, spare);
+    server.state().disk_in = DiskIn::Own;
     if kind == DiskIn::Empty {
         world.empty_disk(spare);
         for client in site.clients.iter() {
-            world.free_link(*client, site.broker);
-            world.free_link(site.broker, *client);
+            world.free_link(*client, server.machine);
+            world.free_link(server.machine, *client);
         }
     }
 }
 
-fn swap(world: &mut World, site: &Site, spare: NodeId) {
+fn swap(world: &mut World, site: &Site, server: &Server, spare: NodeId) {
     // Only durable data moves with the disk.
-    site.history.power_lost();
-    world.lose_power(site.broker);
+    site.crash(world, server, true, 5);
     world.lose_power(spare);
-    world.swap_disks(site.broker, spare);
-    site.control.set_spare(spare);
-    site.broker_down_until(world, 5);
+    world.swap_disks(server.machine, spare);
+    server.state().spare = Some(spare);
 }
 
 /// The broker on the empty disk must be another node of another cluster.
-fn judge_empty(world: &World, site: &Site) {
-    let Some(bytes) = world.visible_bytes(site.broker, Path::new(META)) else {
+fn judge_empty(world: &World, site: &Site, server: &Server) {
+    let Some(bytes) = world.visible_bytes(server.machine, Path::new(META)) else {
         return;
     };
     let text = String::from_utf8_lossy(&bytes).into_owned();
-    let Some(own) = site.control.own_identity() else {
+    let Some(own) = server.state().own_identity.clone() else {
         return;
     };
     let line = |text: &str, key: &str| {
@@ -177,7 +177,7 @@ fn judge_empty(world: &World, site: &Site) {
     if told {
         site.history.exercised("empty-disk-is-new");
     }
-    let keys: &[&str] = if site.control.is_told_its_cluster() {
+    let keys: &[&str] = if server.state().has_cluster_id {
         &["directory.id="]
     } else {
         &["directory.id=", "cluster.id="]

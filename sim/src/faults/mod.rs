@@ -2,10 +2,12 @@
 
 mod apply;
 mod disks;
+mod links;
+pub mod process;
 pub mod supervisor;
 
 pub use apply::apply;
-pub use disks::{CLUSTER, Spares, prepare_disks};
+pub use disks::{Spares, prepare_disks};
 
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +17,40 @@ use serde::{Deserialize, Serialize};
 pub struct Planned {
     /// Simulated milliseconds after the start of the faults.
     pub at_ms: u64,
+    /// The nodes that it hits.
+    #[serde(default)]
+    pub on: Target,
     /// The fault.
     pub fault: Fault,
+}
+
+impl std::fmt::Display for Planned {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{:>8.3}s  {:?} on {:?}",
+            self.at_ms as f64 / 1e3,
+            self.fault,
+            self.on
+        )
+    }
+}
+
+/// The nodes that a fault hits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Target {
+    /// The node whose disk can be damaged.
+    #[default]
+    Fragile,
+    /// The nodes with these ids.
+    Nodes(Vec<i32>),
+    /// All nodes.
+    All,
+    /// The leader of the quorum at that time.
+    Controller,
+    /// The leader, at that time, of the partition with this number among all partitions.
+    Leader(usize),
 }
 
 /// A fault.
@@ -27,15 +61,15 @@ pub struct Planned {
     reason = "the fields are what the names say: ms are milliseconds of simulated time"
 )]
 pub enum Fault {
-    /// The broker is killed and started again.
+    /// The node is killed and started again.
     Kill { down_ms: u64 },
-    /// The broker's machine loses power and is started again.
+    /// The node's machine loses power and is started again.
     PowerLoss { down_ms: u64 },
-    /// The broker crashes several times, each time soon after its start.
+    /// The node crashes several times, each time soon after its start.
     CrashLoop { times: u32, up_ms: u64, power: bool },
-    /// The broker is stopped cleanly and started again.
+    /// The node is stopped cleanly and started again.
     CleanRestart { down_ms: u64, patience_ms: i64 },
-    /// The broker is paused.
+    /// The node is paused.
     Pause { ms: u64, clock_goes_on: bool },
     /// A client is killed and started again.
     KillClient { client: usize, down_ms: u64 },
@@ -56,26 +90,26 @@ pub enum Fault {
     SlowDisk { factor: u64, ms: u64 },
     /// No disk operation ends for a while.
     StallDisk { ms: u64 },
-    /// The connection between the broker and a client is interrupted.
+    /// The connection between the node and a client is interrupted.
     Partition {
         client: usize,
         ms: u64,
         to_broker: bool,
         from_broker: bool,
     },
-    /// The broker's wall clock jumps.
+    /// The node's wall clock jumps.
     WallJump { by_ms: i64 },
-    /// The speed of the broker's clocks changes.
+    /// The speed of the node's clocks changes.
     ClockRate { ppm: i64 },
-    /// A bit of the broker's disk flips.
+    /// A bit of the node's disk flips.
     BitRot,
-    /// A sector of the broker's disk cannot be read.
+    /// A sector of the node's disk cannot be read.
     LatentSector,
-    /// The next write of the broker goes to a wrong place.
+    /// The next write of the node goes to a wrong place.
     Misdirect,
     /// Reads return old data for a while after the next write.
     StaleReads,
-    /// The broker crashes, and while it is down, a bit flips near the end of a log, in the records
+    /// The node crashes, and while it is down, a bit flips near the end of a log, in the records
     /// of the last sync.
     DamagedEnd {
         power: bool,
@@ -83,12 +117,52 @@ pub enum Fault {
         log: usize,
         back: u64,
     },
-    /// The broker's machine loses power, and its disk is slow after the next start.
+    /// The node's machine loses power, and its disk is slow after the next start.
     SlowBoot { down_ms: u64, factor: u64, ms: u64 },
-    /// The broker's machine restarts with a disk of another owner, and gets its own back later.
+    /// The node's machine restarts with a disk of another owner, and gets its own back later.
     ForeignDisk { whose: Whose, ms: u64 },
     /// The same with an empty disk. Clients cannot connect meanwhile.
     EmptyDisk { ms: u64 },
+    /// The node's machine restarts with an empty disk, and the old one is gone.
+    ReplaceDisk { down_ms: u64 },
+    /// The node's machine and its disk are gone for good.
+    LoseNode,
+    /// The nodes are cut off from the other nodes, and perhaps from the clients.
+    Isolate {
+        ms: u64,
+        direction: Direction,
+        from_clients: bool,
+    },
+    /// The node is cut off from one other node. The rest are a bridge between them.
+    CutLink {
+        ms: u64,
+        direction: Direction,
+        peer: usize,
+    },
+    /// The nodes are cut off from the other nodes again and again.
+    Flap {
+        times: u32,
+        down_ms: u64,
+        up_ms: u64,
+    },
+    /// What the node sends is held back until a partition has another leader.
+    MuteUntilReplaced,
+    /// Messages on the node's connections are held back, while new connections work.
+    HoldBack { ms: u64 },
+    /// The nodes are restarted cleanly, each as soon as the one before serves again.
+    RollingRestart { down_ms: u64 },
+}
+
+/// Which direction of a link is interrupted, as the node that is hit sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Direction {
+    /// It neither receives nor sends.
+    Both,
+    /// It does not receive.
+    In,
+    /// It cannot send.
+    Out,
 }
 
 /// What happens to the unsynced data after a failed sync.
@@ -145,27 +219,27 @@ impl Fault {
             Fault::ForeignDisk { .. } => "foreign-disk",
             Fault::EmptyDisk { .. } => "empty-disk",
             Fault::DiskFullForGood { .. } => "disk-full-for-good",
+            Fault::ReplaceDisk { .. } => "replace-disk",
+            Fault::LoseNode => "lose-node",
+            Fault::Isolate { .. } => "isolate",
+            Fault::CutLink { .. } => "cut-link",
+            Fault::Flap { .. } => "flap",
+            Fault::MuteUntilReplaced => "mute-until-replaced",
+            Fault::HoldBack { .. } => "hold-back",
+            Fault::RollingRestart { .. } => "rolling-restart",
         }
     }
 
-    /// Faults that can take a log offline until the next start.
-    pub const OF_DISKS: [&'static str; 12] = [
-        "fail-sync",
-        "io-errors",
-        "no-space",
-        "disk-full",
-        "disk-full-for-good",
-        "bit-rot",
-        "latent-sector",
-        "misdirect",
-        "stale-reads",
-        "damaged-end",
-        "foreign-disk",
-        "empty-disk",
-    ];
-
     /// The names of all faults.
-    pub const NAMES: [&'static str; 25] = [
+    pub const NAMES: [&'static str; 33] = [
+        "replace-disk",
+        "lose-node",
+        "isolate",
+        "cut-link",
+        "flap",
+        "mute-until-replaced",
+        "hold-back",
+        "rolling-restart",
         "kill",
         "power-loss",
         "crash-loop",
@@ -195,7 +269,15 @@ impl Fault {
 
     /// Faults that are counted when they are applied, because they have an immediate effect on a
     /// running process. The others are counted in [`world::STRIKES`].
-    pub const ACTED: [&'static str; 17] = [
+    pub const ACTED: [&'static str; 30] = [
+        "replace-disk",
+        "lose-node",
+        "isolate",
+        "cut-link",
+        "flap",
+        "mute-until-replaced",
+        "hold-back",
+        "rolling-restart",
         "kill",
         "power-loss",
         "crash-loop",
@@ -214,5 +296,11 @@ impl Fault {
         // What happened with other disks.
         "foreign-disk-refused",
         "empty-disk-is-new",
+        // What the faults must lead to.
+        "leader-changed",
+        "controller-changed",
+        "log-truncated",
+        "metadata-truncated",
+        "damaged-log-truncated",
     ];
 }

@@ -45,12 +45,12 @@ pub struct Floor {
 
 type Slot = (String, String, i32);
 
-/// A fetch of a committed offset: its result, the process that answered, its time, and the number
+/// A fetch of a committed offset: its result, the load that answered, its time, and the number
 /// of commits before it.
 #[derive(Clone, Copy, Debug)]
 struct Look {
     value: i64,
-    process: u32,
+    load: u32,
     began: u64,
     commits: usize,
 }
@@ -61,7 +61,7 @@ pub struct Call {
     slot: Slot,
     began: u64,
     index: usize,
-    process: u32,
+    load: u32,
     member: String,
 }
 
@@ -77,8 +77,8 @@ pub struct Groups {
     expiry: Expiry,
     /// The start and the end of the last fetch that found no offset.
     none_told: BTreeMap<Slot, (u64, u64)>,
-    /// The current process of the broker.
-    process: u32,
+    /// Counts how often a coordinator may have been loaded.
+    load: u32,
     /// The first member with an acknowledged commit in a generation, and the time.
     owners: BTreeMap<(Slot, i32), (String, u64)>,
     /// The last fetch of each offset.
@@ -95,15 +95,15 @@ impl Groups {
         self.clock
     }
 
-    /// A process of the broker reports an event.
-    pub fn process(&mut self, incarnation: u32) {
-        self.process = self.process.max(incarnation);
+    /// A coordinator may have been loaded, for the `number`th time.
+    pub fn load(&mut self, number: u32) {
+        self.load = self.load.max(number);
     }
 
-    /// The newest process of the broker that reported an event.
+    /// How often a coordinator may have been loaded.
     #[must_use]
-    pub fn last_process(&self) -> u32 {
-        self.process
+    pub fn last_load(&self) -> u32 {
+        self.load
     }
 
     /// Offsets may expire after `retention_ms`.
@@ -196,7 +196,7 @@ impl Groups {
             slot,
             began,
             index,
-            process: self.process,
+            load: self.load,
             member: member.to_owned(),
         }
     }
@@ -246,7 +246,7 @@ impl Groups {
             slot: (group.to_owned(), topic.to_owned(), partition),
             began: self.tick(),
             index: 0,
-            process: self.process,
+            load: self.load,
             member: String::new(),
         }
     }
@@ -312,23 +312,23 @@ impl Groups {
     }
 
     /// An offset must be the same after a restart, unless there was a commit in between. The first
-    /// answer of a process must contain all acknowledged commits.
+    /// answer after a load must contain all acknowledged commits.
     fn compare_with_the_last_look(&mut self, call: &Call, value: i64, judge: &mut Judge) {
-        if call.process != self.process {
-            // It is unknown which process answered.
+        if call.load != self.load {
+            // It is unknown which coordinator answered.
             return;
         }
         let none = Vec::new();
         let commits = self.commits.get(&call.slot).unwrap_or(&none);
         let look = Look {
             value,
-            process: self.process,
+            load: self.load,
             began: call.began,
             commits: commits.len(),
         };
         let last = self.looks.insert(call.slot.clone(), look);
         let (group, topic, partition) = &call.slot;
-        if last.is_none_or(|last| last.process != self.process) {
+        if last.is_none_or(|last| last.load != self.load) {
             let lost = commits.iter().find(|commit| {
                 commit.is_acked_before(call.began)
                     && !self.expiry.may_have_come(group, commit.began)
@@ -338,7 +338,7 @@ impl Groups {
             });
         }
         if let Some(last) = last
-            && last.process != self.process
+            && last.load != self.load
             && last.commits == commits.len()
         {
             let came_between = commits.iter().any(|commit| {
@@ -563,18 +563,18 @@ mod tests {
     #[test]
     fn a_restart_changes_nothing() {
         let (mut groups, mut judge) = (Groups::default(), Judge::default());
-        groups.process(1);
+        groups.load(1);
         commit(&mut groups, 1, 10, Fate::Acked, &mut judge);
         commit(&mut groups, 1, 11, Fate::Unknown, &mut judge);
         assert_eq!(fetched(&mut groups, 10), None);
         let mut later = groups.clone();
-        later.process(2);
+        later.load(2);
         assert_eq!(fetched(&mut later.clone(), 10), None);
         assert_eq!(fetched(&mut later.clone(), 11), None, "it came between");
         assert_eq!(fetched(&mut later, -1), Some("G9"));
         commit(&mut groups, 1, 12, Fate::Acked, &mut judge);
         assert_eq!(fetched(&mut groups, 12), None);
-        groups.process(2);
+        groups.load(2);
         assert_eq!(fetched(&mut groups, 10), Some("G14"));
         assert_eq!(judge.violation, None);
     }

@@ -12,10 +12,10 @@ use crate::payload::Stamp;
 /// What an acknowledgement guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Promise {
-    /// `acks=all` on a topic with syncs. The record can be lost only by damage.
-    Synced,
-    /// The record survives the end of the process, but can be lost by a power loss or a disk
-    /// failure.
+    /// `acks=all`. The record survives all faults that the topic's settings cover.
+    Committed,
+    /// `acks=1`. The record survives the end of the leader's process. Until it is committed, a
+    /// power loss, a disk failure or another leader can take it.
     Written,
 }
 
@@ -46,10 +46,10 @@ pub struct Ledger {
     refused: BTreeSet<Stamp>,
     /// Records in batches that were broken on purpose.
     broken: BTreeSet<Stamp>,
-    /// Whether records with [`Promise::Written`] must still be there.
-    disk_is_sound: bool,
-    /// Offsets of records that were allowed to disappear silently ([`crate::damage::Hidden`]). They
-    /// can be used again, and old acknowledgements can still arrive.
+    /// Offsets at which [`Promise::Written`] does not count.
+    abandoned: BTreeMap<TopicPartition, Vec<Range<i64>>>,
+    /// Offsets of committed records that were allowed to disappear. They can be used again, and old
+    /// acknowledgements can still arrive.
     lost: BTreeMap<TopicPartition, Vec<Range<i64>>>,
     /// Offsets of records that the broker reported as damaged. Their batches can be sent and
     /// appended again.
@@ -60,10 +60,7 @@ impl Ledger {
     /// Nothing is written yet.
     #[must_use]
     pub fn new() -> Ledger {
-        Ledger {
-            disk_is_sound: true,
-            ..Ledger::default()
-        }
+        Ledger::default()
     }
 
     /// Records at these offsets have disappeared, which is allowed.
@@ -111,7 +108,7 @@ impl Ledger {
         promise: Promise,
         judge: &mut Judge,
     ) {
-        if promise == Promise::Written && !self.disk_is_sound {
+        if promise == Promise::Written && holds(&self.abandoned, &at, offset) {
             return;
         }
         if self.is_lost(&at, offset) {
@@ -155,25 +152,26 @@ impl Ledger {
     pub fn promised(&self, at: &TopicPartition, end: i64) -> impl Iterator<Item = i64> {
         let acks = self.acked.get(at).into_iter();
         let acks = acks.flat_map(move |acks| acks.range(..end));
-        acks.filter(|(_, ack)| ack.promise == Promise::Synced)
+        acks.filter(|(_, ack)| ack.promise == Promise::Committed)
             .map(|(offset, _)| *offset)
             .filter(|offset| !self.is_lost(at, *offset))
     }
 
-    /// The machine lost power, or the disk can fail from now on. So records with
-    /// [`Promise::Written`] can be lost. Acknowledgements from before can still arrive, so none of
-    /// these count any more.
-    pub fn writes_may_be_lost(&mut self) {
-        self.disk_is_sound = false;
-        for acks in self.acked.values_mut() {
-            acks.retain(|_, ack| ack.promise == Promise::Synced);
+    /// The newest leader lacks uncommitted records at these offsets. Their acknowledgements can
+    /// still arrive.
+    pub fn abandoned(&mut self, at: TopicPartition, offsets: Range<i64>) {
+        if let Some(acks) = self.acked.get_mut(&at) {
+            acks.retain(|offset, ack| {
+                ack.promise == Promise::Committed || !offsets.contains(offset)
+            });
         }
+        self.abandoned.entry(at).or_default().push(offsets);
     }
 
-    /// Whether records with [`Promise::Written`] must still be there.
+    /// Whether committed records of the partition were allowed to disappear.
     #[must_use]
-    pub fn disk_is_sound(&self) -> bool {
-        self.disk_is_sound
+    pub fn has_lost(&self, at: &TopicPartition) -> bool {
+        self.lost.contains_key(at)
     }
 
     /// The last offset that was acknowledged.
@@ -187,12 +185,13 @@ impl Ledger {
     #[must_use]
     pub fn last_promised(&self, at: &TopicPartition) -> Option<i64> {
         let mut acks = self.acked.get(at)?.iter().rev();
-        let (offset, _) = acks
-            .find(|(offset, ack)| ack.promise == Promise::Synced && !self.is_lost(at, **offset))?;
+        let (offset, _) = acks.find(|(offset, ack)| {
+            ack.promise == Promise::Committed && !self.is_lost(at, **offset)
+        })?;
         Some(*offset)
     }
 
-    /// A log was opened. Checks that no acknowledged record is after its end.
+    /// A new leader has opened its log. Checks that no acknowledged record is after its end.
     pub fn opened(&mut self, at: TopicPartition, end: NextOffset, judge: &mut Judge) {
         let Some(acks) = self.acked.get(&at) else {
             return;
@@ -337,7 +336,7 @@ mod tests {
 
     #[test]
     fn what_was_promised_is_demanded() {
-        let synced = Promise::Synced;
+        let synced = Promise::Committed;
         assert_eq!(verdict(synced, &[(0, 0), (1, 1)], 0), None);
         assert_eq!(verdict(synced, &[(0, 0), (1, 1), (2, 2)], 0), None);
         assert_eq!(verdict(synced, &[(1, 1)], 1), None);
@@ -349,9 +348,9 @@ mod tests {
 
     #[test]
     fn power_voids_weak_promises_alone() {
-        for (promise, lost) in [(Promise::Synced, Some("R10")), (Promise::Written, None)] {
+        for (promise, lost) in [(Promise::Committed, Some("R10")), (Promise::Written, None)] {
             let (mut ledger, _, mut judge) = ledger(promise);
-            ledger.writes_may_be_lost();
+            ledger.abandoned(AT, 0..2);
             ledger.opened(AT, NextOffset(0), &mut judge);
             assert_eq!(judge.violation.map(|violation| violation.invariant), lost);
         }
@@ -362,13 +361,13 @@ mod tests {
 
     #[test]
     fn a_forgiven_loss_excuses_nothing_else() {
-        let (mut ledger, stamps, mut judge) = ledger(Promise::Synced);
+        let (mut ledger, stamps, mut judge) = ledger(Promise::Committed);
         ledger.lost(AT, 1..2);
         ledger.opened(AT, NextOffset(1), &mut judge);
         assert_eq!(ledger.last_promised(&AT), Some(0));
         // Its offset is used again, and the old acknowledgement arrives late.
-        ledger.acked(AT, 1, stamps[2], Promise::Synced, &mut judge);
-        ledger.acked(AT, 1, stamps[1], Promise::Synced, &mut judge);
+        ledger.acked(AT, 1, stamps[2], Promise::Committed, &mut judge);
+        ledger.acked(AT, 1, stamps[1], Promise::Committed, &mut judge);
         let records = BTreeMap::from([(0, stamps[0]), (1, stamps[2])]);
         ledger.finish(AT, 0, &records, |_| false, &mut judge);
         assert_eq!(judge.violation, None);
@@ -378,7 +377,7 @@ mod tests {
 
     #[test]
     fn inventions_and_strays_are_seen() {
-        let (mut ledger, stamps, judge) = ledger(Promise::Synced);
+        let (mut ledger, stamps, judge) = ledger(Promise::Committed);
         let verdict = |ledger: &Ledger, at, stamp| {
             let mut judge = judge.clone();
             ledger.read(at, 2, stamp, &mut judge);
@@ -395,12 +394,12 @@ mod tests {
         ledger.refused(stamps[2]);
         assert_eq!(verdict(&ledger, AT, stamps[2]), Some("W3"));
         let mut again = judge.clone();
-        ledger.acked(AT, 5, stamps[0], Promise::Synced, &mut again);
+        ledger.acked(AT, 5, stamps[0], Promise::Committed, &mut again);
         assert_eq!(again.violation.map(|v| v.invariant), Some("P3"));
         // Damaged records can be sent again (found with seed 0x775).
         let mut again = judge.clone();
         ledger.damaged(AT, 0..1);
-        ledger.acked(AT, 6, stamps[0], Promise::Synced, &mut again);
+        ledger.acked(AT, 6, stamps[0], Promise::Committed, &mut again);
         assert_eq!(again.violation, None);
     }
 }

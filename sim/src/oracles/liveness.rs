@@ -2,21 +2,23 @@
 
 use super::Judge;
 
-/// Checks that no client is unfinished when the time is over.
-pub fn judge_finish(
-    unfinished: &[String],
+/// Checks that nobody is `waiting` when the time is over. `down` are the nodes that do not serve.
+pub fn judge(
+    invariant: &'static str,
+    waiting: &[String],
     bound_ms: u64,
-    last_start_error: Option<&str>,
+    down: &[String],
     judge: &mut Judge,
 ) {
-    judge.check("V1", unfinished.is_empty(), || {
-        let error = last_start_error.map_or(String::new(), |error| {
-            format!("; the broker's last start failed: {error}")
-        });
+    judge.check(invariant, waiting.is_empty(), || {
+        let down = down
+            .iter()
+            .map(|node| format!("; {node} does not serve"))
+            .collect::<Vec<_>>()
+            .concat();
         format!(
-            "{} ms after the last fault {} has not finished{error}",
-            bound_ms,
-            unfinished.join(", ")
+            "still waiting after {bound_ms} ms without faults: {}{down}",
+            waiting.join(", ")
         )
     });
 }
@@ -28,9 +30,9 @@ mod tests {
     #[test]
     fn who_hangs_is_named() {
         let mut judge = Judge::default();
-        judge_finish(&[], 100, None, &mut judge);
+        super::judge("V1", &[], 100, &[], &mut judge);
         assert_eq!(judge.violation, None);
-        judge_finish(&["producer 3".to_owned()], 100, Some("no"), &mut judge);
+        super::judge("V1", &["producer 3".to_owned()], 100, &[], &mut judge);
         let violation = judge.violation.expect("broken");
         assert_eq!(violation.invariant, "V1");
         assert!(violation.detail.contains("producer 3"));

@@ -2,10 +2,9 @@
 //! loss at a restart.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use env::Seen;
-use types::{NextOffset, Offset, TopicPartition};
+use types::{NextOffset, Offset, TopicPartition, Uuid};
 
 use super::Judge;
 use crate::damage::{Hidden, Marks};
@@ -32,6 +31,8 @@ struct Known {
     faulty_from: i64,
     /// How often the log was opened, truncated, or had records deleted.
     changes: u64,
+    /// Where a truncation that has begun will leave the log.
+    cut_to: Option<NextOffset>,
 }
 
 /// What a log must keep.
@@ -46,9 +47,14 @@ pub struct Expected {
     /// The damage of its files. With any damage, the log may start earlier, because the start
     /// offset can be lost.
     pub harmed: Marks,
+    /// Whether other nodes have the partition, too. Then a record can be committed before it is durable
+    /// here.
+    pub is_shared: bool,
+    /// Whether it may be copied from a compacted log, which has gaps.
+    pub has_gaps: bool,
 }
 
-/// All logs.
+/// All logs of one node.
 #[derive(Clone, Debug, Default)]
 pub struct LogOracle {
     logs: BTreeMap<TopicPartition, Known>,
@@ -66,19 +72,16 @@ impl Known {
 }
 
 impl LogOracle {
-    /// The offsets that may have disappeared silently when a log is opened with this end.
-    #[must_use]
-    pub fn may_have_lost(
-        &self,
-        partition: &TopicPartition,
-        end: NextOffset,
-        hides: Hidden,
-    ) -> Range<i64> {
-        let Some(log) = self.logs.get(partition).filter(|_| hides > Hidden::Nothing) else {
-            return 0..0;
-        };
-        let last = log.end.unwrap_or_default().max(log.synced);
-        end.max(log.kept_to(hides)).0..last.0
+    /// The node has deleted its log, as it should.
+    pub fn forget(&mut self, partition: &TopicPartition) {
+        let changes = self.changes(partition);
+        self.logs.insert(
+            *partition,
+            Known {
+                changes,
+                ..Known::default()
+            },
+        );
     }
 
     /// The end of a log, including records that consumers cannot see yet, if the current process
@@ -117,7 +120,7 @@ impl LogOracle {
                 Hidden::Nothing => log.committed,
                 Hidden::LastSync | Hidden::Anything => log.committed.min(kept_to),
             };
-            judge.check("R8", end >= committed, || {
+            judge.check("R8", end >= committed || expected.is_shared, || {
                 format!(
                     "{} opens with end {end:?}, but {:?} was committed",
                     show(at),
@@ -137,13 +140,21 @@ impl LogOracle {
         }
         log.offline_at = None;
         log.changes += 1;
-        judge.check("X11", start >= log.start || expected.harmed.any, || {
-            format!(
-                "{} opens with start {start:?} after {:?}",
-                show(at),
-                log.start
-            )
-        });
+        let is_restarted = log
+            .cut_to
+            .take()
+            .is_some_and(|to| to.0 <= log.start.0 || start.0 == end.0);
+        judge.check(
+            "X11",
+            start >= log.start || expected.harmed.any || is_restarted,
+            || {
+                format!(
+                    "{} opens with start {start:?} after {:?}",
+                    show(at),
+                    log.start
+                )
+            },
+        );
         let may_start = expected.deleted_before.max(log.start.0);
         let may_be_cut = expected.retention || expected.harmed.hides == Hidden::Anything;
         judge.check("X10", start.0 <= may_start || may_be_cut, || {
@@ -176,19 +187,7 @@ impl LogOracle {
         expected: impl Fn(&TopicPartition) -> Expected,
         judge: &mut Judge,
     ) {
-        let at = match *seen {
-            Seen::LogOpened { partition, .. }
-            | Seen::Appended { partition, .. }
-            | Seen::Synced { partition, .. }
-            | Seen::HighWatermark { partition, .. }
-            | Seen::LogStart { partition, .. }
-            | Seen::Acked { partition, .. }
-            | Seen::BecameLeader { partition, .. }
-            | Seen::WentOffline { partition }
-            | Seen::Faulty { partition, .. }
-            | Seen::Truncated { partition, .. } => partition,
-            _ => return,
-        };
+        let Some(at) = partition_in(seen) else { return };
         let expected = expected(&at);
         let log = self.logs.entry(at).or_default();
         if log.incarnation != incarnation {
@@ -245,7 +244,10 @@ impl LogOracle {
                 ..
             } => {
                 let end = log.end;
-                judge.check("L1", end == Some(base_offset.end_before()), || {
+                let follows = |end: NextOffset| {
+                    end.0 == base_offset.0 || (expected.has_gaps && end.0 < base_offset.0)
+                };
+                judge.check("L1", end.is_some_and(follows), || {
                     format!(
                         "{} appends at {base_offset:?}, its end is {end:?}",
                         show(at)
@@ -337,14 +339,22 @@ impl LogOracle {
                 }
             }
             Seen::Truncated { to, .. } => {
-                judge.check("R8", to >= log.committed, || {
+                // The register of the partition judges the truncations of followers.
+                judge.check("R8", to >= log.committed || expected.is_shared, || {
                     format!(
                         "{} is cut to {to:?}, committed was {:?}",
                         show(at),
                         log.committed
                     )
                 });
-                log.end = Some(to);
+                // The cut takes the whole batch around `to`, and damage hides where that begins.
+                let kept = if expected.harmed.any {
+                    NextOffset(0)
+                } else {
+                    to
+                };
+                (log.synced, log.confirmed) = (log.synced.min(kept), log.confirmed.min(kept));
+                (log.end, log.cut_to, log.faulty_from) = (Some(to), Some(to), 0);
                 log.changes += 1;
             }
             _ => {}
@@ -352,11 +362,36 @@ impl LogOracle {
     }
 }
 
+/// The partition that an event is about.
+#[must_use]
+pub fn partition_in(seen: &Seen) -> Option<TopicPartition> {
+    match *seen {
+        Seen::LogOpened { partition, .. }
+        | Seen::Appended { partition, .. }
+        | Seen::Synced { partition, .. }
+        | Seen::HighWatermark { partition, .. }
+        | Seen::LogStart { partition, .. }
+        | Seen::Acked { partition, .. }
+        | Seen::BecameLeader { partition, .. }
+        | Seen::Assigned { partition, .. }
+        | Seen::WentOffline { partition, .. }
+        | Seen::Faulty { partition, .. }
+        | Seen::Truncated { partition, .. } => Some(partition),
+        _ => None,
+    }
+}
+
 /// A short name of a partition.
 #[must_use]
 pub fn show(at: TopicPartition) -> String {
-    let id = at.topic_id.0;
-    format!("partition {:02x}{:02x}..-{}", id[0], id[1], at.partition.0)
+    if at.topic_id == Uuid::METADATA_TOPIC {
+        return "the metadata log".to_owned();
+    }
+    format!(
+        "partition {:.6}-{}",
+        at.topic_id.to_string(),
+        at.partition.0
+    )
 }
 
 #[cfg(test)]
@@ -379,6 +414,8 @@ mod tests {
             synced: true,
             retention: false,
             deleted_before: 3,
+            is_shared: false,
+            has_gaps: false,
             harmed: Marks {
                 any: hides > Hidden::Nothing,
                 hides,

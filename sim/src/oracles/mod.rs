@@ -8,9 +8,8 @@
 //!
 //! | Id | Why |
 //! |---|---|
-//! | L7 | a single node has no leader to follow, so it never truncates |
-//! | R1-R6, R11-R16, R18 | need several replicas |
-//! | R7 | there is only one in-sync replica; the model of the partition in `specs` checks refusals below `min.insync.replicas` |
+//! | L7, R6, R11, R12, R15, R18 | are steps towards R1 to R5, R13 and R14, which are checked |
+//! | R16 | is part of R2, which excuses only an unclean election that was requested |
 //! | G11 | needs the new group protocol |
 //! | G12 | is about the order of callbacks, which the tests of `client` check |
 //! | G13 | needs a second group protocol |
@@ -19,7 +18,6 @@
 //! Some are checked by their effects. L2, L4 and L5 compare the broker's answers (ends of epochs,
 //! offsets by time, known producers) with the log. G14 compares an offset before and after a
 //! restart. G9 checks the first answer of each process.
-//! each process.
 
 pub mod admin;
 pub mod expiry;
@@ -31,6 +29,7 @@ pub mod log;
 pub mod producer;
 pub mod reads;
 pub mod replay;
+pub mod replicas;
 pub mod teams;
 pub mod wire;
 

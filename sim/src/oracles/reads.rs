@@ -88,31 +88,12 @@ impl Reads {
         }
     }
 
-    /// A log was opened. Records after its end that were read before must not be lost if
-    /// `promised`, and are forgotten otherwise.
-    pub fn opened(
-        &mut self,
-        at: TopicPartition,
-        end: NextOffset,
-        promised: bool,
-        judge: &mut Judge,
-    ) {
-        if let Some(known) = self.known.get_mut(&at) {
-            if promised {
-                let lost = known.range(end.0..).next();
-                judge.check("R9", lost.is_none(), || {
-                    format!(
-                        "{} was read at {lost:?}, and now ends at {}",
-                        show(at),
-                        end.0
-                    )
-                });
-            } else {
-                known.split_off(&end.0);
-            }
-        }
-        if !promised {
-            self.ends.retain(|(other, _), _| *other != at);
+    /// A new leader has opened its log. Checks that no record after its end was read before.
+    pub fn opened(&self, at: TopicPartition, end: NextOffset, judge: &mut Judge) {
+        if let Some(last) = self.last_read(&at) {
+            judge.check("R9", last < end.0, || {
+                format!("{} was read at {last}, and now ends at {}", show(at), end.0)
+            });
         }
     }
 
@@ -190,9 +171,9 @@ mod tests {
         reads.record(AT, 0, stamp(1), &mut changed);
         assert_eq!(changed.violation.map(|v| v.invariant), Some("R9"));
         let mut lost = judge.clone();
-        reads.opened(AT, NextOffset(0), true, &mut lost);
+        reads.opened(AT, NextOffset(0), &mut lost);
         assert_eq!(lost.violation.map(|v| v.invariant), Some("R9"));
-        reads.opened(AT, NextOffset(0), false, &mut judge);
+        reads.lost(&AT, 0);
         reads.record(AT, 0, stamp(1), &mut judge);
         reads.ends(AT, "r", 0, 5, &mut judge);
         reads.ends(AT, "r", 1, 5, &mut judge);

@@ -11,13 +11,13 @@ use super::Judge;
 pub enum Generation {
     /// Members got assignments in it. It is durable, so its number is never used again.
     Shared(i32),
-    /// It was joined, but has no assignments yet. It is not durable, so the broker's next process
+    /// It was joined, but has no assignments yet. It is not durable, so the next coordinator
     /// may use its number again.
     Joined {
         /// The number.
         number: i32,
-        /// The process of the broker that created it.
-        process: u32,
+        /// The load of the coordinator that created it.
+        load: u32,
     },
 }
 
@@ -102,10 +102,7 @@ mod tests {
     use super::Generation::{Joined, Shared};
     use super::*;
 
-    const JOINED: Generation = Joined {
-        number: 1,
-        process: 1,
-    };
+    const JOINED: Generation = Joined { number: 1, load: 1 };
     const AT: TopicPartition = TopicPartition {
         topic_id: Uuid([7; 16]),
         partition: PartitionIndex(0),
@@ -127,10 +124,7 @@ mod tests {
 
     #[test]
     fn teams_are_judged() {
-        let again = Joined {
-            number: 1,
-            process: 2,
-        };
+        let again = Joined { number: 1, load: 2 };
         for (group, generation, verdict_expected) in [
             ("g", Shared(1), Some("G1")),
             ("g", JOINED, Some("G1")),

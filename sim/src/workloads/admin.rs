@@ -72,9 +72,7 @@ pub async fn run(client: Client, spec: scenario::Admin, incarnation: u64) {
 pub async fn prepare(client: Client, topics: Vec<scenario::Topic>) {
     let mut admin = Admin::new(&client.env, client.options());
     for topic in topics {
-        let mut new = NewTopic::new(topic.name.as_str())
-            .partitions(topic.partitions)
-            .replication_factor(1);
+        let mut new = NewTopic::new(topic.name.as_str()).partitions(topic.partitions);
         let durability = if topic.synced { "synced" } else { "replicated" };
         new = new.config("ottla.durability", durability);
         for (key, value) in &topic.configs {
@@ -151,9 +149,7 @@ async fn create(
     partitions: usize,
 ) -> Option<Topic> {
     client.history.lock().admin.creating(&name, partitions);
-    let new = NewTopic::new(name.as_str())
-        .partitions(partitions as i32)
-        .replication_factor(1);
+    let new = NewTopic::new(name.as_str()).partitions(partitions as i32);
     match admin.create_topics(&[new], false).await {
         Ok(answers) => {
             for (_, answer) in answers {

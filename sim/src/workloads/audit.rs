@@ -14,20 +14,18 @@ use records::Batches;
 use types::ErrorCode;
 use world::SimEnv;
 
-use super::{Client, consume, group, hostile};
+use super::{Client, consume, group, health, hostile};
 use crate::history::{Audit, TopicFacts, partition_of, stamps_of};
 use crate::oracles::admin::Found;
 use crate::oracles::producer::Sequenced;
 use crate::oracles::replay;
-use crate::scenario;
 
 /// Reads everything and checks it.
-pub async fn run(
-    client: Client,
-    groups: Vec<scenario::Group>,
-    topics: Vec<String>,
-    offsets_partitions: Option<usize>,
-) {
+pub async fn run(client: Client) {
+    let scenario = &client.scenario;
+    if scenario.cluster.nodes.len() > 1 {
+        health::until_replicated(&client).await;
+    }
     let mut cluster = Cluster::new(&client.env, client.options());
     for topic in client.history.topics() {
         for partition in 0..topic.partitions {
@@ -38,12 +36,12 @@ pub async fn run(
             };
             let at = partition_of(topic.id, partition);
             client.history.audited(at, &audit);
-            look_beside(&client, &mut cluster, &topic, partition, &audit).await;
+            check_lookups(&client, &mut cluster, &topic, partition, &audit).await;
             client.history.exercised("partition-audited");
         }
     }
-    for group in groups {
-        let Some(topic) = client.history.topic(&topics[group.topic]) else {
+    for group in &scenario.groups {
+        let Some(topic) = client.history.topic(&scenario.topics[group.topic].name) else {
             continue;
         };
         for partition in 0..topic.partitions {
@@ -60,7 +58,11 @@ pub async fn run(
         }
     }
     if !client.history.lock().harmed_metadata().any {
-        look_at_topics(&client, offsets_partitions).await;
+        look_at_topics(
+            &client,
+            scenario.cluster.number("offsets.topic.num.partitions"),
+        )
+        .await;
         look_for_the_deleted(&client, &mut cluster).await;
     }
     hostile::one_answer_each(&client).await;
@@ -81,7 +83,18 @@ async fn read_back(
     let at = partition_of(topic.id, partition);
     let (mut from, mut refusals) = (0, 0);
     loop {
-        let answer = match fetch(client, cluster, topic, partition, from).await {
+        let answer = fetch(client, cluster, topic, partition, from).await;
+        let is_behind = |high_watermark| high_watermark < client.history.committed_end(at);
+        if !answer
+            .as_ref()
+            .is_ok_and(|it| it.error_code == 0 && !is_behind(it.high_watermark))
+        {
+            cluster
+                .metadata_mut()
+                .forget_leader(&Place::new(topic.name.as_str(), partition));
+        }
+        let is_repaired = client.history.lock().redundancy.covers_damage;
+        let answer = match answer {
             Ok(answer) => answer,
             Err(error) => {
                 client.judge(&error);
@@ -104,7 +117,7 @@ async fn read_back(
                 continue;
             }
             // Damaged records. Continue after them.
-            ErrorCode::CORRUPT_MESSAGE => {
+            ErrorCode::CORRUPT_MESSAGE if !is_repaired => {
                 let Some((earliest, latest)) =
                     consume::look_at_ends(client, cluster, topic, partition).await
                 else {
@@ -177,7 +190,7 @@ async fn read_back(
             });
             from = header.base_offset.0 + i64::from(header.last_offset_delta) + 1;
         }
-        if from >= high_watermark {
+        if from >= high_watermark && !is_behind(from) {
             // The start may have advanced since the first answer.
             audit.log_start = audit.log_start.max(answer.log_start_offset);
             return Some(audit);
@@ -190,7 +203,7 @@ async fn read_back(
 
 /// Checks answers about a log against the log, if all of it was read and nothing is appended any
 /// more.
-async fn look_beside(
+async fn check_lookups(
     client: &Client,
     cluster: &mut Cluster<SimEnv>,
     topic: &TopicFacts,
@@ -265,10 +278,14 @@ async fn epoch_ends(
     epochs.dedup();
     epochs.truncate(12);
     let mut answers = Vec::new();
+    let Some(leader) = client.history.leader(partition_of(topic.id, partition)) else {
+        return answers;
+    };
     for asked in epochs {
         let deadline = cluster.deadline();
         let answer = cluster
-            .call_any(
+            .call_node(
+                leader.0,
                 client::Repeat::Always,
                 deadline,
                 |_| OffsetForLeaderEpochRequest {
@@ -309,7 +326,14 @@ async fn look_for_the_deleted(client: &Client, cluster: &mut Cluster<SimEnv>) {
             retention: false,
         };
         let deadline = cluster.deadline();
-        let Ok(connection) = cluster.node(Lane::Main, 1, deadline).await else {
+        let Ok(connection) = cluster
+            .node(
+                Lane::Main,
+                client.some_broker(&mut client.dice()).0,
+                deadline,
+            )
+            .await
+        else {
             continue;
         };
         let until = (client.env.clock().mono()).after(cluster.options().request_timeout);

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use client::{Cluster, Isolation, Lane, OffsetSpec, TopicPartition as Place};
+use env::entropy::ChaCha8Rng;
 use env::{Clock, Env};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::FetchResponse;
-use types::ErrorCode;
+use types::{BrokerId, ErrorCode};
 use world::SimEnv;
 use world::seed::Draw;
 
@@ -16,10 +17,12 @@ use crate::history::{Answer, Asked, TopicFacts, partition_of};
 use crate::scenario;
 
 /// A fetch session.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct Session {
     id: i32,
     epoch: i32,
+    /// The positions that the broker knows.
+    wanted: BTreeMap<i32, i64>,
 }
 
 /// What a consumer has read.
@@ -46,47 +49,64 @@ pub async fn run(client: Client, spec: scenario::Consumer, topic: String) {
     let mut dice = client.dice();
     let mut cluster = Cluster::new(&client.env, client.options());
     let mut positions: BTreeMap<i32, i64> = (0..topic.partitions).map(|p| (p, 0)).collect();
-    let mut session = Session::default();
-    let mut wanted: BTreeMap<i32, i64> = BTreeMap::new();
+    let mut sessions: BTreeMap<i32, Session> = BTreeMap::new();
     let mut read = Read::default();
     loop {
         let draining = client.history.is_draining();
-        read.asked = positions
-            .keys()
-            .map(|p| (*p, client.history.asking(partition_of(topic.id, *p))))
-            .collect();
-        let answer = fetch(
-            &client,
+        let any_replica = spec.from_followers && !draining;
+        let sources = sources(
             &mut cluster,
-            &spec,
             &topic,
             &positions,
-            &mut session,
-            &mut wanted,
+            any_replica.then_some(&mut dice),
         )
         .await;
-        let mut at_end = false;
-        match answer {
-            Ok(fetched) => {
-                let mut lost = Vec::new();
-                at_end = take(
-                    &client,
-                    &topic,
-                    &mut positions,
-                    fetched,
-                    &mut lost,
-                    &mut read,
-                );
-                for partition in lost {
-                    let found = look_at_ends(&client, &mut cluster, &topic, partition).await;
-                    if let Some((earliest, _)) = found {
-                        positions.insert(partition, earliest);
-                    }
+        let mut at_end = sources.is_ok();
+        for (node, asked) in sources
+            .inspect_err(|error| client.judge(error))
+            .unwrap_or_default()
+        {
+            for partition in asked.keys() {
+                let at = partition_of(topic.id, *partition);
+                read.asked
+                    .insert(*partition, client.history.asking(at, BrokerId(node)));
+            }
+            let session = sessions.entry(node).or_default();
+            let mut failed = Vec::new();
+            match fetch(&client, &mut cluster, &spec, &topic, &asked, session, node).await {
+                Ok(fetched) => {
+                    at_end &= take(
+                        &client,
+                        &topic,
+                        &mut positions,
+                        fetched,
+                        &mut failed,
+                        &mut read,
+                    );
+                }
+                Err(error) => {
+                    client.judge(&error);
+                    (*session, at_end) = (Session::default(), false);
+                    failed.extend(
+                        asked
+                            .keys()
+                            .map(|partition| (*partition, ErrorCode::NETWORK_EXCEPTION)),
+                    );
                 }
             }
-            Err(error) => {
-                client.judge(&error);
-                (session, wanted) = (Session::default(), BTreeMap::new());
+            for (partition, error) in failed {
+                // The next request names the partition again, with its new epoch.
+                session.wanted.insert(partition, -1);
+
+                cluster
+                    .metadata_mut()
+                    .forget_leader(&Place::new(topic.name.as_str(), partition));
+                if error == ErrorCode::OFFSET_OUT_OF_RANGE
+                    && let Some((earliest, _)) =
+                        look_at_ends(&client, &mut cluster, &topic, partition).await
+                {
+                    positions.insert(partition, earliest);
+                }
                 client.pause(&mut dice, 100).await;
             }
         }
@@ -110,7 +130,33 @@ pub async fn run(client: Client, spec: scenario::Consumer, topic: String) {
     client.history.finish(&client.name);
 }
 
-/// Fetches the next records of all partitions.
+/// Divides the positions among the leaders, or with `dice` among any replicas.
+async fn sources(
+    cluster: &mut Cluster<SimEnv>,
+    topic: &TopicFacts,
+    positions: &BTreeMap<i32, i64>,
+    mut dice: Option<&mut ChaCha8Rng>,
+) -> client::Result<BTreeMap<i32, BTreeMap<i32, i64>>> {
+    let mut sources: BTreeMap<i32, BTreeMap<i32, i64>> = BTreeMap::new();
+    for (partition, position) in positions {
+        let (place, deadline) = (
+            Place::new(topic.name.as_str(), *partition),
+            cluster.deadline(),
+        );
+        let (mut node, _) = cluster.leader(&place, deadline).await?;
+        if let (Some(dice), Some(known)) = (&mut dice, cluster.metadata().topic(&topic.name)) {
+            let replicas = &known.partitions[partition].replicas;
+            node = replicas[dice.index(replicas.len())];
+        }
+        sources
+            .entry(node)
+            .or_default()
+            .insert(*partition, *position);
+    }
+    Ok(sources)
+}
+
+/// Fetches the next records of some partitions from a node.
 async fn fetch(
     client: &Client,
     cluster: &mut Cluster<SimEnv>,
@@ -118,23 +164,28 @@ async fn fetch(
     topic: &TopicFacts,
     positions: &BTreeMap<i32, i64>,
     session: &mut Session,
-    wanted: &mut BTreeMap<i32, i64>,
+    node: i32,
 ) -> client::Result<Fetched> {
     let deadline = cluster.deadline();
-    let place = Place::new(topic.name.as_str(), 0);
-    let (leader, _) = cluster.leader(&place, deadline).await?;
-    let connection = cluster.node(Lane::Main, leader, deadline).await?;
-    let incremental = spec.sessions && session.id != 0;
+    let connection = cluster.node(Lane::Main, node, deadline).await?;
+    let incremental =
+        spec.sessions && session.id != 0 && session.wanted.keys().eq(positions.keys());
     // In a session, the request contains only partitions that have changed.
     let said = |(partition, offset): &(&i32, &i64)| {
-        !incremental || wanted.get(*partition) != Some(*offset)
+        !incremental || session.wanted.get(*partition) != Some(*offset)
+    };
+    let epoch_of = |partition| {
+        let leader = cluster
+            .metadata()
+            .leader(&Place::new(topic.name.as_str(), partition));
+        leader.map_or(-1, |(_, epoch)| epoch)
     };
     let partitions: Vec<FetchPartition> = positions
         .iter()
         .filter(said)
         .map(|(partition, offset)| FetchPartition {
             partition: *partition,
-            current_leader_epoch: -1,
+            current_leader_epoch: epoch_of(*partition),
             fetch_offset: *offset,
             last_fetched_epoch: -1,
             log_start_offset: -1,
@@ -186,8 +237,8 @@ async fn fetch(
             } else {
                 1
             },
+            wanted: positions.clone(),
         };
-        wanted.clone_from(positions);
     }
     Ok(Fetched {
         answer,
@@ -202,7 +253,7 @@ fn take(
     topic: &TopicFacts,
     positions: &mut BTreeMap<i32, i64>,
     fetched: Fetched,
-    out_of_range: &mut Vec<i32>,
+    failed: &mut Vec<(i32, ErrorCode)>,
     read: &mut Read,
 ) -> bool {
     let mut moved = false;
@@ -256,14 +307,17 @@ fn take(
             // Records were deleted, or lost by a topic without syncs.
             ErrorCode::OFFSET_OUT_OF_RANGE => {
                 let at = partition_of(topic.id, index);
-                client.history.out_of_range(at, from);
-                out_of_range.push(index);
+                if read.asked[&index].is_up_to_date {
+                    client.history.out_of_range(at, from);
+                }
+                failed.push((index, ErrorCode::OFFSET_OUT_OF_RANGE));
                 moved = true;
             }
             error => {
                 client
                     .history
                     .met(&client.name, &format!("partition {index}: {error}"));
+                failed.push((index, error));
                 moved = true;
             }
         }
@@ -298,12 +352,14 @@ pub async fn look_at_ends(
     let at = partition_of(topic.id, partition);
     let mut inner = client.history.lock();
     let inner = &mut *inner;
-    if !topic.synced || inner.harmed(at).any {
+    if inner.ledger.has_lost(&at) || inner.harmed(at).any {
         // The partition can lose its end, and this answer may be from before that.
         return Some((earliest.0, latest.0));
     }
+    // A new leader may not have learned yet that the old one has deleted records.
+    let start = if inner.is_shared(at) { 0 } else { earliest.0 };
     inner
         .reads
-        .ends(at, &client.name, earliest.0, latest.0, &mut inner.judge);
+        .ends(at, &client.name, start, latest.0, &mut inner.judge);
     Some((earliest.0, latest.0))
 }

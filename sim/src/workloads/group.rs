@@ -51,19 +51,18 @@ pub async fn run(client: Client, spec: scenario::Group, number: u32, topic: Stri
         client,
     };
     let mut drained = 0;
-    loop {
-        // Each member commits a few more times without faults.
-        if member.client.history.is_draining() {
-            drained += 1;
-        }
-        if drained > 2 {
-            break;
-        }
+    // Each member commits a few more times without faults.
+    while drained < 2 {
+        let is_draining = member.client.history.is_draining();
         if member.join().await.is_err() {
             member.client.pause(&mut dice, 200).await;
             continue;
         }
         member.client.history.exercised("group-joined");
+        if is_draining {
+            drained += 1;
+            member.client.history.recovered(&member.client.name);
+        }
         for partition in member.owned.clone() {
             member.commit(partition).await;
         }
@@ -85,6 +84,7 @@ pub async fn run(client: Client, spec: scenario::Group, number: u32, topic: Stri
 impl Member {
     async fn join(&mut self) -> Result<(), Error> {
         let group = self.spec.id.clone();
+        let load = self.client.history.coordinator_load();
         let floor = self.client.history.lock().groups.begin_join(&group);
         let answer = match self.send_join().await {
             Err(Error::Server { code, .. }) if code == ErrorCode::MEMBER_ID_REQUIRED => {
@@ -93,7 +93,7 @@ impl Member {
             other => other,
         };
         let answer = answer.inspect_err(|error| self.refused(error))?;
-        {
+        if self.client.history.coordinator_was_current(load) {
             let mut inner = self.client.history.lock();
             let inner = &mut *inner;
             if inner.harmed_groups().hides == Hidden::Nothing {
@@ -454,6 +454,7 @@ pub async fn look_at_commit(
     partition: i32,
 ) -> bool {
     let key = Str::from(group);
+    let load = client.history.coordinator_load();
     let call = {
         let mut inner = client.history.lock();
         inner.groups.begin_fetch(group, &topic.name, partition)
@@ -509,6 +510,10 @@ pub async fn look_at_commit(
         }
         return false;
     };
+    if !client.history.coordinator_was_current(load) {
+        client.history.exercised("offset-read-during-change");
+        return true;
+    }
     let expired = {
         let mut inner = client.history.lock();
         let inner = &mut *inner;

@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use world::seed::Draw;
 
 use super::Client;
+use crate::cluster::{PORT, host_of};
 use crate::oracles::wire::Wire;
 use crate::scenario;
 
@@ -50,13 +51,14 @@ const RESETS: u32 = 100;
 /// process ends meanwhile.
 pub async fn one_answer_each(client: &Client) {
     let mut dice = client.dice();
+    let host = host_of(client.some_broker(&mut dice));
     for _ in 0..RESETS {
         // The network decides whether it is made.
-        let _ = client.env.network().connect_and_reset("broker", 9092).await;
+        let _ = client.env.network().connect_and_reset(&host, PORT).await;
     }
     let mut hung_up = 0;
     for _ in 0..PIPELINES_MAX {
-        let Ok(connection) = client.env.network().connect("broker", 9092).await else {
+        let Ok(connection) = client.env.network().connect(&host, PORT).await else {
             client.sleep_ms(100).await;
             continue;
         };
@@ -93,7 +95,8 @@ pub async fn one_answer_each(client: &Client) {
 }
 
 async fn visit(client: &Client, dice: &mut ChaCha8Rng) {
-    let Ok(connection) = client.env.network().connect("broker", 9092).await else {
+    let host = host_of(client.some_broker(dice));
+    let Ok(connection) = client.env.network().connect(&host, PORT).await else {
         return;
     };
     let (mut reader, mut writer) = connection.split();

@@ -4,11 +4,15 @@ pub mod admin;
 pub mod audit;
 pub mod consume;
 pub mod group;
+pub mod health;
 pub mod hostile;
+pub mod operator;
 pub mod produce;
+pub mod start;
 pub mod table;
 pub mod team;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::{ClientOptions, Error};
@@ -17,11 +21,10 @@ use env::{Clock, Entropy, Env};
 use world::SimEnv;
 use world::seed::Draw;
 
+use crate::cluster::{PORT, host_of};
 use crate::history::{History, TopicFacts};
 use crate::oracles::wire;
-
-/// The address of the broker.
-pub const BROKER: &str = "broker:9092";
+use crate::scenario::Scenario;
 
 /// A client.
 #[derive(Clone)]
@@ -32,6 +35,8 @@ pub struct Client {
     pub name: String,
     /// The history of the run, with all checks.
     pub history: History,
+    /// The run.
+    pub scenario: Arc<Scenario>,
     /// How long an operation can take, in ms.
     pub patience_ms: u64,
 }
@@ -40,7 +45,12 @@ impl Client {
     /// The options of the client library.
     #[must_use]
     pub fn options(&self) -> ClientOptions {
-        let mut options = ClientOptions::new(BROKER).expect("an address");
+        let brokers = self.scenario.cluster.brokers().into_iter();
+        let addresses: Vec<_> = brokers
+            .map(|id| format!("{}:{PORT}", host_of(id)))
+            .collect();
+        let mut options = ClientOptions::new(&addresses.join(",")).expect("addresses");
+        options.metadata_max_age = Duration::from_secs(10);
         options.client_id.clone_from(&self.name);
         options.timeout = Duration::from_millis(self.patience_ms);
         options.request_timeout = Duration::from_millis(self.patience_ms / 3 + 100);
@@ -48,6 +58,12 @@ impl Client {
         options.backoff = Duration::from_millis(20);
         options.backoff_max = Duration::from_millis(400);
         options
+    }
+
+    /// One of the brokers that are there after the last fault.
+    pub fn some_broker(&self, dice: &mut ChaCha8Rng) -> types::BrokerId {
+        let brokers = self.scenario.surviving_brokers();
+        brokers[dice.index(brokers.len())]
     }
 
     /// Its random numbers.
@@ -81,6 +97,7 @@ impl Client {
     /// responses.
     pub fn judge(&self, error: &Error) {
         self.history.met(&self.name, error);
+        tracing::debug!(client = self.name, %error);
         let mut inner = self.history.lock();
         let result = match error {
             Error::Protocol { detail, .. } => Err(&**detail),

@@ -321,12 +321,13 @@ async fn until_acknowledged(
                     && (error.is_retriable() || error == ErrorCode::KAFKA_STORAGE_ERROR) =>
             {
                 recent[which].refused = true;
+                client.history.met(&client.name, &error);
             }
             Ok((error, _)) => {
-                // Synced records are not lost, so their sequence numbers must be known.
+                // Committed records are not lost, so their sequence numbers must be known.
                 let at = partition_of(topic.id, place.partition);
-                let forgets =
-                    !topic.synced || topic.retention || client.history.lock().harmed(at).any;
+                let has_lost = client.history.lock().ledger.has_lost(&at);
+                let forgets = has_lost || topic.retention || client.history.lock().harmed(at).any;
                 let sent = &recent[which];
                 // The same is true for all batches in the log. After a restart these can be others.
                 let is_gone = |offset| client.history.may_be_deleted(at, offset);
@@ -389,8 +390,22 @@ async fn send_broken(
     }
 }
 
-/// Sends a batch once.
-async fn send_batch(
+/// Sends a batch once, with `acks=all`. After an error, the next call looks for the leader again.
+pub async fn send_batch(
+    client: &Client,
+    cluster: &mut Cluster<world::SimEnv>,
+    topic: &TopicFacts,
+    place: &Place,
+    bytes: &Bytes,
+) -> client::Result<(ErrorCode, i64)> {
+    let result = send_to_leader(client, cluster, topic, place, bytes).await;
+    if !matches!(result, Ok((ErrorCode::NONE, _))) {
+        cluster.metadata_mut().forget_leader(place);
+    }
+    result
+}
+
+async fn send_to_leader(
     client: &Client,
     cluster: &mut Cluster<world::SimEnv>,
     topic: &TopicFacts,

@@ -93,7 +93,6 @@ impl Keeper {
         let mut admin = Admin::new(&self.client.env, self.client.options());
         let mut topic = NewTopic::new(self.spec.topic.as_str())
             .partitions(1)
-            .replication_factor(1)
             .config("cleanup.policy", "compact");
         for (key, value) in &self.spec.configs {
             topic = topic.config(key.as_str(), value.as_str());
@@ -263,6 +262,9 @@ impl Keeper {
                 )
             });
             seen.insert(key, number);
+        }
+        if history.lock().has_lost_compacted_records() {
+            return;
         }
         let before = std::mem::take(&mut self.outdated);
         for (key, row) in &self.rows {

@@ -27,10 +27,10 @@ struct Member {
     name: String,
     /// Partitions whose first position was checked.
     started: BTreeSet<TopicPartition>,
-    /// The generation that it joined, if the broker's process that created it is known.
+    /// The generation that it joined, if the coordinator's load that created it is known.
     joined: Option<Generation>,
-    /// The number of the generation and the broker's process at the last check.
-    looked: (i32, u32),
+    /// The number of the generation and the coordinator's load at the last check.
+    looked: (i32, Option<u32>),
 }
 
 /// Takes part until everything is read.
@@ -49,7 +49,7 @@ pub async fn run(client: Client, spec: scenario::Team, number: u32, topic: Strin
             topic: topic.clone(),
             started: BTreeSet::new(),
             joined: None,
-            looked: (-1, client.history.last_process()),
+            looked: (-1, client.history.coordinator_load()),
         };
         let mut consumer = member.consumer(instance);
         let done = member.live(&mut consumer, &mut dice, &mut quiet).await;
@@ -72,6 +72,7 @@ impl Member {
             reset: Reset::Earliest,
             poll_records_max: spec.poll_records_max,
             fetch_wait: ms(50),
+            rack: spec.rack.clone().unwrap_or_default(),
             ..ConsumerOptions::default()
         };
         let belonging = GroupOptions {
@@ -139,13 +140,13 @@ impl Member {
     /// Checks which partitions the member owns, and where it starts to read.
     fn look(&mut self, consumer: &mut GroupConsumer<SimEnv>) {
         let (history, group) = (&self.client.history, &self.spec.id);
-        let looked = (consumer.generation(), history.last_process());
+        let looked = (consumer.generation(), history.coordinator_load());
         let before = std::mem::replace(&mut self.looked, looked);
-        let (number, process) = looked;
+        let (number, load) = looked;
         if number != before.0 {
-            // The process has changed, so it is unknown which one answered.
-            let known = number >= 0 && process == before.1;
-            self.joined = known.then_some(Generation::Joined { number, process });
+            // If the coordinator has changed, it is unknown which one answered.
+            let known = load.filter(|_| number >= 0 && load == before.1);
+            self.joined = known.map(|load| Generation::Joined { number, load });
         }
         let shared = consumer.owned_generation();
         let shared = (shared >= 0).then_some(Generation::Shared(shared));

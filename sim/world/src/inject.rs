@@ -9,6 +9,7 @@ use crate::disk::DiskState;
 use crate::disk::image::{PAGE, SECTOR};
 use crate::faults::{AfterFailure, Harm, HarmLog};
 use crate::node::NodeId;
+use crate::seed::Draw;
 use crate::shared::{Core, NOBODY};
 use crate::trace::Event;
 use crate::world::World;
@@ -48,6 +49,37 @@ impl World {
             core.trace(node.0, Event::Struck { kind });
         }
         done
+    }
+
+    /// A node's disk is never damaged from now on.
+    pub fn protect_disk(&mut self, node: NodeId) {
+        self.core().disk_of(node.0).permit(false);
+    }
+
+    /// Holds back, for a while, what is sent on about half of the directions of a node's
+    /// connections. New connections work, so newer messages overtake the old ones.
+    pub fn hold_back(&mut self, node: NodeId, for_ns: u64) {
+        let core = &mut *self.core();
+        core.trace(
+            node.0,
+            Event::Fault {
+                kind: "hold-back",
+                a: for_ns,
+                b: 0,
+            },
+        );
+        for key in core.network.keys() {
+            let held = [core.network.rng.coin(), core.network.rng.coin()];
+            let link = core
+                .network
+                .link(key)
+                .filter(|link| link.ends.iter().any(|end| end.node == node.0));
+            for (pipe, is_held) in link.into_iter().flat_map(|link| &mut link.pipes).zip(held) {
+                if is_held {
+                    pipe.last_moment = pipe.last_moment.max(core.now + for_ns);
+                }
+            }
+        }
     }
 
     /// Makes the next sync of a node fail.

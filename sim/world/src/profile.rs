@@ -160,6 +160,19 @@ impl Profile {
     /// Random settings from `seed`. Each kind of fault is off in about half of all seeds.
     #[must_use]
     pub fn swarm(seed: u64, damage: Damage) -> Profile {
+        Profile::draw(seed, damage, sometimes)
+    }
+
+    /// Random rates from `seed`, with every kind of fault on. For callers that switch faults off
+    /// themselves.
+    #[must_use]
+    pub fn stormy(seed: u64, damage: Damage) -> Profile {
+        Profile::draw(seed, damage, |rng, low, high| {
+            rng.magnitude(low, high) as u32
+        })
+    }
+
+    fn draw(seed: u64, damage: Damage, rate: Rate) -> Profile {
         let mut rng = Mixer::new(seed).with("swarm").stream();
         let rng = &mut rng;
         let schedule = match rng.below(10) {
@@ -170,18 +183,21 @@ impl Profile {
         };
         Profile {
             schedule,
-            spurious_poll_ppm: sometimes(rng, 100, 50_000),
-            poll_cost_ns_max: u64::from(sometimes(rng, 100, 50_000)),
-            timer_slack_ns_max: u64::from(sometimes(rng, 1_000, 5_000_000)),
+            spurious_poll_ppm: rate(rng, 100, 50_000),
+            poll_cost_ns_max: u64::from(rate(rng, 100, 50_000)),
+            timer_slack_ns_max: u64::from(rate(rng, 1_000, 5_000_000)),
             buggify: rng.coin(),
-            clock_rate_ppm_max: sometimes(rng, 10, 50_000),
-            wall_offset_ms_max: u64::from(sometimes(rng, 1, 86_400_000)),
-            network: NetworkProfile::swarm(rng),
-            disk: DiskProfile::swarm(rng, damage),
+            clock_rate_ppm_max: rate(rng, 10, 50_000),
+            wall_offset_ms_max: u64::from(rate(rng, 1, 86_400_000)),
+            network: NetworkProfile::draw(rng, rate),
+            disk: DiskProfile::draw(rng, rate, damage),
             limits: Profile::calm().limits,
         }
     }
 }
+
+/// Draws the rate of a fault between two bounds.
+type Rate = fn(&mut ChaCha8Rng, u64, u64) -> u32;
 
 /// Zero half of the time, otherwise a random value with a random order of magnitude.
 fn sometimes(rng: &mut ChaCha8Rng, low: u64, high: u64) -> u32 {
@@ -230,7 +246,7 @@ impl NetworkProfile {
         }
     }
 
-    fn swarm(rng: &mut ChaCha8Rng) -> NetworkProfile {
+    fn draw(rng: &mut ChaCha8Rng, rate: Rate) -> NetworkProfile {
         let slowest = rng.magnitude(50_000, 50 * MS);
         let window = rng.magnitude(1, 1 << 20);
         NetworkProfile {
@@ -238,17 +254,17 @@ impl NetworkProfile {
             window: window / 16 + 1..window + 1,
             cut_ppm: rng.magnitude(1_000, 900_000) as u32,
             glue_ppm: rng.magnitude(1_000, 900_000) as u32,
-            short_write_ppm: sometimes(rng, 1_000, 500_000),
-            short_read_ppm: sometimes(rng, 1_000, 500_000),
-            reset_ppm: sometimes(rng, 1_000, 500_000),
-            stall_ppm: sometimes(rng, 1_000, 500_000),
+            short_write_ppm: rate(rng, 1_000, 500_000),
+            short_read_ppm: rate(rng, 1_000, 500_000),
+            reset_ppm: rate(rng, 1_000, 500_000),
+            stall_ppm: rate(rng, 1_000, 500_000),
             stall_ns_max: rng.magnitude(10 * MS, 60 * SECOND),
-            silent_ppm: sometimes(rng, 1_000, 200_000),
+            silent_ppm: rate(rng, 1_000, 200_000),
             fate_bytes_max: rng.magnitude(64, 1 << 24),
-            refuse_ppm: sometimes(rng, 1_000, 300_000),
-            blackhole_ppm: sometimes(rng, 1_000, 100_000),
-            backlog_full_ppm: sometimes(rng, 1_000, 100_000),
-            accept_error_ppm: sometimes(rng, 1_000, 100_000),
+            refuse_ppm: rate(rng, 1_000, 300_000),
+            blackhole_ppm: rate(rng, 1_000, 100_000),
+            backlog_full_ppm: rate(rng, 1_000, 100_000),
+            accept_error_ppm: rate(rng, 1_000, 100_000),
             backlog: rng.magnitude(1, 1024) as usize,
             connect_timeout_ns: rng.magnitude(SECOND, 130 * SECOND),
             retransmit_ns: 5 * SECOND..rng.magnitude(10 * SECOND, 900 * SECOND),
@@ -284,24 +300,24 @@ impl DiskProfile {
         }
     }
 
-    fn swarm(rng: &mut ChaCha8Rng, damage: Damage) -> DiskProfile {
+    fn draw(rng: &mut ChaCha8Rng, rate: Rate, damage: Damage) -> DiskProfile {
         DiskProfile {
             read_ns: rng.magnitude(1_000, MS),
             write_ns: rng.magnitude(1_000, MS),
             sync_ns: rng.magnitude(10_000, 20 * MS),
             meta_ns: rng.magnitude(1_000, MS),
             kib_ns: rng.magnitude(50, 20_000),
-            slow_ppm: sometimes(rng, 10, 10_000),
-            stall_ppm: sometimes(rng, 10, 10_000),
-            split_write_ppm: sometimes(rng, 1_000, 500_000),
-            read_error_ppm: sometimes(rng, 10, 5_000),
-            write_error_ppm: sometimes(rng, 10, 5_000),
-            sticky_error_ppm: sometimes(rng, 10_000, 500_000),
-            sync_error_ppm: sometimes(rng, 10, 5_000),
-            no_space_ppm: sometimes(rng, 10, 5_000),
-            misdirect_ppm: sometimes(rng, 10, 5_000),
-            stale_ppm: sometimes(rng, 10, 5_000),
-            tail_garbage_ppm: sometimes(rng, 1_000, 300_000),
+            slow_ppm: rate(rng, 10, 10_000),
+            stall_ppm: rate(rng, 10, 10_000),
+            split_write_ppm: rate(rng, 1_000, 500_000),
+            read_error_ppm: rate(rng, 10, 5_000),
+            write_error_ppm: rate(rng, 10, 5_000),
+            sticky_error_ppm: rate(rng, 10_000, 500_000),
+            sync_error_ppm: rate(rng, 10, 5_000),
+            no_space_ppm: rate(rng, 10, 5_000),
+            misdirect_ppm: rate(rng, 10, 5_000),
+            stale_ppm: rate(rng, 10, 5_000),
+            tail_garbage_ppm: rate(rng, 1_000, 300_000),
             garbage_in_new_sectors: rng.coin(),
             damage,
             ..DiskProfile::calm()

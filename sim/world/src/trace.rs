@@ -15,6 +15,7 @@ use crate::seed::Mixer;
 thread_local! {
     /// For the run on this thread.
     static MOMENT: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
+    static NODE: Cell<u32> = const { Cell::new(0) };
 }
 
 /// The simulated time in nanoseconds and the number of the next event, in the run on this thread.
@@ -24,8 +25,15 @@ pub fn moment() -> (u64, u64) {
     MOMENT.get()
 }
 
+/// The index of the node that was polled last, in the run on this thread.
+#[must_use]
+pub fn polled_node() -> usize {
+    NODE.get() as usize
+}
+
 /// Called before a task is polled.
-pub(crate) fn begin_moment(now: u64, ordinal: u64) {
+pub(crate) fn begin_moment(now: u64, ordinal: u64, node: u32) {
+    NODE.set(node);
     MOMENT.set((now, ordinal));
 }
 
@@ -147,7 +155,7 @@ impl Trace {
 
     #[cold]
     fn text(&mut self, now: u64, node: &str, event: Event) {
-        begin_moment(now, self.events + 1);
+        MOMENT.set((now, self.events + 1));
         let wanted = self
             .options
             .lines

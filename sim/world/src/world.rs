@@ -198,7 +198,6 @@ impl World {
     ///
     /// # Panics
     /// If there is a node with this name.
-    /// If there is a node of that name.
     pub fn add_node<F>(
         &mut self,
         name: &str,
@@ -474,7 +473,7 @@ impl World {
     }
 
     /// Ends all faults and prevents new ones. Stopped nodes stay stopped, damage remains, and
-    /// existing connections may still break.
+    /// connections that are half-open stay so.
     pub fn heal(&mut self) {
         let mut core = self.core();
         let core = &mut *core;
@@ -484,7 +483,7 @@ impl World {
         for disk in &mut core.disks {
             disk.faults.heal();
         }
-        core.network.profile.heal();
+        core.network.heal();
         core.buggify = false;
         core.trace(
             NOBODY,
@@ -739,7 +738,7 @@ impl World {
             let core = self.core();
             (core.now, core.trace.events())
         };
-        begin_moment(now, ordinal);
+        begin_moment(now, ordinal, node);
         let polled = if aborted {
             Ok(Poll::Ready(()))
         } else {

@@ -188,6 +188,15 @@ impl NetworkState {
         }
     }
 
+    /// No connection gets a new fault.
+    pub(crate) fn heal(&mut self) {
+        self.profile.heal();
+        let links = self.slots.iter_mut().filter_map(|slot| slot.link.as_mut());
+        for pipe in links.flat_map(|link| &mut link.pipes) {
+            pipe.fate = pipe::Fate::Fine;
+        }
+    }
+
     /// All connections.
     pub(crate) fn keys(&self) -> Vec<ConnectionKey> {
         let key = |(slot, entry): (usize, &Slot)| {

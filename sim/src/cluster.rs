@@ -1,0 +1,192 @@
+//! Turns a scenario into the settings of the nodes and of the simulated environment.
+
+use broker::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, Roles};
+use env::OpenMode;
+use types::BrokerId;
+use world::{Damage, Profile};
+
+use crate::faults::Fault;
+use crate::history::Redundancy;
+use crate::scenario::{Cluster, Operation, Role, Scenario, node_id};
+
+const MS: u64 = 1_000_000;
+/// The cluster id in the nodes' settings, if they have one.
+pub const CLUSTER: &str = "wcHBwcHBwcHBwcHBwcHBwQ";
+/// The port for clients and brokers.
+pub const PORT: u16 = 9092;
+const LISTENER: (&str, u16) = ("PLAINTEXT", PORT);
+
+/// The name of a node's machine.
+#[must_use]
+pub fn host_of(id: BrokerId) -> String {
+    format!("node-{}", id.0)
+}
+
+/// The name and the port of the listener that serves the quorum.
+pub(crate) fn quorum_listener(cluster: &Cluster) -> (&'static str, u16) {
+    if cluster.controller_listener {
+        ("CONTROLLER", 9093)
+    } else {
+        LISTENER
+    }
+}
+
+/// Whether the disk will be full until records are deleted.
+pub(crate) fn has_full_disk(scenario: &Scenario) -> bool {
+    scenario.plans(|fault| matches!(fault, Fault::DiskFullForGood { .. }))
+}
+
+pub(crate) fn redundancy(scenario: &Scenario) -> Redundancy {
+    let cluster = &scenario.cluster;
+    let removes_voters =
+        (scenario.operator.iter()).any(|it| it.operations.contains(&Operation::ChangeVoters));
+    // A voter with a new disk is removed before it is added again.
+    let replaces_a_voter =
+        scenario.world.damage || scenario.plans(|fault| matches!(fault, Fault::ReplaceDisk { .. }));
+    let voters = if removes_voters {
+        1
+    } else {
+        cluster.founders().len() - usize::from(replaces_a_voter)
+    };
+    Redundancy {
+        min_isr: cluster.min_isr(),
+        majority: voters / 2 + 1,
+        covers_damage: cluster.survives_a_disk(),
+    }
+}
+
+fn cluster_config(cluster: &Cluster, role: Role) -> ClusterConfig {
+    if cluster.nodes.len() == 1 {
+        return ClusterConfig::default();
+    }
+    let (name, port) = quorum_listener(cluster);
+    let founders = cluster
+        .founders()
+        .into_iter()
+        .map(|id| (id, (host_of(id), port)));
+    let mut config = ClusterConfig {
+        roles: match role {
+            Role::Combined | Role::Joiner => Roles::Combined,
+            Role::Controller => Roles::Controller,
+            Role::Broker => Roles::Broker,
+        },
+        controller_listener: cluster.controller_listener.then(|| name.to_owned()),
+        ..ClusterConfig::default()
+    };
+    if role == Role::Joiner {
+        config.bootstrap_servers = founders.map(|(_, address)| address).collect();
+        config.auto_join = true;
+    } else {
+        config.voters = founders.collect();
+    }
+    config
+}
+
+pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
+    let cluster = &scenario.cluster;
+    let (node_id, node) = (node_id(index), &cluster.nodes[index]);
+    let mut listeners = Vec::new();
+    listeners.extend((node.role != Role::Controller).then_some(LISTENER));
+    listeners.extend((node.role != Role::Broker).then(|| quorum_listener(cluster)));
+    listeners.dedup();
+    let listener = |(name, port): (&str, u16)| ListenerConfig {
+        name: name.to_owned(),
+        host: "0.0.0.0".to_owned(),
+        port,
+        advertised: Some((host_of(node_id), port)),
+    };
+    // A single node can detect the disk of another cluster only if its settings have the id.
+    let has_id = (cluster.nodes.len() > 1 && node.role != Role::Joiner)
+        || scenario.plans(|fault| matches!(fault, Fault::ForeignDisk { .. }));
+    BrokerConfig {
+        node_id,
+        cluster: cluster_config(cluster, node.role),
+        rack: node.rack.clone(),
+        listeners: listeners.into_iter().map(listener).collect(),
+        cluster_id: has_id.then(|| CLUSTER.parse().expect("the text of an id")),
+        log_dir: "/data".into(),
+        shards: cluster.shards,
+        open_mode: if cluster.direct {
+            OpenMode::Direct
+        } else {
+            OpenMode::Buffered
+        },
+        limits: Limits {
+            in_flight_max: cluster.in_flight_max,
+            fetch_sessions_max: cluster.fetch_sessions_max,
+            queued_request_bytes_max: cluster.queued_bytes_max,
+            request_bytes_max: cluster.queued_bytes_max,
+            disk_reserve_bytes: if has_full_disk(scenario) {
+                256 << 10
+            } else {
+                1 << 20
+            },
+            segment_bytes_max: cluster.segment_bytes_max,
+            read_ahead_piece_bytes: 4 << 10,
+            ..Limits::default()
+        },
+        static_configs: cluster.configs.clone(),
+    }
+}
+
+/// The settings of the simulated environment, with the faults that the scenario allows.
+pub(crate) fn profile(scenario: &Scenario) -> Profile {
+    let allowed = &scenario.world;
+    let damage = if allowed.damage {
+        Damage::Reported
+    } else {
+        Damage::None
+    };
+    let (calm, mut profile) = (Profile::calm(), Profile::stormy(scenario.schedule, damage));
+    if allowed.network {
+        // A run is short, so very small windows on slow connections would show nothing.
+        let network = &mut profile.network;
+        network.window.start = network.window.start.max(4_096);
+        network.window.end = network.window.end.max(8_192);
+        network.stall_ns_max = network.stall_ns_max.min(10_000 * MS);
+        network.connect_timeout_ns = network.connect_timeout_ns.min(10_000 * MS);
+        network.retransmit_ns = 2_000 * MS..10_000 * MS;
+    } else {
+        profile.network = calm.network;
+    }
+    if !allowed.disk_errors {
+        let disk = &mut profile.disk;
+        for chance in [
+            &mut disk.read_error_ppm,
+            &mut disk.write_error_ppm,
+            &mut disk.sync_error_ppm,
+            &mut disk.no_space_ppm,
+        ] {
+            *chance = 0;
+        }
+    }
+    if !allowed.disk_slow {
+        let disk = &mut profile.disk;
+        (disk.slow_ppm, disk.stall_ppm) = (0, 0);
+    }
+    if !allowed.clocks {
+        profile.clock_rate_ppm_max = 0;
+        profile.wall_offset_ms_max = 0;
+    }
+    if !allowed.scheduling {
+        profile.schedule = calm.schedule;
+        profile.spurious_poll_ppm = 0;
+        profile.poll_cost_ns_max = 0;
+        profile.timer_slack_ns_max = 0;
+    }
+    profile.buggify = allowed.buggify;
+    let (disk, damage_shows) = (&mut profile.disk, allowed.damage && !allowed.damage_hides);
+    // Sectors are rarely written again, so use a high rate.
+    disk.tail_garbage_ppm = if damage_shows { 300_000 } else { 0 };
+    if damage_shows {
+        (disk.misdirect_ppm, disk.stale_ppm) = (0, 0);
+    }
+    // An unreadable sector counts as damage, and these rates are for all disks.
+    if !damage_shows || scenario.cluster.nodes.len() > 1 {
+        (disk.read_error_ppm, disk.sticky_error_ppm) = (0, 0);
+    }
+    profile.disk.capacity_bytes = 8 << 30;
+    profile.disk.has_quota = scenario.schedule.is_multiple_of(4);
+    profile.limits.polls_max = 30_000_000;
+    profile
+}

@@ -1,0 +1,388 @@
+//! The state of all checks. Clients and nodes report events here, and each is checked at once.
+
+mod nodes;
+mod readers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use types::{BrokerId, PartitionIndex, TopicPartition, Uuid};
+
+use self::nodes::Node;
+pub use self::nodes::{METADATA, Redundancy};
+pub use self::readers::{Answer, Asked, Audit, Got, stamps_of};
+use crate::damage::{Damage, Hidden, Marks};
+use crate::oracles::admin::Topics;
+use crate::oracles::group::Groups;
+use crate::oracles::ledger::{Ledger, Promise};
+use crate::oracles::producer::ProducerIds;
+use crate::oracles::reads::Reads;
+use crate::oracles::replicas::Register;
+use crate::oracles::teams::Teams;
+use crate::oracles::{Judge, Violation};
+use crate::payload::Stamp;
+
+/// A topic to which the load writes.
+#[derive(Clone, Debug)]
+pub struct TopicFacts {
+    /// The name.
+    pub name: String,
+    /// The topic id.
+    pub id: Uuid,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// Whether records are synced before they are acknowledged with `acks=all`.
+    pub synced: bool,
+    /// Whether records can be deleted by size or age.
+    pub retention: bool,
+}
+
+/// The state of all checks.
+#[derive(Debug, Default)]
+pub struct Inner {
+    /// The counts and the first violation.
+    pub judge: Judge,
+    /// All written records.
+    pub ledger: Ledger,
+    /// The replicas of each partition.
+    pub registers: BTreeMap<TopicPartition, Register>,
+    /// How many copies the cluster keeps.
+    pub redundancy: Redundancy,
+    /// What consumers have read.
+    pub reads: Reads,
+    /// Classic groups.
+    pub groups: Groups,
+    /// Groups of our own consumer.
+    pub teams: Teams,
+    /// Topics of admin clients.
+    pub admin: Topics,
+    /// The assigned producer ids.
+    pub producer_ids: ProducerIds,
+    topics: BTreeMap<Uuid, TopicFacts>,
+    by_name: BTreeMap<String, Uuid>,
+    deleted_before: BTreeMap<TopicPartition, i64>,
+    faulty: BTreeMap<TopicPartition, Vec<(i64, i64)>>,
+    nodes: BTreeMap<BrokerId, Node>,
+    /// Partitions that the operator has tried to move.
+    moved: BTreeSet<TopicPartition>,
+    /// Partitions for which an unclean election was requested.
+    unclean: BTreeSet<TopicPartition>,
+    /// The only node whose disk can be damaged, and its damage so far.
+    fragile: Option<BrokerId>,
+    damage: Damage,
+    /// Clients that have yet to see the cluster work again after the last fault.
+    recovering: BTreeSet<String>,
+    exercised: BTreeMap<&'static str, u64>,
+    /// Unfinished clients with their last errors.
+    unfinished: BTreeMap<String, String>,
+    /// What each client needs to finish.
+    needs: BTreeMap<String, Needs>,
+    draining: bool,
+}
+
+impl Inner {
+    /// The damage of a partition that clients may notice.
+    pub fn harmed(&mut self, at: TopicPartition) -> Marks {
+        let marks = self.damage_of(at);
+        self.noticeable(marks)
+    }
+
+    /// Other copies make up for all damage that a node can detect.
+    fn noticeable(&self, marks: Marks) -> Marks {
+        if self.redundancy.covers_damage && marks.hides == Hidden::Nothing {
+            Marks::default()
+        } else {
+            marks
+        }
+    }
+
+    /// The damage of the fragile node's replica. For a topic that is not part of the load, all
+    /// damage counts.
+    fn damage_of(&mut self, at: TopicPartition) -> Marks {
+        self.damage.refresh();
+        match self.topics.get(&at.topic_id) {
+            Some(topic) => self.damage.of(&topic.name, at.partition.0),
+            None if at == METADATA => self.damage.of_metadata(),
+            None => self.damage.of_all(),
+        }
+    }
+
+    /// The end of the records that clients have read or got acknowledged.
+    #[must_use]
+    pub fn known_end(&self, at: &TopicPartition) -> Option<i64> {
+        let read = self.reads.last_read(at);
+        let acked = self.ledger.last_acked(at);
+        read.max(acked).map(|last| last + 1)
+    }
+
+    /// The damage of the log directory itself so far.
+    pub fn harmed_whole(&mut self) -> Marks {
+        self.damage.refresh();
+        self.damage.of_whole()
+    }
+
+    /// The damage of the metadata log so far.
+    pub fn harmed_metadata(&mut self) -> Marks {
+        self.damage.refresh();
+        self.noticeable(self.damage.of_metadata())
+    }
+
+    /// The damage of the topic with committed offsets so far.
+    pub fn harmed_groups(&mut self) -> Marks {
+        self.damage.refresh();
+        if self.has_lost_compacted_records() {
+            return Marks {
+                any: true,
+                hides: Hidden::Anything,
+            };
+        }
+        self.noticeable(self.damage.of_groups())
+    }
+
+    /// Whether the client may never finish, because something that it needs is damaged.
+    fn is_excused(&mut self, client: &str) -> bool {
+        self.damage.refresh();
+        if !self.noticeable(self.damage.of_all()).any {
+            return false;
+        }
+        let needs = self.needs.get(client).cloned().unwrap_or_default();
+        match needs {
+            Needs::Everything => self.damage.of_all().any,
+            Needs::Metadata => self.damage.of_metadata().any,
+            Needs::Topic(topic) => {
+                self.damage.of_metadata().any || self.damage.of_topic(&topic).any
+            }
+            Needs::GroupsAnd(topic) => {
+                self.damage.of_metadata().any
+                    || self.damage.of_groups().any
+                    || self.damage.of_topic(&topic).any
+            }
+        }
+    }
+
+    /// Whether records of a partition can be missing although nobody deleted them.
+    fn may_have_gone(&mut self, at: TopicPartition) -> bool {
+        let harmed = self.harmed(at);
+        let retention = (self.topics.get(&at.topic_id)).is_none_or(|topic| topic.retention);
+        harmed.any || retention
+    }
+
+    /// Whether at least `count` topics of the load exist.
+    #[must_use]
+    pub fn topics_are_there(&self, count: usize) -> bool {
+        self.topics.len() >= count
+    }
+}
+
+/// What a client needs to finish.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Needs {
+    /// Everything.
+    #[default]
+    Everything,
+    /// The metadata log.
+    Metadata,
+    /// A topic of the load.
+    Topic(String),
+    /// A topic of the load, and the topic with committed offsets.
+    GroupsAnd(String),
+}
+
+/// A handle to the state of all checks. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct History {
+    inner: Arc<Mutex<Inner>>,
+}
+
+impl History {
+    /// Locks the state. Do not hold the lock across an await.
+    pub fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The first violation.
+    #[must_use]
+    pub fn violation(&self) -> Option<Violation> {
+        self.lock().judge.violation.clone()
+    }
+
+    /// Reports a violation.
+    pub fn violated(&self, invariant: &'static str, detail: String) {
+        self.lock().judge.check(invariant, false, || detail);
+    }
+
+    /// Checks an invariant. `detail` is called only if it is broken.
+    pub fn judge(&self, invariant: &'static str, holds: bool, detail: impl FnOnce() -> String) {
+        self.lock().judge.check(invariant, holds, detail);
+    }
+
+    /// Counts a fault or another event.
+    pub fn exercised(&self, what: &'static str) {
+        *self.lock().exercised.entry(what).or_default() += 1;
+    }
+
+    /// How often something occurred so far.
+    #[must_use]
+    pub fn count_of(&self, what: &str) -> u64 {
+        self.lock().exercised.get(what).copied().unwrap_or(0)
+    }
+
+    /// How often everything occurred.
+    #[must_use]
+    pub fn exercises(&self) -> BTreeMap<&'static str, u64> {
+        self.lock().exercised.clone()
+    }
+
+    /// The time of the broker's wall clock. It must be reported often, and before and after each
+    /// jump.
+    pub fn broker_wall(&self, wall_ms: i64) {
+        self.lock().groups.wall(wall_ms);
+    }
+
+    /// Committed offsets may expire after `retention_ms`.
+    pub fn offsets_expire_after(&self, retention_ms: i64) {
+        self.lock().groups.expire_after(retention_ms);
+    }
+
+    /// Whether clients should finish.
+    #[must_use]
+    pub fn is_draining(&self) -> bool {
+        self.lock().draining
+    }
+
+    /// Tells clients to finish.
+    pub fn drain(&self) {
+        self.lock().draining = true;
+    }
+
+    /// Adds a client.
+    pub fn register(&self, client: &str) {
+        self.lock()
+            .unfinished
+            .insert(client.to_owned(), String::new());
+    }
+
+    /// Sets what a client needs to finish. The default is everything.
+    pub fn needs(&self, client: &str, needs: Needs) {
+        self.lock().needs.insert(client.to_owned(), needs);
+    }
+
+    /// A client has finished.
+    pub fn finish(&self, client: &str) {
+        self.lock().unfinished.remove(client);
+    }
+
+    /// After the last fault, the client must soon report [`History::recovered`].
+    pub fn await_recovery(&self, client: &str) {
+        self.lock().recovering.insert(client.to_owned());
+    }
+
+    /// The cluster works for this client. It counts only after the last fault.
+    pub fn recovered(&self, client: &str) {
+        let mut inner = self.lock();
+        if inner.draining {
+            inner.recovering.remove(client);
+        }
+    }
+
+    /// The clients for which the cluster does not work again yet, with their last errors.
+    #[must_use]
+    pub fn recovering(&self) -> Vec<String> {
+        let late = self.late();
+        let inner = self.lock();
+        let late = late
+            .iter()
+            .filter(|client| inner.recovering.contains(*client));
+        late.map(|client| format!("{client} ({})", inner.unfinished[client]))
+            .collect()
+    }
+
+    /// Sets the last error of a client.
+    pub fn met(&self, client: &str, error: &dyn std::fmt::Display) {
+        if let Some(last) = self.lock().unfinished.get_mut(client) {
+            *last = error.to_string();
+        }
+    }
+
+    /// The unfinished clients.
+    #[must_use]
+    pub fn unfinished(&self) -> Vec<String> {
+        self.lock().unfinished.keys().cloned().collect()
+    }
+
+    /// The unfinished clients whose needs were never damaged.
+    #[must_use]
+    pub fn late(&self) -> Vec<String> {
+        let mut inner = self.lock();
+        let all: Vec<String> = inner.unfinished.keys().cloned().collect();
+        all.into_iter()
+            .filter(|client| !inner.is_excused(client))
+            .collect()
+    }
+
+    /// The unfinished clients with their last errors.
+    #[must_use]
+    pub fn unfinished_because(&self) -> Vec<String> {
+        let inner = self.lock();
+        let each = inner.unfinished.iter();
+        each.map(|(client, error)| format!("{client} ({error})"))
+            .collect()
+    }
+
+    /// A topic for the load was created.
+    pub fn topic_created(&self, facts: TopicFacts) {
+        let mut inner = self.lock();
+        inner.by_name.insert(facts.name.clone(), facts.id);
+        inner.topics.insert(facts.id, facts);
+    }
+
+    /// The topic with this name, if it exists.
+    #[must_use]
+    pub fn topic(&self, name: &str) -> Option<TopicFacts> {
+        let inner = self.lock();
+        inner.topics.get(inner.by_name.get(name)?).cloned()
+    }
+
+    /// The topics to read back at the end.
+    #[must_use]
+    pub fn topics(&self) -> Vec<TopicFacts> {
+        self.lock().topics.values().cloned().collect()
+    }
+
+    /// Records before `offset` can be deleted from now on.
+    pub fn deleting_records(&self, at: TopicPartition, offset: i64) {
+        let mut inner = self.lock();
+        let known = inner.deleted_before.entry(at).or_insert(0);
+        *known = (*known).max(offset);
+    }
+
+    /// Whether a record may be missing because a client requested its deletion.
+    #[must_use]
+    pub fn may_be_deleted(&self, at: TopicPartition, offset: i64) -> bool {
+        let inner = self.lock();
+        inner.deleted_before.get(&at).is_some_and(|to| offset < *to)
+    }
+
+    /// A record was acknowledged.
+    pub fn acked(&self, at: TopicPartition, offset: i64, stamp: Stamp, all: bool) {
+        let mut inner = self.lock();
+        let inner = &mut *inner;
+        let promise = if all {
+            Promise::Committed
+        } else {
+            Promise::Written
+        };
+        inner
+            .ledger
+            .acked(at, offset, stamp, promise, &mut inner.judge);
+    }
+}
+
+/// The partition with this topic id and index.
+#[must_use]
+pub fn partition_of(id: Uuid, partition: i32) -> TopicPartition {
+    TopicPartition {
+        topic_id: id,
+        partition: PartitionIndex(partition),
+    }
+}

@@ -1,0 +1,344 @@
+//! Checks the events that nodes report, and keeps the faults that each node has had.
+
+use env::Seen;
+use types::{BrokerId, NextOffset, PartitionIndex, TopicPartition, Uuid};
+use world::{HarmLog, SeenAt};
+
+use super::{History, Inner};
+use crate::damage::{Hidden, Marks};
+use crate::oracles::log::{Expected, LogOracle, partition_in, show};
+use crate::oracles::replicas::{Register, Terms};
+use crate::scenario::node_id;
+
+/// The metadata log.
+pub const METADATA: TopicPartition = TopicPartition {
+    topic_id: Uuid::METADATA_TOPIC,
+    partition: PartitionIndex(0),
+};
+
+/// How many copies the cluster keeps, at least.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Redundancy {
+    /// Of a committed record.
+    pub min_isr: usize,
+    /// Of committed metadata.
+    pub majority: usize,
+    /// Whether other nodes have everything that is on the fragile node.
+    pub covers_damage: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Node {
+    logs: LogOracle,
+    disk_may_fail: bool,
+    has_lost_power: bool,
+    was_wiped: bool,
+    /// A process has ended without a clean stop.
+    has_crashed: bool,
+}
+
+impl Inner {
+    /// Whether several nodes have or had the partition.
+    #[must_use]
+    pub fn is_shared(&self, at: TopicPartition) -> bool {
+        self.registers
+            .get(&at)
+            .is_some_and(|it| it.nodes().len() > 1)
+    }
+
+    /// Whether the disk of the fragile node was damaged.
+    pub fn has_damage(&mut self) -> bool {
+        self.damage.refresh();
+        self.damage.of_all().any
+    }
+
+    /// Whether an unclean election has lost records that may be offsets of groups or rows of a table.
+    #[must_use]
+    pub fn has_lost_compacted_records(&self) -> bool {
+        self.unclean
+            .iter()
+            .any(|at| self.may_hold_groups(*at) && self.ledger.has_lost(at))
+    }
+
+    /// How often a replica was opened, truncated, or had records deleted.
+    pub(super) fn changes(&self, at: TopicPartition) -> u64 {
+        self.nodes.values().map(|node| node.logs.changes(&at)).sum()
+    }
+
+    /// Events name topics by id, and only those of the load are known.
+    fn may_hold_groups(&self, at: TopicPartition) -> bool {
+        at != METADATA && !self.topics.contains_key(&at.topic_id)
+    }
+
+    fn check_log(&mut self, id: BrokerId, at: TopicPartition, event: &SeenAt, harmed: Marks) {
+        let topic = self.topics.get(&at.topic_id);
+        let expected = Expected {
+            synced: topic.is_none_or(|topic| topic.synced),
+            retention: topic.is_none_or(|topic| topic.retention),
+            deleted_before: self.deleted_before.get(&at).copied().unwrap_or(0),
+            harmed,
+            is_shared: self.is_shared(at),
+            has_gaps: self.is_shared(at) && self.may_hold_groups(at),
+        };
+        let node = self.nodes.entry(id).or_default();
+        match event.seen {
+            Seen::LogOpened {
+                log_end: NextOffset(0),
+                ..
+            } if self.moved.contains(&at) => node.logs.forget(&at),
+            Seen::WentOffline { .. } => {
+                self.judge
+                    .check("V1", harmed.any || node.disk_may_fail, || {
+                        format!(
+                            "{} went offline, and nothing was wrong with the disk",
+                            show(at)
+                        )
+                    })
+            }
+            Seen::Faulty { from, to, .. } => {
+                self.faulty.entry(at).or_default().push((from.0, to.0));
+                self.ledger.damaged(at, from.0..to.0);
+                self.judge.check("L6", harmed.any, || {
+                    format!(
+                        "{} has a broken range {from:?} to {to:?}, and nothing was damaged",
+                        show(at)
+                    )
+                });
+            }
+            _ => {}
+        }
+        (node.logs).seen(
+            event.incarnation,
+            &event.seen,
+            |_| expected,
+            &mut self.judge,
+        );
+    }
+
+    fn terms(&self, id: BrokerId, at: TopicPartition, harmed: Marks) -> Terms {
+        let Redundancy {
+            min_isr, majority, ..
+        } = self.redundancy;
+        let synced = self
+            .topics
+            .get(&at.topic_id)
+            .is_none_or(|topic| topic.synced);
+        let node = &self.nodes[&id];
+        let may_lose_unsynced = node.has_lost_power || node.disk_may_fail || harmed.any;
+        // KIP-966: without syncs, a partition survives `min.insync.replicas - 1` unclean stops.
+        let replicas = self
+            .registers
+            .get(&at)
+            .into_iter()
+            .flat_map(Register::nodes);
+        let unclean = replicas
+            .map(|id| &self.nodes[&id])
+            .filter(|it| it.has_crashed || it.disk_may_fail);
+        Terms {
+            synced,
+            compacted: self.may_hold_groups(at),
+            copies_min: if at == METADATA { majority } else { min_isr },
+            is_damaged: harmed.any,
+            may_lose_unsynced,
+            may_lose_committed: harmed.hides > Hidden::Nothing
+                || self.unclean.contains(&at)
+                || (!synced && may_lose_unsynced && unclean.count() >= min_isr),
+        }
+    }
+
+    fn check_replicas(&mut self, id: BrokerId, at: TopicPartition, event: &SeenAt, harmed: Marks) {
+        let terms = self.terms(id, at, harmed);
+        let register = self
+            .registers
+            .entry(at)
+            .or_insert_with(|| Register::new(at));
+        let leader = register.leader();
+        let found = register.seen((id, event.incarnation), &event.seen, terms, &mut self.judge);
+        let is_replaced = leader.is_some() && leader != register.leader();
+        let mut count = |what| *self.exercised.entry(what).or_default() += 1;
+        match (event.seen, at == METADATA) {
+            (_, true) if is_replaced => count("controller-changed"),
+            (_, false) if is_replaced => count("leader-changed"),
+            (Seen::Truncated { .. }, true) => count("metadata-truncated"),
+            (Seen::Truncated { .. }, false) if harmed.any => count("damaged-log-truncated"),
+            (Seen::Truncated { .. }, false) => count("log-truncated"),
+            _ => {}
+        }
+        for offsets in found.abandoned {
+            self.ledger.abandoned(at, offsets);
+        }
+        if let Some(offsets) = found.lost {
+            count("loss-beyond-the-promise");
+            self.reads.lost(&at, offsets.start);
+            self.ledger.lost(at, offsets);
+        }
+        if let Some(end) = found.led_from.map(NextOffset) {
+            self.ledger.opened(at, end, &mut self.judge);
+            self.reads.opened(at, end, &mut self.judge);
+        }
+    }
+
+    fn verdict(&self) -> Result<(), String> {
+        (self.judge.violation.as_ref()).map_or(Ok(()), |violation| Err(violation.to_string()))
+    }
+}
+
+impl History {
+    /// Names the only node whose disk can be damaged, and its log of damage.
+    pub fn follow_damage(&self, node: BrokerId, log: HarmLog) {
+        let mut inner = self.lock();
+        inner.fragile = Some(node);
+        inner.damage.follow(log);
+    }
+
+    /// From now on, the node's disk can fail.
+    pub fn disk_may_fail(&self, node: BrokerId) {
+        self.lock().nodes.entry(node).or_default().disk_may_fail = true;
+    }
+
+    /// The node's machine lost power.
+    pub fn power_lost(&self, node: BrokerId) {
+        self.lock().nodes.entry(node).or_default().has_lost_power = true;
+    }
+
+    /// The node's process has ended.
+    pub fn stopped(&self, node: BrokerId, is_clean: bool) {
+        let mut inner = self.lock();
+        inner.nodes.entry(node).or_default().has_crashed |= !is_clean;
+        for register in inner.registers.values_mut() {
+            register.stopped(node);
+        }
+    }
+
+    /// The node's process has ended with an error. Only its disk may be the reason.
+    pub fn gave_up(&self, node: BrokerId, error: &str) {
+        let mut inner = self.lock();
+        let is_explained = inner.nodes.entry(node).or_default().disk_may_fail
+            || (inner.fragile == Some(node) && inner.has_damage());
+        inner.judge.check("V1", is_explained, || {
+            format!(
+                "node {} ended, and nothing was wrong with its disk: {error}",
+                node.0
+            )
+        });
+    }
+
+    /// Permits an unclean election if the partition has had a double fault: the last replica that
+    /// could lead was destroyed after a fault had disqualified another. Returns whether it has.
+    #[must_use]
+    pub fn permit_unclean_election(&self, at: TopicPartition) -> bool {
+        let inner = &mut *self.lock();
+        let (Some(register), Some(fragile)) = (inner.registers.get(&at), inner.fragile) else {
+            return false;
+        };
+        let synced = inner.topics.get(&at.topic_id).is_none_or(|it| it.synced);
+        let mut others = register
+            .nodes()
+            .filter(|id| *id != fragile)
+            .map(|id| &inner.nodes[&id]);
+        let is_needed = inner.nodes.get(&fragile).is_some_and(|it| it.was_wiped)
+            && register.depends_on(fragile)
+            && others.any(|it| it.disk_may_fail || (it.has_crashed && !synced));
+        inner.unclean.extend(is_needed.then_some(at));
+        is_needed
+    }
+
+    /// Whether the operator has tried to move a partition.
+    #[must_use]
+    pub fn was_moved(&self, at: TopicPartition) -> bool {
+        self.lock().moved.contains(&at)
+    }
+
+    /// The node's disk was destroyed.
+    pub fn wiped(&self, node: BrokerId) {
+        let inner = &mut *self.lock();
+        inner.nodes.entry(node).or_default().was_wiped = true;
+        for (at, register) in &mut inner.registers {
+            inner.nodes.entry(node).or_default().logs.forget(at);
+            register.wiped(node);
+        }
+    }
+
+    /// The operator moves a partition, so nodes may delete their replicas.
+    pub fn moving(&self, at: TopicPartition) {
+        self.lock().moved.insert(at);
+    }
+
+    /// The newest leader of a partition.
+    #[must_use]
+    pub fn leader(&self, at: TopicPartition) -> Option<BrokerId> {
+        self.lock().registers.get(&at)?.leader()
+    }
+
+    /// The end of the committed records.
+    #[must_use]
+    pub fn committed_end(&self, at: TopicPartition) -> i64 {
+        self.lock()
+            .registers
+            .get(&at)
+            .map_or(0, Register::committed_end)
+    }
+
+    /// Whether all logs end at `end`, so that there are no records that consumers cannot see yet.
+    #[must_use]
+    pub fn ends_at(&self, at: TopicPartition, end: i64) -> bool {
+        let inner = self.lock();
+        let ends = inner.nodes.values().filter_map(|node| node.logs.end(&at));
+        ends.max() == Some(NextOffset(end))
+    }
+
+    /// A number that changes when a group coordinator may have been loaded. `None` while a replaced
+    /// coordinator may still answer: as in Kafka, its reads are stale.
+    #[must_use]
+    pub fn coordinator_load(&self) -> Option<u32> {
+        let inner = self.lock();
+        let mut all = inner.registers.iter();
+        let is_split = all.any(|(at, it)| it.has_stale_leader() && inner.may_hold_groups(*at));
+        (!is_split).then(|| inner.groups.last_load())
+    }
+
+    /// Whether no replaced coordinator can have answered since [`History::coordinator_load`]
+    /// returned `load`.
+    #[must_use]
+    pub fn coordinator_was_current(&self, load: Option<u32>) -> bool {
+        let is_alone = self.lock().nodes.len() == 1;
+        is_alone || (load.is_some() && load == self.coordinator_load())
+    }
+
+    /// Checks an event of a single node on a borrowed empty disk. It must not know partitions of
+    /// its own disk.
+    ///
+    /// # Errors
+    /// An invariant is broken.
+    pub fn seen_on_an_empty_disk(&self, event: &SeenAt) -> Result<(), String> {
+        let mut inner = self.lock();
+        let known =
+            partition_in(&event.seen).is_some_and(|at| inner.topics.contains_key(&at.topic_id));
+        inner.judge.check("L14", !known, || {
+            format!("on an empty disk the node reports {:?}", event.seen)
+        });
+        inner.verdict()
+    }
+
+    /// Checks an event of a node.
+    ///
+    /// # Errors
+    /// An invariant is broken.
+    pub fn seen(&self, event: &SeenAt) -> Result<(), String> {
+        let Some(at) = partition_in(&event.seen) else {
+            return Ok(());
+        };
+        let (inner, id) = (&mut *self.lock(), node_id(event.node.index()));
+        let harmed = if inner.fragile == Some(id) {
+            inner.damage_of(at)
+        } else {
+            Marks::default()
+        };
+        if matches!(event.seen, Seen::BecameLeader { .. }) && inner.may_hold_groups(at) {
+            inner.groups.load(inner.groups.last_load() + 1);
+        }
+        inner.check_log(id, at, event, harmed);
+        inner.check_replicas(id, at, event, harmed);
+        inner.verdict()
+    }
+}

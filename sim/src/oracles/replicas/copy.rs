@@ -1,0 +1,50 @@
+//! The batches that one node has of one partition.
+
+use std::collections::BTreeMap;
+
+/// A batch. Its leader epoch and its first offset identify it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Batch {
+    pub epoch: i32,
+    pub next: i64,
+}
+
+/// Batches by their first offsets.
+pub(super) type Batches = BTreeMap<i64, Batch>;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct LogCopy {
+    pub batches: Batches,
+    pub start: i64,
+    pub end: i64,
+    pub durable: i64,
+    /// The high watermark since the log was opened.
+    pub high_watermark: i64,
+    /// The epoch in which the node believes that it leads.
+    pub leads: Option<i32>,
+    /// A fault may have taken committed records from it, and it has not joined the ISR since.
+    pub is_suspect: bool,
+}
+
+impl LogCopy {
+    /// Batches are dropped only here, because a crash can undo a truncation that has begun.
+    pub fn opened(&mut self, start: i64, end: i64) {
+        self.batches.retain(|_, batch| batch.next <= end);
+        if start > self.end {
+            self.batches.clear();
+        }
+        (self.start, self.end, self.durable) = (start, end, end);
+        self.high_watermark = 0;
+    }
+
+    /// Whether it has the batch, or had it until retention or compaction removed it.
+    pub fn has(&self, base: i64, batch: Batch) -> bool {
+        if batch.next <= self.start {
+            return true;
+        }
+        match self.batches.range(..batch.next).next_back() {
+            Some((first, own)) if own.next > base => (*first, *own) == (base, batch),
+            _ => batch.next <= self.end,
+        }
+    }
+}

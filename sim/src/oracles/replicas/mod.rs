@@ -1,0 +1,495 @@
+//! Compares the replicas of each partition with one register of what was committed.
+//!
+//! A batch is committed when the high watermark of a leader passes it. The metadata log is
+//! checked in the same way.
+
+mod copy;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use env::{BrokerSet, Seen};
+use types::{BrokerId, TopicPartition, Uuid};
+
+use self::copy::{Batch, Batches, LogCopy};
+use super::Judge;
+use super::log::show;
+
+/// What is promised for a partition, and which faults the reporting node has had.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Terms {
+    /// Whether a record is committed only when it is durable.
+    pub synced: bool,
+    /// Whether compaction can change batches.
+    pub compacted: bool,
+    /// How many replicas must have a record before it is committed.
+    pub copies_min: usize,
+    /// The node's files of this partition were damaged.
+    pub is_damaged: bool,
+    /// The node may have lost records that it had not synced.
+    pub may_lose_unsynced: bool,
+    /// There were more faults than the promise covers: this node may lead without all committed
+    /// records.
+    pub may_lose_committed: bool,
+}
+
+/// What an event means for the answers that clients have got, or will get.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Consequences {
+    /// Offsets of uncommitted batches that the newest leader lacks. `acks=1` does not protect them.
+    pub abandoned: Vec<Range<i64>>,
+    /// Offsets of committed records that were lost within the terms.
+    pub lost: Option<Range<i64>>,
+    /// The log end of a new leader.
+    pub led_from: Option<i64>,
+}
+
+/// A batch as its leader appended it.
+#[derive(Clone, Copy, Debug)]
+struct Original {
+    next: i64,
+    crc: u32,
+    is_copied: bool,
+}
+
+/// The newest state of a partition that a replica has learned.
+#[derive(Clone, Copy, Debug)]
+struct Members {
+    partition_epoch: i32,
+    replicas: usize,
+    isr: BrokerSet,
+    elr: BrokerSet,
+}
+
+/// All replicas of one partition.
+#[derive(Clone, Debug)]
+pub struct Register {
+    at: TopicPartition,
+    copies: BTreeMap<BrokerId, LogCopy>,
+    /// The node and the process that led each epoch.
+    leaders: BTreeMap<i32, (BrokerId, u32)>,
+    /// By first offset and epoch.
+    originals: BTreeMap<(i64, i32), Original>,
+    committed: Batches,
+    members: Option<Members>,
+    /// The last epoch that began with a loss, and the end of all offsets that were lost.
+    loss: Option<(i32, i64)>,
+}
+
+impl Register {
+    /// A partition that has no replica yet.
+    #[must_use]
+    pub fn new(at: TopicPartition) -> Register {
+        Register {
+            at,
+            copies: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+            originals: BTreeMap::new(),
+            committed: Batches::new(),
+            members: None,
+            loss: None,
+        }
+    }
+
+    /// The end of the committed records.
+    #[must_use]
+    pub fn committed_end(&self) -> i64 {
+        self.committed
+            .last_key_value()
+            .map_or(0, |(_, batch)| batch.next)
+    }
+
+    /// The leader of the newest epoch.
+    #[must_use]
+    pub fn leader(&self) -> Option<BrokerId> {
+        self.leaders.last_key_value().map(|(_, (node, _))| *node)
+    }
+
+    /// The nodes that have or had a replica.
+    pub fn nodes(&self) -> impl ExactSizeIterator<Item = BrokerId> {
+        self.copies.keys().copied()
+    }
+
+    /// Whether no other replica can be elected cleanly.
+    #[must_use]
+    pub fn depends_on(&self, node: BrokerId) -> bool {
+        self.members
+            .is_some_and(|it| it.isr.iter().chain(it.elr.iter()).all(|id| id == node))
+    }
+
+    /// Whether the node knows of everything that is committed.
+    #[must_use]
+    pub fn is_up_to_date(&self, node: BrokerId) -> bool {
+        let copy = self.copies.get(&node);
+        copy.is_some_and(|copy| copy.high_watermark >= self.committed_end())
+    }
+
+    /// Whether a node believes that it leads, although another one has taken over.
+    #[must_use]
+    pub fn has_stale_leader(&self) -> bool {
+        let mut copies = self.copies.iter();
+        copies.any(|(node, copy)| copy.leads.is_some() && Some(*node) != self.leader())
+    }
+
+    /// The process of a node has ended.
+    pub fn stopped(&mut self, node: BrokerId) {
+        if let Some(copy) = self.copies.get_mut(&node) {
+            (copy.leads, copy.high_watermark) = (None, 0);
+        }
+    }
+
+    /// The disk of a node was destroyed.
+    pub fn wiped(&mut self, node: BrokerId) {
+        if let Some(copy) = self.copies.get_mut(&node) {
+            *copy = LogCopy {
+                is_suspect: true,
+                ..LogCopy::default()
+            };
+        }
+    }
+
+    /// Checks an event of a node's process.
+    pub fn seen(
+        &mut self,
+        (node, process): (BrokerId, u32),
+        seen: &Seen,
+        terms: Terms,
+        judge: &mut Judge,
+    ) -> Consequences {
+        // A leader of the quorum reports itself only when its first record is committed.
+        if let Seen::Appended { leader_epoch, .. } = *seen
+            && self.at.topic_id == Uuid::METADATA_TOPIC
+            && !self.leaders.contains_key(&leader_epoch.0)
+        {
+            self.leads((node, process), leader_epoch.0, terms, judge);
+        }
+        let copy = self.copies.entry(node).or_default();
+        match *seen {
+            Seen::LogOpened {
+                log_start, log_end, ..
+            } => {
+                let may_shrink = terms.is_damaged || (terms.may_lose_unsynced && !terms.synced);
+                copy.is_suspect |= may_shrink && log_end.0 < copy.end;
+                copy.opened(log_start.0, log_end.0);
+            }
+            Seen::Synced { upto, .. } => copy.durable = upto.0,
+            Seen::LogStart { log_start, .. } => copy.start = log_start.0,
+            Seen::Truncated { to, .. } => self.truncates(node, to.0, terms, judge),
+            Seen::HighWatermark { high_watermark, .. } => {
+                self.advances(node, high_watermark.0, terms, judge)
+            }
+            Seen::Assigned {
+                partition_epoch,
+                leader,
+                replicas,
+                isr,
+                elr,
+                ..
+            } => {
+                copy.leads = copy.leads.filter(|_| leader == node);
+                self.assigned(
+                    Members {
+                        partition_epoch,
+                        replicas,
+                        isr,
+                        elr,
+                    },
+                    terms,
+                    judge,
+                );
+            }
+            Seen::Appended {
+                leader_epoch,
+                base_offset,
+                next_offset,
+                crc,
+                ..
+            } => {
+                let (base, epoch, next) = (base_offset.0, leader_epoch.0, next_offset.0);
+                copy.batches.insert(base, Batch { epoch, next });
+                copy.end = next;
+                let is_copied = copy.leads != Some(epoch);
+                self.appends(
+                    node,
+                    (base, epoch),
+                    Original {
+                        next,
+                        crc,
+                        is_copied,
+                    },
+                    terms,
+                    judge,
+                );
+                let is_stale = !is_copied && epoch < self.epoch();
+                return Consequences {
+                    abandoned: is_stale.then_some(base..next).into_iter().collect(),
+                    ..Consequences::default()
+                };
+            }
+            Seen::Acked {
+                next_offset,
+                acks: -1,
+                ..
+            } if self.loss.is_none() => {
+                let end = self.committed_end();
+                judge.check("R10", next_offset.0 <= end, || {
+                    format!(
+                        "{} acknowledges up to {next_offset:?}, committed is {end}",
+                        self.on(node)
+                    )
+                });
+            }
+            Seen::BecameLeader { leader_epoch, .. } => {
+                return self.leads((node, process), leader_epoch.0, terms, judge);
+            }
+            _ => {}
+        }
+        Consequences::default()
+    }
+
+    fn leads(
+        &mut self,
+        (node, process): (BrokerId, u32),
+        epoch: i32,
+        terms: Terms,
+        judge: &mut Judge,
+    ) -> Consequences {
+        self.copies.entry(node).or_default().leads = Some(epoch);
+        let first = *self.leaders.entry(epoch).or_insert((node, process));
+        // The only replica keeps its epoch over a restart: nobody has seen what it may have lost.
+        let is_alone = terms.synced && self.copies.len() == 1 && self.members.is_some_and(|it| it.replicas == 1);
+        judge.check(
+            self.id("R4", "K1"),
+            first == (node, process) || is_alone,
+            || {
+                format!(
+                    "{} leads epoch {epoch} in process {process}, and so did process {} of node {}",
+                    self.on(node),
+                    first.1,
+                    first.0.0
+                )
+            },
+        );
+        if epoch == self.epoch() {
+            return self.takes_over(node, terms, judge);
+        }
+        Consequences::default()
+    }
+
+    fn appends(
+        &mut self,
+        node: BrokerId,
+        key: (i64, i32),
+        batch: Original,
+        terms: Terms,
+        judge: &mut Judge,
+    ) {
+        let known = self.originals.get(&key).copied();
+        let is_right = if batch.is_copied {
+            self.originals
+                .entry(key)
+                .and_modify(|known| known.is_copied = true);
+            known.is_some_and(|known| {
+                known.next == batch.next && (known.crc == batch.crc || terms.compacted)
+            })
+        } else {
+            self.originals.insert(key, batch);
+            // A full disk takes appends back. That is safe as long as no follower has them.
+            known.is_none_or(|known| !known.is_copied)
+        };
+        judge.check(self.id("R1", "K4"), is_right, || {
+            let (base, epoch) = key;
+            format!(
+                "{} appends {batch:?} at {base} in epoch {epoch}, whose leader wrote {known:?}",
+                self.on(node)
+            )
+        });
+    }
+
+    fn advances(&mut self, node: BrokerId, to: i64, terms: Terms, judge: &mut Judge) {
+        let end = self.committed_end();
+        let (loss_epoch, loss_end) = self.loss.unwrap_or_default();
+        let copy = self.copies.entry(node).or_default();
+        let from = std::mem::replace(&mut copy.high_watermark, to).max(loss_end);
+        let copy = &self.copies[&node];
+        let mut below = self
+            .committed
+            .range(from..)
+            .take_while(|(_, batch)| batch.next <= to);
+        let other = below.find(|(base, batch)| !copy.has(**base, **batch));
+        judge.check(self.id("R13", "K6"), other.is_none(), || {
+            format!(
+                "{} has high watermark {to}, but not the committed {other:?}",
+                self.on(node)
+            )
+        });
+        if to <= end {
+            return;
+        }
+        let Some(epoch) = copy.leads else {
+            // A replica learns of a loss only from the leader.
+            return judge.check(
+                self.id("R13", "K6"),
+                self.loss.is_some() || terms.is_damaged,
+                || {
+                    format!(
+                        "{} follows with high watermark {to}, committed is {end}",
+                        self.on(node)
+                    )
+                },
+            );
+        };
+        if epoch < loss_epoch {
+            return;
+        }
+        let fresh = copy
+            .batches
+            .range(end..to)
+            .filter(|(_, batch)| batch.next <= to);
+        self.committed.extend(fresh);
+        if self.committed_end() == end {
+            return;
+        }
+        let holders = self
+            .nodes()
+            .filter(|node| self.is_complete(*node, terms))
+            .count();
+        let needed = terms
+            .copies_min
+            .min(self.members.map_or(usize::MAX, |it| it.replicas));
+        judge.check(self.id("R7", "K10"), holders >= needed, || {
+            format!(
+                "{} commits up to {to} with {holders} of {needed} copies",
+                self.on(node)
+            )
+        });
+        for member in self.members.iter().flat_map(|members| members.isr.iter()) {
+            judge.check("R5", self.is_complete(member, terms), || {
+                format!(
+                    "{} commits up to {to} without node {} of {:?}",
+                    self.on(node),
+                    member.0,
+                    self.members
+                )
+            });
+        }
+    }
+
+    /// Whether the node has the last committed batch, unless a fault has taken it.
+    fn is_complete(&self, node: BrokerId, terms: Terms) -> bool {
+        let Some((base, batch)) = self.committed.last_key_value() else {
+            return true;
+        };
+        self.copies.get(&node).is_some_and(|copy| {
+            let is_safe = copy.durable >= batch.next || !terms.synced;
+            copy.is_suspect || (copy.has(*base, *batch) && is_safe)
+        })
+    }
+
+    fn assigned(&mut self, members: Members, terms: Terms, judge: &mut Judge) {
+        let before = self.members;
+        if before.is_some_and(|before| before.partition_epoch >= members.partition_epoch) {
+            return;
+        }
+        self.members = Some(members);
+        for node in members.isr.iter().chain(members.elr.iter()) {
+            judge.check(
+                "R3",
+                self.is_complete(node, terms) || self.loss.is_some(),
+                || {
+                    format!(
+                        "{} could be elected ({members:?}), but lacks records before {}",
+                        self.on(node),
+                        self.committed_end()
+                    )
+                },
+            );
+        }
+        let end = self.committed_end();
+        let was_out =
+            |node: &BrokerId| before.is_some_and(|before| before.isr.iter().all(|it| it != *node));
+        for node in members.isr.iter().filter(was_out) {
+            self.copies
+                .entry(node)
+                .and_modify(|copy| copy.is_suspect &= copy.high_watermark < end.max(1));
+        }
+    }
+
+    fn truncates(&self, node: BrokerId, to: i64, terms: Terms, judge: &mut Judge) {
+        let copy = &self.copies[&node];
+        let mut cut =
+            (copy.batches.iter().rev()).take_while(|(_, batch)| batch.next > to.max(copy.start));
+        let committed = cut.find(|(base, batch)| self.committed.get(base) == Some(batch));
+        let is_in_sync =
+            (self.members).is_some_and(|members| members.isr.iter().any(|it| it == node));
+        let repairs = terms.is_damaged && !is_in_sync;
+        judge.check(self.id("R14", "K8"), committed.is_none() || repairs, || {
+            format!(
+                "{} is cut to {to}, and loses the committed {committed:?}",
+                self.on(node)
+            )
+        });
+    }
+
+    fn takes_over(&mut self, node: BrokerId, terms: Terms, judge: &mut Judge) -> Consequences {
+        let copy = &self.copies[&node];
+        let mut consequences = Consequences {
+            led_from: Some(copy.end),
+            ..Consequences::default()
+        };
+        let missing = (self.committed.iter()).find(|(base, batch)| !copy.has(**base, **batch));
+        judge.check(
+            self.id("R2", "K5"),
+            missing.is_none() || terms.may_lose_committed,
+            || {
+                format!(
+                    "{} leads epoch {} with end {}, but without the committed {missing:?}",
+                    self.on(node),
+                    self.epoch(),
+                    copy.end
+                )
+            },
+        );
+        let missing = missing.map(|(base, _)| *base);
+        for (&(base, epoch), &Original { next, .. }) in
+            self.originals.range((self.committed_end(), 0)..)
+        {
+            // What a node has acknowledged itself survives the end of its process.
+            let is_own = self.leaders[&epoch].0 == node && !terms.may_lose_unsynced;
+            if !is_own && !copy.has(base, Batch { epoch, next }) {
+                consequences.abandoned.push(base..next);
+            }
+        }
+        if let Some(from) = missing {
+            let end = self
+                .originals
+                .values()
+                .map(|it| it.next)
+                .fold(from, i64::max);
+            self.committed.split_off(&from);
+            self.loss = Some((self.epoch(), end));
+            consequences.lost = Some(from..end);
+        }
+        consequences
+    }
+
+    fn epoch(&self) -> i32 {
+        self.leaders
+            .last_key_value()
+            .map_or(-1, |(epoch, _)| *epoch)
+    }
+
+    fn id(&self, of_topics: &'static str, of_metadata: &'static str) -> &'static str {
+        if self.at.topic_id == Uuid::METADATA_TOPIC {
+            of_metadata
+        } else {
+            of_topics
+        }
+    }
+
+    fn on(&self, node: BrokerId) -> String {
+        format!("{} on node {}", show(self.at), node.0)
+    }
+}

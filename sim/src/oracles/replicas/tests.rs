@@ -1,0 +1,154 @@
+use types::{LeaderEpoch, NextOffset, Offset, PartitionIndex};
+
+use super::*;
+
+const AT: TopicPartition = TopicPartition {
+    topic_id: Uuid([9; 16]),
+    partition: PartitionIndex(0),
+};
+
+struct Run {
+    register: Register,
+    judge: Judge,
+    terms: Terms,
+    last: Consequences,
+}
+
+impl Run {
+    /// Nodes 1 and 2 are in sync and have committed offset 0. Only node 1, the leader, has offset 1.
+    fn new() -> Run {
+        let mut run = Run {
+            register: Register::new(AT),
+            judge: Judge::default(),
+            terms: Terms {
+                synced: true,
+                copies_min: 2,
+                ..Terms::default()
+            },
+            last: Consequences::default(),
+        };
+        run.isr(0, &[1, 2]).leads(1, 0);
+        run.stores(1, 0, 0)
+            .stores(2, 0, 0)
+            .commits(1, 1)
+            .stores(1, 1, 0);
+        assert_eq!(run.verdict(), None);
+        run
+    }
+
+    fn tell(&mut self, node: i32, seen: Seen) -> &mut Run {
+        self.last = (self.register).seen((BrokerId(node), 1), &seen, self.terms, &mut self.judge);
+        self
+    }
+
+    fn isr(&mut self, partition_epoch: i32, isr: &[i32]) -> &mut Run {
+        let isr: Vec<_> = isr.iter().copied().map(BrokerId).collect();
+        self.tell(
+            1,
+            Seen::Assigned {
+                partition: AT,
+                partition_epoch,
+                leader: BrokerId(1),
+                replicas: 3,
+                isr: BrokerSet::of(&isr),
+                elr: BrokerSet::default(),
+            },
+        )
+    }
+
+    fn leads(&mut self, node: i32, epoch: i32) -> &mut Run {
+        self.tell(
+            node,
+            Seen::BecameLeader {
+                partition: AT,
+                leader_epoch: LeaderEpoch(epoch),
+                log_end: NextOffset(0),
+            },
+        )
+    }
+
+    fn appends(&mut self, node: i32, offset: i64, epoch: i32, crc: u32) -> &mut Run {
+        self.tell(
+            node,
+            Seen::Appended {
+                partition: AT,
+                leader_epoch: LeaderEpoch(epoch),
+                base_offset: Offset(offset),
+                next_offset: NextOffset(offset + 1),
+                crc,
+            },
+        )
+    }
+
+    fn stores(&mut self, node: i32, offset: i64, epoch: i32) -> &mut Run {
+        let (partition, upto) = (AT, NextOffset(offset + 1));
+        self.appends(node, offset, epoch, 0)
+            .tell(node, Seen::Synced { partition, upto })
+    }
+
+    fn commits(&mut self, node: i32, to: i64) -> &mut Run {
+        self.tell(
+            node,
+            Seen::HighWatermark {
+                partition: AT,
+                high_watermark: NextOffset(to),
+            },
+        )
+    }
+
+    fn cuts(&mut self, node: i32, to: i64) -> &mut Run {
+        let (partition, to) = (AT, NextOffset(to));
+        self.tell(node, Seen::Truncated { partition, to })
+    }
+
+    fn verdict(&self) -> Option<&'static str> {
+        self.judge.violation.as_ref().map(|it| it.invariant)
+    }
+}
+
+#[test]
+fn each_mistake_is_seen() {
+    assert_eq!(Run::new().appends(2, 1, 0, 7).verdict(), Some("R1"));
+    assert_eq!(Run::new().leads(3, 1).verdict(), Some("R2"));
+    assert_eq!(Run::new().isr(1, &[1, 2, 3]).verdict(), Some("R3"));
+    assert_eq!(Run::new().leads(2, 0).verdict(), Some("R4"));
+    assert_eq!(
+        Run::new().stores(3, 1, 0).commits(1, 2).verdict(),
+        Some("R5")
+    );
+    assert_eq!(
+        Run::new().appends(2, 1, 0, 0).commits(1, 2).verdict(),
+        Some("R7")
+    );
+    assert_eq!(
+        Run::new().stores(2, 1, 0).commits(2, 2).verdict(),
+        Some("R13")
+    );
+    assert_eq!(Run::new().cuts(2, 0).verdict(), Some("R14"));
+}
+
+#[test]
+fn a_new_leader_abandons_only_what_it_lacks() {
+    let mut run = Run::new();
+    assert_eq!(run.leads(2, 1).last.abandoned, vec![1..2; 1]);
+    assert!(run.register.has_stale_leader());
+    assert_eq!(run.appends(1, 2, 0, 0).last.abandoned, vec![2..3; 1]);
+    assert_eq!(run.cuts(1, 1).verdict(), None);
+    assert!(
+        Run::new()
+            .stores(2, 1, 0)
+            .leads(2, 1)
+            .last
+            .abandoned
+            .is_empty()
+    );
+}
+
+#[test]
+fn a_damaged_replica_leaves_the_isr_before_it_cuts() {
+    for (isr, verdict) in [(&[1][..], None), (&[1, 2], Some("R14"))] {
+        let mut run = Run::new();
+        run.terms.is_damaged = true;
+        assert_eq!(run.isr(1, isr).cuts(2, 0).verdict(), verdict);
+    }
+}

@@ -1,0 +1,225 @@
+//! Draws the topics and the clients.
+
+use std::collections::BTreeMap;
+
+use world::seed::{ChaCha8Rng, Draw};
+
+use super::cluster::SELECTOR;
+use super::text;
+use crate::faults::Fault;
+use crate::scenario::{
+    Admin, Consumer, Group, Hostile, Operation, Operator, Producer, Scenario, Sending, Table, Team,
+    Topic,
+};
+
+pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let topics: Vec<Topic> = (0..1 + rng.index(3))
+        .map(|index| topic(rng, index))
+        .collect();
+    let mut producers = Vec::new();
+    for _ in 0..1 + rng.index(4) {
+        producers.push(producer(rng, topics.len()));
+    }
+    let mut consumers: Vec<Consumer> = (0..rng.index(3))
+        .map(|_| consumer(rng, topics.len()))
+        .collect();
+    for consumer in &mut consumers {
+        // Fetch versions before 10 do not support zstd.
+        let index = consumer.topic;
+        let zstd = topics[index]
+            .configs
+            .get("compression.type")
+            .is_some_and(|c| c == "zstd");
+        if zstd || producers.iter().any(|p| p.topic == index && p.codec == 4) {
+            consumer.version_max = consumer.version_max.max(11);
+        }
+    }
+    scenario.groups = if rng.coin() {
+        (0..1 + rng.index(2))
+            .map(|index| group(rng, index, topics.len()))
+            .collect()
+    } else {
+        Vec::new()
+    };
+    scenario.admins = if rng.chance(400_000) {
+        vec![Admin {
+            operations: 5 + rng.below(30) as u32,
+            pause_ms_max: rng.magnitude(5, 400),
+            deletes_records: rng.coin(),
+        }]
+    } else {
+        Vec::new()
+    };
+    scenario.hostiles = if rng.chance(300_000) {
+        vec![Hostile {
+            operations: 5 + rng.below(30) as u32,
+            pause_ms_max: rng.magnitude(5, 300),
+        }]
+    } else {
+        Vec::new()
+    };
+    (scenario.topics, scenario.producers, scenario.consumers) = (topics, producers, consumers);
+    if rng.chance(300_000) {
+        scenario.teams.push(team(rng, scenario));
+    }
+    // The check of a table knows no excuse for a missing record.
+    let has_other_disk = scenario
+        .plans(|fault| matches!(fault, Fault::EmptyDisk { .. } | Fault::ForeignDisk { .. }));
+    if rng.chance(300_000) && !scenario.world.damage && !has_other_disk {
+        add_table(rng, scenario);
+    }
+    if scenario.cluster.nodes.len() > 1 {
+        fit_to_cluster(rng, scenario);
+    }
+}
+
+fn fit_to_cluster(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    for producer in &mut scenario.producers {
+        // Records must be under way when the last leader changes, too.
+        producer.records = producer.records.max(60);
+        producer.pause_ms_max = 2 * scenario.storm_ms / u64::from(producer.records);
+    }
+    let followers_serve = scenario.cluster.configs.contains_key(SELECTOR);
+    for consumer in &mut scenario.consumers {
+        consumer.from_followers = rng.coin() && followers_serve && consumer.version_max >= 11;
+    }
+    let mut operations = vec![
+        Operation::Reassign,
+        Operation::PingPong,
+        Operation::Drain,
+        Operation::ChangeSettings,
+    ];
+    // Fewer voters might not survive the loss of a disk.
+    let loses_a_disk = scenario.world.damage
+        || scenario.plans(|fault| matches!(fault, Fault::ReplaceDisk { .. } | Fault::LoseNode));
+    if !loses_a_disk && scenario.cluster.founders().len() > 1 {
+        operations.push(Operation::ChangeVoters);
+    }
+    operations.retain(|_| rng.chance(300_000));
+    scenario.operator = (!operations.is_empty()).then(|| Operator {
+        operations,
+        pause_ms_max: rng.magnitude(200, 2_000),
+    });
+}
+
+fn team(rng: &mut ChaCha8Rng, scenario: &Scenario) -> Team {
+    Team {
+        id: "team".to_owned(),
+        topic: rng.index(scenario.topics.len()),
+        members: 1 + rng.below(3) as u32,
+        fixed: rng.chance(300_000),
+        rack: scenario.cluster.nodes[rng.index(scenario.cluster.nodes.len())]
+            .rack
+            .clone(),
+        cooperative: rng.coin(),
+        session_ms: rng.magnitude(400, 3_000),
+        rebalance_ms: rng.magnitude(400, 3_000),
+        commit_ms: rng.magnitude(10, 1_000),
+        poll_records_max: rng.magnitude(1, 100) as usize,
+        leave_ppm: rng.magnitude(1, 30_000) as u32,
+        sleep_ppm: rng.magnitude(1, 10_000) as u32,
+    }
+}
+
+/// Adds a table in a compacted topic, and makes the brokers compact all the time.
+fn add_table(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let configs = &mut scenario.cluster.configs;
+    let mut set = |key: &str, value: u64| configs.insert(key.to_owned(), text(value));
+    set("log.cleaner.backoff.ms", rng.magnitude(100, 1_000));
+    set("log.cleaner.threads", 1 + rng.below(2));
+    set("log.cleaner.io.buffer.size", rng.magnitude(8_192, 524_288));
+    if rng.chance(300_000) {
+        // So little memory that a pass ends early.
+        set("log.cleaner.dedupe.buffer.size", rng.below(60_000));
+    }
+    scenario.cluster.segment_bytes_max = rng.magnitude(4_000, 60_000) as u32;
+    let ratio = ["0.0", "0.2", "0.5"][rng.index(3)];
+    let configs = [
+        ("min.cleanable.dirty.ratio", text(ratio)),
+        ("delete.retention.ms", text(rng.magnitude(1, 5_000) - 1)),
+        ("index.interval.bytes", text(rng.magnitude(1, 8_192) - 1)),
+    ];
+    scenario.tables.push(Table {
+        topic: "table".to_owned(),
+        configs: configs.map(|(key, value)| (key.to_owned(), value)).into(),
+        updates: rng.magnitude(100, 2_000),
+        keys: rng.magnitude(2, 60),
+        value_bytes_max: rng.magnitude(10, 1_000),
+        pause_ms_max: rng.magnitude(1, 200),
+    });
+}
+
+fn topic(rng: &mut ChaCha8Rng, index: usize) -> Topic {
+    let mut configs = BTreeMap::new();
+    let mut set = |key: &str, value: String| configs.insert(key.to_owned(), value);
+    set("index.interval.bytes", text(rng.magnitude(1, 8_192) - 1));
+    if rng.chance(200_000) {
+        set("segment.ms", text(rng.magnitude(50, 5_000)));
+    }
+    if rng.coin() {
+        set("preallocate", text("true"));
+    }
+    if rng.chance(150_000) {
+        set("retention.bytes", text(rng.magnitude(10_000, 100_000)));
+    }
+    if rng.chance(150_000) {
+        let codec = ["uncompressed", "gzip", "lz4", "zstd", "snappy"][rng.index(5)];
+        set("compression.type", text(codec));
+    }
+    if rng.chance(100_000) {
+        set("message.timestamp.type", text("LogAppendTime"));
+    }
+    Topic {
+        name: format!("load-{index}"),
+        partitions: 1 + rng.below(3) as i32,
+        synced: rng.chance(700_000),
+        configs,
+    }
+}
+
+fn producer(rng: &mut ChaCha8Rng, topics: usize) -> Producer {
+    let sending = match rng.below(10) {
+        0..4 => Sending::Idempotent,
+        4..7 => Sending::Insistent,
+        7 => Sending::All,
+        8 => Sending::Leader,
+        _ => Sending::None,
+    };
+    Producer {
+        topic: rng.index(topics),
+        sending,
+        codec: rng.below(5) as i8,
+        keyed: rng.coin(),
+        records: rng.magnitude(20, 200) as u32,
+        value_bytes_max: rng.magnitude(16, 3_000),
+        pause_ms_max: rng.magnitude(1, 100),
+        linger_ms: rng.below(20),
+        in_flight: 1 + rng.index(5),
+    }
+}
+
+fn consumer(rng: &mut ChaCha8Rng, topics: usize) -> Consumer {
+    Consumer {
+        topic: rng.index(topics),
+        fetch_bytes_max: rng.magnitude(100, 1 << 20) as i32,
+        wait_ms: rng.magnitude(1, 1_000) as i32 - 1,
+        version_max: [4, 6, 7, 11, 12, 13, 17][rng.index(7)],
+        again_ppm: rng.magnitude(1, 300_000) as u32,
+        sessions: rng.coin(),
+        committed: rng.coin(),
+        from_followers: false,
+    }
+}
+
+fn group(rng: &mut ChaCha8Rng, index: usize, topics: usize) -> Group {
+    Group {
+        id: format!("group-{index}"),
+        topic: rng.index(topics),
+        members: 1 + rng.below(3) as u32,
+        fixed: rng.chance(300_000),
+        session_ms: rng.magnitude(300, 3_000) as i32,
+        rebalance_ms: rng.magnitude(300, 3_000) as i32,
+        leave_ppm: rng.magnitude(1, 100_000) as u32,
+        sleep_ppm: rng.magnitude(1, 100_000) as u32,
+    }
+}

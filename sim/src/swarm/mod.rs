@@ -1,0 +1,190 @@
+//! Makes a scenario from a seed. Each kind of fault and of client is missing in many seeds, because
+//! one can hide the effects of another.
+
+mod clients;
+mod cluster;
+mod faults;
+
+use world::seed::{ChaCha8Rng, Draw, Mixer};
+
+use crate::faults::{Fault, Planned, Target};
+use crate::scenario::{Ending, Role, Scenario, WorldFaults};
+
+/// Makes the scenario of a seed.
+#[must_use]
+pub fn draw(seed: u64) -> Scenario {
+    draw_with(seed, None)
+}
+
+/// The same with this number of nodes. `None`: the seed chooses 1 to 5.
+#[must_use]
+pub fn draw_with(seed: u64, nodes: Option<usize>) -> Scenario {
+    // Each part has its own random numbers, so that a change of one leaves the others as they are.
+    let stream = |part: &str| Mixer::new(seed).with("scenario").with(part).stream();
+    let rng = &mut stream("run");
+    let nodes = nodes.unwrap_or([1, 1, 1, 2, 3, 3, 3, 3, 4, 5][rng.index(10)]);
+    let cluster = cluster::draw(&mut stream("cluster"), nodes);
+    let damage = rng.chance(200_000) && (nodes == 1 || cluster.survives_a_disk());
+    // No quorum is safe if a voter loses a write and cannot know it.
+    let can_hide = nodes == 1 || cluster.nodes[cluster.fragile].role == Role::Broker;
+    let mut scenario = Scenario {
+        seed,
+        schedule: seed,
+        warm_up_ms: if rng.chance(800_000) { 10_000 } else { 0 },
+        storm_ms: rng.between(if nodes == 1 { 1_500 } else { 3_000 }, 8_000),
+        // With damage, some clients may never finish.
+        drain_ms: if damage { 8_000 } else { 120_000 },
+        ending: [
+            Ending::Nothing,
+            Ending::CleanRestart,
+            Ending::Kill,
+            Ending::PowerLoss,
+        ][rng.index(4)],
+        last_jump_ms: 0,
+        cluster,
+        world: WorldFaults {
+            network: rng.coin(),
+            disk_errors: rng.chance(200_000),
+            disk_slow: rng.coin(),
+            clocks: rng.coin(),
+            scheduling: rng.coin(),
+            buggify: rng.coin(),
+            damage,
+            damage_hides: rng.coin() && damage && can_hide,
+        },
+        topics: Vec::new(),
+        producers: Vec::new(),
+        consumers: Vec::new(),
+        groups: Vec::new(),
+        teams: Vec::new(),
+        tables: Vec::new(),
+        admins: Vec::new(),
+        hostiles: Vec::new(),
+        operator: None,
+        faults: Vec::new(),
+    };
+    scenario.faults = faults::draw(&mut stream("faults"), &scenario);
+    clients::add(&mut stream("clients"), &mut scenario);
+    // The checks of these two follow one wall clock and one disk.
+    if nodes == 1 && !scenario.groups.is_empty() && rng.chance(400_000) {
+        expire_offsets(rng, &mut scenario);
+    }
+    if nodes == 1 && !damage && rng.chance(30_000) {
+        fill_the_disk(rng, &mut scenario);
+    }
+    scenario.faults.sort_by_key(|planned| planned.at_ms);
+    scenario
+}
+
+/// Offsets expire so soon that a clock jump is enough.
+fn expire_offsets(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    // Expired groups are deleted, and their generations start again.
+    scenario.teams.clear();
+    let minutes = rng.magnitude(1, 10);
+    let configs = &mut scenario.cluster.configs;
+    configs.insert("offsets.retention.minutes".to_owned(), text(minutes));
+    configs.insert(
+        "offsets.retention.check.interval.ms".to_owned(),
+        text(rng.magnitude(50, 2_000)),
+    );
+    for group in &mut scenario.groups {
+        // Only offsets of groups without members expire.
+        group.leave_ppm = group.leave_ppm.max(rng.magnitude(20_000, 300_000) as u32);
+    }
+    for _ in 0..1 + rng.below(4) {
+        let by_ms = (minutes * 60_000 * rng.between(30, 130) / 100) as i64;
+        scenario.faults.push(Planned {
+            on: Target::All,
+            at_ms: rng.below(scenario.storm_ms),
+            fault: Fault::WallJump { by_ms },
+        });
+    }
+
+    // The groups have no members then.
+    scenario.last_jump_ms = (minutes * 60_000 * rng.between(50, 120) / 100) as i64;
+}
+
+fn fill_the_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    // The disk stays full until something is deleted. So there must be enough small segments to
+    // delete, and no other fault may free space.
+    scenario.faults.retain(|planned| {
+        !matches!(
+            planned.fault,
+            Fault::DiskFull { .. } | Fault::EmptyDisk { .. } | Fault::ForeignDisk { .. }
+        )
+    });
+    scenario.cluster.segment_bytes_max = rng.magnitude(20_000, 60_000) as u32;
+    scenario.storm_ms = scenario.storm_ms.max(5_000);
+    for topic in &mut scenario.topics {
+        topic.configs.remove("preallocate");
+        if rng.coin() {
+            topic
+                .configs
+                .insert("retention.bytes".to_owned(), text(100_000));
+        }
+    }
+    for producer in &mut scenario.producers {
+        producer.records = producer.records.max(rng.between(300, 600) as u32);
+        producer.value_bytes_max = rng.magnitude(10_000, 40_000);
+        producer.pause_ms_max = rng.magnitude(1, 10);
+    }
+    let at_ms = rng.below(scenario.storm_ms / 2);
+    let bytes_left = rng.magnitude(1, 200_000) - 1;
+    scenario.faults.push(Planned {
+        on: Target::All,
+        at_ms,
+        fault: Fault::DiskFullForGood { bytes_left },
+    });
+}
+
+fn text(value: impl ToString) -> String {
+    value.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn scenarios_are_data() {
+        for scenario in (0..200).map(draw) {
+            assert_eq!(Scenario::from_toml(&scenario.to_toml()), Ok(scenario));
+        }
+    }
+
+    #[test]
+    fn every_fault_and_size_is_drawn() {
+        let all: Vec<Scenario> = (0..2_000).map(draw).collect();
+        let faults = all.iter().flat_map(|it| &it.faults);
+        let names: BTreeSet<_> = faults.map(|planned| planned.fault.name()).collect();
+        assert_eq!(names, Fault::NAMES.into());
+        let sizes: BTreeSet<_> = all.iter().map(|it| it.cluster.nodes.len()).collect();
+        assert_eq!(sizes, (1..=5).collect());
+    }
+
+    #[test]
+    fn damage_that_hides_comes_without_damage_that_shows() {
+        for scenario in (0..2_000).map(draw) {
+            let hides = scenario.plans(|it| matches!(it, Fault::Misdirect | Fault::StaleReads));
+            let shows = scenario.plans(|it| {
+                matches!(
+                    it,
+                    Fault::BitRot | Fault::LatentSector | Fault::DamagedEnd { .. }
+                )
+            });
+            assert!(!(hides && shows), "{}", scenario.seed);
+        }
+    }
+
+    #[test]
+    fn common_faults_are_off_in_about_half_of_all_seeds() {
+        for name in ["kill", "power-loss", "pause", "partition"] {
+            let with = (0..400)
+                .map(draw)
+                .filter(|it| it.plans(|fault| fault.name() == name))
+                .count();
+            assert!((150..250).contains(&with), "{name}: {with}");
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! After the last fault: waits until every partition has a full ISR and takes a new record.
+
+use client::{Admin, Cluster, Error, Repeat, TopicPartition as Place};
+use protocol::ListGroupsRequest;
+use records::{BatchBuilder, Codec};
+use types::{ErrorCode, TimestampMs};
+use world::SimEnv;
+
+use super::{Client, produce};
+use crate::history::{TopicFacts, partition_of};
+use crate::payload;
+
+const RETRY_MS: u64 = 200;
+
+/// Reports when the cluster works again.
+pub async fn run(client: Client) {
+    while !client.history.is_draining() {
+        client.sleep_ms(RETRY_MS).await;
+    }
+    for topic in &client.scenario.topics {
+        client.topic(&topic.name).await;
+    }
+    until_replicated(&client).await;
+    let mut cluster = Cluster::new(&client.env, client.options());
+    for topic in &client.scenario.topics {
+        let topic = client.topic(&topic.name).await;
+        for partition in 0..topic.partitions {
+            write(&client, &mut cluster, &topic, partition).await;
+        }
+    }
+
+    client.history.recovered(&client.name);
+    client.history.finish(&client.name);
+}
+
+async fn write(client: &Client, cluster: &mut Cluster<SimEnv>, topic: &TopicFacts, partition: i32) {
+    let (history, place) = (&client.history, Place::new(topic.name.as_str(), partition));
+    let writer = history.lock().ledger.new_writer(topic.id, false);
+    loop {
+        let stamp = history.lock().ledger.attempt(writer);
+        let mut batch = BatchBuilder::new(Codec::None);
+        // Clocks differ by days. The broker refuses the future, and retention deletes the past.
+        batch.append(TimestampMs(-1), None, Some(&payload::encode(stamp, 0)), &[]);
+        match produce::send_batch(client, cluster, topic, &place, &batch.build()).await {
+            Ok((ErrorCode::NONE, offset)) => {
+                return history.acked(partition_of(topic.id, partition), offset, stamp, true);
+            }
+            Ok((error, _)) => history.met(&client.name, &format!("{place}: {error}")),
+            Err(error) => history.met(&client.name, &format!("{place}: {error}")),
+        }
+        client.sleep_ms(RETRY_MS).await;
+    }
+}
+
+/// Waits until every partition has a leader, all its replicas that still exist are in sync, and
+/// every broker has loaded its groups.
+pub async fn until_replicated(client: &Client) {
+    let mut admin = Admin::new(&client.env, client.options());
+    while let Err(trouble) = check(client, &mut admin).await {
+        client.history.met(&client.name, &trouble);
+        client.sleep_ms(RETRY_MS).await;
+    }
+}
+
+async fn check(client: &Client, admin: &mut Admin<SimEnv>) -> Result<(), String> {
+    let brokers = client.scenario.surviving_brokers();
+    for topic in admin
+        .list_topics()
+        .await
+        .map_err(|error| error.to_string())?
+    {
+        for (index, partition) in &topic.partitions {
+            if partition.leader < 0
+                && client
+                    .history
+                    .permit_unclean_election(partition_of(topic.id, *index))
+            {
+                client.history.exercised("unclean-election");
+                let place = [Place::new(topic.name.clone(), *index)];
+                admin
+                    .elect_leaders(Some(&place), true)
+                    .await
+                    .map_err(|error| error.to_string())?;
+            }
+            let mut due = brokers
+                .iter()
+                .filter(|id| partition.replicas.contains(&id.0));
+            let is_placed = partition.replicas.len() == client.scenario.cluster.replicas()
+                || client.history.was_moved(partition_of(topic.id, *index));
+            if partition.leader < 0 || !is_placed || !due.all(|id| partition.isr.contains(&id.0)) {
+                return Err(format!(
+                    "{}-{index} ({}): {partition:?}",
+                    topic.name, topic.id
+                ));
+            }
+        }
+    }
+    for broker in &brokers {
+        let nodes = admin.cluster();
+        let (deadline, build) = (nodes.deadline(), |_| ListGroupsRequest::default());
+        let groups = nodes.call_node(broker.0, Repeat::Always, deadline, build, |it| {
+            Error::check(it.error_code, None)
+        });
+        groups
+            .await
+            .map_err(|error| format!("ListGroups of node {}: {error}", broker.0))?;
+    }
+    let moves = admin
+        .list_reassignments()
+        .await
+        .map_err(|error| error.to_string())?;
+    // A move waits for as many in-sync replicas as its target has.
+    let can_end = brokers == client.scenario.cluster.brokers();
+    match moves.first().filter(|_| can_end) {
+        Some(unfinished) => Err(format!("{unfinished:?}")),
+        None => Ok(()),
+    }
+}

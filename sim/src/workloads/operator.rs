@@ -1,0 +1,194 @@
+//! An operator who moves leaders, replicas and voters and changes settings, under load and faults.
+//!
+//! Nothing that it does weakens a promise, so no check makes an exception for it.
+
+use std::collections::BTreeMap;
+
+use client::admin::{ConfigChange, Resource};
+use client::{Admin, Error, Repeat, Result, TopicPartition as Place};
+use env::entropy::ChaCha8Rng;
+use protocol::add_raft_voter_request::Listener;
+use protocol::{AddRaftVoterRequest, RemoveRaftVoterRequest};
+use types::BrokerId;
+use world::SimEnv;
+use world::seed::Draw;
+
+use super::Client;
+use crate::cluster::{CLUSTER, host_of, quorum_listener};
+use crate::history::partition_of;
+use crate::scenario::{self, Operation};
+
+struct Operator {
+    client: Client,
+    admin: Admin<SimEnv>,
+    dice: ChaCha8Rng,
+}
+
+/// Operates until the faults end.
+pub async fn run(client: Client, spec: scenario::Operator) {
+    let mut operator = Operator {
+        admin: Admin::new(&client.env, client.options()),
+        dice: client.dice(),
+        client: client.clone(),
+    };
+    while !client.history.is_draining() && !spec.operations.is_empty() {
+        let (name, result) = match spec.operations[operator.dice.index(spec.operations.len())] {
+            Operation::Reassign => ("reassigned", operator.reassign().await),
+            Operation::PingPong => ("leadership-passed-around", operator.ping_pong().await),
+            Operation::Drain => ("drained", operator.drain().await),
+            Operation::ChangeVoters => ("voters-changed", operator.change_voters().await),
+            Operation::ChangeSettings => (
+                "replication-setting-changed",
+                operator.change_settings().await,
+            ),
+        };
+        match result {
+            Ok(()) => client.history.exercised(name),
+            Err(error) => client.judge(&error),
+        }
+        client.pause(&mut operator.dice, spec.pause_ms_max).await;
+    }
+    client.history.finish(&client.name);
+}
+
+impl Operator {
+    /// Chooses a partition to move. Returns it with its replicas.
+    async fn choose(&mut self) -> Result<(Place, Vec<i32>)> {
+        let topics = self.admin.list_topics().await?;
+        let all = topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let chosen = all.cycle().nth(self.dice.index(64));
+        let (topic, (index, partition)) =
+            chosen.ok_or(Error::server(types::ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
+        self.client.history.moving(partition_of(topic.id, *index));
+        Ok((
+            Place::new(topic.name.clone(), *index),
+            partition.replicas.clone(),
+        ))
+    }
+
+    async fn assign(&mut self, place: &Place, target: Option<Vec<i32>>) -> Result<()> {
+        tracing::info!(%place, ?target, "reassigning");
+        let targets = BTreeMap::from([(place.clone(), target)]);
+        self.admin
+            .reassign_partitions(&targets)
+            .await?
+            .into_values()
+            .collect()
+    }
+
+    async fn reassign(&mut self) -> Result<()> {
+        let (place, _) = self.choose().await?;
+        let mut brokers = self.client.scenario.surviving_brokers();
+        let least = self.client.scenario.cluster.min_isr().min(brokers.len());
+        let count = least + self.dice.index(brokers.len() - least + 1);
+        let target = (0..count)
+            .map(|_| brokers.swap_remove(self.dice.index(brokers.len())).0)
+            .collect();
+        self.assign(&place, Some(target)).await?;
+        if self.dice.chance(200_000) {
+            self.assign(&place, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn ping_pong(&mut self) -> Result<()> {
+        let (place, mut replicas) = self.choose().await?;
+        for _ in 0..1 + self.dice.below(4) {
+            replicas.rotate_left(1);
+            self.assign(&place, Some(replicas.clone())).await?;
+            self.admin
+                .elect_leaders(Some(std::slice::from_ref(&place)), false)
+                .await?;
+            self.client.pause(&mut self.dice, 30).await;
+        }
+        Ok(())
+    }
+
+    async fn drain(&mut self) -> Result<()> {
+        let broker = Resource::broker(self.client.some_broker(&mut self.dice).0);
+        let is_drained = self.dice.coin();
+        self.set(broker, "ottla.drained", is_drained.to_string())
+            .await
+    }
+
+    async fn change_settings(&mut self) -> Result<()> {
+        let scenario = self.client.scenario.clone();
+        let topic = Resource::topic(
+            scenario.topics[self.dice.index(scenario.topics.len())]
+                .name
+                .as_str(),
+        );
+        // With a node less, a higher minimum could stop a partition for good.
+        if self.dice.coin() && scenario.surviving_brokers() == scenario.cluster.brokers() {
+            let min_isr = scenario.cluster.min_isr() + self.dice.index(2);
+            return self
+                .set(topic, "min.insync.replicas", min_isr.to_string())
+                .await;
+        }
+        let side = ["leader", "follower"][self.dice.index(2)];
+        let broker = Resource::broker(self.client.some_broker(&mut self.dice).0);
+        let rate = self.dice.magnitude(50_000, 500_000).to_string();
+        self.set(broker, &format!("{side}.replication.throttled.rate"), rate)
+            .await?;
+        self.set(
+            topic,
+            &format!("{side}.replication.throttled.replicas"),
+            "*".to_owned(),
+        )
+        .await
+    }
+
+    async fn set(&mut self, resource: Resource, key: &str, value: String) -> Result<()> {
+        tracing::info!(?resource, key, value, "setting");
+        let changes = [(resource, vec![(key.to_owned(), ConfigChange::Set(value))])];
+        let answers = self.admin.alter_configs(&changes, false).await?;
+        answers.into_iter().try_for_each(|(_, answer)| answer)
+    }
+
+    /// Removes a founder from the voters, or adds it again. The first one stays, so that a node
+    /// that was away always knows somebody to ask.
+    async fn change_voters(&mut self) -> Result<()> {
+        let cluster = &self.client.scenario.cluster;
+        let founders = cluster.founders();
+        let quorum = self.admin.describe_quorum().await?;
+        let all = quorum.voters.iter().chain(&quorum.observers);
+        let all = all.filter(|it| founders[1..].contains(&BrokerId(it.replica_id)));
+        let chosen = all.cycle().nth(self.dice.index(12));
+        let chosen = chosen.ok_or(Error::server(types::ErrorCode::VOTER_NOT_FOUND))?;
+        let (voter_id, voter_directory_id) = (chosen.replica_id, chosen.replica_directory_id);
+        let is_voter = quorum.voters.contains(chosen);
+        tracing::info!(voter_id, is_voter, "changing the voters");
+        let (name, port) = quorum_listener(cluster);
+        let nodes = self.admin.cluster();
+        let deadline = nodes.deadline();
+        if is_voter {
+            let build = |_| RemoveRaftVoterRequest {
+                cluster_id: Some(CLUSTER.into()),
+                voter_id,
+                voter_directory_id,
+            };
+            let answer = nodes
+                .call_any(Repeat::WhenNotDone, deadline, build, |_| Ok(()))
+                .await?;
+            return Error::check(answer.error_code, answer.error_message.as_deref());
+        }
+        let build = |_| AddRaftVoterRequest {
+            cluster_id: Some(CLUSTER.into()),
+            timeout_ms: 1_000,
+            voter_id,
+            voter_directory_id,
+            listeners: vec![Listener {
+                name: name.into(),
+                host: host_of(BrokerId(voter_id)).into(),
+                port,
+            }],
+            ..AddRaftVoterRequest::default()
+        };
+        let answer = nodes
+            .call_any(Repeat::WhenNotDone, deadline, build, |_| Ok(()))
+            .await?;
+        Error::check(answer.error_code, answer.error_message.as_deref())
+    }
+}
