@@ -296,9 +296,11 @@ def main():
     starts, early, compacting, trouble = [], 0, 0, []
     for kill in range(arguments.kills):
         time.sleep(chance.uniform(0.02, 0.8))
-        if kill % 5:
-            table.wait_for_a_pass(broker.data)
-            time.sleep(chance.uniform(0, 0.2) ** 2)
+        table.wait_until(broker.data, writing=True)
+        if kill % 3:
+            time.sleep(chance.uniform(0, 0.02))
+        else:  # while the new segment replaces the old ones
+            table.wait_until(broker.data, writing=False)
         broker.kill()
         compacting += table.passes_under_way(broker.data) > 0
         while chance.random() < 0.25:  # and now and then on its way up

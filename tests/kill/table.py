@@ -83,8 +83,8 @@ def passes_under_way(data):
     return len(list(data.glob("*/*.compacted*")))
 
 
-def wait_for_a_pass(data, limit=10):
-    """Returns when the broker writes a compacted segment, or after `limit` seconds."""
+def wait_until(data, *, writing, limit=5):
+    """Waits until a pass writes a new segment of the table, or until it has finished that. At most `limit` seconds."""
     end = time.monotonic() + limit
-    while not passes_under_way(data) and time.monotonic() < end:
-        time.sleep(0.002)
+    while any(data.glob(f"{TOPIC}-0/*.compacted.tmp")) != writing and time.monotonic() < end:
+        time.sleep(0.001)
