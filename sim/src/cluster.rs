@@ -105,6 +105,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
         listeners: listeners.into_iter().map(listener).collect(),
         cluster_id: has_id.then(|| CLUSTER.parse().expect("the text of an id")),
         log_dir: "/data".into(),
+        more_log_dirs: Vec::new(),
         shards: cluster.shards,
         open_mode: if cluster.direct {
             OpenMode::Direct

@@ -157,8 +157,10 @@ pub struct BrokerConfig {
     pub cluster_id: Option<ClusterId>,
     /// How it finds the other nodes.
     pub cluster: ClusterConfig,
-    /// Where its data lie (`log.dirs`).
+    /// The first of `log.dirs`. It has the metadata log and the identity of the node.
     pub log_dir: PathBuf,
+    /// The rest of `log.dirs`.
+    pub more_log_dirs: Vec<PathBuf>,
     /// Tasks that own partitions. One for each core does well.
     pub shards: usize,
     /// How logs reach the disk.

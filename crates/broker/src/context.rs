@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use env::Env;
 use env::watch;
 use metadata::Image;
-use storage::ReadAhead;
+use storage::{Logs, ReadAhead};
 use tokio::sync::{Semaphore, mpsc};
 use types::TopicPartition;
 
@@ -14,6 +14,7 @@ use crate::config::BrokerConfig;
 use crate::fetch_session::Slots;
 use crate::first_batches::FirstBatches;
 use crate::forward::ControllerHandle;
+use crate::log_dirs::moves::Moves;
 use crate::memory::Memory;
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
@@ -32,6 +33,8 @@ pub(crate) struct Context<E: Env> {
     /// Whether the node was admitted, and serves clients.
     pub is_ready: watch::Receiver<bool>,
     pub shards: Vec<mpsc::Sender<ShardMessage<E::Disk>>>,
+    pub logs: Logs<E::Disk>,
+    pub moves: Moves,
     pub controller: ControllerHandle<E>,
     pub producer_ids: ProducerIds<E>,
     pub connection_slots: Arc<Semaphore>,

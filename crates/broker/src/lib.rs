@@ -47,6 +47,7 @@ mod first_batches;
 mod policy;
 mod producer_ids;
 
+mod log_dirs;
 mod log_driver;
 mod replication;
 mod shard;

@@ -28,7 +28,7 @@ pub(crate) struct Publisher<D: Disk> {
     pub applied: watch::Sender<Arc<Image>>,
     /// `None` on a node that is only a controller.
     pub incarnation_id: Option<Uuid>,
-    pub log_dir: PathBuf,
+    pub log_dirs: Vec<PathBuf>,
 }
 
 impl<D: Disk> Publisher<D> {
@@ -43,12 +43,12 @@ impl<D: Disk> Publisher<D> {
             self.image.send_replace(new.clone());
         } else if registered == self.incarnation_id || mutant!("OTT-b") {
             if is_first {
-                strays::sweep(disk, &self.log_dir, &new).await;
+                strays::sweep(disk, &self.log_dirs, &new).await;
             }
             self.tell_shards(&new, is_first).await;
             self.image.send_replace(new.clone());
         } else if is_first && mutant!("OTT-h") {
-            strays::sweep(disk, &self.log_dir, &new).await;
+            strays::sweep(disk, &self.log_dirs, &new).await;
         }
         self.applied.send_replace(new);
     }

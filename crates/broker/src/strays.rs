@@ -6,7 +6,7 @@
 //! name does not find these files. It does not delete the directory, because the metadata could be
 //! lost instead. An operator can delete or restore it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use env::Disk;
 use metadata::Image;
@@ -17,9 +17,11 @@ use types::Uuid;
 
 /// Renames directories without a topic, and logs it. If this fails, the error is logged and the
 /// directories stay.
-pub(crate) async fn sweep<D: Disk>(disk: &D, log_dir: &Path, image: &Image) {
-    if let Err(error) = try_sweep(disk, log_dir, image).await {
-        tracing::error!(%error, "directories that no topic owns could not be set aside");
+pub(crate) async fn sweep<D: Disk>(disk: &D, log_dirs: &[PathBuf], image: &Image) {
+    for log_dir in log_dirs {
+        if let Err(error) = try_sweep(disk, log_dir, image).await {
+            tracing::error!(%error, "directories that no topic owns could not be set aside");
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The identity and the settings of a log.
 
 use env::OpenMode;
-use types::{PartitionIndex, Uuid};
+use types::{PartitionIndex, TopicPartition, Uuid};
 
 /// The identity of a log. All checksums of claims and tags contain it, so the log does not accept
 /// bytes of another partition or of an older topic with the same name.
@@ -15,6 +15,14 @@ pub struct LogIdentity {
 }
 
 impl LogIdentity {
+    #[must_use]
+    pub fn topic_partition(&self) -> TopicPartition {
+        TopicPartition {
+            topic_id: self.topic_id,
+            partition: self.partition,
+        }
+    }
+
     /// `topic-partition`.
     #[must_use]
     pub fn dir_name(&self) -> String {

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use env::{Disk, EntryKind};
+use env::{Disk, EntryKind, File, OpenOptions, SyncKind};
 use types::{BrokerId, ClusterId, Uuid};
 
 use crate::error::StorageError;
@@ -90,6 +90,25 @@ impl LogDir {
         found
             .map(Some)
             .ok_or_else(|| StorageError::damaged(&meta, "names no cluster.id"))
+    }
+
+    /// Checks that a directory still exists and can be written. It writes nothing.
+    ///
+    /// # Errors
+    /// The directory is gone, read-only, or its disk fails.
+    pub async fn probe<D: Disk>(disk: &D, path: &Path) -> Result<(), StorageError> {
+        let meta = path.join(META);
+        let options = OpenOptions {
+            write: true,
+            ..OpenOptions::READ
+        };
+        let file = disk
+            .open(&meta, options)
+            .await
+            .map_err(StorageError::io(&meta))?;
+        file.sync(SyncKind::All)
+            .await
+            .map_err(StorageError::io(&meta))
     }
 
     fn parse(
@@ -237,7 +256,7 @@ async fn finish_deletions<D: Disk>(disk: &D, path: &Path) -> Result<(), StorageE
 }
 
 /// Deletes a directory and its files.
-async fn remove_all<D: Disk>(disk: &D, dir: &Path) -> Result<(), StorageError> {
+pub(crate) async fn remove_all<D: Disk>(disk: &D, dir: &Path) -> Result<(), StorageError> {
     for entry in disk.list(dir).await.map_err(StorageError::io(dir))? {
         if entry.kind == EntryKind::File {
             let path = dir.join(entry.name);

@@ -22,6 +22,7 @@
 //! | [`torn_tail`], `expectation`, `scan`, `source` | tell a torn tail from damage |
 //! | [`logs`], `leases`, `file_budget` | all logs of a node: open, create and delete them |
 //! | [`dir`], [`log_dir`], [`reserve`] | the node's log directory: its owner, its content, the reserve of disk space |
+//! | [`placement`], [`relocation`] | several log directories: which has a log, and moves between them |
 //! | [`tools`] | print, check and repair logs without a broker |
 //! | [`index`], `epochs`, [`producer_snapshot`], [`state`] | the other files of a log |
 //!
@@ -84,6 +85,8 @@ mod file_budget;
 mod leases;
 pub mod log_dir;
 pub mod logs;
+pub mod placement;
+pub mod relocation;
 pub mod reserve;
 
 pub mod tools;

@@ -1,4 +1,4 @@
-//! All logs in a node's log directory. While the node runs, nothing else creates, opens, renames or
+//! All logs of a node. While the node runs, nothing else creates, opens, renames or
 //! deletes them.
 //!
 //! A log is in the directory `topic-partition`. So if a topic is deleted and created again, the new
@@ -21,19 +21,20 @@ use crate::file_budget::FileBudget;
 use crate::leases::Leases;
 use crate::log::Log;
 use crate::log_dir::{is_anothers, set_aside, stray_name};
+use crate::placement::{DataDir, Placement};
 use crate::recovery::{Recovered, read_metadata};
 
 /// How many logs can be opened at the same time, because this needs memory.
 const OPENS_MAX: usize = 64;
 
-/// The logs in one directory. Clones share them.
+/// The logs of a node. Clones share them.
 #[derive(Clone)]
 pub struct Logs<D> {
-    disk: D,
-    path: PathBuf,
-    leases: Leases,
+    pub(crate) disk: D,
+    placement: Arc<Placement>,
+    pub(crate) leases: Leases,
     opens: Arc<Semaphore>,
-    budget: Arc<FileBudget>,
+    pub(crate) budget: Arc<FileBudget>,
     /// Held while a directory is checked and renamed.
     renames: Arc<Mutex<()>>,
 }
@@ -42,9 +43,19 @@ impl<D: Disk> Logs<D> {
     /// The logs in `path`. They use at most about `open_files_max` open files.
     #[must_use]
     pub fn new(disk: D, path: PathBuf, open_files_max: usize) -> Logs<D> {
+        Logs::in_dirs(
+            disk,
+            vec![DataDir::new(path, Some(Uuid::ZERO))],
+            open_files_max,
+        )
+    }
+
+    /// The same for several directories.
+    #[must_use]
+    pub fn in_dirs(disk: D, dirs: Vec<DataDir>, open_files_max: usize) -> Logs<D> {
         Logs {
             disk,
-            path,
+            placement: Arc::new(Placement::new(dirs)),
             leases: Leases::default(),
             opens: Arc::new(Semaphore::new(OPENS_MAX)),
             budget: FileBudget::new(open_files_max),
@@ -52,9 +63,15 @@ impl<D: Disk> Logs<D> {
         }
     }
 
+    /// The first directory, which has the metadata log.
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.path
+        &self.placement.dirs()[0].path
+    }
+
+    #[must_use]
+    pub fn placement(&self) -> &Placement {
+        &self.placement
     }
 
     /// How many unused files to close, so that the limit is kept.
@@ -74,7 +91,7 @@ impl<D: Disk> Logs<D> {
         config: LogConfig,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
-        let dir = self.lease(identity).await;
+        let dir = self.lease(identity).await?;
         let _permit = self.opens.acquire().await;
         let _turn = dir.turn().await;
         if dir.exists().await? {
@@ -99,11 +116,12 @@ impl<D: Disk> Logs<D> {
         config: LogConfig,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
-        let dir = self.lease(identity).await;
+        let dir = self.lease(identity).await?;
         let _turn = dir.turn().await;
         let renaming = self.renames.lock().await;
         if dir.exists().await? {
-            self.delete_stray(dir.identity()).await?;
+            let parent = self.placement.path_for(dir.identity().topic_partition())?;
+            self.delete_stray(parent, dir.identity()).await?;
             let to = set_aside(&self.disk, dir.path(), Some(dir.identity().topic_id)).await?;
             tracing::warn!(from = %dir.path().display(), to = %to.display(),
                 "the log cannot be opened and was renamed: delete it when the replica is in sync again");
@@ -141,16 +159,17 @@ impl<D: Disk> Logs<D> {
     }
 
     /// Waits until no other log uses the directory.
-    async fn lease(&self, identity: LogIdentity) -> Arc<Directory<D>> {
+    async fn lease(&self, identity: LogIdentity) -> Result<Arc<Directory<D>>, StorageError> {
         // With the planted bug, nobody waits.
         let place = match mutant!("STO-22/f") {
             true => format!("{} {}", identity.dir_name(), identity.topic_id),
             false => identity.dir_name(),
         };
         let lease = self.leases.take(place).await;
-        let path = self.path.join(identity.dir_name());
+        let parent = self.placement.path_for(identity.topic_partition())?;
+        let path = parent.join(identity.dir_name());
         let dir = Directory::new(self.disk.clone(), path, identity);
-        Arc::new(dir.owned(lease, self.budget.clone()))
+        Ok(Arc::new(dir.owned(lease, self.budget.clone())))
     }
 
     /// Opens a log, but does not create it.
@@ -163,10 +182,12 @@ impl<D: Disk> Logs<D> {
         config: LogConfig,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
-        let dir = self.path.join(identity.dir_name());
-        let one_of_few = self.opens.acquire().await;
+        let leased = self.lease(identity.clone()).await?;
+        let dir = leased.path().to_path_buf();
+        let turn = leased.turn().await;
         let topic_id = read_metadata(&self.disk, &dir).await;
-        drop(one_of_few);
+        drop(turn);
+        drop(leased);
         match topic_id {
             Ok(found) if found != Some(identity.topic_id) => Err(StorageError::Missing { dir }),
             Err(error) if error.is_starved() => Err(error),
@@ -207,6 +228,7 @@ impl<D: Disk> Logs<D> {
         // Running jobs of the log keep the directory until they end.
         let dir = log.into_directory();
         let (identity, path) = (dir.identity(), dir.path());
+        self.placement.remove(identity.topic_partition());
         remove_dir(&self.disk, path, &identity.dir_name(), identity.topic_id).await
     }
 
@@ -217,17 +239,28 @@ impl<D: Disk> Logs<D> {
     pub async fn delete_closed(&self, identity: &LogIdentity) -> Result<(), StorageError> {
         let (name, id) = (identity.dir_name(), identity.topic_id);
         let _renaming = self.renames.lock().await;
-        let path = self.path.join(&name);
-        if read_metadata(&self.disk, &path).await.ok().flatten() == Some(id) {
-            remove_dir(&self.disk, &path, &name, id).await?;
+        self.placement.remove(identity.topic_partition());
+        for dir in self.placement.dirs() {
+            if !dir.is_online() {
+                continue;
+            }
+            let path = dir.path.join(&name);
+            if read_metadata(&self.disk, &path).await.ok().flatten() == Some(id) {
+                remove_dir(&self.disk, &path, &name, id).await?;
+            }
+            // A new topic with the same name may have renamed it.
+            self.delete_stray(&dir.path, identity).await?;
         }
-        // A new topic with the same name may have renamed it.
-        self.delete_stray(identity).await
+        Ok(())
     }
 
-    async fn delete_stray(&self, identity: &LogIdentity) -> Result<(), StorageError> {
+    pub(crate) async fn delete_stray(
+        &self,
+        dir: &Path,
+        identity: &LogIdentity,
+    ) -> Result<(), StorageError> {
         let (name, id) = (identity.dir_name(), identity.topic_id);
-        let stray = self.path.join(stray_name(&name, Some(id)));
+        let stray = dir.join(stray_name(&name, Some(id)));
         if self.disk.list(&stray).await.is_ok() {
             remove_dir(&self.disk, &stray, &name, id).await?;
         }

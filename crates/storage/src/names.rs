@@ -34,6 +34,8 @@ pub const CLEAN: &str = "clean-shutdown";
 pub const TEMPORARY: &str = "tmp";
 /// The suffix of a directory that is being deleted.
 pub const DELETE_SUFFIX: &str = "-delete";
+/// The suffix of an unfinished copy. It ends with [`DELETE_SUFFIX`], so a start deletes it.
+pub const MOVE_SUFFIX: &str = "-move-delete";
 /// The suffix of a directory without a known partition.
 pub const STRAY_SUFFIX: &str = "-stray";
 

@@ -8,10 +8,13 @@ use protocol::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use protocol::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
+use storage::placement::DataDir;
 use tokio::sync::oneshot;
+use types::{ErrorCode, TopicPartition};
 
 use super::Call;
 use crate::answer::Reply;
+use crate::context::Context;
 use crate::shard::ShardMessage;
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeLogDirsRequest) -> Reply {
@@ -35,45 +38,76 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeLogDirsRe
     }
     let context = call.context.clone();
     call.to.later(async move {
-        let mut topics: BTreeMap<Str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-        for logs in join_all(waiting).await.into_iter().flatten() {
-            for log in logs {
-                let key = (log.topic, log.partition.0);
-                if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&key)) {
-                    continue;
-                }
-                topics
-                    .entry(key.0)
-                    .or_default()
-                    .push(DescribeLogDirsPartition {
-                        partition_index: key.1,
-                        partition_size: i64::try_from(log.size_bytes).unwrap_or(i64::MAX),
-                        offset_lag: 0,
-                        is_future_key: false,
-                    });
-            }
+        let sizes = join_all(waiting)
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect();
+        let dirs = context.logs.placement().dirs();
+        let mut results = Vec::with_capacity(dirs.len());
+        for (dir, topics) in dirs.iter().zip(contents(&context, &sizes, wanted.as_ref())) {
+            results.push(describe(context.env.disk(), dir, topics).await);
         }
-        for partitions in topics.values_mut() {
-            partitions.sort_by_key(|partition| partition.partition_index);
-        }
-        let disk = context.env.disk();
-        let free = disk.free_bytes(&context.config.log_dir).await;
-        let total = disk.total_bytes(&context.config.log_dir).await;
-        let or_unknown = |bytes: std::io::Result<u64>| {
-            bytes.ok().and_then(|b| i64::try_from(b).ok()).unwrap_or(-1)
-        };
         DescribeLogDirsResponse {
-            results: vec![DescribeLogDirsResult {
-                log_dir: Str::from(context.config.log_dir.to_string_lossy().into_owned()),
-                topics: topics
-                    .into_iter()
-                    .map(|(name, partitions)| DescribeLogDirsTopic { name, partitions })
-                    .collect(),
-                total_bytes: or_unknown(total),
-                usable_bytes: or_unknown(free),
-                ..Default::default()
-            }],
+            results,
             ..Default::default()
         }
     })
+}
+
+type Topics = BTreeMap<Str, Vec<DescribeLogDirsPartition>>;
+
+/// The replicas in each directory. One that is moving is also listed in its target, as a future one.
+fn contents<E: Env>(
+    context: &Context<E>,
+    sizes: &BTreeMap<TopicPartition, u64>,
+    wanted: Option<&BTreeSet<(Str, i32)>>,
+) -> Vec<Topics> {
+    let (image, placement) = (context.image(), context.logs.placement());
+    let targets = context.moves.targets().clone();
+    let mut contents = vec![Topics::new(); placement.dirs().len()];
+    for (id, dir) in placement.logs() {
+        let Some(topic) = image.topic_by_id(id.topic_id) else {
+            continue;
+        };
+        let (size, target) = (sizes.get(&id), targets.get(&id));
+        let is_wanted =
+            wanted.is_none_or(|wanted| wanted.contains(&(topic.name.clone(), id.partition.0)));
+        if !is_wanted || size.is_none() && target.is_none() {
+            continue;
+        }
+        let mut add = |dir: usize, size: u64, is_future_key| {
+            let partitions = contents[dir].entry(topic.name.clone()).or_default();
+            partitions.push(DescribeLogDirsPartition {
+                partition_index: id.partition.0,
+                partition_size: i64::try_from(size).unwrap_or(i64::MAX),
+                offset_lag: if is_future_key { -1 } else { 0 },
+                is_future_key,
+            });
+        };
+        add(dir, size.copied().unwrap_or(0), false);
+        if let Some(target) = target.filter(|target| **target != dir) {
+            add(*target, 0, true);
+        }
+    }
+    contents
+}
+
+async fn describe(disk: &impl Disk, dir: &DataDir, topics: Topics) -> DescribeLogDirsResult {
+    let mut result = DescribeLogDirsResult {
+        log_dir: Str::from(dir.path.to_string_lossy().into_owned()),
+        ..Default::default()
+    };
+    if !dir.is_online() {
+        result.error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
+        return result;
+    }
+    let or_unknown =
+        |bytes: std::io::Result<u64>| bytes.ok().and_then(|b| i64::try_from(b).ok()).unwrap_or(-1);
+    result.total_bytes = or_unknown(disk.total_bytes(&dir.path).await);
+    result.usable_bytes = or_unknown(disk.free_bytes(&dir.path).await);
+    let topic = |(name, partitions)| DescribeLogDirsTopic { name, partitions };
+    result.topics = topics.into_iter().map(topic).collect();
+    result
 }

@@ -10,6 +10,7 @@ pub(crate) mod cluster_admin;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
 
+pub(crate) mod alter_replica_log_dirs;
 pub(crate) mod describe_cluster;
 pub(crate) mod describe_configs;
 pub(crate) mod describe_groups;

@@ -48,7 +48,7 @@ impl<E: Env> Lifecycle<E> {
             let _ = self.context.applied.clone().wait_for(knows).await;
             match self.context.applied.borrow().broker(me) {
                 None => return Err(QuorumError::Removed(me)),
-                Some(other) if other.log_dirs != self.log_dirs => break,
+                Some(other) if other.log_dirs.first() != self.log_dirs.first() => break,
                 Some(_) => {}
             }
         }
@@ -144,10 +144,13 @@ impl<E: Env> Lifecycle<E> {
         let mut images = self.context.image.clone();
         loop {
             let image = images.borrow_and_update().clone();
+            let dirs = self.context.logs.placement().dirs().iter();
+            let offline = dirs.filter(|dir| !dir.is_online()).filter_map(|dir| dir.id);
             let request = BrokerHeartbeatRequest {
                 broker_id: config.node_id.0,
                 broker_epoch,
                 current_metadata_offset: image.position().0.0 - 1,
+                offline_log_dirs: offline.collect(),
                 // A single broker serves each partition as soon as its log is open.
                 want_fence: !*self.are_logs_open.borrow()
                     && image.has_several_brokers()

@@ -9,8 +9,8 @@ use std::sync::atomic::AtomicU64;
 
 use env::{Clock, Either, Entropy, Env, Listener, Network, Spawner, race, watch};
 use metadata::Image;
+use storage::ReadAhead;
 use storage::dir::LogDir;
-use storage::{Logs, ReadAhead};
 use tokio::sync::Semaphore;
 use types::{Mono, Uuid};
 
@@ -24,6 +24,8 @@ use crate::disk_watch::DiskWatch;
 use crate::fetch_session::Slots;
 use crate::forward::ControllerHandle;
 use crate::listener::{self, PerAddress};
+use crate::log_dirs::moves::{self, Moves};
+use crate::log_dirs::{self, assignments};
 use crate::membership::broker::Lifecycle;
 use crate::membership::voter::Candidate;
 use crate::membership::{evidence, join};
@@ -89,16 +91,12 @@ impl<E: Env> Node<E> {
             fresh_ids,
         )
         .await?;
+        let logs = log_dirs::open(&env, &config, &dir).await?;
         // First of all, because on a full disk the start needs the space of the reserve.
-        let disk = DiskWatch::start(&env, dir.path(), config.limits.disk_reserve_bytes).await;
+        let disk = DiskWatch::start(&env, &logs, config.limits.disk_reserve_bytes).await;
 
         let empty =
             Image::new(dir.cluster_id()).on_node(config.node_id, config.static_configs.clone());
-        let logs = Logs::new(
-            env.disk().clone(),
-            config.log_dir.clone(),
-            config.limits.open_files.logs,
-        );
         let key = voters::key(config.node_id.0, dir.directory_id());
         let found = Found::open(&env, &config, &logs, &empty, key, fresh_replica)
             .await
@@ -117,7 +115,11 @@ impl<E: Env> Node<E> {
             image: image_sender,
             applied: applied_sender,
             incarnation_id: is_broker.then_some(incarnation_id),
-            log_dir: config.log_dir.clone(),
+            log_dirs: logs
+                .placement()
+                .online()
+                .map(|dir| dir.path.clone())
+                .collect(),
         };
         let peers = Peers::new(
             env.clone(),
@@ -128,7 +130,7 @@ impl<E: Env> Node<E> {
         let parts = QuorumParts {
             peers,
             endpoint: endpoint.clone(),
-            logs,
+            logs: logs.clone(),
             found,
             empty,
             publisher,
@@ -149,6 +151,8 @@ impl<E: Env> Node<E> {
         let context = Arc::new(Context {
             env: env.clone(),
             shards: shards.queues.clone(),
+            logs,
+            moves: Moves::default(),
             producer_ids: ProducerIds::new(controller.clone(), image.clone()),
             image,
             applied,
@@ -184,7 +188,8 @@ impl<E: Env> Node<E> {
                 "isr-changes",
                 send_isr_changes(context.clone(), replication),
             );
-            node.start_broker(incarnation_id, vec![dir.directory_id()], began, tally);
+            node.start_broker(incarnation_id, began, tally);
+            node.watch_log_dirs();
         }
         if let Some(endpoint) = endpoint {
             let candidate = Candidate {
@@ -224,19 +229,18 @@ impl<E: Env> Node<E> {
         }
     }
 
-    fn start_broker(
-        &mut self,
-        incarnation_id: Uuid,
-        log_dirs: Vec<Uuid>,
-        began: Mono,
-        tally: Tally,
-    ) {
+    fn start_broker(&mut self, incarnation_id: Uuid, began: Mono, tally: Tally) {
         let (opened, are_logs_open) = watch::channel(false);
         let context = self.context.clone();
         let lifecycle = Lifecycle {
             context: context.clone(),
             incarnation_id,
-            log_dirs,
+            log_dirs: context
+                .logs
+                .placement()
+                .online()
+                .filter_map(|dir| dir.id)
+                .collect(),
             are_logs_open,
         };
         self.tasks
@@ -261,6 +265,19 @@ impl<E: Env> Node<E> {
             }
             opened.closed().await;
         });
+    }
+
+    fn watch_log_dirs(&mut self) {
+        let (context, tasks) = (&self.context, &mut self.tasks);
+        let count = context.logs.placement().dirs().len();
+        // With one directory, the controller knows where the replicas are.
+        if count > 1 {
+            tasks.spawn("dir-assignments", assignments::report(context.clone()));
+            tasks.spawn("dir-moves", moves::run(context.clone()));
+        }
+        for index in 1..count {
+            tasks.spawn("dir-watch", log_dirs::watch(context.clone(), index));
+        }
     }
 
     async fn admitted(&self) {

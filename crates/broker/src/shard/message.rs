@@ -18,8 +18,8 @@ use storage::time_lookup::{MaxTimePlan, TimePlan};
 use storage::transactions::AbortedPlan;
 use tokio::sync::{Notify, oneshot};
 use types::{
-    BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionEpoch, PartitionIndex,
-    TimestampMs, TopicPartition,
+    BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionEpoch, TimestampMs,
+    TopicPartition,
 };
 
 pub(crate) enum ShardMessage<D: env::Disk> {
@@ -39,7 +39,9 @@ pub(crate) enum ShardMessage<D: env::Disk> {
     /// The controller has not confirmed the ISR change of this partition epoch.
     IsrChangeFailed(TopicPartition, PartitionEpoch),
     /// The sizes of the logs.
-    Describe(oneshot::Sender<Vec<LogDescription>>),
+    Describe(oneshot::Sender<Vec<(TopicPartition, u64)>>),
+    /// Closes the log and opens it again, because its directory has failed or changes.
+    Reopen(TopicPartition),
     /// The idempotent producers of partitions.
     Producers(
         Vec<TopicPartition>,
@@ -235,13 +237,6 @@ pub(crate) struct DeleteRecords {
     pub timeout_ms: i32,
     /// Gets the low watermark.
     pub reply: Reply<Offset>,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct LogDescription {
-    pub topic: Str,
-    pub partition: PartitionIndex,
-    pub size_bytes: u64,
 }
 
 impl<D: env::Disk> FetchAnswer<D> {

@@ -13,6 +13,7 @@ use super::ShardConfig;
 use super::message::Install;
 use super::recovery::Tally;
 use super::work::{Job, Work};
+use crate::log_dirs::assignments;
 use crate::log_driver::RETRY_MS;
 
 /// An open log, with what recovery found.
@@ -131,10 +132,14 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
     let settings = log_config(&install.config, config.open_mode, config.segment_bytes_max);
     let settings = buggify(&work.env, settings);
     let (env, logs) = (work.env.clone(), work.logs.clone());
+    let assignment = assignments::of(&install.registration, config.me, logs.placement());
     work.jobs.push(Box::pin(async move {
         let clock = env.clock();
         if env.buggify("log opens late") {
             clock.sleep_until(clock.mono().after_ms(100)).await;
+        }
+        if let Err(error) = logs.place(&identity, assignment).await {
+            return Job::Opened(partition, Box::new(Err(error)));
         }
         let wall = clock.wall();
         let result = match source {

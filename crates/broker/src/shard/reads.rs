@@ -6,8 +6,8 @@ use storage::error::ReadError;
 use types::{ErrorCode, LeaderEpoch, NextOffset};
 
 use super::message::{
-    Budget, EpochAnswer, EpochQuery, Fetch, FetchAnswer, FetchPartition, Isolation, LogDescription,
-    OffsetFound, OffsetQuery, OffsetSpec, Reader,
+    Budget, EpochAnswer, EpochQuery, Fetch, FetchAnswer, FetchPartition, Isolation, OffsetFound,
+    OffsetQuery, OffsetSpec, Reader,
 };
 use super::partition::Partition;
 use super::work::Work;
@@ -185,14 +185,6 @@ impl<E: Env> Partition<E> {
             },
             Ok(None) => EpochAnswer::failed(query.index, ErrorCode::NONE),
             Err(error) => EpochAnswer::failed(query.index, error),
-        }
-    }
-
-    pub fn describe(&self) -> LogDescription {
-        LogDescription {
-            topic: self.topic.clone(),
-            partition: self.id.partition,
-            size_bytes: self.driver.log.size_bytes(),
         }
     }
 

@@ -50,9 +50,18 @@ impl<E: Env> Shard<E> {
                     partition.step(work, Input::IsrChangeFailed { partition_epoch }, None);
                 }
             }
+            ShardMessage::Reopen(partition) => {
+                if let Some(Slot::Open(hosted)) = self.slots.get_mut(&partition) {
+                    hosted.partition.driver.reopen();
+                    self.work.dirty.push(partition);
+                }
+            }
             ShardMessage::Describe(reply) => {
                 let open = self.slots.values().filter_map(|slot| match slot {
-                    Slot::Open(hosted) => Some(hosted.partition.describe()),
+                    Slot::Open(hosted) => Some((
+                        hosted.partition.id,
+                        hosted.partition.driver.log.size_bytes(),
+                    )),
                     _ => None,
                 });
                 let _ = reply.send(open.collect());

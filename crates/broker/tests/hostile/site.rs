@@ -58,6 +58,7 @@ pub fn config(limits: Limits, settings: &[(&str, &str)]) -> BrokerConfig {
         listeners: vec![listener(PORT), listener(OTHER_PORT)],
         cluster_id: None,
         log_dir: "/data".into(),
+        more_log_dirs: Vec::new(),
         shards: 2,
         open_mode: OpenMode::Buffered,
         limits,

@@ -71,6 +71,7 @@ pub(crate) fn broker_config(
         listeners,
         cluster_id,
         log_dir: log_dir(settings)?,
+        more_log_dirs: log_dirs(settings)?.split_off(1),
         open_mode: match settings.get("ottla.disk.direct") {
             Some("false") => OpenMode::Buffered,
             _ => OpenMode::Direct,
@@ -118,19 +119,33 @@ pub(crate) fn own_default(
     }
 }
 
+/// The first of `log.dirs`.
 pub(super) fn log_dir(settings: &Settings) -> Result<PathBuf> {
+    Ok(log_dirs(settings)?.remove(0))
+}
+
+/// At least one.
+fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>> {
     let text = settings
         .get("log.dirs")
         .or_else(|| settings.get("log.dir"))
         .unwrap_or(DEFAULT_DIR)
         .trim();
-    if text.contains(',') {
-        bail!("log.dirs={text}: this version supports only one directory");
+    let mut dirs: Vec<PathBuf> = Vec::new();
+    for entry in text.split(',').map(str::trim) {
+        if entry.is_empty() {
+            bail!("log.dirs has an empty entry: write the path of a directory");
+        }
+        let dir = std::path::absolute(entry).with_context(|| format!("log.dirs={text}"))?;
+        if dirs
+            .iter()
+            .any(|other| dir.starts_with(other) || other.starts_with(&dir))
+        {
+            bail!("log.dirs={text}: {entry} overlaps another entry; name separate directories");
+        }
+        dirs.push(dir);
     }
-    if text.is_empty() {
-        bail!("log.dirs is empty: write the path of a directory");
-    }
-    std::path::absolute(text).with_context(|| format!("log.dirs={text}"))
+    Ok(dirs)
 }
 
 /// A voter listens where the others look for it.
@@ -329,7 +344,7 @@ mod tests {
             ("listeners", "SSL://:9092"),
             ("listeners", "9092"),
             ("listeners", "CONTROLLER://:9093"),
-            ("log.dirs", "/a,/b"),
+            ("log.dirs", "/a,/a/b"),
             ("node.id", "one"),
             ("process.roles", "broker"),
             ("process.roles", "observer"),

@@ -37,6 +37,7 @@ mod output;
 mod replace;
 mod rewriter;
 
+pub(crate) use cursor::Cursor;
 pub use pass::{Pass, Replacement, Stats};
 pub(crate) use replace::Compacted;
 pub use replace::CompactionOrder;

@@ -4,9 +4,9 @@ use super::prelude::*;
 
 keys! {
     "log.dir" List "data" [Any] High ReadOnly
-        "The directory of the logs, if log.dirs is not set." Partly(ONE_DIR);
+        "The directory of the logs, if log.dirs is not set." Implemented;
     "log.dirs" List null [Any] High ReadOnly
-        "The directories of the logs, separated by commas." Partly(ONE_DIR);
+        "The directories of the logs, separated by commas." Implemented;
     "ottla.disk.reserve.bytes" Long "67108864" [AtLeast(0)] Medium ReadOnly
         "Disk space that Ottla reserves in the file disk-reserve. When the disk is full, it refuses new records and uses this space for everything else." Implemented;
     "ottla.disk.direct" Boolean "true" [Any] Medium ReadOnly

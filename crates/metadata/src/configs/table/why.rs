@@ -11,7 +11,6 @@ pub(super) const METRICS: &str = "Ottla exports no metrics yet.";
 pub(super) const CHECKPOINT: &str = "Ottla writes this down whenever it changes.";
 pub(super) const METALOG: &str = "Ottla sizes its metadata log itself.";
 pub(super) const REPORTERS: &str = "Ottla loads no Java classes, and exports no metrics yet.";
-pub(super) const ONE_DIR: &str = "This version supports only one directory.";
 pub(super) const CONTROLLERS: &str = "The quorum uses only the first one.";
 pub(super) const PLAINTEXT: &str = "This version supports only PLAINTEXT.";
 pub(super) const TEST: &str = "It exists for the tests of Apache Kafka.";

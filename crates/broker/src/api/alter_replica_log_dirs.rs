@@ -1,0 +1,78 @@
+//! AlterReplicaLogDirs (key 34): starts to move replicas to other log directories of this node.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use env::Env;
+use protocol::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use protocol::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
+use types::{ErrorCode, PartitionIndex, TopicPartition};
+
+use super::Call;
+use crate::answer::Reply;
+use crate::context::Context;
+
+pub(crate) async fn handle<E: Env>(
+    call: Call<'_, E>,
+    request: AlterReplicaLogDirsRequest,
+) -> Reply {
+    let dirs = call.context.logs.placement().dirs();
+    let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for wanted in request.dirs {
+        let to = dirs
+            .iter()
+            .position(|dir| dir.path == Path::new(&*wanted.path));
+        for topic in wanted.topics {
+            let results = topic.partitions.iter().map(|&partition_index| {
+                let started = start(call.context, &topic.name, partition_index, to);
+                let error_code = started.err().unwrap_or(ErrorCode::NONE).0;
+                AlterReplicaLogDirPartitionResult {
+                    partition_index,
+                    error_code,
+                }
+            });
+            topics
+                .entry(topic.name.clone())
+                .or_default()
+                .extend(results);
+        }
+    }
+    let result = |(topic_name, partitions)| AlterReplicaLogDirTopicResult {
+        topic_name,
+        partitions,
+    };
+    call.to.now(&AlterReplicaLogDirsResponse {
+        throttle_time_ms: 0,
+        results: topics.into_iter().map(result).collect(),
+    })
+}
+
+fn start<E: Env>(
+    context: &Context<E>,
+    topic: &str,
+    index: i32,
+    to: Option<usize>,
+) -> Result<(), ErrorCode> {
+    let (image, placement) = (context.image(), context.logs.placement());
+    let to = to.ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
+    // After this error Kafka's tool asks again, because a reassignment may bring the replica.
+    let absent = ErrorCode::REPLICA_NOT_AVAILABLE;
+    let partition = TopicPartition {
+        topic_id: image.topic(topic).ok_or(absent)?.id,
+        partition: PartitionIndex(index),
+    };
+    let from = placement.dir_of(partition).ok_or(absent)?;
+    if [from, to]
+        .iter()
+        .any(|dir| !placement.dirs()[*dir].is_online())
+    {
+        return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+    }
+    // A move to the current directory takes an earlier one back.
+    if from != to || context.moves.targets().contains_key(&partition) {
+        context.moves.add(partition, to);
+    }
+    Ok(())
+}

@@ -1,0 +1,103 @@
+//! Several log directories (`log.dirs`, KIP-858): opens them, and notices when one fails.
+//!
+//! [`storage::placement`] knows which log is where, and [`assignments`] tells the controller. When a
+//! directory fails, the node closes its logs, and the next heartbeat makes the controller elect other
+//! leaders for them. The first directory has the metadata log, so the node cannot run without it.
+
+pub(crate) mod assignments;
+pub(crate) mod moves;
+
+use std::sync::Arc;
+
+use env::{Disk, Entropy, Env};
+use metadata::names::METADATA_TOPIC;
+use storage::dir::LogDir;
+use storage::placement::DataDir;
+use storage::{Logs, StorageError};
+use types::TopicPartition;
+
+use crate::config::BrokerConfig;
+use crate::context::Context;
+use crate::node::fresh_id;
+use crate::shard::ShardMessage;
+use crate::wait::pause;
+
+const PROBE_INTERVAL_MS: i64 = 1_000;
+
+/// Opens the directories after `first`, and formats the empty ones. One whose disk fails is offline.
+///
+/// # Errors
+/// A directory belongs to another node, or has the metadata log.
+pub(crate) async fn open<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    first: &LogDir,
+) -> Result<Logs<E::Disk>, StorageError> {
+    let (disk, cluster_id) = (env.disk(), Some(first.cluster_id()));
+    let mut random = env.entropy().stream("log-dirs", 0);
+    let mut dirs = vec![DataDir::new(
+        first.path().into(),
+        Some(first.directory_id()),
+    )];
+    for path in &config.more_log_dirs {
+        if disk
+            .list(&path.join(format!("{METADATA_TOPIC}-0")))
+            .await
+            .is_ok()
+        {
+            let reason = "has the metadata log, so it must be the first of log.dirs".to_owned();
+            return Err(StorageError::ForeignDisk {
+                dir: path.clone(),
+                reason,
+            });
+        }
+        let fresh_ids = [fresh_id(&mut random); 2];
+        let id = match LogDir::open(disk, path.clone(), config.node_id, cluster_id, fresh_ids).await
+        {
+            Ok(dir) => Some(dir.directory_id()),
+            Err(error @ StorageError::ForeignDisk { .. }) => return Err(error),
+            Err(error) => {
+                report_failure(&error);
+                None
+            }
+        };
+        dirs.push(DataDir::new(path.clone(), id));
+    }
+    Ok(Logs::in_dirs(
+        disk.clone(),
+        dirs,
+        config.limits.open_files.logs,
+    ))
+}
+
+/// Checks a directory until it fails, and then takes its replicas offline.
+pub(crate) async fn watch<E: Env>(context: Arc<Context<E>>, index: usize) {
+    let placement = context.logs.placement();
+    let dir = &placement.dirs()[index];
+    while dir.is_online() {
+        pause(&context.env, PROBE_INTERVAL_MS).await;
+        if let Err(error) = LogDir::probe(context.env.disk(), &dir.path).await
+            && !error.is_full()
+            && !error.is_starved()
+        {
+            report_failure(&error);
+            dir.set_offline();
+        }
+    }
+    for (partition, dir) in placement.logs() {
+        if dir == index {
+            reopen(&context, partition).await;
+        }
+    }
+}
+
+fn report_failure(error: &StorageError) {
+    tracing::error!(%error, "a log directory has failed, and its replicas are offline: repair or \
+        replace the disk, then restart the node");
+}
+
+async fn reopen<E: Env>(context: &Context<E>, partition: TopicPartition) {
+    let shard = &context.shards[context.shard_of(&partition)];
+    // This fails only while the node stops.
+    let _ = shard.send(ShardMessage::Reopen(partition)).await;
+}

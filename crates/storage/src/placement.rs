@@ -1,0 +1,246 @@
+//! The log directories of a node (`log.dirs`, KIP-858), and which log is in which.
+//!
+//! A log stays where it is found. A new one goes to the directory with the fewest logs, as in Kafka.
+//! If two directories have a copy, the metadata decides.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use env::Disk;
+use types::{TopicPartition, Uuid};
+
+use crate::config::LogIdentity;
+use crate::error::StorageError;
+use crate::log_dir::{is_anothers, set_aside};
+use crate::logs::Logs;
+use crate::recovery::read_metadata;
+
+/// One entry of `log.dirs`.
+#[derive(Debug)]
+pub struct DataDir {
+    pub path: PathBuf,
+    /// `None` if the directory could not be opened.
+    pub id: Option<Uuid>,
+    has_failed: AtomicBool,
+}
+
+impl DataDir {
+    #[must_use]
+    pub fn new(path: PathBuf, id: Option<Uuid>) -> DataDir {
+        DataDir {
+            path,
+            id,
+            has_failed: AtomicBool::new(id.is_none()),
+        }
+    }
+
+    #[must_use]
+    pub fn is_online(&self) -> bool {
+        !self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// No log in this directory is opened until the node restarts.
+    pub fn set_offline(&self) {
+        self.has_failed.store(true, Ordering::Relaxed);
+    }
+
+    fn offline_error(&self) -> StorageError {
+        StorageError::io(&self.path)(io::Error::other("this log directory is offline"))
+    }
+}
+
+/// Where the metadata expects a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Assignment {
+    /// The replica is new, or its directory was not reported yet.
+    Unknown,
+    Directory(Uuid),
+    /// In a directory that has failed, or that the node does not have any more.
+    Lost,
+}
+
+pub struct Placement {
+    dirs: Vec<DataDir>,
+    homes: Mutex<Homes>,
+}
+
+struct Homes {
+    of_log: BTreeMap<TopicPartition, Home>,
+    /// The number of logs in each directory.
+    counts: Vec<usize>,
+}
+
+#[derive(Clone, Copy)]
+struct Home {
+    dir: usize,
+    /// The log was moved here, but the next start could still choose the old copy.
+    is_moving: bool,
+}
+
+impl Homes {
+    fn set(&mut self, partition: TopicPartition, dir: usize, is_moving: bool) {
+        self.remove(partition);
+        self.of_log.insert(partition, Home { dir, is_moving });
+        self.counts[dir] += 1;
+    }
+
+    fn remove(&mut self, partition: TopicPartition) {
+        if let Some(home) = self.of_log.remove(&partition) {
+            self.counts[home.dir] -= 1;
+        }
+    }
+}
+
+impl Placement {
+    pub(crate) fn new(dirs: Vec<DataDir>) -> Placement {
+        assert!(!dirs.is_empty(), "a node has a log directory");
+        let homes = Mutex::new(Homes {
+            of_log: BTreeMap::new(),
+            counts: vec![0; dirs.len()],
+        });
+        Placement { dirs, homes }
+    }
+
+    /// In the order of `log.dirs`. Other functions name a directory by its index here.
+    #[must_use]
+    pub fn dirs(&self) -> &[DataDir] {
+        &self.dirs
+    }
+
+    pub fn online(&self) -> impl Iterator<Item = &DataDir> {
+        self.dirs.iter().filter(|dir| dir.is_online())
+    }
+
+    #[must_use]
+    pub fn dir_of(&self, partition: TopicPartition) -> Option<usize> {
+        self.homes().of_log.get(&partition).map(|home| home.dir)
+    }
+
+    /// All placed logs with their directories.
+    #[must_use]
+    pub fn logs(&self) -> Vec<(TopicPartition, usize)> {
+        let homes = self.homes();
+        homes
+            .of_log
+            .iter()
+            .map(|(partition, home)| (*partition, home.dir))
+            .collect()
+    }
+
+    /// The directory in which to open a log. One that was not placed, like the metadata log, is in
+    /// the first.
+    pub(crate) fn path_for(&self, partition: TopicPartition) -> Result<&Path, StorageError> {
+        let home = self.homes().of_log.get(&partition).copied();
+        let dir = &self.dirs[home.map_or(0, |home| home.dir)];
+        if !dir.is_online() {
+            return Err(dir.offline_error());
+        }
+        if home.is_some_and(|home| home.is_moving) {
+            let error = io::Error::other("a move of the log was interrupted: restart the node");
+            return Err(StorageError::io(&dir.path)(error));
+        }
+        Ok(&dir.path)
+    }
+
+    pub(crate) fn set(&self, partition: TopicPartition, dir: usize, is_moving: bool) {
+        self.homes().set(partition, dir, is_moving);
+    }
+
+    pub(crate) fn remove(&self, partition: TopicPartition) {
+        self.homes().remove(partition);
+    }
+
+    fn add_to_emptiest(&self, partition: TopicPartition) {
+        let mut homes = self.homes();
+        let online = (0..self.dirs.len()).filter(|dir| self.dirs[*dir].is_online());
+        let emptiest = online.min_by_key(|dir| homes.counts[*dir]);
+        homes.set(partition, emptiest.unwrap_or(0), false);
+    }
+
+    fn homes(&self) -> MutexGuard<'_, Homes> {
+        self.homes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<D: Disk> Logs<D> {
+    /// Finds or chooses the directory in which [`Logs::open`] will open a log.
+    ///
+    /// # Errors
+    /// The log may be in a directory that is offline, it is unknown which of two copies counts, or
+    /// the disk fails.
+    pub async fn place(
+        &self,
+        identity: &LogIdentity,
+        assignment: Assignment,
+    ) -> Result<(), StorageError> {
+        let (placement, partition) = (self.placement(), identity.topic_partition());
+        let dirs = placement.dirs();
+        if dirs.len() == 1 {
+            placement.set(partition, 0, false);
+        }
+        if placement.dir_of(partition).is_some() {
+            return Ok(());
+        }
+        if let Some(offline) = dirs.iter().find(|dir| !dir.is_online())
+            && assignment == Assignment::Lost
+        {
+            // New copies of all its logs could fill the other disks.
+            return Err(offline.offline_error());
+        }
+        let _lease = self.leases.take(identity.dir_name()).await;
+        let _turn = self.budget.turn().await;
+        let mut copies = Vec::new();
+        for (index, dir) in dirs.iter().enumerate() {
+            if dir.is_online() && self.has_copy(dir, identity).await? {
+                copies.push(index);
+            }
+        }
+        let is_assigned = |dir: &DataDir| dir.id.map(Assignment::Directory) == Some(assignment);
+        let path = |dir: usize| dirs[dir].path.join(identity.dir_name());
+        let home = match (dirs.iter().position(is_assigned), &copies[..]) {
+            (None, []) => {
+                placement.add_to_emptiest(partition);
+                return Ok(());
+            }
+            (Some(assigned), []) => assigned,
+            (Some(assigned), _) if copies.contains(&assigned) || !dirs[assigned].is_online() => {
+                assigned
+            }
+            (_, [only]) => *only,
+            (_, [first, second, ..]) => {
+                let other = path(*second);
+                let reason = format!(
+                    "{} is a copy of the same log: remove one, and restart the node",
+                    other.display()
+                );
+                return Err(StorageError::damaged(&path(*first), reason));
+            }
+        };
+        for other in copies.into_iter().filter(|dir| *dir != home) {
+            self.delete_stray(&dirs[other].path, identity).await?;
+            let to = set_aside(&self.disk, &path(other), Some(identity.topic_id)).await?;
+            tracing::warn!(used = %path(home).display(), renamed = %to.display(),
+                "a log has a second copy, which is not used and can be deleted");
+        }
+        placement.set(partition, home, false);
+        Ok(())
+    }
+
+    /// A directory with the log's name counts, unless it certainly belongs to another topic.
+    async fn has_copy(&self, dir: &DataDir, identity: &LogIdentity) -> Result<bool, StorageError> {
+        let path = dir.path.join(identity.dir_name());
+        match self.disk.list(&path).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            listed => listed.map_err(StorageError::io(&path))?,
+        };
+        Ok(match read_metadata(&self.disk, &path).await {
+            Ok(Some(id)) if id != identity.topic_id => {
+                !is_anothers(&self.disk, &path, id).await.unwrap_or(false)
+            }
+            _ => true,
+        })
+    }
+}
