@@ -113,7 +113,10 @@ pub enum ReadError {
     /// The segment was compacted or truncated after the read was planned. Plan it again.
     #[error("the segment was compacted or truncated meanwhile")]
     Replaced,
-    /// The disk failed. The records may still exist. If the error remains, treat it like
+    /// Nothing is wrong with the log. Try again later.
+    #[error("the process has too many open files or too little memory")]
+    Starved,
+    /// The disk failed, or a file is missing. The records may still exist. If the error remains, treat it like
     /// [`ReadError::Faulty`].
     #[error("the disk refused: {kind}")]
     Io {

@@ -362,8 +362,11 @@ async fn place<D: Disk>(plan: &Plan<D>, swap: &Swap) -> Result<(), Failure> {
     let (row, dir) = (&swap.row, &plan.dir);
     let from = dir.file(&names::of_compacted(row));
     let to = dir.segment_file(row.base, names::LOG);
-    let renamed = dir.disk().rename(&from, &to).await;
-    renamed.map_err(step("placing a compacted segment"))?;
+    match dir.disk().rename(&from, &to).await {
+        // An earlier job has renamed it, and then ran out of file descriptors.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        renamed => renamed.map_err(step("placing a compacted segment"))?,
+    }
     // Delete the other old segments only after this.
     sync_dir(plan).await?;
     if swap.index.txns.is_empty() {

@@ -350,7 +350,7 @@ impl<D: Disk> Log<D> {
             segments: self.segments.rows_for_state(recovery.segment, log_start),
             epochs: epochs.entries().to_vec(),
             faulty: self.damage.ranges().to_vec(),
-            compacted: self.compacted.to(),
+            compacted: self.compacted_for_state(),
             gaps_to: self.compacted.gaps_to(),
             high_watermark: self.high_watermark.map(|end| end.min(recovery.offset)),
             truncation: None,

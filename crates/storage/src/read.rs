@@ -17,6 +17,7 @@ use crate::closed_segments::{build_index, load_index};
 use crate::directory::Directory;
 use crate::error::ReadError;
 use crate::index::{self, SegmentIndex, Span};
+use crate::job::is_starved;
 use crate::log::{Health, Log};
 use crate::names;
 use crate::read_ahead::{AHEAD_BYTES_MAX, PIECE_BYTES_MAX, ReadAhead};
@@ -139,6 +140,10 @@ impl<D: Disk> Log<D> {
         }
         let max_bytes = max_bytes.min(READ_BYTES_MAX);
         let plan = self.file_plan(from, max, max_bytes, min_one);
+        if plan.row.size == 0 {
+            // Not even the first batch is written completely, so the file may not exist.
+            return Ok(ReadPlan::memory(Vec::new()));
+        }
         Ok(ReadPlan {
             kind: Kind::File(plan),
         })
@@ -288,7 +293,8 @@ impl<D: Disk> ReadPlan<D> {
 impl<D: Disk> FilePlan<D> {
     fn io(&self, error: &io::Error) -> ReadError {
         match error.kind() {
-            io::ErrorKind::NotFound => ReadError::Gone,
+            _ if is_starved(error) => ReadError::Starved,
+            io::ErrorKind::NotFound if self.replaced.get().is_some() => ReadError::Gone,
             kind => ReadError::Io {
                 kind,
                 from: self.from,

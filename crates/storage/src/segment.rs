@@ -48,7 +48,7 @@ pub(crate) struct Segment<D: Disk> {
     replaced: Replaced,
 }
 
-/// Set when another segment has replaced this one. Then its file names may belong to the other.
+/// Set when the segment was deleted or replaced. Then its file names may belong to another.
 pub(crate) type Replaced = Arc<OnceLock<()>>;
 
 /// What is needed to make the segment active again.

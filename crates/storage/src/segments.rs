@@ -177,6 +177,10 @@ impl<D: Disk> Segments<D> {
     pub(crate) fn remove_before(&mut self, log_start: Offset) -> Vec<SegmentRow> {
         let gone = |segment: &&Segment<D>| is_before_start(segment, log_start);
         let gone = self.closed.iter().take_while(gone).count();
+        for segment in &self.closed[..gone] {
+            // Readers must not take the missing file for damage.
+            let _ = segment.replaced().set(());
+        }
         let removed = self.closed.drain(..gone);
         removed.map(|segment| *segment.row()).collect()
     }

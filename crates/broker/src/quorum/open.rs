@@ -195,7 +195,7 @@ impl<E: Env> Opened<E> {
         while next < log.log_end_offset() {
             let batches = match read(&log, next.position(), log.log_end_offset(), READ_BYTES).await
             {
-                Err(ReadError::Io { .. }) if failures < READ_FAILURES_MAX => {
+                Err(ReadError::Io { .. } | ReadError::Starved) if failures < READ_FAILURES_MAX => {
                     failures += 1;
                     continue;
                 }

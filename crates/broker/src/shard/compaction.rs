@@ -12,7 +12,7 @@ use rand_core::Rng;
 use storage::compaction::{
     CompactionConfig, CompactionError, CompactionOrder, Dirt, Pass, Replacement,
 };
-use types::{Mono, Now, TopicPartition};
+use types::{Mono, Now, Offset, TopicPartition};
 
 use super::partition::Partition;
 use super::timers::Timer;
@@ -127,7 +127,7 @@ enum Next<E: Env> {
 impl<E: Env> Partition<E> {
     /// What a pass would compact, if one is due.
     fn dirt(&self, now: Now) -> Option<Dirt> {
-        let settings = settings(&self.config)?;
+        let settings = settings(&self.config).filter(|_| self.driver.is_sound())?;
         let stable = self.replica.last_stable_offset();
         let dirt = self.driver.log.dirt(stable, now.wall, &settings);
         dirt.is_due(&settings).then_some(dirt)
@@ -166,6 +166,16 @@ impl<E: Env> Partition<E> {
         Some(run(partition, pass, pace))
     }
 
+    /// Reads where a pass has met damage. A read finds the damaged range, and that starts the repair.
+    fn check_records(&self, work: &mut Work<E>, from: Offset) {
+        let (id, log) = (self.id, &self.driver.log);
+        if let Ok(plan) = log.read(from, log.log_end_offset(), 1, true) {
+            work.jobs.push(Box::pin(
+                async move { Job::Checked(id, plan.run().await.err()) },
+            ));
+        }
+    }
+
     /// Applies the result of a pass to the log.
     fn take_over(&mut self, work: &mut Work<E>, step: Step<E>) -> Next<E> {
         if self.compaction.is_none() {
@@ -202,6 +212,9 @@ impl<E: Env> Partition<E> {
             Err(CompactionError::Stopped) => Next::Done,
             Err(error) => {
                 self.driver.log.finish_compaction(Err(&error));
+                if let CompactionError::Damaged { offset, .. } = error {
+                    self.check_records(work, offset);
+                }
                 tracing::warn!(topic = &*self.topic, partition = self.id.partition.0, %error,
                     "a compaction ended early: it is tried again later");
                 Next::Failed

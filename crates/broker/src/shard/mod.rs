@@ -213,6 +213,13 @@ impl<E: Env> Shard<E> {
                     hosted.tell_coordinator(&mut self.work, Event::Read(read));
                 }
             }
+            Job::Checked(partition, error) => {
+                if let (Some(error), Some(Slot::Open(hosted))) =
+                    (error, self.slots.get_mut(&partition))
+                {
+                    hosted.partition.read_failed(&mut self.work, &error);
+                }
+            }
             Job::Compacted(step) => self.compacted(*step),
             Job::Closed(partition, result) => {
                 if let Err(error) = result {

@@ -202,7 +202,9 @@ pub(crate) fn read_error(error: &ReadError) -> ErrorCode {
         ReadError::Gone => ErrorCode::OFFSET_OUT_OF_RANGE,
         // The client tries again.
         ReadError::Replaced => ErrorCode::OFFSET_NOT_AVAILABLE,
-        ReadError::Io { .. } | ReadError::Offline => ErrorCode::KAFKA_STORAGE_ERROR,
+        ReadError::Io { .. } | ReadError::Starved | ReadError::Offline => {
+            ErrorCode::KAFKA_STORAGE_ERROR
+        }
     }
 }
 

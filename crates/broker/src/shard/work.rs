@@ -34,6 +34,8 @@ pub(crate) enum Job<E: Env> {
     Replay(TopicPartition, ReadLog),
     /// A compaction pass has a result for its log.
     Compacted(Box<Step<E>>),
+    /// A read that looked for damage has ended.
+    Checked(TopicPartition, Option<storage::ReadError>),
     Closed(TopicPartition, Result<(), StorageError>),
     Deleted(TopicPartition, Result<(), StorageError>),
 }

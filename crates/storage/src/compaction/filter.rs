@@ -10,12 +10,14 @@
 //! tombstone in the batch, or found a marker without its transaction. It is written into the batch.
 //! A consumer that reads the whole log within this time sees all deletions.
 //!
-//! Batches without records are deleted, with two exceptions. The last batch of a producer stays,
+//! Batches without records are deleted, with three exceptions. The last batch of a producer stays,
 //! because a restart reads the producer's sequence number from it. The last batch of the pass
-//! stays, so that followers and consumers reach the end.
+//! stays, so that followers and consumers reach the end. The first batch of each leader epoch after
+//! epoch 0 stays, so that a new replica learns where the previous epoch ended.
 //!
 //! A batch that cannot be decompressed is not changed. Nor are the batches after
-//! [`Filter::mapped`], because their keys are not known.
+//! [`Filter::mapped`], because their keys are not known. After a batch that is damaged or cannot be
+//! decompressed, no tombstone expires, because that batch can have an older value of its key.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +25,7 @@ use bytes::Bytes;
 use partition::ProducerRow;
 use records::filter::{Filtered, emptied, retain};
 use records::{Batch, BatchHeader, ControlRecord, RecordView};
-use types::{NextOffset, Offset, ProducerEpoch, ProducerId, TimestampMs, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, TimestampMs, mutant};
 
 use super::key_map::KeyMap;
 use super::outcomes::Outcomes;
@@ -38,6 +40,10 @@ pub(crate) struct Filter {
     pub(crate) producers: LastBatches,
     /// The end of the last batch of the pass.
     pub(crate) end: NextOffset,
+    /// The leader epoch of the previous batch.
+    pub(crate) epoch: LeaderEpoch,
+    /// The pass has left records that it could not read.
+    pub(crate) has_skipped: bool,
     pub(crate) now: TimestampMs,
     pub(crate) delete_retention_ms: i64,
     /// The largest decompressed size of a batch.
@@ -78,6 +84,8 @@ impl Filter {
     /// Decides about the next batch.
     pub(crate) fn decide(&mut self, batch: &Batch) -> Decision {
         let header = batch.header();
+        let starts_epoch =
+            std::mem::replace(&mut self.epoch, header.leader_epoch) < header.leader_epoch;
         let is_covered = header.base_offset < self.mapped;
         let kept = if header.attributes.is_control() && !mutant!("CMP-01") {
             let is_lone_marker = self.is_lone_marker(batch);
@@ -85,7 +93,7 @@ impl Filter {
                 return Decision::Keep;
             }
             if self.is_past_horizon(header) {
-                Filtered::Empty
+                Some(Filtered::Empty)
             } else {
                 self.retain(batch, |_, _| true)
             }
@@ -95,18 +103,19 @@ impl Filter {
                 return Decision::Keep;
             }
             if self.outcomes.is_aborted(header) {
-                Filtered::Empty
+                Some(Filtered::Empty)
             } else {
-                let is_past_horizon = self.is_past_horizon(header);
+                let is_past_horizon = self.is_past_horizon(header) && !self.has_skipped;
                 self.retain(batch, |offset, record| {
                     self.is_wanted(offset, record, is_past_horizon)
                 })
             }
         };
-        match kept {
+        self.has_skipped |= kept.is_none();
+        match kept.unwrap_or(Filtered::Unchanged) {
             Filtered::Unchanged => Decision::Keep,
             Filtered::Rebuilt(bytes) => Decision::Replace(bytes),
-            Filtered::Empty if !self.must_keep_empty(header) => Decision::Delete,
+            Filtered::Empty if !starts_epoch && !self.must_keep_empty(header) => Decision::Delete,
             Filtered::Empty if header.records_count == 0 => Decision::Keep,
             Filtered::Empty => Decision::Replace(emptied(header)),
         }
@@ -131,14 +140,19 @@ impl Filter {
             .is_some_and(|horizon| horizon <= self.now)
     }
 
-    fn retain(&self, batch: &Batch, keep: impl FnMut(Offset, &RecordView<'_>) -> bool) -> Filtered {
+    /// Returns `None` if the batch cannot be decompressed.
+    fn retain(
+        &self,
+        batch: &Batch,
+        keep: impl FnMut(Offset, &RecordView<'_>) -> bool,
+    ) -> Option<Filtered> {
         let horizon = TimestampMs(self.now.0.saturating_add(self.delete_retention_ms));
         let kept = retain(batch, Some(horizon), self.unpacked_max, keep);
-        kept.unwrap_or_else(|error| {
+        kept.inspect_err(|error| {
             let offset = batch.header().base_offset.0;
             tracing::warn!(offset, %error, "a batch cannot be unpacked: it stays as it is");
-            Filtered::Unchanged
         })
+        .ok()
     }
 
     fn is_wanted(&self, offset: Offset, record: &RecordView<'_>, is_past_horizon: bool) -> bool {

@@ -77,6 +77,7 @@ impl From<ReadError> for CompactionError {
     fn from(error: ReadError) -> CompactionError {
         let kind = match error {
             ReadError::Io { kind, .. } => kind,
+            ReadError::Starved => io::ErrorKind::ResourceBusy,
             _ => io::ErrorKind::NotFound,
         };
         CompactionError::Disk(kind.into())

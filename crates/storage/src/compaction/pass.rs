@@ -177,6 +177,7 @@ impl<D: Disk> Pass<D> {
         })
         .await?;
         rewriter.filter.outcomes.skip_damage();
+        rewriter.filter.has_skipped = true;
         Ok(())
     }
 

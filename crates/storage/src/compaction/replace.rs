@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use env::{Disk, Wall};
 use partition::ProducerRow;
-use types::{NextOffset, Offset, TimestampMs, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant};
 
 use super::CompactionError;
 use super::draft::Limits;
@@ -78,10 +78,6 @@ impl Compacted {
         }
     }
 
-    pub(crate) fn to(&self) -> Offset {
-        self.to
-    }
-
     pub(crate) fn gaps_to(&self) -> NextOffset {
         self.gaps_to
     }
@@ -95,6 +91,20 @@ impl<D: Disk> Log<D> {
             self.housekeeping.new_gap();
         }
         self.compacted.gaps_to = self.compacted.gaps_to.max(to);
+    }
+
+    /// Passes do not read the keys of a damaged segment, and do not change it.
+    fn is_skipped(&self, row: &SegmentRow) -> bool {
+        self.damage.meets(row) || self.compacted.damaged.contains(&row.base)
+    }
+
+    /// Where the dirty part starts after a restart. A skipped segment may be readable then. If it
+    /// counted as clean, its tombstones would expire without having deleted anything.
+    pub(crate) fn compacted_for_state(&self) -> Offset {
+        let skipped = self.segments.rows().find(|row| self.is_skipped(row));
+        self.compacted
+            .to
+            .min(Offset(skipped.map_or(i64::MAX, |row| row.base)))
     }
 
     /// What a pass would do now. Records before `stable` are committed, and their transactions have
@@ -122,7 +132,7 @@ impl<D: Disk> Log<D> {
             .take_while(|row| row.next <= dirt.end.0);
         let sources = sources.map(|row| OldSegment {
             row: *row,
-            is_damaged: self.damage.meets(row) || self.compacted.damaged.contains(&row.base),
+            is_damaged: self.is_skipped(row),
         });
         let filter = Filter {
             keys: KeyMap::new(order.key_bytes_max, order.key_load, order.secret),
@@ -131,6 +141,8 @@ impl<D: Disk> Log<D> {
             outcomes: Outcomes::new(&[]),
             producers: LastBatches::new(&order.producers),
             end: dirt.end,
+            epoch: LeaderEpoch(0),
+            has_skipped: false,
             now: TimestampMs(order.now.0),
             delete_retention_ms: order.config.delete_retention_ms,
             unpacked_max: order.unpacked_max,

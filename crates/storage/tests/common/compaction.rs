@@ -94,6 +94,7 @@ pub struct Model {
     pub config: LogConfig,
     pub settings: CompactionConfig,
     pub time: i64,
+    pub epoch: LeaderEpoch,
     /// The size of a read of the pass.
     pub piece_bytes: usize,
     pub records: BTreeMap<i64, Written>,
@@ -130,6 +131,7 @@ impl Model {
             config,
             settings,
             time: 1_000_000,
+            epoch: LeaderEpoch(0),
             piece_bytes: 300,
             records: BTreeMap::new(),
             producers: BTreeMap::new(),
@@ -144,7 +146,7 @@ impl Model {
         let base = self.log.log_end_offset().position();
         let now = Wall(self.time);
         self.log
-            .append(bytes, &header, base, LeaderEpoch(0), now)
+            .append(bytes, &header, base, self.epoch, now)
             .unwrap();
         base.0
     }

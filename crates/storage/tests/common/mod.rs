@@ -76,6 +76,9 @@ struct State {
     unreadable: Option<(usize, Range<usize>)>,
 }
 
+/// Stands for `EMFILE`, which has no kind.
+pub const TOO_MANY_FILES: io::ErrorKind = io::ErrorKind::TooManyLinks;
+
 /// An injected fault.
 #[derive(Clone, Copy, Debug)]
 pub struct Fail {
@@ -216,7 +219,10 @@ impl State {
                 if (fail.from..fail.from + fail.count).contains(&self.calls)
                     && fail.only.is_none_or(|only| only == what) =>
             {
-                Err(fail.kind.into())
+                Err(match fail.kind {
+                    TOO_MANY_FILES => io::Error::from_raw_os_error(24),
+                    kind => kind.into(),
+                })
             }
             _ => Ok(()),
         }
