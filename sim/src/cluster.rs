@@ -169,6 +169,10 @@ pub(crate) fn profile(scenario: &Scenario) -> Profile {
         profile.clock_rate_ppm_max = 0;
         profile.wall_offset_ms_max = 0;
     }
+    if !scenario.schedule.is_multiple_of(8) {
+        // Brokers refuse records from more than an hour ahead, and a run without records shows little.
+        profile.wall_offset_ms_max %= 1_000_000;
+    }
     if !allowed.scheduling {
         profile.schedule = calm.schedule;
         profile.spurious_poll_ppm = 0;

@@ -142,7 +142,11 @@ fn build(world: &mut World, scenario: &Scenario, history: &History) -> Result<Si
     world.observe(move |event: &world::SeenAt| {
         tracing::debug!("{:?}", event.seen);
         let mut state = servers[event.node.index()].state();
-        state.is_offline |= matches!(event.seen, env::Seen::WentOffline { .. });
+        match event.seen {
+            env::Seen::WentOffline { partition } => state.offline.insert(partition, event.now_ns),
+            env::Seen::LogOpened { partition, .. } => state.offline.remove(&partition),
+            _ => None,
+        };
         if state.disk_in == DiskIn::Empty {
             history.seen_on_an_empty_disk(event)
         } else {

@@ -8,6 +8,7 @@ use world::{AfterFailure, NodeId, World};
 use super::process::{DiskIn, Server};
 use super::supervisor::Site;
 use super::{AfterSync, Direction, Fault, Planned, disks, links};
+use crate::history::partition_of;
 
 const MS: u64 = 1_000_000;
 
@@ -119,6 +120,10 @@ fn hit_node(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
             return;
         }
         Fault::ReplaceDisk { down_ms } => site.replace_disk(world, server, down_ms),
+        Fault::LoseLog { down_ms, log } => {
+            site.crash(world, server, false, down_ms);
+            return lose_log(world, site, server, log);
+        }
         Fault::LoseNode => {
             site.replace_disk(world, server, 0);
             server.state().is_lost = true;
@@ -205,6 +210,23 @@ fn roll(world: &mut World, site: &Site, mut left: Vec<Server>, down_ms: u64) {
     site.later(world, 50, move |world, site| {
         roll(world, site, left, down_ms)
     });
+}
+
+fn lose_log(world: &mut World, site: &Site, server: &Server, log: usize) {
+    let topics = site.history.topics();
+    let all = topics
+        .iter()
+        .flat_map(|topic| (0..topic.partitions).map(move |index| (topic, index)));
+    if let Some((topic, index)) = all.cycle().nth(log)
+        && world.lose_directory(
+            server.machine,
+            format!("/data/{}-{index}", topic.name).as_ref(),
+        )
+    {
+        site.history
+            .wiped(server.id, Some(partition_of(topic.id, index)));
+        site.history.exercised("lose-log");
+    }
 }
 
 /// Flips a bit shortly before the end of a log. Returns false if there is no durable byte.

@@ -125,6 +125,8 @@ pub enum Fault {
     EmptyDisk { ms: u64 },
     /// The node's machine restarts with an empty disk, and the old one is gone.
     ReplaceDisk { down_ms: u64 },
+    /// The node is killed, and the directory of a partition vanishes while it is down.
+    LoseLog { down_ms: u64, log: usize },
     /// The node's machine and its disk are gone for good.
     LoseNode,
     /// The nodes are cut off from the other nodes, and perhaps from the clients.
@@ -220,6 +222,7 @@ impl Fault {
             Fault::EmptyDisk { .. } => "empty-disk",
             Fault::DiskFullForGood { .. } => "disk-full-for-good",
             Fault::ReplaceDisk { .. } => "replace-disk",
+            Fault::LoseLog { .. } => "lose-log",
             Fault::LoseNode => "lose-node",
             Fault::Isolate { .. } => "isolate",
             Fault::CutLink { .. } => "cut-link",
@@ -231,7 +234,8 @@ impl Fault {
     }
 
     /// The names of all faults.
-    pub const NAMES: [&'static str; 33] = [
+    pub const NAMES: [&'static str; 34] = [
+        "lose-log",
         "replace-disk",
         "lose-node",
         "isolate",
@@ -269,7 +273,8 @@ impl Fault {
 
     /// Faults that are counted when they are applied, because they have an immediate effect on a
     /// running process. The others are counted in [`world::STRIKES`].
-    pub const ACTED: [&'static str; 30] = [
+    pub const ACTED: [&'static str; 36] = [
+        "lose-log",
         "replace-disk",
         "lose-node",
         "isolate",
@@ -302,5 +307,11 @@ impl Fault {
         "log-truncated",
         "metadata-truncated",
         "damaged-log-truncated",
+        // What the operator does.
+        "reassigned",
+        "leadership-passed-around",
+        "drained",
+        "voters-changed",
+        "replication-setting-changed",
     ];
 }

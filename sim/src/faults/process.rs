@@ -1,12 +1,13 @@
 //! The process of a node, and the state that it shares with the supervisor.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use broker::{BrokerConfig, StartError};
 use env::{Clock, Either, Env, race};
 use storage::error::StorageError;
 use tokio::sync::Notify;
-use types::BrokerId;
+use types::{BrokerId, TopicPartition};
 use world::{NodeId, SimEnv, World};
 
 use crate::cluster::host_of;
@@ -29,8 +30,8 @@ pub(crate) struct State {
     pub patience_ms: i64,
     pub is_serving: bool,
     pub has_served: bool,
-    /// A partition is offline. Only a restart can help.
-    pub is_offline: bool,
+    /// The partitions that are offline, and since when.
+    pub offline: BTreeMap<TopicPartition, u64>,
     pub is_lost: bool,
     /// The restarts since the last fault.
     pub restarts: u32,
@@ -101,7 +102,8 @@ async fn serve(
     let stop = Arc::new(Notify::new());
     let is_foreign = {
         let mut state = lock(state);
-        (state.is_offline, state.is_serving, state.stop) = (false, false, stop.clone());
+        state.offline.clear();
+        (state.is_serving, state.stop) = (false, stop.clone());
         state.disk_in == DiskIn::Foreign
     };
     let Either::First(started) =

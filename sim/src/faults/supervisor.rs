@@ -153,7 +153,7 @@ impl Site {
         tracing::info!(node = server.id.0, "the disk is replaced");
         self.crash(world, server, true, down_ms);
         world.empty_disk(server.machine);
-        self.history.wiped(server.id);
+        self.history.wiped(server.id, None);
         server.state().failures = 0;
     }
 
@@ -224,7 +224,19 @@ impl Site {
         self.start_if_due(world, server.machine);
         let must_restart = {
             let mut state = server.state();
-            let is_offline = std::mem::take(&mut state.is_offline);
+            // In a cluster, a replica gets time to resign and to repair itself.
+            let patience = if self.servers.len() > 1 {
+                1_500 * MS
+            } else {
+                0
+            };
+            let is_offline = state
+                .offline
+                .values()
+                .any(|since| since + patience <= world.now_ns());
+            if is_offline {
+                state.offline.clear();
+            }
             state.restarts += u32::from(is_offline && self.plan().is_healing);
             is_offline && state.restarts <= RESTARTS_MAX
         };

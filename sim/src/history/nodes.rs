@@ -80,21 +80,25 @@ impl Inner {
             is_shared: self.is_shared(at),
             has_gaps: self.is_shared(at) && self.may_hold_groups(at),
         };
+        // A replica cannot tell a log that it never made, or deleted in a move, from a lost one.
+        let may_be_missing =
+            self.moved.contains(&at) || self.registers.get(&at).is_some_and(|it| it.is_blank(id));
         let node = self.nodes.entry(id).or_default();
         match event.seen {
             Seen::LogOpened {
                 log_end: NextOffset(0),
                 ..
             } if self.moved.contains(&at) => node.logs.forget(&at),
-            Seen::WentOffline { .. } => {
-                self.judge
-                    .check("V1", harmed.any || node.disk_may_fail, || {
-                        format!(
-                            "{} went offline, and nothing was wrong with the disk",
-                            show(at)
-                        )
-                    })
-            }
+            Seen::WentOffline { .. } => self.judge.check(
+                "V1",
+                may_be_missing || harmed.any || node.disk_may_fail,
+                || {
+                    format!(
+                        "{} went offline, and nothing was wrong with the disk",
+                        show(at)
+                    )
+                },
+            ),
             Seen::Faulty { from, to, .. } => {
                 self.faulty.entry(at).or_default().push((from.0, to.0));
                 self.ledger.damaged(at, from.0..to.0);
@@ -249,11 +253,15 @@ impl History {
         self.lock().moved.contains(&at)
     }
 
-    /// The node's disk was destroyed.
-    pub fn wiped(&self, node: BrokerId) {
+    /// The node's replica of a partition was destroyed, or with `None` its whole disk.
+    pub fn wiped(&self, node: BrokerId, only: Option<TopicPartition>) {
         let inner = &mut *self.lock();
         inner.nodes.entry(node).or_default().was_wiped = true;
-        for (at, register) in &mut inner.registers {
+        for (at, register) in inner
+            .registers
+            .iter_mut()
+            .filter(|(at, _)| only.is_none_or(|only| only == **at))
+        {
             inner.nodes.entry(node).or_default().logs.forget(at);
             register.wiped(node);
         }

@@ -42,6 +42,10 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario) -> Vec<Planned> {
         plan.links();
     }
     if cluster.survives_a_disk() {
+        plan.class(20, 2, |rng| Fault::LoseLog {
+            down_ms: down(rng),
+            log: rng.index(64),
+        });
         plan.class(25, 2, |rng| Fault::ReplaceDisk { down_ms: down(rng) });
         if cluster.replicas() > cluster.min_isr()
             || cluster.nodes[cluster.fragile].role == Role::Controller
@@ -95,6 +99,7 @@ impl Planner<'_> {
             | Fault::DamagedEnd { .. }
             | Fault::IoErrors { reads: 1.., .. }
             | Fault::ReplaceDisk { .. }
+            | Fault::LoseLog { .. }
             | Fault::LoseNode => return Target::Fragile,
             Fault::RollingRestart { .. } | Fault::KillClient { .. } | Fault::PauseClient { .. } => {
                 return Target::All;

@@ -52,7 +52,9 @@ const RESETS: u32 = 100;
 pub async fn one_answer_each(client: &Client) {
     let mut dice = client.dice();
     let host = host_of(client.some_broker(&mut dice));
-    for _ in 0..RESETS {
+    // They cost as much as the rest of a short run.
+    let resets = if dice.chance(100_000) { RESETS } else { 2 };
+    for _ in 0..resets {
         // The network decides whether it is made.
         let _ = client.env.network().connect_and_reset(&host, PORT).await;
     }

@@ -199,6 +199,17 @@ impl World {
         self.disk(node, "empty-disk", (0, 0), |disk, _| disk.empty());
     }
 
+    /// Moves a directory to the root of the disk for good, as a file system check can. Returns
+    /// whether it existed.
+    pub fn lose_directory(&mut self, node: NodeId, path: &Path) -> bool {
+        self.disk(node, "lose-directory", (0, 0), |disk, _| {
+            let lost = format!("/lost-{}", disk.tree.sequence());
+            let is_moved = disk.tree.rename(path, Path::new(&lost)).is_ok();
+            disk.tree.sync_dir(crate::disk::tree::ROOT, u64::MAX);
+            is_moved
+        })
+    }
+
     /// Swaps the disks of two nodes.
     ///
     /// # Panics

@@ -112,6 +112,13 @@ impl Register {
         self.copies.keys().copied()
     }
 
+    /// Whether the node has no record of a partition with several replicas.
+    #[must_use]
+    pub fn is_blank(&self, node: BrokerId) -> bool {
+        self.members.is_some_and(|it| it.replicas > 1)
+            && self.copies.get(&node).is_none_or(|copy| copy.end == 0)
+    }
+
     /// Whether no other replica can be elected cleanly.
     #[must_use]
     pub fn depends_on(&self, node: BrokerId) -> bool {
@@ -140,7 +147,7 @@ impl Register {
         }
     }
 
-    /// The disk of a node was destroyed.
+    /// A node's replica was destroyed.
     pub fn wiped(&mut self, node: BrokerId) {
         if let Some(copy) = self.copies.get_mut(&node) {
             *copy = LogCopy {
@@ -259,7 +266,9 @@ impl Register {
         self.copies.entry(node).or_default().leads = Some(epoch);
         let first = *self.leaders.entry(epoch).or_insert((node, process));
         // The only replica keeps its epoch over a restart: nobody has seen what it may have lost.
-        let is_alone = terms.synced && self.copies.len() == 1 && self.members.is_some_and(|it| it.replicas == 1);
+        let is_alone = terms.synced
+            && self.copies.len() == 1
+            && self.members.is_some_and(|it| it.replicas == 1);
         judge.check(
             self.id("R4", "K1"),
             first == (node, process) || is_alone,
@@ -328,18 +337,17 @@ impl Register {
         if to <= end {
             return;
         }
-        let Some(epoch) = copy.leads else {
+        // Nodes report the high watermark of the metadata when they apply it, and a follower can be
+        // the first.
+        let is_metadata = self.at.topic_id == Uuid::METADATA_TOPIC;
+        let Some(epoch) = copy.leads.or(is_metadata.then_some(loss_epoch)) else {
             // A replica learns of a loss only from the leader.
-            return judge.check(
-                self.id("R13", "K6"),
-                self.loss.is_some() || terms.is_damaged,
-                || {
-                    format!(
-                        "{} follows with high watermark {to}, committed is {end}",
-                        self.on(node)
-                    )
-                },
-            );
+            return judge.check("R13", self.loss.is_some() || terms.is_damaged, || {
+                format!(
+                    "{} follows with high watermark {to}, committed is {end}",
+                    self.on(node)
+                )
+            });
         };
         if epoch < loss_epoch {
             return;

@@ -188,9 +188,11 @@ impl NetworkState {
         }
     }
 
-    /// No connection gets a new fault.
+    /// No connection gets a new fault, and slow links become fast.
     pub(crate) fn heal(&mut self) {
         self.profile.heal();
+        self.profile.delay_ns = NetworkProfile::calm().delay_ns;
+        self.delays.clear();
         let links = self.slots.iter_mut().filter_map(|slot| slot.link.as_mut());
         for pipe in links.flat_map(|link| &mut link.pipes) {
             pipe.fate = pipe::Fate::Fine;
