@@ -9,6 +9,13 @@ pub(crate) async fn pause<E: Env>(env: &E, ms: i64) {
     }
 }
 
+/// Pauses if the simulator takes the rare path at `site`.
+pub(crate) async fn rare_pause<E: Env>(env: &E, site: &str, ms: i64) {
+    if env.buggify(site) {
+        pause(env, ms).await;
+    }
+}
+
 /// The result of `work`, or `None` if it takes longer than `ms`.
 pub(crate) async fn within<E: Env, T>(
     env: &E,

@@ -9,6 +9,7 @@ use types::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 use super::Call;
 use crate::answer::Reply;
 use crate::shard::{DeleteRecords, ShardMessage};
+use crate::wait::rare_pause;
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteRecordsRequest) -> Reply {
     let image = call.context.image();
@@ -55,6 +56,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteRecordsRequ
         response.topics.push(out);
     }
     for (shard, orders) in call.context.by_shard(orders, |order| order.partition) {
+        rare_pause(&call.context.env, "deletion reaches its shard late", 50).await;
         // If the shard has stopped, the message is dropped, and the reply channels with it.
         let _ = call.context.shards[shard]
             .send(ShardMessage::DeleteRecords(orders))

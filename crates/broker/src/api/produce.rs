@@ -26,6 +26,7 @@ use crate::answer::{Outcome, Reply};
 use crate::policy;
 use crate::rejections::{Closing, Reason};
 use crate::shard::{Produce, Produced, ShardMessage};
+use crate::wait::rare_pause;
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -> Reply {
     let context = call.context;
@@ -103,6 +104,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
         }
     }
     for (shard, batches) in context.by_shard(accepted, |it| it.partition) {
+        rare_pause(&context.env, "batches reach their shard late", 3).await;
         match context.shards[shard].reserve().await {
             Ok(place) => place.send(ShardMessage::Produce(batches)),
             Err(_) => {
@@ -146,6 +148,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
             rack: node.rack,
         });
         response.node_endpoints = nodes.collect();
+        rare_pause(&context.env, "answer to produce is late", 3).await;
         if acks == Some(Acks::None) {
             let failed = response
                 .responses

@@ -54,7 +54,8 @@ impl<E: Env> Shards<E> {
         };
         let (queues, tasks) = (0..config.shards.max(1))
             .map(|_| {
-                let (queue, mailbox) = mpsc::channel(QUEUE);
+                let is_short = env.buggify("shard has a short queue");
+                let (queue, mailbox) = mpsc::channel(if is_short { 1 } else { QUEUE });
                 let shard = Shard::new(env.clone(), logs.clone(), shard_config.clone(), mailbox);
                 (queue, env.spawner().spawn("shard", shard.run()))
             })

@@ -21,6 +21,7 @@ use types::{BrokerId, Mono, PartitionIndex, TopicPartition};
 use super::session::{Ask, Session};
 use super::{Replication, backoff_ms, broker_epoch};
 use crate::link::{Link, LinkError};
+use crate::wait::rare_pause;
 
 const VERSION: i16 = 18;
 /// How long the next fetch waits until all records of the last answer are synced.
@@ -112,6 +113,10 @@ impl<E: Env> Fetchers<E> {
             if due > env.clock().mono() && !env.buggify("fetch early") {
                 next = Some(next.map_or(due, |next| next.min(due)));
                 continue;
+            }
+            if env.buggify("fetcher opens a new session") {
+                fetcher.link = None;
+                fetcher.session.answered(0);
             }
             self.flights += 1;
             let flight = self.flights;
@@ -280,9 +285,7 @@ impl<E: Env> Exchange<E> {
                 ));
             }
         };
-        if env.buggify("fetch is late") {
-            clock.sleep_until(clock.mono().after_ms(20)).await;
-        }
+        rare_pause(env, "fetch is late", 20).await;
         let deadline = clock
             .mono()
             .after_ms(self.timeout_ms + i64::from(self.request.max_wait_ms));
@@ -298,9 +301,7 @@ impl<E: Env> Exchange<E> {
                 response
             }
         };
-        if env.buggify("answer to fetch is late") {
-            clock.sleep_until(clock.mono().after_ms(20)).await;
-        }
+        rare_pause(env, "answer to fetch is late", 20).await;
         match types::ErrorCode(response.error_code) {
             types::ErrorCode::NONE => Ok((link, response)),
             error => Err(failure(&error.to_string())),

@@ -16,6 +16,7 @@ use types::{BrokerId, PartitionIndex, TopicPartition};
 use super::{Replication, broker_epoch};
 use crate::context::Context;
 use crate::shard::ShardMessage;
+use crate::wait::rare_pause;
 
 const PARTITIONS_MAX: usize = 2_000;
 const RETRY_MS: i64 = 100;
@@ -37,13 +38,13 @@ impl IsrChanges {
         self.added.notify_one();
     }
 
-    async fn take(&self) -> Changes {
+    async fn take(&self, count: usize) -> Changes {
         while self.unsent().is_empty() {
             self.added.notified().await;
         }
         let mut unsent = self.unsent();
         std::iter::from_fn(|| unsent.pop_first())
-            .take(PARTITIONS_MAX)
+            .take(count)
             .collect()
     }
 
@@ -59,15 +60,18 @@ pub(crate) async fn send_isr_changes<E: Env>(
 ) {
     let (env, clock) = (&context.env, context.env.clock());
     loop {
-        let mut changes = replication.isr_changes.take().await;
+        let count = if env.buggify("one isr change at a time") {
+            1
+        } else {
+            PARTITIONS_MAX
+        };
+        let mut changes = replication.isr_changes.take(count).await;
         let request = AlterPartitionRequest {
             broker_id: context.config.node_id.0,
             broker_epoch: broker_epoch(&context.image()),
             topics: topics(&changes),
         };
-        if env.buggify("isr change is late") {
-            clock.sleep_until(clock.mono().after_ms(700)).await;
-        }
+        rare_pause(env, "isr change is late", 700).await;
         let response = context.controller.ask(request).await.ok();
         let response = response.filter(|_| !env.buggify("answer to isr change is lost"));
         for topic in response.iter().flat_map(|response| &response.topics) {

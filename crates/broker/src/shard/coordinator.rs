@@ -18,6 +18,7 @@ use super::partition::Partition;
 use super::recovery::Tally;
 use super::timers::{Alarm, Timer};
 use super::work::{Job, Work};
+use crate::wait::rare_pause;
 
 /// How much to read at once during a replay.
 const REPLAY_BYTES: usize = 1024 * 1024;
@@ -201,9 +202,16 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
     fn read(&mut self, load: u64, from: Offset) {
         let (id, life) = (self.partition.id, self.life);
         let end = self.partition.replica.log_end();
-        let plan = (self.partition.driver.log).read(from, end, REPLAY_BYTES, true);
+        let env = self.work.env.clone();
+        let bytes = if env.buggify("coordinator replays one batch") {
+            1
+        } else {
+            REPLAY_BYTES
+        };
+        let plan = (self.partition.driver.log).read(from, end, bytes, true);
         self.work.recovering += 1;
         self.work.jobs.push(Box::pin(async move {
+            rare_pause(&env, "coordinator loads slowly", 50).await;
             let read = match plan {
                 Ok(plan) => plan.run().await,
                 Err(error) => Err(error),

@@ -108,6 +108,9 @@ impl<E: Env> Partition<E> {
         let following = &mut self.following;
         match result {
             _ if asked.leader_epoch != self.replica.leader_epoch() => {}
+            Ok(()) if work.env.buggify("follower falls behind") => {
+                following.paused_until = Some(work.now().mono.after_ms(30))
+            }
             Ok(()) => following.failures = 0,
             Err(error) => {
                 let pause_ms = backoff_ms(following.failures, &work.config.replication.image());

@@ -15,6 +15,7 @@ use super::recovery::Tally;
 use super::work::{Job, Work};
 use crate::log_dirs::assignments;
 use crate::log_driver::RETRY_MS;
+use crate::wait::rare_pause;
 
 /// An open log, with what recovery found.
 pub(crate) struct OpenLog<E: Env> {
@@ -135,9 +136,7 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
     let assignment = assignments::of(&install.registration, config.me, logs.placement());
     work.jobs.push(Box::pin(async move {
         let clock = env.clock();
-        if env.buggify("log opens late") {
-            clock.sleep_until(clock.mono().after_ms(100)).await;
-        }
+        rare_pause(&env, "log opens late", 100).await;
         if let Err(error) = logs.place(&identity, assignment).await {
             return Job::Opened(partition, Box::new(Err(error)));
         }

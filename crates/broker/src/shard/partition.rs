@@ -237,7 +237,12 @@ impl<E: Env> Partition<E> {
                 }
                 Effect::Sync { upto, .. } => {
                     if is_content_with_written && self.consumers.is_empty() {
-                        let at = now.mono.after_ms(SYNC_DELAY_MS);
+                        let factor = if work.env.buggify("unawaited sync is late") {
+                            20
+                        } else {
+                            1
+                        };
+                        let at = now.mono.after_ms(factor * SYNC_DELAY_MS);
                         self.driver.sync_by(upto, at, SYNC_BYTES);
                     } else {
                         self.driver.sync(upto);

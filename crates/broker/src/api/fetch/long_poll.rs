@@ -17,6 +17,7 @@ use crate::context::Context;
 use crate::fetch_session::{Kind, Wanted};
 use crate::memory::Held;
 use crate::shard::{Budget, Fetch, FetchAnswer, FetchPartition, Reader, ShardMessage};
+use crate::wait::rare_pause;
 
 /// How often a waiting fetch checks whether its connection blocks others, if the connection uses the pool of memory.
 const CHECK_MS: i64 = 100;
@@ -61,6 +62,7 @@ impl<E: Env> Poll<E> {
                 None => std::future::pending().await,
             }
         });
+        rare_pause(&self.context.env, "fetch reaches its shards late", 10).await;
         let mut is_new = true;
         let waiter = Arc::new(Notify::new());
         let answers = loop {
@@ -82,6 +84,7 @@ impl<E: Env> Poll<E> {
             }
         };
         drop(waiter);
+        rare_pause(&self.context.env, "fetch reads late", 10).await;
         let request_bytes = self.held.bytes();
         self.held.grow(request_bytes + bytes(&answers)).await;
         let held = self.held.take();
