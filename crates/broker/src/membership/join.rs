@@ -9,6 +9,7 @@ use types::ClusterId;
 use crate::api::describe_cluster::CONTROLLERS;
 use crate::config::BrokerConfig;
 use crate::peers::{Address, Peers};
+use crate::quorum::QuorumError;
 use crate::wait::pause;
 
 const TIMEOUT_MS: i64 = 2_000;
@@ -30,12 +31,7 @@ pub(crate) async fn cluster_id<E: Env>(
     }
     let (peers, mut round) = (Peers::new(env.clone(), TIMEOUT_MS), 0);
     loop {
-        for address in config
-            .cluster
-            .bootstrap_servers
-            .iter()
-            .chain(config.cluster.voters.values())
-        {
+        for address in controllers(config) {
             match ask(&peers, address).await {
                 Ok(id) => return Ok(Some(id)),
                 Err(reason) if round % ROUNDS_PER_WARNING == 0 => {
@@ -53,6 +49,36 @@ pub(crate) async fn cluster_id<E: Env>(
         round += 1;
         pause(env, RETRY_MS).await;
     }
+}
+
+/// Checks that the controllers in the settings are of this cluster, if they answer. Only the only
+/// voter needs this, because it never fetches from them.
+pub(crate) async fn check_cluster<E: Env>(
+    env: &E,
+    config: &BrokerConfig,
+    ours: ClusterId,
+) -> Result<(), QuorumError> {
+    let peers = Peers::new(env.clone(), TIMEOUT_MS);
+    for address @ (host, port) in controllers(config) {
+        if ask(&peers, address)
+            .await
+            .is_ok_and(|theirs| theirs != ours)
+        {
+            return Err(QuorumError::OtherCluster {
+                address: format!("{host}:{port}"),
+                ours: ours.to_string(),
+            });
+        }
+    }
+    Ok(())
+}
+
+fn controllers(config: &BrokerConfig) -> impl Iterator<Item = &Address> {
+    let cluster = &config.cluster;
+    cluster
+        .bootstrap_servers
+        .iter()
+        .chain(cluster.voters.values())
 }
 
 async fn ask<E: Env>(peers: &Peers<E>, address: &Address) -> Result<ClusterId, String> {

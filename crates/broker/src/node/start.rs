@@ -101,6 +101,11 @@ impl<E: Env> Node<E> {
         let found = Found::open(&env, &config, &logs, &empty, key, fresh_replica)
             .await
             .map_err(crate::QuorumError::from)?;
+        if found.is_only_voter() && !config.founds_alone() {
+            join::check_cluster(&env, &config, empty.cluster_id())
+                .await
+                .map_err(|error| StartError::Stopped(Arc::new(error)))?;
+        }
         let (identity, tally) = (found.identity.clone(), found.tally);
         let (listeners, bound_ports) = listen(&env, &config.listeners).await?;
         let endpoint = config.quorum_endpoint(&bound_ports);

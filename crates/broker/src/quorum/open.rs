@@ -138,6 +138,14 @@ impl<E: Env> Found<E> {
         })
     }
 
+    /// Whether this node will lead without asking anybody.
+    pub fn is_only_voter(&self) -> bool {
+        let (voters, me) = (self.opened.latest_voters(), self.identity.key);
+        // Earlier versions had one voter, and did not write it to the log.
+        let is_unwritten = voters.is_empty() && self.opened.log.log_end_offset() > NextOffset(0);
+        voters.is_only(me) || (is_unwritten && self.election.voted == Some(me))
+    }
+
     /// The nodes that found the cluster, if the log names no voters.
     pub(super) fn founders(
         &self,
@@ -148,17 +156,9 @@ impl<E: Env> Found<E> {
         if self.identity.is_stored || config.cluster.roles == Roles::Broker {
             return BTreeMap::new();
         }
-        // Earlier versions had one voter, and did not write it to the log.
-        let has_records = self.opened.log.log_end_offset() > NextOffset(0);
-        let is_alone = match self.election.voted {
-            Some(voted) => {
-                voted == me
-                    && (config.founds_alone()
-                        || has_records && self.opened.latest_voters().is_empty())
-            }
-            None => config.founds_alone() && self.election == ElectionState::NONE,
-        };
-        if is_alone {
+        let has_met_nobody =
+            self.election == ElectionState::NONE || self.election.voted == Some(me);
+        if self.is_only_voter() || (config.founds_alone() && has_met_nobody) {
             return BTreeMap::from([(me.id, endpoint.into_iter().cloned().collect())]);
         }
         let founders = config

@@ -268,6 +268,29 @@ fn a_taken_id_and_another_cluster_are_refused() {
             .unwrap_err()
             .starts_with("this node belongs to cluster")
     );
+    // A node that is a cluster of its own already.
+    cluster.add(8, single(8));
+    cluster.ready(8).unwrap();
+    cluster.stop(8);
+    cluster.add(
+        9,
+        BrokerConfig {
+            node_id: BrokerId(8),
+            ..joiner(9, 3)
+        },
+    );
+    cluster.destroy(9);
+    cluster.world.lose_power(cluster.machines[&8]);
+    cluster
+        .world
+        .swap_disks(cluster.machines[&8], cluster.machines[&9]);
+    cluster.start(9);
+    assert!(
+        cluster
+            .ready(9)
+            .unwrap_err()
+            .starts_with("this node belongs to cluster")
+    );
     let mut nameless = joiner(7, 3);
     nameless.cluster.host_name = None;
     cluster.add(7, nameless);

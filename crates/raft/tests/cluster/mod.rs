@@ -220,7 +220,11 @@ impl World {
             }
             Event::Persisted(node, life, state) => {
                 if self.nodes[node].life == life {
-                    self.nodes[node].election = state;
+                    // A later state replaces an earlier one, in whichever order the events come.
+                    let stored = &mut self.nodes[node].election;
+                    if (state.leader_epoch, state.voted) > (stored.leader_epoch, stored.voted) {
+                        *stored = state;
+                    }
                     self.step(node, Input::ElectionPersisted(state), &[]);
                 }
             }
@@ -673,6 +677,20 @@ impl World {
     fn answer(&mut self, node: usize, token: u64, reply: Reply, records: Vec<Record>) {
         let asking = self.nodes[node].asking.remove(&token);
         let (from, life, request) = asking.expect("a request is answered once");
+        if let Request::Vote {
+            epoch,
+            candidate,
+            is_pre_vote: false,
+            ..
+        } = request
+            && reply.outcome == (Outcome::Vote { granted: true })
+        {
+            let stored = self.nodes[node].election;
+            assert!(
+                (stored.leader_epoch, stored.voted) >= (epoch, Some(candidate)),
+                "a vote is durable before it is sent"
+            );
+        }
         if self.cut.contains(&(node, from)) {
             return self.at(2_000, Event::Lost(from, life, request));
         }
