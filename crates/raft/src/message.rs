@@ -6,11 +6,8 @@ use types::{BrokerId, LeaderEpoch, Mono, NextOffset, Offset};
 use crate::election::ElectionState;
 use crate::voters::{ReplicaKey, VoterChange, VoterSet};
 
-/// Identifies the state of the log for which a disk operation was started. The replica increases it
-/// when it truncates the log, and ignores completions with an older value. After reopening the log,
-/// start with a higher value than any before.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Fence(pub u64);
+/// The replica increases it when it truncates the log.
+pub use partition::Fence;
 
 /// Setting a timer again replaces it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

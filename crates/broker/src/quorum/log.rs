@@ -213,10 +213,7 @@ impl<E: Env> Quorum<E> {
         };
         for event in driver.finish(&self.env, &self.ran_out, done) {
             match event {
-                Event::Synced { fence, upto } => self.step(Input::Synced {
-                    fence: raft::Fence(fence.0),
-                    upto,
-                }),
+                Event::Synced { fence, upto } => self.step(Input::Synced { fence, upto }),
                 Event::Failed { reason, .. } => self.fail(reason),
                 Event::LogStartMoved { to, .. } => self.env.observe(Seen::LogStart {
                     partition: METADATA_PARTITION,

@@ -23,7 +23,7 @@ const PENDING_BYTES_MAX: usize = 16 << 20;
 pub(super) enum Change {
     Append(Bytes, Offset, LeaderEpoch),
     Sync(NextOffset),
-    Cut(Cut, raft::Fence),
+    Cut(Cut, Fence),
 }
 
 #[derive(Clone, Copy)]
@@ -43,12 +43,12 @@ pub(super) struct Store<E: Env> {
 }
 
 impl<E: Env> Store<E> {
-    pub fn new(log: Log<E::Disk>, epochs: EpochCache, fence: raft::Fence) -> Store<E> {
+    pub fn new(log: Log<E::Disk>, epochs: EpochCache, fence: Fence) -> Store<E> {
         let mut store = Store {
             driver: None,
             queue: VecDeque::new(),
             epochs: EpochCache::default(),
-            fence: Fence(fence.0),
+            fence,
         };
         store.opened(log, epochs);
         store
@@ -120,7 +120,7 @@ impl<E: Env> Store<E> {
         };
         if let Some(driver) = self.driver.take_if(|driver| !driver.is_busy()) {
             self.queue.pop_front();
-            self.fence = Fence(fence.0);
+            self.fence = fence;
             let (env, logs) = (env.clone(), logs.clone());
             jobs.push(Box::pin(async move {
                 Job::Cut(cut.run(&env, &logs, driver.log).await.map(Box::new))

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use env::Env;
-use partition::{EpochEnd, FetchPosition, Input, LeaderAnswer, LeaderOffsets, Role};
+use partition::{Defect, EpochEnd, FetchPosition, Input, LeaderAnswer, LeaderOffsets, Role};
 use protocol::fetch_response::PartitionData;
 use records::Batches;
 use storage::batch_meta;
@@ -12,7 +12,7 @@ use super::partition::Partition;
 use super::work::Work;
 use crate::replication::{Ask, Demand, backoff_ms};
 
-/// How often a paused follower checks whether the throttle or the disk lets it go on.
+/// How often a paused follower checks whether the throttle lets it go on.
 const RECHECK_MS: i64 = 500;
 /// A partition that cannot be copied is logged after so many failures in a row.
 const FAILURES_TO_REPORT: u32 = 12;
@@ -51,7 +51,7 @@ impl<E: Env> Partition<E> {
 
     fn demand(&mut self, work: &Work<E>) -> Demand {
         if self.following.paused_until.is_none() {
-            self.following.paused_until = self.held_back_until(work);
+            self.following.paused_until = self.throttled_until(work);
         }
         if self.following.paused_until.is_some() {
             Demand::Paused
@@ -70,12 +70,8 @@ impl<E: Env> Partition<E> {
         }
     }
 
-    fn held_back_until(&self, work: &Work<E>) -> Option<Mono> {
+    fn throttled_until(&self, work: &Work<E>) -> Option<Mono> {
         let shared = &work.config.replication;
-        // The rest of the disk is for the metadata and for committed offsets.
-        if *shared.disk_low.borrow() && !metadata::names::is_internal(&self.topic) {
-            return Some(work.now().mono.after_ms(RECHECK_MS));
-        }
         self.follower_rate(work)?;
         let now = work.now().mono;
         let opens = shared.follower_throttle.closed_until(now)?;
@@ -124,6 +120,20 @@ impl<E: Env> Partition<E> {
         }
     }
 
+    /// A nearly full disk takes only metadata and committed offsets. The follower goes on fetching
+    /// all the same, because only the leader's log start can free its space.
+    fn check_room(&self, work: &Work<E>) -> Result<(), ErrorCode> {
+        if !*work.config.replication.disk_low.borrow() || metadata::names::is_internal(&self.topic)
+        {
+            return Ok(());
+        }
+        // Producers need not wait for this replica, if there are enough others.
+        if self.registration.isr.len() > self.config.min_insync_replicas as usize {
+            work.treat(self.id, &self.registration, Defect::Unusable);
+        }
+        Err(ErrorCode::KAFKA_STORAGE_ERROR)
+    }
+
     fn copy(
         &mut self,
         work: &mut Work<E>,
@@ -134,6 +144,9 @@ impl<E: Env> Partition<E> {
         self.step(work, Input::LeaderAnswered { asked, answer }, None);
         if !matches!(answer, LeaderAnswer::Agreed(_)) {
             return self.cut.map(drop).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE);
+        }
+        if !records.is_empty() {
+            self.check_room(work)?;
         }
         let mut at = LogPosition {
             leader_epoch: asked.leader_epoch,
@@ -153,7 +166,7 @@ impl<E: Env> Partition<E> {
             self.step(work, input, Some((bytes, header)));
             at.log_end = self.replica.log_end();
             if at.log_end == before {
-                return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+                return self.cut.map(drop).ok_or(ErrorCode::KAFKA_STORAGE_ERROR);
             }
             if work.env.buggify("copy a part of the answer") {
                 break;

@@ -27,13 +27,18 @@ pub(crate) struct OpenLog<E: Env> {
 
 /// Where an open log comes from.
 pub(crate) enum Source<E: Env> {
-    Disk,
-    /// Like `Disk`, but a missing log is not created.
-    Existing,
+    Disk(Mode),
     /// What is left of this log after the cut.
     Cut(Box<Log<E::Disk>>, Cut),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// A missing log is an error.
+    Existing,
+    OrCreate,
     /// If the log cannot be opened, it is set aside and an empty one takes its place.
-    DiskOrEmpty,
+    OrReplace,
 }
 
 /// The longest pause after a log could not be opened because of a lack of descriptors or memory.
@@ -142,11 +147,11 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
         }
         let wall = clock.wall();
         let result = match source {
-            Source::Existing => logs.open_existing(identity, settings, wall).await,
-            Source::Disk => logs.open(identity, settings, wall).await,
+            Source::Disk(Mode::Existing) => logs.open_existing(identity, settings, wall).await,
+            Source::Disk(Mode::OrCreate) => logs.open(identity, settings, wall).await,
             Source::Cut(log, Cut::Truncate { to }) => logs.truncate(*log, to, wall).await,
             Source::Cut(log, Cut::Restart { at }) => logs.restart_at(*log, at, wall).await,
-            Source::DiskOrEmpty => {
+            Source::Disk(Mode::OrReplace) => {
                 match logs.open(identity.clone(), settings.clone(), wall).await {
                     Err(error) if !error.is_full() && !error.is_starved() => {
                         let to = types::NextOffset(0);

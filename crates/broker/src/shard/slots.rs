@@ -18,7 +18,7 @@ use types::{ErrorCode, LeaderEpoch, Mono, TopicPartition, mutant};
 use super::Shard;
 use super::coordinator::{self, Coordinator, Event};
 use super::message::{Install, Produce};
-use super::open::{self, OpenLog, Source};
+use super::open::{self, Mode, OpenLog, Source};
 use super::partition::Partition;
 use super::timers::Timer;
 use super::work::{Job, Work};
@@ -47,32 +47,27 @@ pub(super) struct Opening {
     is_under_way: bool,
     /// Whether the summary of the node's start waits for this attempt.
     is_first: bool,
-    expects_log: bool,
+    mode: Mode,
     is_removed: bool,
-    is_replacement: bool,
     dropped_appends_in: Option<LeaderEpoch>,
 }
 
 impl Opening {
-    fn new(install: Install) -> Box<Opening> {
+    fn new(install: Install, mode: Mode) -> Box<Opening> {
         Box::new(Opening {
             install,
             batches: Vec::new(),
             failures: 0,
             is_under_way: false,
             is_first: false,
-            expects_log: false,
+            mode,
             is_removed: false,
-            is_replacement: false,
             dropped_appends_in: None,
         })
     }
 
     pub fn start_from_disk<E: Env>(&mut self, work: &mut Work<E>) {
-        match self.expects_log {
-            true => self.start(work, Source::Existing),
-            false => self.start(work, Source::Disk),
-        }
+        self.start(work, Source::Disk(self.mode));
     }
 
     fn start<E: Env>(&mut self, work: &mut Work<E>, source: Source<E>) {
@@ -149,10 +144,13 @@ impl<E: Env> Shard<E> {
             Some(Slot::Deleting(next)) => *next = Some(Box::new(install)),
             None if self.stopped.is_some() => {}
             None => {
-                let (partition, mut opening) = (install.partition, Opening::new(install));
+                let mode = match install.expects_log {
+                    true => Mode::Existing,
+                    false => Mode::OrCreate,
+                };
+                let (partition, mut opening) = (install.partition, Opening::new(install, mode));
                 opening.is_first = true;
                 self.work.recovering += 1;
-                opening.expects_log = opening.install.expects_log;
                 opening.start_from_disk(&mut self.work);
                 self.slots.insert(partition, Slot::Opening(opening));
             }
@@ -194,7 +192,7 @@ impl<E: Env> Shard<E> {
                 let registration = &opening.install.registration;
                 let defect = match error {
                     StorageError::Missing { .. } => Defect::Lost,
-                    _ if opening.is_replacement => Defect::Unusable,
+                    _ if opening.mode == Mode::OrReplace => Defect::Unusable,
                     _ => Defect::Damaged(registration.leader_epoch),
                 };
                 self.work.treat(partition, registration, defect);
@@ -244,9 +242,8 @@ impl<E: Env> Shard<E> {
 
     /// Replaces a log that cannot be opened by an empty one, which the leader will fill.
     pub(super) fn replace(&mut self, install: Install) {
-        let (partition, mut opening) = (install.partition, Opening::new(install));
-        opening.is_replacement = true;
-        opening.start(&mut self.work, Source::DiskOrEmpty);
+        let (partition, mut opening) = (install.partition, Opening::new(install, Mode::OrReplace));
+        opening.start_from_disk(&mut self.work);
         self.slots.insert(partition, Slot::Opening(opening));
     }
 
@@ -271,7 +268,7 @@ impl<E: Env> Shard<E> {
 
     fn close(&mut self, mut partition: Partition<E>) {
         let (work, id) = (&mut self.work, partition.id);
-        let mut opening = Opening::new(partition.stop(work));
+        let mut opening = Opening::new(partition.stop(work), Mode::Existing);
         if partition.driver.is_to_be_reopened() {
             let registration = &partition.registration;
             let has_followers =

@@ -188,6 +188,19 @@ fn with_cold_topic(replicas: &[i32]) -> (Cluster, Str) {
 }
 
 #[test]
+fn a_follower_with_a_full_disk_leaves_the_isr_and_still_deletes_records() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
+    cluster.world.set_free_bytes(cluster.nodes[2], 0);
+    cluster.wait(20_000);
+    cluster.fill(&topic, 1);
+    cluster.wait(100);
+    assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 3]));
+    cluster.set(Some(&topic), "retention.ms", "1");
+    cluster.wait(10_000);
+    assert!(cluster.log(2, &topic).is_none());
+}
+
+#[test]
 fn a_damaged_leader_resigns_and_repairs_its_log() {
     let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
     let log = cluster.log(1, &topic);
