@@ -27,7 +27,6 @@ use self::long_poll::Poll;
 use super::Call;
 use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
-use crate::context::Context;
 use crate::fetch_session::{Answered, Kind, Wanted};
 use crate::shard::{FetchAnswer, Isolation, Reader, ShardMessage, read_error};
 
@@ -47,7 +46,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     let version = call.to.version;
     let uses_topic_ids = version >= 13;
     let arrived = call.context.env.clock().mono();
-    let reader = reader(call.context, &request);
+    let (reader, is_claim) = reader(&call, &request);
     let is_follower = matches!(reader, Reader::Follower(_));
     if is_follower && !config.serves_nodes(listener) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
@@ -105,6 +104,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
         version,
         listener: call.peer.listener,
         reader,
+        is_claim,
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
         bytes_max: usize::try_from(request.max_bytes)
             .unwrap_or(0)
@@ -124,7 +124,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     }))
 }
 
-fn reader<E: Env>(context: &Context<E>, request: &FetchRequest) -> Reader {
+/// The sender, and whether it is a registered broker whose fetch offsets count as copied.
+fn reader<E: Env>(call: &Call<'_, E>, request: &FetchRequest) -> (Reader, bool) {
     let id = BrokerId(request.replica_id.max(request.replica_state.replica_id));
     if id.0 < 0 {
         let isolation = match request.isolation_level {
@@ -132,15 +133,19 @@ fn reader<E: Env>(context: &Context<E>, request: &FetchRequest) -> Reader {
             _ => Isolation::Uncommitted,
         };
         let rack = request.rack_id.clone();
-        return Reader::Consumer { isolation, rack };
+        return (Reader::Consumer { isolation, rack }, false);
     }
-    let (image, broker_epoch) = (context.image(), request.replica_state.replica_epoch);
+    let (image, broker_epoch) = (call.context.image(), request.replica_state.replica_epoch);
     let broker = image.broker(id).filter(|it| it.epoch == broker_epoch);
-    Reader::Follower(Follower {
+    let follower = Follower {
         id,
         broker_epoch,
         is_active: broker.is_some_and(|broker| broker.is_active()),
-    })
+    };
+    (
+        Reader::Follower(follower),
+        call.peer.is_node && broker.is_some(),
+    )
 }
 
 /// Frees unused read-ahead data from time to time.

@@ -137,8 +137,8 @@ impl Budget {
 /// The part of a fetch request for one shard.
 pub(crate) struct Fetch<D: env::Disk> {
     pub reader: Reader,
-    /// False if the request has waited and looks again.
-    pub is_new: bool,
+    /// Whether the offsets say how far a follower is. False if the request has waited and looks again.
+    pub is_claim: bool,
     pub budget: Budget,
     pub partitions: Vec<FetchPartition>,
     /// Notified when one of the partitions has new records. Weak, because the fetch may be answered

@@ -23,7 +23,7 @@ impl<E: Env> Partition<E> {
     ) -> FetchAnswer<E::Disk> {
         match &fetch.reader {
             Reader::Follower(follower) => {
-                if fetch.is_new {
+                if fetch.is_claim {
                     self.follower_fetched(work, *follower, wanted);
                 }
                 self.followers.add(&fetch.waiter);

@@ -13,7 +13,7 @@ use types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 use crate::answers::produce;
 use crate::cluster::Cluster;
 use crate::coordinator::{commit_of, committed_in, what_is_committed};
-use crate::site::await_a_record;
+use crate::site::{await_a_record, make};
 
 const RECORD_BYTES: usize = 10_000;
 
@@ -122,6 +122,20 @@ fn a_follower_that_lags_leaves_the_isr_and_returns() {
     cluster.world.heal();
     cluster.wait(10_000);
     assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 2, 3]));
+}
+
+#[test]
+fn a_forged_fetch_does_not_displace_a_follower() {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1, 2]);
+    let mut forged = await_a_record(&Str::default(), 0);
+    forged.replica_state.replica_id = 2;
+    forged.replica_state.replica_epoch = i64::MAX;
+    forged.topics[0].topic_id = cluster.ask(1, make(&topic), 12).topics[0].topic_id;
+    let partition = &mut forged.topics[0].partitions[0];
+    (partition.current_leader_epoch, partition.log_start_offset) = (0, 0);
+    cluster.ask(1, forged, 18);
+    cluster.fill(&topic, 1);
 }
 
 #[test]

@@ -32,6 +32,7 @@ pub(super) struct Poll<E: Env> {
     pub(super) version: i16,
     pub(super) listener: usize,
     pub(super) reader: Reader,
+    pub(super) is_claim: bool,
     pub(super) bytes_min: usize,
     pub(super) bytes_max: usize,
     pub(super) deadline: Mono,
@@ -63,10 +64,10 @@ impl<E: Env> Poll<E> {
             }
         });
         rare_pause(&self.context.env, "fetch reaches its shards late", 10).await;
-        let mut is_new = true;
+        let mut is_claim = self.is_claim;
         let waiter = Arc::new(Notify::new());
         let answers = loop {
-            let answers = self.ask(&waiter, std::mem::take(&mut is_new)).await;
+            let answers = self.ask(&waiter, std::mem::take(&mut is_claim)).await;
             let urgent = answers
                 .iter()
                 .any(|a| !a.error.is_none() || a.diverging.is_some() || a.has_news);
@@ -105,7 +106,7 @@ impl<E: Env> Poll<E> {
     }
 
     /// Asks every shard concerned, one after another, so that the byte limit is kept over all of them.
-    async fn ask(&self, waiter: &Arc<Notify>, is_new: bool) -> Vec<FetchAnswer<E::Disk>> {
+    async fn ask(&self, waiter: &Arc<Notify>, is_claim: bool) -> Vec<FetchAnswer<E::Disk>> {
         let image = self.context.image();
         let mut answers: Vec<FetchAnswer<E::Disk>> = Vec::with_capacity(self.wanted.len());
         let mut asked = Vec::with_capacity(self.wanted.len());
@@ -165,7 +166,7 @@ impl<E: Env> Poll<E> {
             let indices: Vec<usize> = partitions.iter().map(|p| p.index).collect();
             let message = ShardMessage::Fetch(Fetch {
                 reader: self.reader.clone(),
-                is_new,
+                is_claim,
                 budget,
                 partitions,
                 waiter: Arc::downgrade(waiter),
