@@ -50,7 +50,10 @@ impl Controller {
             if old.incarnation_id == new.incarnation_id && !mutant!("CTL-01") {
                 return Ok(old.epoch);
             }
-            if has_session && !old.log_dirs.iter().any(|dir| new.log_dirs.contains(dir)) {
+            // At another address it may be a copy of the directory. The controller's own node is no copy.
+            let is_successor = old.log_dirs.iter().any(|dir| new.log_dirs.contains(dir))
+                && (old.endpoints == new.endpoints || new.id == self.image.node_id());
+            if has_session && !is_successor {
                 return Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION);
             }
         }

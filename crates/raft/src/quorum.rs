@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use partition::EpochCache;
-use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, Offset, mutant};
 
 use crate::election::{ElectionState, Leadership, Role};
 use crate::leader::Parked;
@@ -403,7 +403,11 @@ impl QuorumReplica {
     /// Whether this replica can become leader. This is also possible while its removal is not
     /// committed: if it has the longest log, no other replica can win (Raft §6).
     pub(crate) fn may_lead(&self) -> bool {
-        let committed = self.voters.as_of(self.high_watermark);
+        // A restart forgets the high watermark. But every change before the last one is committed.
+        let last_change = self.voters.latest_offset().map(Offset::end_before);
+        let committed = self
+            .voters
+            .as_of(self.high_watermark.max(last_change.unwrap_or_default()));
         self.is_voter() || committed.contains(self.config.me)
     }
 

@@ -59,13 +59,17 @@ pub(crate) struct ControllerHandle<E: Env> {
     pub quorum: QuorumHandle,
     me: BrokerId,
     peers: Peers<E>,
-    image: watch::Receiver<Arc<Image>>,
+    applied: watch::Receiver<Arc<Image>>,
     envelopes: Arc<Semaphore>,
 }
 
 impl<E: Env> ControllerHandle<E> {
-    pub fn new(quorum: QuorumHandle, peers: Peers<E>, image: watch::Receiver<Arc<Image>>) -> Self {
-        let me = image.borrow().node_id();
+    pub fn new(
+        quorum: QuorumHandle,
+        peers: Peers<E>,
+        applied: watch::Receiver<Arc<Image>>,
+    ) -> Self {
+        let me = applied.borrow().node_id();
         let envelopes = if peers.env.buggify("forward: one at a time") {
             1
         } else {
@@ -75,7 +79,7 @@ impl<E: Env> ControllerHandle<E> {
             quorum,
             me,
             peers,
-            image,
+            applied,
             envelopes: Arc::new(Semaphore::new(envelopes)),
         }
     }
@@ -128,6 +132,16 @@ impl<E: Env> ControllerHandle<E> {
         Err(ErrorCode::REQUEST_TIMED_OUT)
     }
 
+    /// Asks until a controller answers. Only for requests that may be carried out twice.
+    pub async fn insist<R: ToController>(&self, request: &R) -> R::Response {
+        loop {
+            match self.ask(request.clone()).await {
+                Ok(response) => return response,
+                Err(_) => pause(&self.peers.env, RETRY_MS_MAX / 2).await,
+            }
+        }
+    }
+
     async fn send<R: ToController>(
         &self,
         to: &Address,
@@ -167,7 +181,7 @@ impl<E: Env> ControllerHandle<E> {
             {
                 let has_all = |image: &Arc<Image>| image.position().0.0 >= quorum.high_watermark;
                 // An error means that the node stops.
-                let _ = self.image.clone().wait_for(has_all).await;
+                let _ = self.applied.clone().wait_for(has_all).await;
                 return;
             }
             pause(&self.peers.env, RETRY_MS_MAX).await;

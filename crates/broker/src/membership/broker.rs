@@ -122,7 +122,9 @@ impl<E: Env> Lifecycle<E> {
                 let leader = controller.quorum.status.borrow().leader.clone();
                 refused.take_if(|(by, _)| *by != leader);
                 let (_, since) = refused.get_or_insert_with(|| {
-                    tracing::warn!("a process with another directory has this node.id: waiting for its session to end");
+                    tracing::warn!(
+                        "another process has this node.id: waiting for its session to end"
+                    );
                     (leader, env.clock().mono())
                 });
                 if asked_at > since.after_ms(session_ms * 3 / 2) || mutant!("OTT-o") {
@@ -193,12 +195,7 @@ pub(crate) async fn shut_down<E: Env>(context: &Context<E>, broker_epoch: i64) {
         want_shut_down: true,
         ..Default::default()
     };
-    let response = loop {
-        match context.controller.ask(request.clone()).await {
-            Ok(response) => break response,
-            Err(_) => pause(&context.env, RETRY_MS).await,
-        }
-    };
+    let response = context.controller.insist(&request).await;
     if response.should_shut_down {
         let _ = context
             .image

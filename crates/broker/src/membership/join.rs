@@ -4,7 +4,7 @@ use env::Env;
 use protocol::DescribeClusterRequest;
 use storage::dir::LogDir;
 use storage::error::StorageError;
-use types::ClusterId;
+use types::{BrokerId, ClusterId};
 
 use crate::api::describe_cluster::CONTROLLERS;
 use crate::config::BrokerConfig;
@@ -33,7 +33,7 @@ pub(crate) async fn cluster_id<E: Env>(
     loop {
         for address in controllers(config) {
             match ask(&peers, address).await {
-                Ok(id) => return Ok(Some(id)),
+                Ok((id, _)) => return Ok(Some(id)),
                 Err(reason) if round % ROUNDS_PER_WARNING == 0 => {
                     let (host, port) = address;
                     tracing::warn!(
@@ -51,8 +51,8 @@ pub(crate) async fn cluster_id<E: Env>(
     }
 }
 
-/// Checks that the controllers in the settings are of this cluster, if they answer. Only the only
-/// voter needs this, because it never fetches from them.
+/// Checks that the controllers in the settings belong to no other cluster or quorum, if they answer.
+/// A single voter needs this, because it never fetches from them.
 pub(crate) async fn check_cluster<E: Env>(
     env: &E,
     config: &BrokerConfig,
@@ -60,10 +60,15 @@ pub(crate) async fn check_cluster<E: Env>(
 ) -> Result<(), QuorumError> {
     let peers = Peers::new(env.clone(), TIMEOUT_MS);
     for address @ (host, port) in controllers(config) {
-        if ask(&peers, address)
-            .await
-            .is_ok_and(|theirs| theirs != ours)
+        let Ok((theirs, leader)) = ask(&peers, address).await else {
+            continue;
+        };
+        if theirs == ours
+            && let Some(leader) = leader.filter(|id| *id != config.node_id)
         {
+            return Err(QuorumError::OtherQuorum(leader));
+        }
+        if theirs != ours {
             return Err(QuorumError::OtherCluster {
                 address: format!("{host}:{port}"),
                 ours: ours.to_string(),
@@ -75,13 +80,21 @@ pub(crate) async fn check_cluster<E: Env>(
 
 fn controllers(config: &BrokerConfig) -> impl Iterator<Item = &Address> {
     let cluster = &config.cluster;
+    let others = cluster
+        .voters
+        .iter()
+        .filter(|(id, _)| **id != config.node_id);
     cluster
         .bootstrap_servers
         .iter()
-        .chain(cluster.voters.values())
+        .chain(others.map(|(_, address)| address))
 }
 
-async fn ask<E: Env>(peers: &Peers<E>, address: &Address) -> Result<ClusterId, String> {
+/// The cluster of a controller, and the voter that leads it.
+async fn ask<E: Env>(
+    peers: &Peers<E>,
+    address: &Address,
+) -> Result<(ClusterId, Option<BrokerId>), String> {
     let request = DescribeClusterRequest {
         endpoint_type: CONTROLLERS,
         ..Default::default()
@@ -95,5 +108,12 @@ async fn ask<E: Env>(peers: &Peers<E>, address: &Address) -> Result<ClusterId, S
         .parse()
         .ok()
         .filter(|_| response.error_code == 0);
-    id.ok_or_else(|| "this is not a controller listener".into())
+    let leader = response
+        .brokers
+        .iter()
+        .find(|it| it.broker_id == response.controller_id);
+    Ok((
+        id.ok_or("this is not a controller listener")?,
+        leader.map(|it| BrokerId(it.broker_id)),
+    ))
 }

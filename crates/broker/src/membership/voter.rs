@@ -18,7 +18,7 @@ use raft::{Endpoint, ReplicaKey};
 use types::{ErrorCode, Uuid};
 
 use crate::context::Context;
-use crate::forward::{describe_request, partition_of};
+use crate::forward::{ToController, describe_request, partition_of};
 use crate::quorum::wire::check;
 use crate::quorum::{QuorumError, Status};
 use crate::wait::pause;
@@ -27,14 +27,14 @@ const RETRY_MS: i64 = 200;
 /// A voter with this node's id that fetches in so many checks in a row is another running node.
 const SIGNS_OF_LIFE_MAX: usize = 4;
 
-pub(crate) struct Candidate<E: Env> {
+pub(crate) struct Applicant<E: Env> {
     pub context: Arc<Context<E>>,
     pub me: ReplicaKey,
     pub endpoint: Endpoint,
     pub incarnation_id: Uuid,
 }
 
-impl<E: Env> Candidate<E> {
+impl<E: Env> Applicant<E> {
     pub async fn run(self) -> Result<(), QuorumError> {
         let context = &self.context;
         // A broker that is ready has shown that the node id is its own.
@@ -65,14 +65,8 @@ impl<E: Env> Candidate<E> {
             .clone()
             .wait_for(has_company)
             .await;
-        loop {
-            match context.controller.ask(self.registration()).await {
-                Ok(response) => {
-                    return check(response.error_code).map_err(QuorumError::Registration);
-                }
-                Err(_) => pause(&context.env, RETRY_MS).await,
-            }
-        }
+        let response = context.controller.insist(&self.registration()).await;
+        check(response.error_code).map_err(QuorumError::Registration)
     }
 
     async fn take_seat(&self) -> Result<(), ErrorCode> {
@@ -114,17 +108,8 @@ impl<E: Env> Candidate<E> {
             listeners,
             ..Default::default()
         };
-        loop {
-            match controller
-                .ask(request.clone())
-                .await
-                .and_then(|response| check(response.error_code))
-            {
-                Ok(()) => break,
-                Err(error @ ErrorCode::DUPLICATE_VOTER) => return Err(error),
-                Err(_) => pause(&self.context.env, RETRY_MS).await,
-            }
-        }
+        self.change(&request, |response| response.error_code)
+            .await?;
         tracing::info!("this node is a voter of the quorum now");
         Ok(())
     }
@@ -159,17 +144,24 @@ impl<E: Env> Candidate<E> {
             voter_id: self.me.id.0,
             voter_directory_id: old.0,
         };
-        while !matches!(
-            context
-                .controller
-                .ask(request.clone())
-                .await
-                .map(|response| ErrorCode(response.error_code)),
-            Ok(ErrorCode::NONE | ErrorCode::VOTER_NOT_FOUND)
-        ) {
-            pause(&context.env, RETRY_MS).await;
+        match self.change(&request, |response| response.error_code).await {
+            Err(ErrorCode::VOTER_NOT_FOUND) => Ok(()),
+            result => result,
         }
-        Ok(())
+    }
+
+    /// Asks for a change of the voters until the leader can decide on it.
+    async fn change<R: ToController>(
+        &self,
+        request: &R,
+        error_of: fn(&R::Response) -> i16,
+    ) -> Result<(), ErrorCode> {
+        loop {
+            match check(error_of(&self.context.controller.insist(request).await)) {
+                Err(ErrorCode::REQUEST_TIMED_OUT) => pause(&self.context.env, RETRY_MS).await,
+                result => return result,
+            }
+        }
     }
 
     fn registration(&self) -> ControllerRegistrationRequest {

@@ -27,7 +27,7 @@ use crate::listener::{self, PerAddress};
 use crate::log_dirs::moves::{self, Moves};
 use crate::log_dirs::{self, assignments};
 use crate::membership::broker::Lifecycle;
-use crate::membership::voter::Candidate;
+use crate::membership::voter::Applicant;
 use crate::membership::{evidence, join};
 use crate::memory::Memory;
 use crate::peers::Peers;
@@ -101,7 +101,7 @@ impl<E: Env> Node<E> {
         let found = Found::open(&env, &config, &logs, &empty, key, fresh_replica)
             .await
             .map_err(crate::QuorumError::from)?;
-        if found.is_only_voter() && !config.founds_alone() {
+        if found.is_only_voter() || (found.is_empty() && config.founds_alone()) {
             join::check_cluster(&env, &config, empty.cluster_id())
                 .await
                 .map_err(|error| StartError::Stopped(Arc::new(error)))?;
@@ -131,7 +131,7 @@ impl<E: Env> Node<E> {
             empty.broker_config().controller_quorum_request_timeout_ms,
         );
         let (handle, mailbox) = QuorumHandle::new(&env, dir.cluster_id());
-        let controller = ControllerHandle::new(handle.clone(), peers.clone(), applied.clone());
+        let controller = ControllerHandle::new(handle, peers.clone(), applied.clone());
         let parts = QuorumParts {
             peers,
             endpoint: endpoint.clone(),
@@ -197,21 +197,19 @@ impl<E: Env> Node<E> {
             node.watch_log_dirs();
         }
         if let Some(endpoint) = endpoint {
-            let candidate = Candidate {
+            let applicant = Applicant {
                 context: context.clone(),
                 me: identity.key,
                 endpoint,
                 incarnation_id,
             };
             node.tasks
-                .spawn("voter", node.failure.clone().watch(candidate.run()));
+                .spawn("voter", node.failure.clone().watch(applicant.run()));
         }
         node.tasks
             .spawn("evidence", evidence::watch_brokers(context));
-        node.tasks.spawn(
-            "identity",
-            identity.follow(env.disk().clone(), handle.status),
-        );
+        node.tasks
+            .spawn("identity", identity.follow(node.context.clone()));
         Ok(node)
     }
 

@@ -5,15 +5,17 @@
 //! id. So it is no voter any more, and cannot vote with what is left. Its partitions are not affected.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use env::{Disk, watch};
+use env::{Disk, Env};
 use raft::ReplicaKey;
 use serde::{Deserialize, Serialize};
 use storage::error::StorageError;
 use storage::files;
 use types::Uuid;
 
-use super::{Status, voters};
+use super::voters;
+use crate::context::Context;
 use crate::peers::Address;
 
 #[derive(Clone)]
@@ -84,13 +86,23 @@ impl Identity {
     }
 
     /// Keeps the addresses in the file up to date.
-    pub async fn follow(mut self, disk: impl Disk, mut status: watch::Receiver<Status>) {
+    pub async fn follow<E: Env>(mut self, context: Arc<Context<E>>) {
+        // A node with this file founds no cluster. So the file must wait until the founding is committed.
+        let mut applied = context.applied.clone();
+        if applied
+            .wait_for(|image| image.position().0.0 > 0)
+            .await
+            .is_err()
+        {
+            return;
+        }
+        let mut status = context.controller.quorum.status.clone();
         loop {
             let all = status.borrow_and_update().voters.clone();
             let others = voters::others(&all, self.key.id);
             if others != self.voters && (!others.is_empty() || all.is_only(self.key)) {
                 self.voters = others;
-                if let Err(error) = self.store(&disk).await {
+                if let Err(error) = self.store(context.env.disk()).await {
                     tracing::warn!(%error, "the addresses of the voters could not be stored");
                 }
             }

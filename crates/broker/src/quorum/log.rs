@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use env::{Entropy, Env, Seen};
+use partition::Cut;
 use raft::{Effect, ElectionState, Input, QuorumConfig, QuorumReplica, ReplicaKey, Timer};
 use rand_core::Rng;
 use records::Batches;
@@ -12,7 +13,7 @@ use types::{LogPosition, Mono, NextOffset, TimestampMs};
 
 use super::open::Opened;
 use super::serve::Served;
-use super::store::{Change, Cut, Store};
+use super::store::{Change, Store};
 use super::{METADATA_PARTITION, Quorum, voters};
 use crate::log_driver::{Done, Event, LogDriver};
 
@@ -168,7 +169,7 @@ impl<E: Env> Quorum<E> {
             }
             Effect::Truncate { to, fence } => {
                 self.generation += 1;
-                log.store.push(Change::Cut(Cut::Truncate(to), fence));
+                log.store.push(Change::Cut(Cut::Truncate { to }, fence));
             }
             Effect::Sync { upto, .. } => log.store.push(Change::Sync(upto)),
             Effect::SetTimer { timer, at } => {

@@ -117,6 +117,10 @@ pub enum QuorumError {
         "this node belongs to cluster {ours}, but the controller at {address} does not: check the address, cluster.id and the log directory"
     )]
     OtherCluster { address: String, ours: String },
+    #[error(
+        "this node would be the only voter, but node {0} leads a quorum with the same cluster id: if this node has lost its disk, empty its directory and join that quorum"
+    )]
+    OtherQuorum(BrokerId),
 }
 
 impl QuorumError {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use env::{Clock, Disk, Env, OpenMode, Seen};
 use metadata::Image;
 use metadata::names::METADATA_TOPIC;
-use partition::EpochCache;
+use partition::{Cut, EpochCache};
 use raft::{ElectionState, Endpoint, ReplicaKey, SnapshotId, VoterSet};
 use storage::error::{ReadError, StorageError};
 use storage::log::Log;
@@ -22,7 +22,7 @@ use super::identity::Identity;
 use super::replay::{READ_BYTES, READ_FAILURES_MAX, read};
 use super::snapshot::Snapshots;
 use super::state_file::StateFile;
-use super::store::Cut;
+use super::store::run_cut;
 use super::{METADATA_PARTITION, voters};
 use crate::config::{BrokerConfig, Roles};
 use crate::shard::Tally;
@@ -75,7 +75,20 @@ impl<E: Env> Found<E> {
             }
             identity.renew(disk, fresh).await?;
         }
-        let found = match Found::read(env, logs, empty, identity.clone()).await {
+        let found = Found::read(env, logs, empty, identity.clone())
+            .await
+            .and_then(|found| {
+                // A replica stores an epoch before it gets its first record.
+                if has_others && found.election == ElectionState::NONE && !found.is_empty() {
+                    let reason = "quorum-state is missing, so the vote of this node is lost".into();
+                    return Err(StorageError::Damaged {
+                        path: path.clone(),
+                        reason,
+                    });
+                }
+                Ok(found)
+            });
+        let found = match found {
             Err(error @ StorageError::Damaged { .. }) if has_others => {
                 identity.renew(disk, fresh).await?;
                 let to = storage::log_dir::set_aside(disk, &path, Some(fresh)).await?;
@@ -138,11 +151,15 @@ impl<E: Env> Found<E> {
         })
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.opened.log.log_end_offset() == NextOffset(0)
+    }
+
     /// Whether this node will lead without asking anybody.
     pub fn is_only_voter(&self) -> bool {
         let (voters, me) = (self.opened.latest_voters(), self.identity.key);
         // Earlier versions had one voter, and did not write it to the log.
-        let is_unwritten = voters.is_empty() && self.opened.log.log_end_offset() > NextOffset(0);
+        let is_unwritten = voters.is_empty() && !self.is_empty();
         voters.is_only(me) || (is_unwritten && self.election.voted == Some(me))
     }
 
@@ -185,7 +202,15 @@ impl<E: Env> Opened<E> {
         if log.log_start_offset().is_before(next)
             && !contains(&epochs, log.log_end_offset(), snapshot.id)
         {
-            (log, epochs) = Cut::Restart(next).run(env, logs, log).await?;
+            (log, epochs) = run_cut(
+                Cut::Restart {
+                    at: next.position(),
+                },
+                env,
+                logs,
+                log,
+            )
+            .await?;
         }
         let damaged = |reason| StorageError::Damaged {
             path: directory(logs.path()),

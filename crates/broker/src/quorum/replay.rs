@@ -55,12 +55,12 @@ pub(super) struct Replay<E: Env> {
 impl<E: Env> Replay<E> {
     /// Nothing is published yet.
     pub fn new(image: Image, publisher: Publisher<E::Disk>) -> Replay<E> {
-        let (published, _) = image.position();
+        let (goal, _) = image.position();
         Replay {
             image,
-            published,
+            published: NextOffset(0),
             publisher: Arc::new(publisher),
-            goal: published,
+            goal,
             is_reading: false,
             is_publishing: false,
             failures: 0,

@@ -115,6 +115,13 @@ impl<E: Env> Quorum<E> {
             }
             // Nobody can be elected without the only voter, so nobody may end its epoch.
             _ if log.replica.voters().latest().is_only(self.me) && log.replica.is_leader() => {
+                if self.network.may_warn(now.mono) {
+                    tracing::error!(
+                        ?request,
+                        "this node is the only voter, but another quorum has the same cluster id; if this node \
+                         has lost its disk, empty its directory again and start it with --join"
+                    );
+                }
                 let _ = reply.send(Err(ErrorCode::INCONSISTENT_VOTER_SET));
                 return;
             }

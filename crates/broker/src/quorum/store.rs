@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use env::{Clock, Env, Seen};
-use partition::{EpochCache, Fence, LogState};
+use partition::{Cut, EpochCache, Fence, LogState};
 use records::BatchHeader;
 use storage::Logs;
 use storage::error::{AppendError, StorageError};
@@ -24,13 +24,6 @@ pub(super) enum Change {
     Append(Bytes, Offset, LeaderEpoch),
     Sync(NextOffset),
     Cut(Cut, Fence),
-}
-
-#[derive(Clone, Copy)]
-pub(super) enum Cut {
-    Truncate(NextOffset),
-    /// Drops all records, because a snapshot with this end replaces them.
-    Restart(NextOffset),
 }
 
 pub(super) struct Store<E: Env> {
@@ -123,7 +116,7 @@ impl<E: Env> Store<E> {
             self.fence = fence;
             let (env, logs) = (env.clone(), logs.clone());
             jobs.push(Box::pin(async move {
-                Job::Cut(cut.run(&env, &logs, driver.log).await.map(Box::new))
+                Job::Cut(run_cut(cut, &env, &logs, driver.log).await.map(Box::new))
             }));
         }
     }
@@ -137,29 +130,30 @@ impl<E: Env> Store<E> {
     }
 }
 
-impl Cut {
-    pub async fn run<E: Env>(
-        self,
-        env: &E,
-        logs: &Logs<E::Disk>,
-        log: Log<E::Disk>,
-    ) -> Result<(Log<E::Disk>, EpochCache), StorageError> {
-        let (Cut::Truncate(to) | Cut::Restart(to)) = self;
-        env.observe(Seen::Truncated {
-            partition: METADATA_PARTITION,
-            to,
-        });
-        if env.buggify("quorum: slow truncation") {
-            crate::wait::pause(env, 300).await;
-        }
-        let now = env.clock().wall();
-        let (log, found) = match self {
-            Cut::Truncate(_) => logs.truncate(log, to, now).await?,
-            Cut::Restart(_) => logs.restart_at(log, to.position(), now).await?,
-        };
-        report_opened(env, &found);
-        Ok((log, found.state.epochs))
+pub(super) async fn run_cut<E: Env>(
+    cut: Cut,
+    env: &E,
+    logs: &Logs<E::Disk>,
+    log: Log<E::Disk>,
+) -> Result<(Log<E::Disk>, EpochCache), StorageError> {
+    let to = match cut {
+        Cut::Truncate { to } => to,
+        Cut::Restart { at } => at.end_before(),
+    };
+    env.observe(Seen::Truncated {
+        partition: METADATA_PARTITION,
+        to,
+    });
+    if env.buggify("quorum: slow truncation") {
+        crate::wait::pause(env, 300).await;
     }
+    let now = env.clock().wall();
+    let (log, found) = match cut {
+        Cut::Truncate { to } => logs.truncate(log, to, now).await?,
+        Cut::Restart { at } => logs.restart_at(log, at, now).await?,
+    };
+    report_opened(env, &found);
+    Ok((log, found.state.epochs))
 }
 
 /// The metadata log has no producers.

@@ -8,6 +8,7 @@ use std::path::Path;
 use bytes::Bytes;
 use env::{Disk, Env, File, OpenOptions, Spawner};
 use metadata::Image;
+use partition::Cut;
 use protocol::{FetchSnapshotRequest, FetchSnapshotResponse, Records, Str};
 use protocol::{fetch_snapshot_request as request, fetch_snapshot_response as response};
 use raft::{Input, Role, SnapshotId};
@@ -15,7 +16,7 @@ use types::{BrokerId, ErrorCode, LeaderEpoch, NextOffset};
 
 use super::checkpoint::{self, Snapshot};
 use super::open::{contains, directory};
-use super::store::{Change, Cut};
+use super::store::Change;
 use super::wire::{TOPIC, check, only};
 use super::{Job, Quorum};
 
@@ -134,8 +135,12 @@ impl<E: Env> Quorum<E> {
             voters: snapshot.voters.clone(),
         });
         if let Some(log) = &mut self.log {
-            log.store
-                .push(Change::Cut(Cut::Restart(id.end), log.replica.fence()));
+            log.store.push(Change::Cut(
+                Cut::Restart {
+                    at: id.end.position(),
+                },
+                log.replica.fence(),
+            ));
         }
         self.generation += 1;
         self.snapshots.add(snapshot);

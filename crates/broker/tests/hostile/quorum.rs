@@ -237,6 +237,74 @@ fn only_a_node_with_other_voters_starts_without_its_metadata_log() {
 }
 
 #[test]
+fn a_crash_at_any_time_of_the_founding_only_delays_it() {
+    for ms in (0..120).step_by(2) {
+        let mut cluster = Nodes::new(ms, 0, founder);
+        (1..=3).for_each(|n| cluster.add(n, founder(n)));
+        cluster.pause(ms);
+        cluster.world.lose_power(cluster.machines[&1]);
+        cluster.kill(1);
+        cluster.start(1);
+        assert_eq!(cluster.ready(1), Ok(()), "after {ms} ms");
+    }
+}
+
+#[test]
+fn a_removed_voter_leads_if_only_it_has_its_removal() {
+    let mut cluster = Nodes::new(1, 2, |n| if n == 1 { single(1) } else { joiner(2, 1) });
+    cluster.pause(3_000);
+    let remove = RemoveRaftVoterRequest {
+        cluster_id: None,
+        voter_id: 2,
+        voter_directory_id: cluster.voters(1)[&2],
+    };
+    cluster
+        .world
+        .stall_disk(cluster.machines[&1], 10_000_000_000);
+    assert_eq!(
+        cluster.ask(2, remove).error_code,
+        ErrorCode::REQUEST_TIMED_OUT.0
+    );
+    cluster
+        .world
+        .lose_power_keeping(cluster.machines[&1], |_| false);
+    for n in [1, 2] {
+        cluster.kill(n);
+        cluster.start(n);
+    }
+    cluster.ready(1).unwrap();
+}
+
+#[test]
+fn a_controller_starts_from_a_snapshot_without_later_records() {
+    let mut cluster = Nodes::new(1, 3, |n| {
+        let mut config = with(founder(n), "metadata.log.max.snapshot.interval.ms", "1000");
+        config.cluster.roles = Roles::Controller;
+        config
+    });
+    cluster.pause(5_000);
+    cluster.stop(2);
+    cluster.start(2);
+    cluster.ready(2).unwrap();
+}
+
+#[test]
+fn a_voter_without_its_vote_returns_as_a_new_one() {
+    let mut cluster = Nodes::new(1, 3, founder);
+    let (before, node) = (cluster.voters(1), cluster.machines[&2]);
+    let disk = cluster.world.env(node).disk().clone();
+    let removing = async move {
+        disk.remove_file("/data/__cluster_metadata-0/quorum-state".as_ref())
+            .await
+    };
+    cluster.world.block_on(node, removing).unwrap().unwrap();
+    cluster.kill(2);
+    cluster.start(2);
+    cluster.pause(10_000);
+    assert_ne!(cluster.voters(1)[&2], before[&2]);
+}
+
+#[test]
 fn a_taken_id_and_another_cluster_are_refused() {
     let mut cluster = Nodes::new(1, 3, founder);
     let before = cluster.voters(1);
@@ -290,6 +358,18 @@ fn a_taken_id_and_another_cluster_are_refused() {
             .ready(9)
             .unwrap_err()
             .starts_with("this node belongs to cluster")
+    );
+    let mut twin = BrokerConfig {
+        cluster_id: founder(1).cluster_id,
+        ..joiner(10, 3)
+    };
+    twin.cluster.voters.insert(twin.node_id, (host(10), PORT));
+    cluster.add(10, twin);
+    assert!(
+        cluster
+            .ready(10)
+            .unwrap_err()
+            .starts_with("this node would be the only voter")
     );
     let mut nameless = joiner(7, 3);
     nameless.cluster.host_name = None;

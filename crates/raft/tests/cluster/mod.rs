@@ -577,7 +577,8 @@ impl World {
                 let before = self.leaders.insert(epoch.0, (node, life));
                 assert_eq!(before, None, "epoch {epoch} has two leaders");
                 let this = &self.nodes[node];
-                let sets = [this.log.len(), this.committed]
+                let last_change = this.log.iter().rposition(|record| record.voters.is_some());
+                let sets = [this.log.len(), this.committed.max(last_change.unwrap_or(0))]
                     .map(|end| voters_of(&this.log[..end], self.faults.replicas));
                 assert!(
                     sets.iter().any(|voters| voters.contains(this.key)),
