@@ -12,7 +12,7 @@ use stateright::{Checker, Expectation, HasDiscoveries, Model, Property};
 pub(crate) const CORE_CHECKS: &str = "the core's own checks hold";
 
 /// A search gives up after so many steps, before it runs out of memory.
-const STEPS_MAX: usize = 1_200_000;
+const STEPS_MAX: usize = 10_000_000;
 const WALK_STEPS: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct Outcome {
     pub verdict: Verdict,
 }
 
-/// Visits all states breadth first, so the way to a broken property is a shortest one.
+/// Visits all states breadth first, so the way to a broken property is short.
 pub(crate) fn check<M>(model: M) -> Outcome
 where
     M: Model + Send + Sync + 'static,

@@ -71,7 +71,8 @@ pub(crate) enum Action {
     /// A follower loses contact with its leader, and then gets this pre-vote.
     Persuade(Route),
     Delay(Route, Event),
-    Sync(usize),
+    /// On this node, the write with this index ends.
+    Sync(usize, usize),
     /// The late message with this index arrives.
     Deliver(usize),
 }
@@ -154,7 +155,7 @@ impl Model for Quorum {
         for (n, node) in state.nodes.iter().enumerate() {
             let possible = left().filter(|it| state.can_happen(n, *it));
             actions.extend(possible.map(|event| Action::On(n, event)));
-            actions.extend((!node.unsynced.is_empty()).then_some(Action::Sync(n)));
+            actions.extend(node.can_complete().map(|index| Action::Sync(n, index)));
         }
         for (route, request) in state.routes() {
             let is_loyal = matches!(
@@ -255,7 +256,7 @@ impl State {
             }
             Action::Delay(route, Event::LateRequest) => self.delay_request(route),
             Action::Delay(route, _) => self.delay_answer(route),
-            Action::Sync(n) => self.sync_slowly(n),
+            Action::Sync(n, index) => self.sync_slowly(n, index),
             Action::Deliver(index) => {
                 let message = self.late.remove(index);
                 self.deliver(vec![message]);

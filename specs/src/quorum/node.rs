@@ -116,9 +116,16 @@ impl Node {
         Disk::new(config).boot()
     }
 
-    /// Finishes the oldest write.
-    fn complete(&mut self) -> Input {
-        let completion = self.unsynced.remove(0);
+    /// Votes are written one after another. Syncs of the log end in any order.
+    pub fn can_complete(&self) -> impl Iterator<Item = usize> {
+        let is_vote = |it: &Input| matches!(it, Input::ElectionPersisted(_));
+        let first_vote = self.unsynced.iter().position(is_vote);
+        (0..self.unsynced.len())
+            .filter(move |at| !is_vote(&self.unsynced[*at]) || Some(*at) == first_vote)
+    }
+
+    fn complete(&mut self, index: usize) -> Input {
+        let completion = self.unsynced.remove(index);
         match completion {
             Input::ElectionPersisted(state) => self.disk.election = state,
             Input::Synced { fence, upto } if fence == self.replica.fence() => {
@@ -157,6 +164,10 @@ impl State {
     }
 
     pub(super) fn lose_disk(&mut self, n: usize) {
+        // Requests end with their connections. Founding relies on it: an old fetch could tell the new
+        // process that a founder's log is still empty.
+        self.late
+            .retain(|it| !matches!(it, Message::Request { to, .. } if *to == n));
         let disk = &mut *self.nodes[n].disk;
         self.lost_disks
             .push((disk.config.me, disk.log[..disk.durable].to_vec()));
@@ -181,9 +192,9 @@ impl State {
     }
 
     /// The disk is slow until it has nothing left to do.
-    pub(super) fn sync_slowly(&mut self, n: usize) {
+    pub(super) fn sync_slowly(&mut self, n: usize, index: usize) {
         let node = &mut *self.nodes[n];
-        let completion = node.complete();
+        let completion = node.complete(index);
         node.is_slow = !node.unsynced.is_empty();
         self.run(n, completion);
     }
@@ -212,7 +223,7 @@ impl State {
             self.check(n);
             let node = &mut *self.nodes[n];
             if inputs.is_empty() && !node.is_slow && !node.unsynced.is_empty() {
-                inputs.push(node.complete());
+                inputs.push(node.complete(0));
             }
         }
         answers

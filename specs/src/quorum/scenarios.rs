@@ -29,17 +29,22 @@ pub(crate) fn all() -> Vec<Scenario> {
             .kills(&["CON-02", "CON-07", "CON-07/b", "CON-44", "CON-46"]),
         Scenario::new("m3-sync", model(3, Led, &[(1, Propose), (1, Timeout), (1, SlowDisk), (1, PowerLoss)]))
             .kills(&["CON-39", "CON-51/b", "STO-35"]),
+        Scenario::new("m3-late-sync", model(3, Led, &[(2, Propose), (1, Timeout), (1, SlowDisk)]))
+            .kills(&["CON-12"]),
         Scenario::new("m3-late-request", model(3, Led, &[(1, Propose), (1, Timeout), (1, LateRequest)])),
         Scenario::new("m3-late-answer", model(3, Led, &[(1, Propose), (1, Timeout), (1, LateAnswer)]))
             .kills(&["CON-40"]),
-        Scenario::new("m3-walks", model(3, Led, &EVERYTHING[..8])).by_walks(1_000),
-        Scenario::new("m4-voters", model(4, Led, &[(1, AddVoter), (1, RemoveVoter), (1, Timeout)]))
-            .kills(&["CON-15", "CON-18", "CON-20", "CON-52/b"]),
+        Scenario::new("m3-walks", model(3, Led, &EVERYTHING[..8])).by_walks(5_000),
+        Scenario::new("m4-voters", model(4, Led, &[(1, AddVoter), (1, RemoveVoter)]))
+            .kills(&["CON-18"]),
+        Scenario::new("m4-add", model(4, Led, &[(1, AddVoter), (1, Timeout)]))
+            .kills(&["CON-20", "CON-52/b"]),
         Scenario::new("m4-empty-disk", model(3, Led, &[(1, DiskLoss), (1, RemoveVoter), (1, AddVoter), (1, Timeout)]))
             .kills(&["CON-51/c"]),
-        Scenario::new("m4-snapshot", model(3, Led, &[(1, RemoveVoter), (1, Snapshot), (1, Timeout), (1, PowerLoss)])),
+        Scenario::new("m4-snapshot", model(3, Led, &[(1, RemoveVoter), (1, Snapshot), (1, Timeout), (1, PowerLoss)]))
+            .kills(&["CON-15"]),
         Scenario::new("m4-founding", model(3, Founding, &[(1, DiskLoss), (1, Timeout)])),
-        Scenario::new("m4-walks", model(4, Led, EVERYTHING)).by_walks(1_000),
-        Scenario::new("m4-walks-founding", model(3, Founding, EVERYTHING)).by_walks(1_000),
+        Scenario::new("m4-walks", model(4, Led, EVERYTHING)).by_walks(5_000),
+        Scenario::new("m4-walks-founding", model(3, Founding, EVERYTHING)).by_walks(5_000),
     ]
 }

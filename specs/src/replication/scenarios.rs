@@ -34,7 +34,9 @@ pub(crate) fn all() -> Vec<Scenario> {
         Scenario::new("m1-late-metadata", model(Synced, 3, 2, &[(1, Produce), (1, Elect), (1, LateMetadata)]))
             .kills(&["REP-35"]),
         Scenario::new("m1-isr", model(Synced, 2, 1, &[(1, Produce), (1, Elect), (1, Lag), (1, Timeout)]))
-            .kills(&["REP-05", "REP-15", "REP-16", "REP-45", "CTL-02"]),
+            .kills(&["REP-15", "REP-16", "REP-45", "CTL-02"]),
+        Scenario::new("m1-epoch-start", model(Synced, 2, 2, &[(1, Produce), (1, Elect), (1, LateAnswer)]))
+            .kills(&["REP-05"]),
         Scenario::new("m1-sync", model(Synced, 3, 2, &[(2, Produce), (1, SlowDisk), (1, PowerLoss)]))
             .kills(&["OTT-i"]),
         Scenario::new("m1-reboot", model(Replicated, 2, 2, &[(1, Produce), (1, PowerLoss), (1, LateFetch)]))
@@ -45,12 +47,12 @@ pub(crate) fn all() -> Vec<Scenario> {
             .kills(&["CTL-04"]),
         Scenario::new("m2-fencing", model(Synced, 3, 2, &[(1, Produce), (2, Fence)]))
             .kills(&["REP-22", "REP-22/kept", "TXN-45"]),
-        Scenario::new("m2-lossy", model(Replicated, 3, 2, &[(1, Produce), (1, Fence), (2, PowerLoss)]))
+        Scenario::new("m2-lossy", model(Replicated, 2, 2, &[(1, Produce), (1, Fence), (1, PowerLoss)]))
             .kills(&["REP-23", "REP-23/b"]),
         Scenario::new("m2-empty-disk", model(Synced, 3, 2, &[(1, Produce), (1, Lag), (2, DiskLoss)]))
             .kills(&["OTT-d"]),
         Scenario::new("m2-min-isr", model(Synced, 3, 1, &[(2, Produce), (1, Lag), (2, MinIsr)])),
-        Scenario::new("m2-walks-synced", model(Synced, 3, 2, EVERYTHING)).by_walks(2_000),
-        Scenario::new("m2-walks-replicated", model(Replicated, 3, 2, EVERYTHING)).by_walks(2_000),
+        Scenario::new("m2-walks-synced", model(Synced, 3, 2, EVERYTHING)).by_walks(10_000),
+        Scenario::new("m2-walks-replicated", model(Replicated, 3, 2, EVERYTHING)).by_walks(10_000),
     ]
 }
