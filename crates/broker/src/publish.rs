@@ -71,8 +71,11 @@ impl<D: Disk> Publisher<D> {
                     partition,
                     registration,
                 } => {
-                    let electable = [&registration.isr[..], &registration.elr].concat();
-                    let is_trusted = electable.contains(&new.node_id()) && electable.len() > 1;
+                    let me = new.node_id();
+                    let is_trusted = registration.replicas.len() > 1
+                        && registration.directory(me).is_some()
+                        && registration.candidates().any(|id| id == me)
+                        && !new.lacks_directory(&registration, me);
                     let install = Install {
                         expects_log: is_first && is_trusted && !mutant!("OTT-d/b"),
                         partition,

@@ -12,7 +12,7 @@ use crate::Controller;
 use crate::decided::Decided;
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
-use crate::placement::Placer;
+use crate::placement::{Placer, add_elr};
 
 impl Controller {
     pub(crate) fn create_partitions(
@@ -114,7 +114,8 @@ impl Controller {
                 })
                 .collect::<Result<_, _>>()?,
         };
-        let records = (now..).zip(&partitions).map(|(index, partition)| {
+        let records = (now..).zip(partitions).map(|(index, mut partition)| {
+            add_elr(&mut partition, topic.config.min_insync_replicas);
             debug_assert_eq!(partition.check(), Ok(()));
             partition.to_record(topic.id, index).into()
         });

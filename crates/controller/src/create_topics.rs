@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::configs::validate;
-use metadata::{PartitionRegistration, names};
+use metadata::{PartitionRegistration, TopicConfig, names};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use protocol::{
@@ -16,7 +16,7 @@ use crate::decided::{Decided, RECORDS_MAX};
 use crate::draft::Draft;
 use crate::error::Refused;
 use crate::ids::FreshIds;
-use crate::placement::Placer;
+use crate::placement::{Placer, add_elr};
 
 /// A valid new topic: its records, and its part of the response.
 struct Made {
@@ -127,7 +127,9 @@ impl Controller {
                 value: Some(value.clone()),
             })
         }));
-        for (index, partition) in (0..).zip(&partitions) {
+        let config = TopicConfig::resolve(&self.image.layers(), &configs);
+        for (index, mut partition) in (0..).zip(partitions) {
+            add_elr(&mut partition, config.min_insync_replicas);
             debug_assert_eq!(partition.check(), Ok(()));
             records.push(partition.to_record(topic_id, index).into());
         }

@@ -160,9 +160,8 @@ impl Controller {
     }
 
     /// Sets the size of the quorum. It tells how large a cluster that is still starting will be.
-    #[must_use]
-    pub fn with_voters(self, voters: usize) -> Controller {
-        Controller { voters, ..self }
+    pub fn set_voters(&mut self, voters: usize) {
+        self.voters = voters;
     }
 
     /// The image with all decisions, also those that are not committed yet.

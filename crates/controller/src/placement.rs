@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use metadata::topic::DIRECTORY_UNASSIGNED;
 use metadata::{BrokerRegistration, Image, PartitionRegistration};
 use types::{BrokerId, ErrorCode};
 
@@ -109,6 +110,20 @@ impl<'a> Placer<'a> {
             .map(|id| self.brokers.directory_for_new(*id))
             .collect();
         PartitionRegistration::new(replicas, directories, isr)
+    }
+}
+
+/// If a new partition starts below its min ISR, it commits nothing, so its fenced replicas are eligible.
+pub(crate) fn add_elr(partition: &mut PartitionRegistration, min_insync_replicas: i32) {
+    if partition.isr.len() as i32 >= min_insync_replicas {
+        return;
+    }
+    for (id, directory) in partition.replicas.iter().zip(&mut partition.directories) {
+        if !partition.isr.contains(id) {
+            partition.elr.push(*id);
+            // This tells the broker that it has not lost the log.
+            *directory = DIRECTORY_UNASSIGNED;
+        }
     }
 }
 

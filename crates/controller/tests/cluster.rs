@@ -81,7 +81,7 @@ fn defaults_grow_with_the_cluster_and_do_not_shrink_while_a_broker_is_down() {
 #[test]
 fn a_cluster_that_is_still_starting_makes_no_unsafe_topics() {
     let mut host = Host::new(&[]);
-    host.controller = host.controller.with_voters(3);
+    host.controller.set_voters(3);
     host.start(2);
     assert_eq!(
         host.create("t", 1, -1),

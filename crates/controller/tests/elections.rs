@@ -272,3 +272,47 @@ fn only_a_lost_log_makes_way_for_a_fenced_replica() {
     assert_eq!(host.send(lost), ErrorCode::NONE);
     assert_eq!(host.state(), "leader -1 elr [2]");
 }
+
+#[test]
+fn the_last_candidate_without_its_log_makes_way_for_any_copy() {
+    let mut host = Host::cluster(&[("min.insync.replicas", "1")]);
+    host.alter_isr(1, &[1]);
+    for (sender, then) in [
+        (1, "leader 2 isr [2]"),
+        (2, "leader 3 isr [3]"),
+        (3, "leader 3 isr [3]"),
+    ] {
+        let mut lost = host.isr_request(sender, &[]);
+        lost.topics[0].partitions[0].leader_recovery_state = 1;
+        host.send(lost);
+        assert_eq!(host.state(), then);
+    }
+}
+
+#[test]
+fn a_cancellation_does_not_rely_on_a_fenced_replica() {
+    let mut host = Host::cluster(&[]);
+    host.start(5);
+    host.reassign(Some(&[4, 5]));
+    host.alter_isr(1, &[1, 4]);
+    host.kill(&[1]);
+    assert_eq!(host.reassign(None), ErrorCode::INVALID_REPLICA_ASSIGNMENT);
+    host.kill(&[4]);
+    assert_eq!(host.reassign(None), ErrorCode::INVALID_REPLICA_ASSIGNMENT);
+}
+
+#[test]
+fn a_partition_that_starts_below_its_min_isr_survives_its_leader() {
+    let mut host = Host::empty(&[]);
+    (1..=3).for_each(|id| host.start(id));
+    host.kill(&[2, 3]);
+    host.create_on(&[1, 2, 3]);
+    host.kill(&[1]);
+    host.start(3);
+    assert_eq!(host.state(), "leader 3 isr [3] elr [2, 1]");
+    assert!(
+        host.partition()
+            .directory(host.partition().leader)
+            .is_some()
+    );
+}

@@ -152,6 +152,12 @@ impl Image {
             .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
+    /// Whether the replica on this broker is in none of its working directories.
+    #[must_use]
+    pub fn lacks_directory(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {
+        partition.lacks_directory(id, self.broker(id).map_or(&[], |it| &it.log_dirs))
+    }
+
     /// The replicas whose broker is fenced or unknown, or whose directory is gone.
     #[must_use]
     pub fn offline_replicas(&self, partition: &PartitionRegistration) -> Vec<BrokerId> {

@@ -138,6 +138,15 @@ impl PartitionRegistration {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
+    /// The replicas that the controller may elect without being asked for an unclean election.
+    pub fn candidates(&self) -> impl Iterator<Item = BrokerId> {
+        self.isr
+            .iter()
+            .chain(&self.elr)
+            .chain(&self.last_known_elr)
+            .copied()
+    }
+
     /// The replicas that remain when the reassignment is complete.
     pub fn target_replicas(&self) -> impl Iterator<Item = BrokerId> {
         let replicas = self.replicas.iter().copied();

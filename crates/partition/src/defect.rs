@@ -24,11 +24,11 @@ pub enum Defect {
 pub struct Membership {
     pub leader: BrokerId,
     pub leader_epoch: LeaderEpoch,
-    /// Whether the replica is in the ISR or the ELR.
+    /// Whether the replica is in the ISR, the ELR or the last known ELR.
     pub is_electable: bool,
-    /// Whether another replica is in the ISR or the ELR.
+    /// Whether another replica may still have its log.
     pub has_other_copy: bool,
-    /// Whether such a replica is running.
+    /// Whether another replica in the ISR or the ELR is running.
     pub has_successor: bool,
 }
 

@@ -144,6 +144,14 @@ impl<M: StateMachine, W> Runtime<M, W> {
         }
     }
 
+    /// The same, to tell it of its surroundings. Only records may change its replayed state.
+    pub fn core_mut(&mut self) -> Option<&mut M> {
+        match &mut self.phase {
+            Phase::Active(active) => Some(&mut active.0),
+            _ => None,
+        }
+    }
+
     /// The next time at which [`Runtime::tick`] has something to do.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {

@@ -171,7 +171,7 @@ impl State {
             has_other_copy: true,
             leader: it.leader,
             leader_epoch: it.leader_epoch,
-            is_electable: electable().any(|other| other == n),
+            is_electable: it.candidates().any(|other| other == id(n)),
             has_successor: electable().any(|other| other != n && !node.metadata.is_fenced(other)),
         };
         let resignation = IsrChange {

@@ -12,6 +12,13 @@ use super::log::MetadataLog;
 use super::replay::{READ_BYTES, read};
 use super::{Job, Quorum};
 
+impl<E: Env> Quorum<E> {
+    pub(super) fn voter_count(&self) -> usize {
+        let log = self.log.as_ref();
+        log.map_or(1, |log| log.replica.voters().latest().iter().count())
+    }
+}
+
 impl<E: Env> Host<Controller> for Quorum<E> {
     type Waiter = Reply<Response>;
 
@@ -33,14 +40,9 @@ impl<E: Env> Host<Controller> for Quorum<E> {
         self.random.fill_bytes(&mut seed);
         let image = self.replay.image.clone();
         let (end, _) = image.position();
-        let voters = self
-            .log
-            .as_ref()
-            .map_or(1, |log| log.replica.voters().latest().iter().count());
-        (
-            Controller::new(image, seed).with_voters(voters),
-            end.position(),
-        )
+        let mut controller = Controller::new(image, seed);
+        controller.set_voters(self.voter_count());
+        (controller, end.position())
     }
 
     fn read(&mut self, load: u64, from: Offset) {

@@ -271,6 +271,9 @@ impl<E: Env> QuorumTask<E> {
         loop {
             let now = self.quorum.now();
             self.quorum.tick(now.mono);
+            if let Some(controller) = self.controller.core_mut() {
+                controller.set_voters(self.quorum.voter_count());
+            }
             self.controller.tick(now, &mut self.quorum);
             let deadline = self
                 .quorum

@@ -40,8 +40,9 @@ impl<E: Env> Work<E> {
         let remedy = defect.remedy(Membership {
             leader: registration.leader,
             leader_epoch: registration.leader_epoch,
-            is_electable: electable().any(|id| *id == me),
-            has_other_copy: electable().any(is_other),
+            is_electable: registration.candidates().any(|id| id == me),
+            has_other_copy: (registration.replicas.iter())
+                .any(|id| is_other(id) && !image.lacks_directory(registration, *id)),
             has_successor: electable().any(|id| is_other(id) && image.is_active(*id)),
         });
         if remedy == Remedy::Resign {

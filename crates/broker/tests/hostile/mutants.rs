@@ -28,6 +28,8 @@ fn each_planted_bug_shows() {
     assert!(waited_ms > 60_000, "{waited_ms} ms");
     let unknown = with("STO-05/b", snapshots::topics_after_damage);
     assert_ne!(unknown, snapshots::TOPICS);
+    let listed = with("OTT-j", replication::answer_to_list_groups);
+    assert_ne!(listed, ErrorCode::NONE);
     let removed = with("OTT-a", replication::answer_of_a_removed_leader);
     assert_ne!(removed, ErrorCode::NOT_LEADER_OR_FOLLOWER);
     let (refused, _) = with("OTT-l", replication::answers_around_a_small_isr);

@@ -284,6 +284,44 @@ fn a_replica_without_its_log_does_not_lead() {
 }
 
 #[test]
+fn the_last_eligible_replica_without_its_log_does_not_lead() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2]);
+    let (node, dir) = (cluster.nodes[1], format!("/data/{topic}-0"));
+    cluster.world.kill(cluster.nodes[2]);
+    cluster.wait(15_000);
+    let moving = cluster
+        .world
+        .env(node)
+        .disk()
+        .rename(dir.as_ref(), "/gone".as_ref());
+    cluster.world.block_on(node, moving).unwrap().unwrap();
+    cluster.world.kill(node);
+    for broker in [1, 2] {
+        cluster.world.start(cluster.nodes[broker]);
+        cluster.wait(10_000);
+    }
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![1, 2]));
+    assert!(has_records(&cluster.fetch(2, &topic, 9, "")));
+}
+
+/// The answer to ListGroups of a broker that coordinates only some groups.
+pub fn answer_to_list_groups() -> ErrorCode {
+    let mut cluster = Cluster::new(&[("offsets.topic.num.partitions", "3")]);
+    cluster.ask(1, FindCoordinatorRequest::default(), 3);
+    cluster.wait(2_000);
+    ErrorCode(
+        cluster
+            .ask(1, protocol::ListGroupsRequest::default(), 4)
+            .error_code,
+    )
+}
+
+#[test]
+fn a_broker_lists_the_groups_that_it_coordinates() {
+    assert_eq!(answer_to_list_groups(), ErrorCode::NONE);
+}
+
+#[test]
 fn a_damaged_leader_makes_no_follower_cut_good_records() {
     assert!(survives_damage_of_a_whole_epoch());
 }

@@ -1,5 +1,6 @@
 //! Changes of the ISR that a replica asks for (KIP-497, KIP-841, KIP-903).
 
+use metadata::topic::DIRECTORY_LOST;
 use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, mutant};
 
 use super::Change;
@@ -31,7 +32,13 @@ impl Change<'_> {
         self.check_epochs(request)?;
         let before = self.before;
         if request.is_resignation() && before.replicas.contains(&request.sender) {
-            self.resign(request.sender, request.log_is_lost);
+            if request.log_is_lost {
+                self.lose_log(request.sender);
+            } else {
+                self.resign(request.sender);
+            }
+            // The replica will cut its log, so what it has fetched must not bring it back into the ISR.
+            self.needs_leader_epoch = true;
             return Ok(());
         }
         // In the order of the replicas, without strangers and duplicates.
@@ -76,14 +83,27 @@ impl Change<'_> {
             && (!self.brokers.is_fenced(id) || mutant!("REP-21"))
     }
 
-    /// A damaged replica stays unless another can lead now. A lost one also makes way for a replica
-    /// that is fenced.
-    fn resign(&mut self, id: BrokerId, log_is_lost: bool) {
-        let can_succeed = |other| other != id && (log_is_lost || !self.brokers.is_fenced(other));
+    /// A damaged replica stays unless another can lead now.
+    fn resign(&mut self, id: BrokerId) {
+        let can_succeed = |other| other != id && !self.brokers.is_fenced(other);
         if self.complete_replicas().any(can_succeed) {
             self.disqualify(id);
         }
-        // The replica will cut its log, so what it has fetched must not bring it back into the ISR.
-        self.needs_leader_epoch = true;
+    }
+
+    /// A replica without its log makes way for any replica that may have one.
+    fn lose_log(&mut self, id: BrokerId) {
+        let mut others = self.after.replicas.clone();
+        others.retain(|other| *other != id && !self.lacks_directory(*other));
+        if others.is_empty() {
+            return;
+        }
+        let was_candidate = self.after.candidates().any(|it| it == id);
+        self.disqualify(id);
+        self.set_directory(id, DIRECTORY_LOST);
+        if was_candidate && self.after.candidates().next().is_none() {
+            // There is no disk to wait for. Most likely the broker crashed before it created the log.
+            self.after.last_known_elr = others;
+        }
     }
 }

@@ -192,7 +192,8 @@ impl<'a> Change<'a> {
     /// Replicas that leave the ISR join the ELR. `finish` clears it if the ISR is large enough.
     fn set_isr(&mut self, isr: Vec<BrokerId>) {
         for id in &isr {
-            if !self.after.isr.contains(id) && self.lacks_directory(*id) {
+            let is_new = || self.lacks_directory(*id) || self.after.directory(*id).is_none();
+            if !self.after.isr.contains(id) && is_new() {
                 // The broker has made a new copy.
                 self.set_directory(*id, self.brokers.directory_for_new(*id));
             }

@@ -24,14 +24,17 @@ impl Change<'_> {
     /// Goes back to the replicas from before the reassignment.
     ///
     /// # Errors
-    /// There is no reassignment, or only new replicas have all committed records.
+    /// There is no reassignment, or it could remove the last copy of committed records.
     pub fn cancel_reassignment(&mut self) -> Result<(), ErrorCode> {
         if !self.after.is_reassigning() {
             return Err(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS);
         }
         let mut original = self.after.replicas.clone();
         original.retain(|id| !self.after.adding_replicas.contains(id));
-        let is_safe = self.complete_replicas().any(|id| original.contains(&id));
+        // A member of the ELR is no proof of a copy: its broker may never come back.
+        let stays = |id| original.contains(id);
+        let is_safe = self.after.isr.iter().any(stays)
+            || self.after.candidates().all(|id| original.contains(&id));
         if !is_safe && !self.rules.allows_unclean_election {
             return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
         }
