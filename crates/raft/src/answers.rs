@@ -7,6 +7,10 @@ use crate::message::{Effect, Outcome, Refusal, Reply, Request};
 use crate::quorum::QuorumReplica;
 use crate::voters::ReplicaKey;
 
+/// One wrong request must not use up all epochs. A replica that really is further behind learns the
+/// epoch from the answers to its own requests.
+const EPOCH_JUMP_MAX: i32 = 100;
+
 /// The answer after this replica has resigned.
 pub(crate) fn stopped() -> Reply {
     Reply {
@@ -27,6 +31,13 @@ impl QuorumReplica {
         if self.role == Role::Resigned {
             let reply = stopped();
             return out.push(Effect::Answer { token, reply });
+        }
+        let (Request::Vote { epoch, .. }
+        | Request::BeginEpoch { epoch, .. }
+        | Request::EndEpoch { epoch, .. }
+        | Request::Fetch { epoch, .. }) = request;
+        if epoch.0 > self.epoch().0.saturating_add(EPOCH_JUMP_MAX) {
+            return self.answer_request(token, Outcome::Refused(Refusal::UnknownEpoch), out);
         }
         let outcome = match request {
             Request::Vote {

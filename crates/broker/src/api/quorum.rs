@@ -29,7 +29,13 @@ pub(crate) async fn fetch_snapshot<E: Env>(
     let piece = if request.cluster_id.as_deref() == Some(quorum.cluster_id.as_str()) {
         call.reserve_answer(request.max_bytes.clamp(0, crate::quorum::PIECE_BYTES_MAX) as usize)
             .await;
-        read_piece(&context.env, &context.config.log_dir, &request).await
+        read_piece(
+            &context.env,
+            &context.config.log_dir,
+            &quorum.checked_snapshot,
+            &request,
+        )
+        .await
     } else {
         Err(ErrorCode::INCONSISTENT_CLUSTER_ID)
     };

@@ -20,7 +20,7 @@ macro_rules! routes {
 routes! {
     CreateTopicsRequest, DeleteTopicsRequest, CreatePartitionsRequest, AlterConfigsRequest,
     IncrementalAlterConfigsRequest, UpdateFeaturesRequest, ElectLeadersRequest,
-    AlterPartitionReassignmentsRequest, UnregisterBrokerRequest => Route::Write;
+    AlterPartitionReassignmentsRequest => Route::Write;
 
     ListPartitionReassignmentsRequest => Route::Read;
 

@@ -15,6 +15,9 @@ use crate::config::is_wildcard;
 use crate::quorum::QuorumHandle;
 use crate::quorum::voters::{endpoint, key};
 
+/// A voter counts as running for so long after a fetch.
+const RUNNING_MS: i64 = 2_000;
+
 pub(crate) fn describe_request() -> DescribeQuorumRequest {
     let topic = TopicData {
         topic_name: Str::from_static(METADATA_TOPIC),
@@ -88,6 +91,34 @@ impl ToController for UpdateRaftVoterRequest {
             error_code,
             ..Default::default()
         })
+    }
+}
+
+impl ToController for protocol::UnregisterBrokerRequest {
+    const ROUTE: Route<Self::Response> = Route::Write;
+
+    /// A node stops when it is unregistered. A running voter would take its vote along.
+    async fn ask_here(self, quorum: &QuorumHandle) -> Result<Self::Response, ErrorCode> {
+        let described = quorum.describe().await?;
+        let voters = partition_of(&described).map_or(&[][..], |it| &it.current_voters);
+        let now = voters
+            .iter()
+            .map(|it| it.last_fetch_timestamp)
+            .max()
+            .unwrap_or(0);
+        if voters
+            .iter()
+            .any(|it| it.replica_id == self.broker_id && now - it.last_fetch_timestamp < RUNNING_MS)
+        {
+            return Ok(Self::Response {
+                throttle_time_ms: 0,
+                error_code: ErrorCode::INVALID_REQUEST.0,
+                error_message: Some(Str::from_static(
+                    "This node is a running voter. Remove it from the quorum first.",
+                )),
+            });
+        }
+        quorum.decide(self).await
     }
 }
 

@@ -1,11 +1,12 @@
 //! A controller registers (KIP-919), becomes a voter if its settings say so, and tells the quorum its
 //! address (KIP-853).
 //!
-//! This happens once for each start. A voter that an operator removes stays an observer until then.
+//! It asks to become a voter once for each start. A voter that an operator removes stays an observer until then.
 
 use std::sync::Arc;
 
 use env::Env;
+use futures_util::future::try_join;
 use protocol::{
     AddRaftVoterRequest, ControllerRegistrationRequest, RemoveRaftVoterRequest, Str,
     UpdateRaftVoterRequest,
@@ -24,6 +25,8 @@ use crate::quorum::{QuorumError, Status};
 use crate::wait::pause;
 
 const RETRY_MS: i64 = 200;
+/// The time for a new address to reach this node's own log.
+const UPDATE_MS: i64 = 1_000;
 /// A voter with this node's id that fetches in so many checks in a row is another running node.
 const SIGNS_OF_LIFE_MAX: usize = 4;
 
@@ -56,6 +59,45 @@ impl<E: Env> Applicant<E> {
             tracing::debug!(%error, "this node is not a voter yet");
             pause(&context.env, RETRY_MS).await;
         }
+        try_join(self.keep_address(), self.register())
+            .await
+            .map(|_| ())
+    }
+
+    /// Corrects this voter's address in the log whenever it is wrong.
+    async fn keep_address(&self) -> Result<(), QuorumError> {
+        let (
+            controller,
+            Endpoint {
+                listener,
+                host,
+                port,
+            },
+        ) = (&self.context.controller, &self.endpoint);
+        let request = UpdateRaftVoterRequest {
+            cluster_id: None,
+            voter_id: self.me.id.0,
+            voter_directory_id: self.me.directory_id,
+            listeners: vec![update::Listener {
+                name: listener.into(),
+                host: host.into(),
+                port: *port,
+            }],
+            ..Default::default()
+        };
+        let is_wrong = |Status { voters, .. }: &Status| {
+            voters.contains(self.me) && voters.endpoints(self.me).first() != Some(&self.endpoint)
+        };
+        let mut status = controller.quorum.status.clone();
+        while status.wait_for(is_wrong).await.is_ok() {
+            controller.insist(&request).await;
+            pause(&self.context.env, UPDATE_MS).await;
+        }
+        Ok(())
+    }
+
+    async fn register(&self) -> Result<(), QuorumError> {
+        let context = &self.context;
         // The only controller knows its own features.
         let has_company = |status: &Status| !status.voters.is_only(self.me);
         let _ = context
@@ -71,7 +113,6 @@ impl<E: Env> Applicant<E> {
 
     async fn take_seat(&self) -> Result<(), ErrorCode> {
         let (controller, cluster) = (&self.context.controller, &self.context.config.cluster);
-        let voters = controller.quorum.status.borrow().voters.clone();
         let (voter_id, voter_directory_id) = (self.me.id.0, self.me.directory_id);
         let (name, host, port) = (
             Str::from(&self.endpoint.listener),
@@ -80,20 +121,7 @@ impl<E: Env> Applicant<E> {
         );
         let cluster_id = Some(Str::from(controller.quorum.cluster_id.as_str()));
         match self.seat().await? {
-            Some((directory_id, _)) if directory_id == voter_directory_id => {
-                if voters.endpoints(self.me).first() == Some(&self.endpoint) {
-                    return Ok(());
-                }
-                let listeners = vec![update::Listener { name, host, port }];
-                let request = UpdateRaftVoterRequest {
-                    cluster_id,
-                    voter_id,
-                    voter_directory_id,
-                    listeners,
-                    ..Default::default()
-                };
-                return check(controller.ask(request).await?.error_code);
-            }
+            Some((directory_id, _)) if directory_id == voter_directory_id => return Ok(()),
             Some(old) => self.remove_predecessor(old).await?,
             None if cluster.auto_join
                 || cluster.voters.contains_key(&self.me.id)

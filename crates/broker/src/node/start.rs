@@ -296,7 +296,16 @@ impl<E: Env> Node<E> {
         };
         let mut images = self.context.image.clone();
         loop {
-            match within(env, REPORT_MS, images.wait_for(is_admitted)).await {
+            let admitted = async {
+                images.wait_for(is_admitted).await?;
+                controller
+                    .quorum
+                    .status
+                    .clone()
+                    .wait_for(|it| it.leader.is_some())
+                    .await
+            };
+            match within(env, REPORT_MS, admitted).await {
                 Some(Ok(())) => return,
                 // The quorum task has ended, and reports why.
                 Some(Err(_)) => std::future::pending().await,

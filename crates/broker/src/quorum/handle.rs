@@ -1,5 +1,7 @@
 //! How other tasks reach the quorum task of their own node.
 
+use std::sync::Arc;
+
 use controller::{Request, Response};
 use env::watch;
 use protocol::DescribeQuorumResponse;
@@ -8,6 +10,7 @@ use state_machine::Kind;
 use tokio::sync::{mpsc, oneshot};
 use types::{BrokerId, ClusterId, ErrorCode, LeaderEpoch};
 
+use super::transfer::Checked;
 use super::wire::{Answered, Asked};
 use crate::peers::Address;
 
@@ -45,6 +48,7 @@ pub(super) enum Message {
 pub(crate) struct QuorumHandle {
     questions: mpsc::Sender<Question>,
     messages: mpsc::Sender<Message>,
+    pub checked_snapshot: Arc<Checked>,
     pub cluster_id: ClusterId,
     pub status: watch::Receiver<Status>,
 }
@@ -68,6 +72,7 @@ impl QuorumHandle {
         let handle = QuorumHandle {
             questions: questions.0,
             messages: messages.0,
+            checked_snapshot: Arc::default(),
             cluster_id,
             status: status.1,
         };

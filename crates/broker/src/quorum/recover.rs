@@ -80,7 +80,8 @@ pub async fn recover_quorum<E: Env>(
         let epoch = last_epoch
             .max(found.election.leader_epoch)
             .0
-            .saturating_add(EPOCHS_SKIPPED);
+            .checked_add(EPOCHS_SKIPPED)
+            .ok_or_else(|| QuorumError::Failed("there are no epochs left".into()))?;
         image.advance(NextOffset(log_end.0 + IDS_SKIPPED), LeaderEpoch(epoch));
         let voters = VoterSet::with_endpoints([(me, before.endpoints(me).to_vec())]);
         let last = last_change.unwrap_or(TimestampMs::NONE);

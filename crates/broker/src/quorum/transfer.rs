@@ -3,16 +3,16 @@
 //! The replica checks the snapshot, makes it durable, and then drops its log. After a crash between
 //! the last two steps, `open` drops the log.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use env::{Disk, Env, File, OpenOptions, Spawner};
+use env::{Clock, Disk, Env, File, OpenOptions, Spawner};
 use metadata::Image;
 use partition::Cut;
 use protocol::{FetchSnapshotRequest, FetchSnapshotResponse, Records, Str};
 use protocol::{fetch_snapshot_request as request, fetch_snapshot_response as response};
 use raft::{Input, Role, SnapshotId};
-use types::{BrokerId, ErrorCode, LeaderEpoch, NextOffset};
+use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset};
 
 use super::checkpoint::{self, Snapshot};
 use super::open::{contains, directory};
@@ -22,6 +22,11 @@ use super::{Job, Quorum};
 
 pub(crate) const PIECE_BYTES_MAX: i32 = 8 << 20;
 const SNAPSHOT_BYTES_MAX: i64 = 2 << 30;
+/// How long the check of a snapshot's file counts.
+const CHECK_MS: i64 = 10_000;
+
+/// The file that was checked last, and when. The lock keeps at most one whole snapshot in memory.
+pub(crate) type Checked = tokio::sync::Mutex<Option<(PathBuf, Mono)>>;
 
 pub(super) struct Download {
     from: BrokerId,
@@ -178,6 +183,7 @@ impl Download {
 pub(crate) async fn read_piece<E: Env>(
     env: &E,
     log_dir: &Path,
+    checked: &Checked,
     request: &FetchSnapshotRequest,
 ) -> Result<FetchSnapshotResponse, ErrorCode> {
     let topic = only(&request.topics).filter(|it| it.name == TOPIC);
@@ -199,6 +205,7 @@ pub(crate) async fn read_piece<E: Env>(
     match read_at(
         env,
         &path,
+        checked,
         it.position,
         request.max_bytes.clamp(1, PIECE_BYTES_MAX),
     )
@@ -224,6 +231,7 @@ pub(crate) async fn read_piece<E: Env>(
 async fn read_at<E: Env>(
     env: &E,
     path: &Path,
+    checked: &Checked,
     position: i64,
     bytes_max: i32,
 ) -> Result<(i64, Bytes), ErrorCode> {
@@ -240,7 +248,10 @@ async fn read_at<E: Env>(
     if !(0..size).contains(&position) {
         return Err(ErrorCode::POSITION_OUT_OF_RANGE);
     }
-    if position == 0 {
+    let mut checked = checked.lock().await;
+    let is_fresh =
+        |(last, at): &(PathBuf, Mono)| last == path && env.clock().mono() < at.after_ms(CHECK_MS);
+    if position == 0 && !checked.as_ref().is_some_and(is_fresh) {
         let whole = storage::files::read_whole(env.disk(), path)
             .await
             .map_err(failed)?;
@@ -249,7 +260,9 @@ async fn read_at<E: Env>(
             .offload("snapshot", checking)
             .await
             .map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?;
+        *checked = Some((path.into(), env.clock().mono()));
     }
+    drop(checked);
     let len = (size - position).min(bytes_max.into());
     let piece = file
         .read_at(position as u64, len as usize)

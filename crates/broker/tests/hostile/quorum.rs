@@ -305,6 +305,50 @@ fn a_voter_without_its_vote_returns_as_a_new_one() {
 }
 
 #[test]
+fn a_wrong_epoch_or_address_does_no_lasting_harm() {
+    use protocol::end_quorum_epoch_request::{PartitionData, TopicData};
+    let mut cluster = Nodes::new(1, 3, |n| {
+        let mut config = founder(n);
+        config.cluster.roles = Roles::Controller;
+        config
+    });
+    let partitions = vec![PartitionData {
+        leader_epoch: i32::MAX,
+        ..Default::default()
+    }];
+    let end = protocol::EndQuorumEpochRequest {
+        cluster_id: founder(1).cluster_id.map(|id| id.as_str().into()),
+        topics: vec![TopicData {
+            topic_name: "__cluster_metadata".into(),
+            partitions,
+        }],
+        ..Default::default()
+    };
+    assert_eq!(cluster.ask(2, end).topics[0].partitions[0].leader_epoch, 1);
+    let update = protocol::UpdateRaftVoterRequest {
+        cluster_id: None,
+        voter_id: 2,
+        voter_directory_id: cluster.voters(1)[&2],
+        listeners: vec![protocol::update_raft_voter_request::Listener {
+            name: "PLAINTEXT".into(),
+            host: "elsewhere".into(),
+            port: 1,
+        }],
+        ..Default::default()
+    };
+    assert_eq!(cluster.ask(1, update).error_code, 0);
+    cluster.pause(2_000);
+    let controllers = cluster.ask(
+        1,
+        protocol::DescribeClusterRequest {
+            endpoint_type: 2,
+            ..Default::default()
+        },
+    );
+    assert_eq!(&*controllers.brokers[1].host, host(2));
+}
+
+#[test]
 fn a_taken_id_and_another_cluster_are_refused() {
     let mut cluster = Nodes::new(1, 3, founder);
     let before = cluster.voters(1);
@@ -391,6 +435,8 @@ fn a_voter_is_removed_only_if_a_majority_of_the_rest_runs() {
         voter_id: 1,
         voter_directory_id: cluster.voters(1)[&1],
     };
+    let refused = cluster.ask(2, UnregisterBrokerRequest { broker_id: 1 });
+    assert_eq!(refused.error_code, ErrorCode::INVALID_REQUEST.0);
     cluster.kill(3);
     cluster.pause(3_000);
     assert_eq!(
