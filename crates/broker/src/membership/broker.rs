@@ -122,9 +122,10 @@ impl<E: Env> Lifecycle<E> {
                 let leader = controller.quorum.status.borrow().leader.clone();
                 refused.take_if(|(by, _)| *by != leader);
                 let (_, since) = refused.get_or_insert_with(|| {
-                    tracing::warn!(
-                        "another process has this node.id: waiting for its session to end"
-                    );
+let holder = self.context.applied.borrow().broker(config.node_id).cloned();
+let address = holder.as_ref().and_then(|it| it.endpoints.first());
+tracing::warn!(address = address.map(|it| format!("{}:{}", it.host, it.port)),
+                        "another process has this node.id: if it still runs in {} s, this node gives up and needs another id", session_ms * 3 / 2_000);
                     (leader, env.clock().mono())
                 });
                 if asked_at > since.after_ms(session_ms * 3 / 2) || mutant!("OTT-o") {

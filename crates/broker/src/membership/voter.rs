@@ -139,6 +139,11 @@ impl<E: Env> Applicant<E> {
         self.change(&request, |response| response.error_code)
             .await?;
         tracing::info!("this node is a voter of the quorum now");
+        if controller.quorum.status.borrow().voters.iter().count() == 2 {
+            tracing::warn!(
+                "the quorum has two voters and needs both: add a third, or run `ottla cluster remove` before this node leaves"
+            );
+        }
         Ok(())
     }
 

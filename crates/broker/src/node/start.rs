@@ -315,7 +315,7 @@ impl<E: Env> Node<E> {
             let reason = match &status.leader {
                 Some(_) => "it is registering, copying the metadata or opening its logs",
                 None if status.voters.is_empty() => {
-                    "it finds no cluster; a new cluster needs all its voters for the first start"
+                    "it finds no leader; a cluster needs a majority of its voters, and all of them for its first start"
                 }
                 None => "the quorum has no leader; start a majority of the voters",
             };

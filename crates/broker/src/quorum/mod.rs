@@ -16,6 +16,7 @@
 //! None of them waits for the disk or the network. If the disk is full, appends can be rolled back. They were not
 //! acknowledged. The log is opened again, and changes are refused until there is space.
 
+mod error;
 mod handle;
 
 mod identity;
@@ -50,7 +51,7 @@ use metadata::Image;
 use partition::EpochCache;
 use raft::{ElectionState, Endpoint, Input, ReplicaKey};
 use rand_chacha::ChaCha8Rng;
-use state_machine::{Runtime, Unreadable};
+use state_machine::Runtime;
 use storage::Logs;
 use storage::error::{ReadError, StorageError};
 use storage::log::Log;
@@ -75,6 +76,7 @@ use crate::peers::Peers;
 use crate::publish::Publisher;
 use crate::wait::{pause, within};
 
+pub use self::error::QuorumError;
 pub(crate) use self::handle::{Leader, QuorumHandle, Status};
 pub(crate) use self::identity::Identity;
 pub(crate) use self::open::Found;
@@ -92,44 +94,6 @@ const RESIGN_MS: i64 = 200;
 /// How many requests to accept before the next disk operation starts. They share one write and one
 /// sync.
 const QUESTIONS_PER_TURN: usize = 64;
-
-/// Why a node cannot be part of its cluster any longer.
-#[derive(Debug, thiserror::Error)]
-pub enum QuorumError {
-    /// The metadata log could not be opened or closed.
-    #[error("the metadata log: {0}")]
-    Storage(#[from] StorageError),
-    /// A record of the metadata log cannot be read, or this version does not know it.
-    #[error("the metadata log, {0}")]
-    Record(#[from] Unreadable),
-    /// The disk failed.
-    #[error("the metadata log cannot be written any more: {0}")]
-    Failed(String),
-    #[error(
-        "another running node has the id {0}: give this node another node.id, or stop the other one"
-    )]
-    IdTaken(BrokerId),
-    #[error("node {0} was removed from the cluster: start it again if it is to return")]
-    Removed(BrokerId),
-    #[error("the controller refused to register this node: {0}")]
-    Registration(ErrorCode),
-    #[error(
-        "this node belongs to cluster {ours}, but the controller at {address} does not: check the address, cluster.id and the log directory"
-    )]
-    OtherCluster { address: String, ours: String },
-    #[error(
-        "this node would be the only voter, but node {0} leads a quorum with the same cluster id: if this node has lost its disk, empty its directory and join that quorum"
-    )]
-    OtherQuorum(BrokerId),
-}
-
-impl QuorumError {
-    /// Whether the cause is in this node's files.
-    #[must_use]
-    pub fn is_of_disk(&self) -> bool {
-        matches!(self, Self::Storage(_) | Self::Record(_) | Self::Failed(_))
-    }
-}
 
 /// The input for the task.
 pub(crate) struct QuorumParts<E: Env> {
@@ -294,7 +258,10 @@ impl<E: Env> QuorumTask<E> {
             match race3(job, mail, sleep).await {
                 Either3::First(Either::First(job) | Either::Second(job)) => self.finish(job)?,
                 Either3::Second(Either::First(message)) => match message {
-                    Some(Message::Raft(asked, reply)) => self.quorum.serve(asked, reply),
+                    Some(Message::Raft(asked, reply)) => {
+                        self.quorum.check_not_missed(&asked.request)?;
+                        self.quorum.serve(asked, reply);
+                    }
                     Some(Message::Describe(reply)) => drop(reply.send(self.quorum.describe())),
                     Some(Message::ChangeVoters(change, reply)) => {
                         self.quorum.change_voters(change, reply)
@@ -501,9 +468,11 @@ impl<E: Env> Quorum<E> {
                 next_snapshot = self.snapshots.deadline();
             }
         }
-        log.store.start(env, &self.logs, jobs);
+        // A cut deletes all temporary files of the directory, so it must not overlap with storing a vote.
+        log.store.start(env, &self.logs, !self.is_storing, jobs);
+        let may_store = !self.is_storing && log.store.driver.is_some();
         let deadline = log.deadline().into_iter().chain(next_snapshot).min();
-        if let Some(state) = log.to_store.take_if(|_| !self.is_storing) {
+        if let Some(state) = log.to_store.take_if(|_| may_store) {
             self.store(
                 state,
                 if self.env.buggify("quorum: store the vote late") {

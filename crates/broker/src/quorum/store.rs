@@ -103,15 +103,15 @@ impl<E: Env> Store<E> {
         Ok(())
     }
 
-    /// Starts the disk operations that are needed.
-    pub fn start(&mut self, env: &E, logs: &Logs<E::Disk>, jobs: &mut Jobs<E>) {
+    /// Starts the disk operations that are needed. A cut waits for `may_cut`.
+    pub fn start(&mut self, env: &E, logs: &Logs<E::Disk>, may_cut: bool, jobs: &mut Jobs<E>) {
         let Some(&Change::Cut(cut, fence)) = self.queue.front() else {
             if let Some(driver) = &mut self.driver {
                 driver.start(jobs, Job::Log);
             }
             return;
         };
-        if let Some(driver) = self.driver.take_if(|driver| !driver.is_busy()) {
+        if let Some(driver) = self.driver.take_if(|driver| may_cut && !driver.is_busy()) {
             self.queue.pop_front();
             self.fence = fence;
             let (env, logs) = (env.clone(), logs.clone());

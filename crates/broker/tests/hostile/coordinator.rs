@@ -115,7 +115,7 @@ fn a_log_that_cannot_be_read_is_read_again() {
 
 /// The answers about a commit before it is durable (if any), and after.
 pub fn told_of_a_commit_under_way() -> [Option<Result<i64, ErrorCode>>; 2] {
-    let mut site = Site::new(limits(), &[]);
+    let mut site = Site::new(limits(), &[("offsets.commit.timeout.ms", "60000")]);
     let mut first = site.client(|env| async move {
         let mut wire = connect(&env).await;
         commit(&mut wire, 1).await;

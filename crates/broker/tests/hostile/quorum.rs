@@ -4,6 +4,7 @@ use std::path::Path;
 
 use broker::{BrokerConfig, Roles};
 use env::{Disk, Env};
+use futures_util::FutureExt;
 use protocol::{
     ApiVersionsRequest, BrokerHeartbeatRequest, InitProducerIdRequest, MetadataRequest,
     RemoveRaftVoterRequest, UnregisterBrokerRequest,
@@ -102,6 +103,14 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
     cluster.start(1);
     cluster.ready(1).unwrap();
     assert_eq!(cluster.leaders(1, "new").len(), 3);
+
+    // Without its disk it knows of no cluster, but the next election finds it.
+    let leader = cluster.quorum(2).leader_id;
+    start_with_an_emptied_disk(&mut cluster, 1).unwrap();
+    cluster.kill(leader);
+    cluster.pause(1_000);
+    let failure = cluster.take(1).failed().now_or_never().unwrap();
+    assert!(matches!(*failure, broker::QuorumError::LostDisk));
 }
 
 pub fn start_with_an_emptied_disk(cluster: &mut Nodes, n: i32) -> Result<(), String> {

@@ -1,0 +1,47 @@
+//! The errors that end a node.
+
+use state_machine::Unreadable;
+use storage::error::StorageError;
+use types::{BrokerId, ErrorCode};
+
+/// Why a node cannot be part of its cluster any longer.
+#[derive(Debug, thiserror::Error)]
+pub enum QuorumError {
+    /// The metadata log could not be opened or closed.
+    #[error("the metadata log: {0}")]
+    Storage(#[from] StorageError),
+    /// A record of the metadata log cannot be read, or this version does not know it.
+    #[error("the metadata log, {0}")]
+    Record(#[from] Unreadable),
+    /// The disk failed.
+    #[error("the metadata log cannot be written any more: {0}")]
+    Failed(String),
+    #[error(
+        "another running node has the id {0}: give this node another node.id, or stop the other one"
+    )]
+    IdTaken(BrokerId),
+    #[error("node {0} was removed from the cluster: start it again if it is to return")]
+    Removed(BrokerId),
+    #[error("the controller refused to register this node: {0}")]
+    Registration(ErrorCode),
+    #[error(
+        "this node belongs to cluster {ours}, but the controller at {address} does not: check the address, cluster.id and the log directory"
+    )]
+    OtherCluster { address: String, ours: String },
+    #[error(
+        "this node would be the only voter, but node {0} leads a quorum with the same cluster id: if this node has lost its disk, empty its directory and join that quorum"
+    )]
+    OtherQuorum(BrokerId),
+    #[error(
+        "this node has founded a new cluster, but it is a voter of another one and has lost its disk: empty its directory again, and start it with --join"
+    )]
+    LostDisk,
+}
+
+impl QuorumError {
+    /// Whether the cause is in this node's files.
+    #[must_use]
+    pub fn is_of_disk(&self) -> bool {
+        matches!(self, Self::Storage(_) | Self::Record(_) | Self::Failed(_))
+    }
+}
