@@ -40,7 +40,8 @@ class Table(Actor):
                     is_deletion = self.random.random() < 0.1
                     value = f"{self.updates}:".encode() + b"." * self.random.randint(0, 800)
                     self.pending[f"key-{key}".encode()] = None if is_deletion else value
-            data = wire.batch(list(self.pending.values()), keys=list(self.pending))
+            # segment.ms counts by the timestamps, and only closed segments are compacted.
+            data = wire.batch(list(self.pending.values()), keys=list(self.pending), timestamp=int(time.time() * 1000))
             connection.produce(TOPIC, {0: data})
             _, answer = connection.produced()
             if answer[0][0]:
@@ -79,8 +80,8 @@ class Table(Actor):
 
 
 def passes_under_way(data):
-    """How many segments the broker is compacting, or was when it was killed."""
-    return len(list(data.glob("*/*.compacted*")))
+    """How many segments of the table the broker is compacting, or was when it was killed."""
+    return len(list(data.glob(f"{TOPIC}-0/*.compacted*")))
 
 
 def wait_until(data, *, writing, limit=5):
