@@ -6,7 +6,6 @@
 //! A broker uses only images with the registration of its own process. In an older image it would lead
 //! in the epochs of the process before it, and would not know all topics that it has logs of.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use env::Disk;
@@ -14,6 +13,7 @@ use env::watch;
 use group::GroupCoordinator;
 use metadata::names::OFFSETS_TOPIC;
 use metadata::{Delta, Image, ReplicaChange, TopicImage};
+use storage::Logs;
 use tokio::sync::{mpsc, oneshot};
 use types::{NextOffset, TopicPartition, Uuid, mutant};
 
@@ -28,7 +28,7 @@ pub(crate) struct Publisher<D: Disk> {
     pub applied: watch::Sender<Arc<Image>>,
     /// `None` on a node that is only a controller.
     pub incarnation_id: Option<Uuid>,
-    pub log_dirs: Vec<PathBuf>,
+    pub logs: Logs<D>,
 }
 
 impl<D: Disk> Publisher<D> {
@@ -43,23 +43,27 @@ impl<D: Disk> Publisher<D> {
             self.image.send_replace(new.clone());
         } else if registered == self.incarnation_id || mutant!("OTT-b") {
             if is_first {
-                strays::sweep(disk, &self.log_dirs, &new).await;
+                strays::sweep(disk, self.logs.placement(), &new).await;
             }
             self.tell_shards(&new, is_first).await;
             self.image.send_replace(new.clone());
         } else if is_first && mutant!("OTT-h") {
-            strays::sweep(disk, &self.log_dirs, &new).await;
+            strays::sweep(disk, self.logs.placement(), &new).await;
         }
         self.applied.send_replace(new);
     }
 
     async fn tell_shards(&self, new: &Image, is_first: bool) {
-        let delta = Delta::between(&self.image.borrow().clone(), new);
+        let old = self.image.borrow().clone();
+        let delta = Delta::between(&old, new);
         for change in delta.replicas_of(new.node_id()) {
             match change {
                 ReplicaChange::Remove(it)
                     if mutant!("OTT-a") && new.topic_by_id(it.topic_id).is_some() => {}
                 ReplicaChange::Remove(partition) => {
+                    if let Some(topic) = old.topic_by_id(partition.topic_id) {
+                        self.logs.clear_owner(&topic.name, partition);
+                    }
                     self.tell(&partition, ShardMessage::Delete(partition)).await;
                 }
                 ReplicaChange::Configure(partition, config) => {
@@ -76,6 +80,7 @@ impl<D: Disk> Publisher<D> {
                         && registration.directory(me).is_some()
                         && registration.candidates().any(|id| id == me)
                         && !new.lacks_directory(&registration, me);
+                    self.logs.set_owner(&topic.name, partition);
                     let install = Install {
                         expects_log: is_first && is_trusted && !mutant!("OTT-d/b"),
                         partition,

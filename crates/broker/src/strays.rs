@@ -6,20 +6,21 @@
 //! name does not find these files. It does not delete the directory, because the metadata could be
 //! lost instead. An operator can delete or restore it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use env::Disk;
 use metadata::Image;
 use storage::PartitionDir;
 use storage::error::StorageError;
 use storage::log_dir::{is_anothers, partitions, set_aside};
+use storage::placement::Placement;
 use types::Uuid;
 
 /// Renames directories without a topic, and logs it. If this fails, the error is logged and the
 /// directories stay.
-pub(crate) async fn sweep<D: Disk>(disk: &D, log_dirs: &[PathBuf], image: &Image) {
-    for log_dir in log_dirs {
-        if let Err(error) = try_sweep(disk, log_dir, image).await {
+pub(crate) async fn sweep<D: Disk>(disk: &D, placement: &Placement, image: &Image) {
+    for dir in placement.online() {
+        if let Err(error) = try_sweep(disk, &dir.path, image).await {
             tracing::error!(%error, "directories that no topic owns could not be set aside");
         }
     }

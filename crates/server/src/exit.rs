@@ -153,6 +153,7 @@ impl Failure {
                 "check that the disk is mounted and has space, and that this user may write to it"
             }
             StorageError::Missing { .. }
+            | StorageError::Superseded { .. }
             | StorageError::Damaged { .. }
             | StorageError::Identity { .. } => {
                 "`ottla log verify DIR` shows which logs are damaged; restore those from a copy"

@@ -26,7 +26,7 @@ impl LogIdentity {
     /// `topic-partition`.
     #[must_use]
     pub fn dir_name(&self) -> String {
-        format!("{}-{}", self.topic, self.partition.0)
+        crate::names::log_dir(&self.topic, self.partition)
     }
 
     /// The start value of the checksums that contain the identity.

@@ -20,6 +20,9 @@ pub enum StorageError {
     },
     #[error("{dir}: the log is missing", dir = dir.display())]
     Missing { dir: PathBuf },
+    /// Nothing was changed. The caller is about to learn of the deletion.
+    #[error("{name}: the topic was deleted, and a new one has its name")]
+    Superseded { name: String },
     /// A file is damaged that a crash cannot damage. It was not changed.
     #[error("{path}: {reason}", path = path.display())]
     Damaged { path: PathBuf, reason: String },

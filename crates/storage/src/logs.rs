@@ -4,14 +4,16 @@
 //! A log is in the directory `topic-partition`. So if a topic is deleted and created again, the new
 //! log has the same directory as the old one, and different tasks can use them. Only one log can
 //! use a directory at a time. The new one waits until the old one and its jobs have ended. If it
-//! then finds files of a deleted topic, it renames them.
+//! then finds files of a deleted topic, it renames them. The tasks can also come in the wrong order,
+//! so a log is not opened if a newer topic owns its name ([`Logs::set_owner`]).
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use env::{Disk, Wall};
 use tokio::sync::{Mutex, Semaphore};
-use types::{NextOffset, Offset, Uuid, mutant};
+use types::{NextOffset, Offset, TopicPartition, Uuid, mutant};
 
 use crate::config::{LogConfig, LogIdentity};
 use crate::dir::remove_dir;
@@ -21,6 +23,7 @@ use crate::file_budget::FileBudget;
 use crate::leases::Leases;
 use crate::log::Log;
 use crate::log_dir::{is_anothers, set_aside, stray_name};
+use crate::names;
 use crate::placement::{DataDir, Placement};
 use crate::recovery::{Recovered, read_metadata};
 
@@ -37,6 +40,8 @@ pub struct Logs<D> {
     pub(crate) budget: Arc<FileBudget>,
     /// Held while a directory is checked and renamed.
     renames: Arc<Mutex<()>>,
+    /// The topic that has each directory name now.
+    owners: Arc<RwLock<BTreeMap<String, Uuid>>>,
 }
 
 impl<D: Disk> Logs<D> {
@@ -60,6 +65,7 @@ impl<D: Disk> Logs<D> {
             opens: Arc::new(Semaphore::new(OPENS_MAX)),
             budget: FileBudget::new(open_files_max),
             renames: Arc::default(),
+            owners: Arc::default(),
         }
     }
 
@@ -72,6 +78,31 @@ impl<D: Disk> Logs<D> {
     #[must_use]
     pub fn placement(&self) -> &Placement {
         &self.placement
+    }
+
+    /// From now on, no other topic with this name can open the log. Call this and
+    /// [`Logs::clear_owner`] in the order of the metadata, before the log is opened.
+    pub fn set_owner(&self, topic: &str, id: TopicPartition) {
+        let mut owners = self.owners.write().unwrap_or_else(PoisonError::into_inner);
+        owners.insert(names::log_dir(topic, id.partition), id.topic_id);
+    }
+
+    /// The node does not have this replica any more.
+    pub fn clear_owner(&self, topic: &str, id: TopicPartition) {
+        let mut owners = self.owners.write().unwrap_or_else(PoisonError::into_inner);
+        let name = names::log_dir(topic, id.partition);
+        if owners.get(&name) == Some(&id.topic_id) {
+            owners.remove(&name);
+        }
+    }
+
+    fn check_owner(&self, identity: &LogIdentity) -> Result<(), StorageError> {
+        let owners = self.owners.read().unwrap_or_else(PoisonError::into_inner);
+        let name = identity.dir_name();
+        match owners.get(&name) {
+            Some(owner) if *owner != identity.topic_id => Err(StorageError::Superseded { name }),
+            _ => Ok(()),
+        }
     }
 
     /// How many unused files to close, so that the limit is kept.
@@ -165,7 +196,9 @@ impl<D: Disk> Logs<D> {
             true => format!("{} {}", identity.dir_name(), identity.topic_id),
             false => identity.dir_name(),
         };
+        self.check_owner(&identity)?;
         let lease = self.leases.take(place).await;
+        self.check_owner(&identity)?;
         let parent = self.placement.path_for(identity.topic_partition())?;
         let path = parent.join(identity.dir_name());
         let dir = Directory::new(self.disk.clone(), path, identity);

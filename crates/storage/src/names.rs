@@ -1,6 +1,6 @@
 //! The names of the files of a log. Files that Kafka has, too, have the same names.
 
-use types::Uuid;
+use types::{PartitionIndex, Uuid};
 
 use crate::state::SegmentRow;
 
@@ -38,6 +38,11 @@ pub const DELETE_SUFFIX: &str = "-delete";
 pub const MOVE_SUFFIX: &str = "-move-delete";
 /// The suffix of a directory without a known partition.
 pub const STRAY_SUFFIX: &str = "-stray";
+
+/// The name of a log's directory.
+pub(crate) fn log_dir(topic: &str, partition: PartitionIndex) -> String {
+    format!("{topic}-{}", partition.0)
+}
 
 /// The name of a segment's file: the base offset with twenty digits, and a suffix.
 #[must_use]

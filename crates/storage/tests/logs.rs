@@ -145,3 +145,19 @@ fn many_logs_that_are_used_at_once_keep_the_limit_of_open_files() {
         "synced before it was closed"
     );
 }
+
+#[test]
+fn a_late_open_for_a_deleted_topic_leaves_the_new_log_alone() {
+    let (disk, logs) = node();
+    logs.set_owner("orders", identity(2).topic_partition());
+    logs.clear_owner("orders", identity(1).topic_partition());
+    left_behind(&logs, 2);
+    assert!(matches!(
+        open(&logs, 1),
+        Err(StorageError::Superseded { .. })
+    ));
+    assert!(now(logs.replace(identity(1), config(), Wall(0))).is_err());
+    now(logs.delete_closed(&identity(1))).unwrap();
+    assert_eq!(directories(&disk), ["orders-0"]);
+    assert_eq!(open(&logs, 2).unwrap().log_end_offset(), NextOffset(1));
+}

@@ -120,11 +120,7 @@ impl<E: Env> Node<E> {
             image: image_sender,
             applied: applied_sender,
             incarnation_id: is_broker.then_some(incarnation_id),
-            log_dirs: logs
-                .placement()
-                .online()
-                .map(|dir| dir.path.clone())
-                .collect(),
+            logs: logs.clone(),
         };
         let peers = Peers::new(
             env.clone(),

@@ -168,7 +168,11 @@ impl<E: Env> Shard<E> {
         };
         opening.is_under_way = false;
         self.work.recovering -= usize::from(std::mem::take(&mut opening.is_first));
-        let is_passing = |error: &StorageError| error.is_full() || error.is_starved();
+        let is_passing = |error: &StorageError| {
+            error.is_full()
+                || error.is_starved()
+                || matches!(error, StorageError::Superseded { .. })
+        };
         let tries_again = !opening.is_removed && result.as_ref().is_err_and(is_passing);
         if opening.failures > 0 && !tries_again {
             self.open_failures.remove();

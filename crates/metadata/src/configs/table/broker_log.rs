@@ -12,7 +12,7 @@ keys! {
     "ottla.disk.direct" Boolean "true" [Any] Medium ReadOnly
         "Whether logs are written with direct I/O, without the page cache. This is faster if the disk supports it." Implemented;
     "log.dir.failure.timeout.ms" Long "30000" [AtLeast(1)] Low ReadOnly
-        "How long a broker stays up when it cannot tell the controller that a directory failed." NoEffect(ONE);
+        "How long a broker stays up when it cannot tell the controller that a directory failed." NoEffect("The broker stays up and keeps trying.");
     "cordoned.log.dirs" List "" [Any] Medium PerBroker
         "Directories that get no new partitions." Refused(LATER);
     "log.segment.bytes" Int "1073741824" [AtLeast(1048576)] High ClusterWide

@@ -1,6 +1,5 @@
 //! Why a key has no effect, or is refused.
 
-pub(super) const ONE: &str = "This version supports only one node.";
 pub(super) const LATER: &str = "Ottla does not have this yet.";
 pub(super) const SEC: &str = "Ottla has no TLS, SASL or access control yet.";
 pub(super) const JVM: &str = "Ottla loads no Java classes.";
