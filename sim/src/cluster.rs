@@ -14,6 +14,8 @@ const MS: u64 = 1_000_000;
 pub const CLUSTER: &str = "wcHBwcHBwcHBwcHBwcHBwQ";
 /// The port for clients and brokers.
 pub const PORT: u16 = 9092;
+/// The log directories. They are on the same disk.
+pub(crate) const LOG_DIRS: [&str; 2] = ["/data", "/more"];
 const LISTENER: (&str, u16) = ("PLAINTEXT", PORT);
 
 /// The name of a node's machine.
@@ -104,8 +106,12 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
         rack: node.rack.clone(),
         listeners: listeners.into_iter().map(listener).collect(),
         cluster_id: has_id.then(|| CLUSTER.parse().expect("the text of an id")),
-        log_dir: "/data".into(),
-        more_log_dirs: Vec::new(),
+        log_dir: LOG_DIRS[0].into(),
+        more_log_dirs: cluster
+            .second_log_dir
+            .then(|| LOG_DIRS[1].into())
+            .into_iter()
+            .collect(),
         shards: cluster.shards,
         open_mode: if cluster.direct {
             OpenMode::Direct
@@ -165,6 +171,8 @@ pub(crate) fn profile(scenario: &Scenario) -> Profile {
         let disk = &mut profile.disk;
         (disk.slow_ppm, disk.stall_ppm) = (0, 0);
     }
+    // One stalled disk stalls all partitions that it has a replica of.
+    profile.disk.stall_ppm /= scenario.cluster.nodes.len() as u32;
     if !allowed.clocks {
         profile.clock_rate_ppm_max = 0;
         profile.wall_offset_ms_max = 0;

@@ -12,7 +12,7 @@ use crate::faults;
 use crate::faults::process::{DiskIn, Server};
 use crate::faults::supervisor::Site;
 use crate::history::History;
-use crate::oracles::{NO_PANIC, Violation, liveness};
+use crate::oracles::{NO_PANIC, Violation, files, liveness};
 use crate::scenario::{Ending, Scenario};
 use crate::workloads::start::{add_auditor, add_clients};
 
@@ -186,7 +186,11 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     end(world, scenario, &site)?;
     let auditor = add_auditor(world, scenario, history);
     world.start(auditor);
-    finish(world, scenario, &site)
+    finish(world, scenario, &site)?;
+    if site.servers.len() > 1 {
+        files::compare(world, &site);
+    }
+    verdict(history)
 }
 
 /// Applies the ending of the scenario to all nodes at once.

@@ -86,6 +86,9 @@ pub struct Cluster {
     /// Whether controllers have a listener of their own.
     #[serde(default)]
     pub controller_listener: bool,
+    /// Whether each node has two log directories.
+    #[serde(default)]
+    pub second_log_dir: bool,
     /// The number of shards.
     pub shards: usize,
     /// Whether logs use direct I/O.
@@ -405,6 +408,8 @@ pub enum Operation {
     ChangeVoters,
     /// Changes `min.insync.replicas` or a throttle.
     ChangeSettings,
+    /// Moves a replica to the other log directory of its broker.
+    ChangeLogDir,
 }
 
 /// A client that sends invalid requests.

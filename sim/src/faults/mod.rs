@@ -273,7 +273,7 @@ impl Fault {
 
     /// Faults that are counted when they are applied, because they have an immediate effect on a
     /// running process. The others are counted in [`world::STRIKES`].
-    pub const ACTED: [&'static str; 36] = [
+    pub const ACTED: [&'static str; 38] = [
         "lose-log",
         "replace-disk",
         "lose-node",
@@ -305,12 +305,14 @@ impl Fault {
         "leader-changed",
         "controller-changed",
         "log-truncated",
+        "batch-compared-on-disk",
         "metadata-truncated",
         "damaged-log-truncated",
         // What the operator does.
         "reassigned",
         "leadership-passed-around",
         "drained",
+        "log-dir-changed",
         "voters-changed",
         "replication-setting-changed",
     ];

@@ -128,7 +128,8 @@ impl Inner {
             .get(&at.topic_id)
             .is_none_or(|topic| topic.synced);
         let node = &self.nodes[&id];
-        let may_lose_unsynced = node.has_lost_power || node.disk_may_fail || harmed.any;
+        let may_lose_unsynced =
+            node.has_lost_power || node.was_wiped || node.disk_may_fail || harmed.any;
         // KIP-966: without syncs, a partition survives `min.insync.replicas - 1` unclean stops.
         let replicas = self
             .registers

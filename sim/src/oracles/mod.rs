@@ -21,6 +21,7 @@
 
 pub mod admin;
 pub mod expiry;
+pub mod files;
 pub mod group;
 mod invariants;
 pub mod ledger;

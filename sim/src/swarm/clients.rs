@@ -96,6 +96,9 @@ fn fit_to_cluster(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         operations.push(Operation::ChangeVoters);
     }
     operations.retain(|_| rng.chance(300_000));
+    if scenario.cluster.second_log_dir && rng.coin() {
+        operations.push(Operation::ChangeLogDir);
+    }
     scenario.operator = (!operations.is_empty()).then(|| Operator {
         operations,
         pause_ms_max: rng.magnitude(200, 2_000),

@@ -44,6 +44,7 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize) -> Cluster {
         fetch_sessions_max: rng.index(4),
         segment_bytes_max: rng.magnitude(8_000, 200_000) as u32,
         queued_bytes_max: rng.magnitude(200_000, 10_000_000) as usize,
+        second_log_dir: count > 1 && rng.chance(200_000),
     }
 }
 

@@ -42,9 +42,12 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario) -> Vec<Planned> {
         plan.links();
     }
     if cluster.survives_a_disk() {
-        plan.class(20, 2, |rng| Fault::LoseLog {
-            down_ms: down(rng),
-            log: rng.index(64),
+        // With two directories, the one that vanishes could be a copy that a move has left.
+        plan.class(if cluster.second_log_dir { 0 } else { 20 }, 2, |rng| {
+            Fault::LoseLog {
+                down_ms: down(rng),
+                log: rng.index(64),
+            }
         });
         plan.class(25, 2, |rng| Fault::ReplaceDisk { down_ms: down(rng) });
         if cluster.replicas() > cluster.min_isr()

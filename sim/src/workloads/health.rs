@@ -85,7 +85,9 @@ async fn check(client: &Client, admin: &mut Admin<SimEnv>) -> Result<(), String>
             let mut due = brokers
                 .iter()
                 .filter(|id| partition.replicas.contains(&id.0));
-            let is_placed = partition.replicas.len() == client.scenario.cluster.replicas()
+            // Added partitions get as many replicas as the first one has by then.
+            let is_placed = *index > 0
+                || partition.replicas.len() == client.scenario.cluster.replicas()
                 || client.history.was_moved(partition_of(topic.id, *index));
             if partition.leader < 0 || !is_placed || !due.all(|id| partition.isr.contains(&id.0)) {
                 return Err(format!(

@@ -8,13 +8,14 @@ use client::admin::{ConfigChange, Resource};
 use client::{Admin, Error, Repeat, Result, TopicPartition as Place};
 use env::entropy::ChaCha8Rng;
 use protocol::add_raft_voter_request::Listener;
-use protocol::{AddRaftVoterRequest, RemoveRaftVoterRequest};
+use protocol::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use protocol::{AddRaftVoterRequest, AlterReplicaLogDirsRequest, RemoveRaftVoterRequest};
 use types::BrokerId;
 use world::SimEnv;
 use world::seed::Draw;
 
 use super::Client;
-use crate::cluster::{CLUSTER, host_of, quorum_listener};
+use crate::cluster::{CLUSTER, LOG_DIRS, host_of, quorum_listener};
 use crate::history::partition_of;
 use crate::scenario::{self, Operation};
 
@@ -35,6 +36,7 @@ pub async fn run(client: Client, spec: scenario::Operator) {
         let (name, result) = match spec.operations[operator.dice.index(spec.operations.len())] {
             Operation::Reassign => ("reassigned", operator.reassign().await),
             Operation::PingPong => ("leadership-passed-around", operator.ping_pong().await),
+            Operation::ChangeLogDir => ("log-dir-changed", operator.change_log_dir().await),
             Operation::Drain => ("drained", operator.drain().await),
             Operation::ChangeVoters => ("voters-changed", operator.change_voters().await),
             Operation::ChangeSettings => (
@@ -104,6 +106,31 @@ impl Operator {
             self.client.pause(&mut self.dice, 30).await;
         }
         Ok(())
+    }
+
+    async fn change_log_dir(&mut self) -> Result<()> {
+        let (place, replicas) = self.choose().await?;
+        let (broker, path) = (
+            replicas[self.dice.index(replicas.len())],
+            LOG_DIRS[self.dice.index(2)],
+        );
+        tracing::info!(%place, broker, path, "moving to a log directory");
+        let build = |_| AlterReplicaLogDirsRequest {
+            dirs: vec![AlterReplicaLogDir {
+                path: path.into(),
+                topics: vec![AlterReplicaLogDirTopic {
+                    name: place.topic.clone(),
+                    partitions: vec![place.partition],
+                }],
+            }],
+        };
+        let nodes = self.admin.cluster();
+        let deadline = nodes.deadline();
+        let answer = nodes
+            .call_node(broker, Repeat::Always, deadline, build, |_| Ok(()))
+            .await?;
+        let mut partitions = answer.results.iter().flat_map(|topic| &topic.partitions);
+        partitions.try_for_each(|it| Error::check(it.error_code, None))
     }
 
     async fn drain(&mut self) -> Result<()> {

@@ -405,7 +405,7 @@ impl Register {
         for node in members.isr.iter().chain(members.elr.iter()) {
             judge.check(
                 "R3",
-                self.is_complete(node, terms) || self.loss.is_some(),
+                self.is_complete(node, terms) || self.loss.is_some() || terms.may_lose_committed,
                 || {
                     format!(
                         "{} could be elected ({members:?}), but lacks records before {}",

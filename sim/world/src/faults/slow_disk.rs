@@ -68,6 +68,7 @@ impl SlowDisk {
         if now < self.stalled_until {
             strikes.hit("disk-stalled");
         }
-        cost + self.stalled_until.saturating_sub(now)
+        // A call that is under way is not healed, so it must end well before liveness is checked.
+        cost.min(5_000_000_000) + self.stalled_until.saturating_sub(now)
     }
 }
