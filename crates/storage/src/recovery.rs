@@ -795,6 +795,8 @@ async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Listing, StorageError> {
             names::CLEAN => listing.clean = true,
             names::CLAIMS => listing.claims = true,
             names::STATE => listing.state = true,
+            // The quorum can be writing its own files while its log is opened again.
+            _ if name.starts_with("quorum-") => {}
             _ if name.ends_with(&format!(".{}", names::TEMPORARY)) => listing.temporary.push(name),
             _ => match parse_segment_file(&name) {
                 Some((base, names::SNAPSHOT)) => listing.snapshots.push(base),

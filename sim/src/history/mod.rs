@@ -67,6 +67,8 @@ pub struct Inner {
     moved: BTreeSet<TopicPartition>,
     /// Partitions for which an unclean election was requested.
     unclean: BTreeSet<TopicPartition>,
+    /// Partitions that have had a replica offline, other than the fragile one.
+    degraded: BTreeSet<TopicPartition>,
     /// The only node whose disk can be damaged, and its damage so far.
     fragile: Option<BrokerId>,
     damage: Damage,

@@ -70,6 +70,22 @@ impl Inner {
         at != METADATA && !self.topics.contains_key(&at.topic_id)
     }
 
+    /// Whether the last replica that could lead was destroyed, after a fault had disqualified another.
+    fn has_double_fault(&self, at: TopicPartition) -> bool {
+        let (Some(register), Some(fragile)) = (self.registers.get(&at), self.fragile) else {
+            return false;
+        };
+        let synced = self.topics.get(&at.topic_id).is_none_or(|it| it.synced);
+        let mut others = register
+            .nodes()
+            .filter(|id| *id != fragile)
+            .map(|id| &self.nodes[&id]);
+        self.nodes.get(&fragile).is_some_and(|it| it.was_wiped)
+            && register.depends_on(fragile)
+            && (self.degraded.contains(&at)
+                || others.any(|it| it.disk_may_fail || (it.has_crashed && !synced)))
+    }
+
     fn check_log(&mut self, id: BrokerId, at: TopicPartition, event: &SeenAt, harmed: Marks) {
         let topic = self.topics.get(&at.topic_id);
         let expected = Expected {
@@ -228,22 +244,11 @@ impl History {
         });
     }
 
-    /// Permits an unclean election if the partition has had a double fault: the last replica that
-    /// could lead was destroyed after a fault had disqualified another. Returns whether it has.
+    /// Permits an unclean election if the partition has had a double fault. Returns whether it has.
     #[must_use]
     pub fn permit_unclean_election(&self, at: TopicPartition) -> bool {
         let inner = &mut *self.lock();
-        let (Some(register), Some(fragile)) = (inner.registers.get(&at), inner.fragile) else {
-            return false;
-        };
-        let synced = inner.topics.get(&at.topic_id).is_none_or(|it| it.synced);
-        let mut others = register
-            .nodes()
-            .filter(|id| *id != fragile)
-            .map(|id| &inner.nodes[&id]);
-        let is_needed = inner.nodes.get(&fragile).is_some_and(|it| it.was_wiped)
-            && register.depends_on(fragile)
-            && others.any(|it| it.disk_may_fail || (it.has_crashed && !synced));
+        let is_needed = inner.has_double_fault(at);
         inner.unclean.extend(is_needed.then_some(at));
         is_needed
     }
@@ -345,6 +350,13 @@ impl History {
         };
         if matches!(event.seen, Seen::BecameLeader { .. }) && inner.may_hold_groups(at) {
             inner.groups.load(inner.groups.last_load() + 1);
+        }
+        if matches!(event.seen, Seen::WentOffline { .. }) && inner.fragile != Some(id) {
+            inner.degraded.insert(at);
+        }
+        // If the last candidate misses its log, the controller elects another replica unasked.
+        if matches!(event.seen, Seen::WentOffline { .. }) && inner.has_double_fault(at) {
+            inner.unclean.insert(at);
         }
         inner.check_log(id, at, event, harmed);
         inner.check_replicas(id, at, event, harmed);
