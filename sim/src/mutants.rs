@@ -77,7 +77,7 @@ pub const MUTANTS: &[Mutant] = &[
         "each pass sets a tombstone's time to go again"),
     bug("CMP-06", "storage", &["X1", "X3"], "storage",
         "a truncation does not lower the compacted offset"),
-    bug("CMP-08", "storage", &["W3", "P1", "P4"], "storage",
+    bug("CMP-08", "storage", &["X7", "W3", "P1", "P4"], "storage",
         "the last batch of a producer is not kept"),
     bug("CMP-11", "storage", &["X1"], "storage",
         "the key of a marker replaces a record with the same key"),

@@ -136,10 +136,14 @@ fn add_table(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         set("log.cleaner.dedupe.buffer.size", rng.below(60_000));
     }
     scenario.cluster.segment_bytes_max = rng.magnitude(4_000, 60_000) as u32;
+    let retention_ms = match rng.chance(300_000) {
+        true => crate::workloads::table::YEAR_MS,
+        false => rng.magnitude(1, 5_000) - 1,
+    };
     let ratio = ["0.0", "0.2", "0.5"][rng.index(3)];
     let configs = [
         ("min.cleanable.dirty.ratio", text(ratio)),
-        ("delete.retention.ms", text(rng.magnitude(1, 5_000) - 1)),
+        ("delete.retention.ms", text(retention_ms)),
         ("index.interval.bytes", text(rng.magnitude(1, 8_192) - 1)),
     ];
     scenario.tables.push(Table {

@@ -371,7 +371,7 @@ fn ask_for(topic: &TopicFacts, partition: i32, from: i64) -> FetchRequest {
     }
 }
 
-async fn fetch(
+pub(super) async fn fetch(
     client: &Client,
     cluster: &mut Cluster<SimEnv>,
     topic: &TopicFacts,

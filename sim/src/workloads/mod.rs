@@ -2,6 +2,7 @@
 
 pub mod admin;
 pub mod audit;
+mod compacted;
 pub mod consume;
 pub mod group;
 pub mod health;

@@ -7,10 +7,12 @@
 //! |---|---|
 //! | X1 | the newest acknowledged update of each key is there, or a newer one |
 //! | X2 | the offsets increase, and all records were written |
-//! | X3 | deleted keys do not return |
+//! | X3 | deleted keys do not return, and tombstones stay for `delete.retention.ms` |
+//! | X7 | the last batch of each producer stays |
 //!
 //! A read that takes longer than `delete.retention.ms` can find a value without its deletion. The
-//! next read must not.
+//! next read must not. The client also reads while its updates wait for their commit, because these
+//! must not replace older ones yet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,19 +20,32 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::admin::NewTopic;
 use client::{
-    Admin, Consumer, ConsumerOptions, ConsumerRecord, Error, Isolation, OffsetSpec, Outcome,
-    Producer, ProducerOptions, ProducerRecord, Start, TopicPartition as Place,
+    Admin, Consumer, ConsumerOptions, Error, Isolation, OffsetSpec, Outcome, Producer,
+    ProducerOptions, ProducerRecord, Start, TopicPartition as Place,
 };
 use env::entropy::ChaCha8Rng;
-use env::{Clock, Env};
+use env::{Clock, Either, Env, race};
 use protocol::Str;
 use records::Codec;
-use types::ErrorCode;
+use types::{ErrorCode, Offset, TimestampMs};
 use world::SimEnv;
 use world::seed::Draw;
 
 use super::Client;
+use super::compacted::{make_keyless_topic, read_batches};
 use crate::scenario;
+
+/// With this `delete.retention.ms`, no tombstone expires during a run, even if clocks jump.
+pub(crate) const YEAR_MS: u64 = 365 * 24 * 3_600_000;
+/// How long an update waits before the client reads the topic meanwhile.
+const SLOW_COMMIT_MS: u64 = 300;
+
+/// A record that was read.
+struct Found {
+    offset: Offset,
+    key: Option<Bytes>,
+    value: Option<Bytes>,
+}
 
 /// An update of a key.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +72,9 @@ struct Keeper {
     place: Place,
     rows: BTreeMap<String, Row>,
     updates: u64,
+    /// The last offset of each producer whose last update was acknowledged.
+    last_offsets: Vec<Offset>,
+    last_acked: Option<Offset>,
     /// The last read may have been too slow to see these deletions. The values that it found.
     outdated: BTreeMap<String, Option<u64>>,
 }
@@ -70,9 +88,13 @@ pub async fn run(client: Client, spec: scenario::Table, process: u64) {
         process,
         rows: BTreeMap::new(),
         updates: 0,
+        last_acked: None,
+        last_offsets: Vec::new(),
         outdated: BTreeMap::new(),
     };
     keeper.create().await;
+    let keyless =
+        make_keyless_topic(&client, format!("{}-keyless-{process}", keeper.spec.topic)).await;
     let mut dice = client.dice();
     while keeper.updates < keeper.spec.updates && !client.history.is_draining() {
         keeper.write(&mut dice).await;
@@ -84,6 +106,14 @@ pub async fn run(client: Client, spec: scenario::Table, process: u64) {
     }
     while !keeper.read_back().await {
         client.sleep_ms(50).await;
+    }
+    // Longer than `log.cleaner.backoff.ms`. Otherwise most clients end before the first pass.
+    client.sleep_ms(1_500).await;
+    keeper.inspect().await;
+    if let Some(topic) = keyless
+        && let Err(error) = read_batches(&client, &topic).await
+    {
+        client.judge(&error);
     }
     client.history.finish(&client.name);
 }
@@ -130,6 +160,8 @@ impl Keeper {
         };
         let producer = Producer::new(&self.client.env, self.client.options(), options);
         let producer = producer.expect("valid options");
+        // The age of a tombstone counts from its first compaction, not from its timestamp.
+        let timestamp = dice.chance(700_000).then_some(TimestampMs(1));
         let mut waiting = Vec::new();
         for _ in 0..1 + dice.below(40) {
             self.updates += 1;
@@ -144,6 +176,7 @@ impl Keeper {
             let record = ProducerRecord {
                 topic: Str::from(self.spec.topic.as_str()),
                 partition: Some(0),
+                timestamp,
                 key: Some(Bytes::from(key.clone())),
                 value: (!update.is_deletion).then_some(value),
                 ..ProducerRecord::default()
@@ -156,14 +189,18 @@ impl Keeper {
                 Err(error) => self.client.judge(&error),
             }
         }
+        let mut last_offset = None;
         for (key, update, delivery) in waiting {
+            let delivered = self.inspect_until(delivery).await;
+            last_offset = delivered.as_ref().ok().and_then(|it| it.offset);
+            self.last_acked = self.last_acked.max(last_offset);
             let row = self.rows.get_mut(&key).expect("sent just now");
             let sent = row
                 .sent
                 .iter_mut()
                 .rfind(|sent| sent.number == update.number);
             let sent = sent.expect("sent just now");
-            match delivery.await {
+            match delivered {
                 Ok(_) => {
                     sent.is_adrift = false;
                     row.acked = Some(*sent);
@@ -176,10 +213,58 @@ impl Keeper {
                 }
             }
         }
+        self.last_offsets.extend(last_offset);
         let patience = Duration::from_millis(self.client.patience_ms);
         if let Err(error) = producer.close(patience).await {
             self.client.judge(&error);
         }
+    }
+
+    async fn inspect_until<T>(&mut self, done: impl Future<Output = T>) -> T {
+        let inspecting = async {
+            loop {
+                self.client.sleep_ms(SLOW_COMMIT_MS).await;
+                self.inspect().await;
+            }
+        };
+        match race(done, inspecting).await {
+            Either::First(result) | Either::Second(result) => result,
+        }
+    }
+
+    /// Reads the batches of the topic and checks them.
+    async fn inspect(&mut self) {
+        let began = self.client.env.clock().mono();
+        let batches = match read_batches(&self.client, &self.spec.topic).await {
+            Ok(batches) => batches,
+            Err(error) => return self.client.judge(&error),
+        };
+        // A new leader can have a lower high watermark for a while.
+        let end = batches.last().map(|batch| batch.header().last_offset());
+        if end < self.last_acked || self.client.history.lock().has_lost_compacted_records() {
+            return;
+        }
+        for last in &self.last_offsets {
+            let is_kept = batches
+                .iter()
+                .any(|batch| batch.header().last_offset() == *last);
+            self.client.history.judge("X7", is_kept, || {
+                format!("the last batch of a producer ended at {last}, and is gone")
+            });
+        }
+        let records = batches
+            .iter()
+            .flat_map(|batch| batch.records(16 << 20))
+            .flatten()
+            .flatten();
+        let records: Vec<_> = records
+            .map(|it| Found {
+                offset: it.offset,
+                key: it.key,
+                value: it.value,
+            })
+            .collect();
+        self.judge(&records, began);
     }
 
     /// Reads the topic from its start and checks it. Returns whether it could be read.
@@ -187,11 +272,7 @@ impl Keeper {
         let began = self.client.env.clock().mono();
         match self.read().await {
             Ok(records) => {
-                let took = self.client.env.clock().mono().since(began);
-                let retention_ms = self.spec.configs["delete.retention.ms"].parse();
-                // A compaction pass takes time, too.
-                let is_fast = took * 4 < Duration::from_millis(retention_ms.unwrap_or(0));
-                self.judge(&records, is_fast);
+                self.judge(&records, began);
                 true
             }
             Err(error) => {
@@ -201,7 +282,7 @@ impl Keeper {
         }
     }
 
-    async fn read(&self) -> client::Result<Vec<ConsumerRecord>> {
+    async fn read(&self) -> client::Result<Vec<Found>> {
         let mut admin = Admin::new(&self.client.env, self.client.options());
         let end = BTreeMap::from([(self.place.clone(), OffsetSpec::Latest)]);
         let mut ends = admin.list_offsets(end, Isolation::ReadUncommitted).await;
@@ -223,7 +304,12 @@ impl Keeper {
             position.map(|(offset, _)| offset) >= end.offset
         };
         while !is_read(&consumer) {
-            records.extend(consumer.poll(Duration::from_millis(100)).await?);
+            let polled = consumer.poll(Duration::from_millis(100)).await?;
+            records.extend(polled.into_iter().map(|it| Found {
+                offset: it.offset,
+                key: it.key,
+                value: it.value,
+            }));
             if let Some(trouble) = consumer.trouble(&self.place) {
                 return Err(trouble.clone());
             }
@@ -231,7 +317,13 @@ impl Keeper {
         Ok(records)
     }
 
-    fn judge(&mut self, records: &[ConsumerRecord], is_fast: bool) {
+    fn judge(&mut self, records: &[Found], began: env::Mono) {
+        let took = self.client.env.clock().mono().since(began);
+        let retention_ms = self.spec.configs["delete.retention.ms"]
+            .parse()
+            .unwrap_or(0);
+        // A compaction pass takes time, too.
+        let is_fast = took * 4 < Duration::from_millis(retention_ms);
         let history = &self.client.history;
         history.exercised("table-read");
         for pair in records.windows(2) {
@@ -269,6 +361,11 @@ impl Keeper {
         let before = std::mem::take(&mut self.outdated);
         for (key, row) in &self.rows {
             let Some(acked) = row.acked else { continue };
+            if acked.is_deletion && retention_ms >= YEAR_MS {
+                history.judge("X3", seen.contains_key(key.as_str()), || {
+                    format!("the tombstone of {key} is gone before delete.retention.ms")
+                });
+            }
             let may_be_last = |number: Option<u64>| {
                 let is_it = |sent: &&Update| match number {
                     Some(number) => sent.number == number,
