@@ -24,6 +24,7 @@ const HUNTERS: &[&str] = &[
     "ottla-partition",
     "ottla-raft",
     "ottla-records",
+    "ottla-state-machine",
     "ottla-storage",
 ];
 
