@@ -7,6 +7,7 @@ use protocol::{AlterPartitionRequest, AlterPartitionResponse};
 use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Uuid};
 
 use crate::Controller;
+use crate::decided::RECORDS_MAX;
 use crate::draft::Draft;
 use crate::partition::IsrRequest;
 
@@ -20,6 +21,11 @@ impl Controller {
         let mut response = AlterPartitionResponse::default();
         if let Err(code) = self.check_broker_epoch(sender, request.broker_epoch) {
             response.error_code = code.0;
+            return response;
+        }
+        let partitions: usize = request.topics.iter().map(|it| it.partitions.len()).sum();
+        if partitions > RECORDS_MAX {
+            response.error_code = ErrorCode::POLICY_VIOLATION.0;
             return response;
         }
         for topic in &request.topics {

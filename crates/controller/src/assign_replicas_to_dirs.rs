@@ -5,6 +5,7 @@ use protocol::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 use types::{BrokerId, ErrorCode, Uuid};
 
 use crate::Controller;
+use crate::decided::RECORDS_MAX;
 use crate::draft::Draft;
 
 impl Controller {
@@ -17,6 +18,12 @@ impl Controller {
         let mut response = AssignReplicasToDirsResponse::default();
         if let Err(code) = self.check_broker_epoch(id, request.broker_epoch) {
             response.error_code = code.0;
+            return response;
+        }
+        let topics = request.directories.iter().flat_map(|it| &it.topics);
+        let partitions: usize = topics.map(|it| it.partitions.len()).sum();
+        if partitions > RECORDS_MAX {
+            response.error_code = ErrorCode::POLICY_VIOLATION.0;
             return response;
         }
         for directory in &request.directories {

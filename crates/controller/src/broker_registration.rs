@@ -13,7 +13,7 @@ use protocol::{BrokerRegistrationRequest, BrokerRegistrationResponse, PartitionC
 use types::{BrokerId, ErrorCode, Mono, mutant};
 
 use crate::Controller;
-use crate::decided::Decided;
+use crate::decided::is_small;
 use crate::draft::Draft;
 use crate::sessions::Sessions;
 
@@ -57,11 +57,12 @@ impl Controller {
                 return Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION);
             }
         }
-        let mut decided = Decided::default();
-        decided
-            .take(vec![new.to_record().into()])
-            .map_err(|refused| refused.code)?;
-        draft.extend(decided.into_records());
+        let record = new.to_record().into();
+        let is_wildcard = |it: &BrokerEndpoint| matches!(&*it.host, "" | "0.0.0.0" | "::");
+        if !is_small(&record) || new.endpoints.iter().any(is_wildcard) {
+            return Err(ErrorCode::INVALID_REGISTRATION);
+        }
+        draft.push(record);
         match old {
             Some(old) => {
                 self.replace_process(old, &new, request.previous_broker_epoch == old.epoch, draft)

@@ -5,9 +5,12 @@ use protocol::{ControllerRegistrationRequest, ControllerRegistrationResponse};
 use types::{BrokerId, ErrorCode};
 
 use crate::Controller;
-use crate::decided::Decided;
+use crate::decided::is_small;
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
+
+/// Kafka 4.3 has no record that ends such a registration, so their number is limited.
+const CONTROLLERS_MAX: usize = 256;
 
 impl Controller {
     pub(crate) fn register_controller(
@@ -15,14 +18,19 @@ impl Controller {
         request: &ControllerRegistrationRequest,
         draft: &mut Draft,
     ) -> ControllerRegistrationResponse {
-        let mut decided = Decided::default();
         let registered = registration_of(request).and_then(|new| {
             if self.image.controllers().any(|old| **old == new) {
                 return Ok(());
             }
-            decided.take(vec![new.to_record().into()])
+            let others = self.image.controllers().filter(|old| old.id != new.id);
+            let record = new.to_record().into();
+            if others.count() >= CONTROLLERS_MAX || !is_small(&record) {
+                let why = "The registration is too large, or too many controllers have registered.";
+                return Err(Refused::new(ErrorCode::INVALID_REGISTRATION, why));
+            }
+            draft.push(record);
+            Ok(())
         });
-        draft.extend(decided.into_records());
         let (error_code, error_message) = fields(registered);
         ControllerRegistrationResponse {
             throttle_time_ms: 0,

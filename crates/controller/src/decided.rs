@@ -51,3 +51,9 @@ fn size(record: &Record) -> usize {
     const FRAME: usize = 32;
     record.encode().value.map_or(0, |value| value.len()) + FRAME
 }
+
+/// Whether a registration is small enough. Every node keeps all of them in memory.
+pub(crate) fn is_small(registration: &MetadataRecord) -> bool {
+    const REGISTRATION_BYTES_MAX: usize = 8 * 1024;
+    size(&Record::new(registration.clone())) <= REGISTRATION_BYTES_MAX
+}

@@ -18,6 +18,7 @@ use protocol::{
 use types::ErrorCode;
 
 use crate::Controller;
+use crate::decided::RECORDS_MAX;
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
 
@@ -28,6 +29,15 @@ impl Controller {
         draft: &mut Draft,
     ) -> AlterPartitionReassignmentsResponse {
         let may_resize = request.allow_replication_factor_change;
+        let partitions: usize = request.topics.iter().map(|it| it.partitions.len()).sum();
+        if partitions > RECORDS_MAX {
+            let (error_code, error_message) = Refused::too_large().fields();
+            return AlterPartitionReassignmentsResponse {
+                error_code,
+                error_message,
+                ..Default::default()
+            };
+        }
         let responses = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|asked| {
                 let (error_code, error_message) =

@@ -260,6 +260,12 @@ fn registrations_that_are_refused() {
         refused(&|r| r.log_dirs = vec![Uuid::ZERO]),
         ErrorCode::INVALID_REGISTRATION
     );
+    for name in ["0.0.0.0".to_owned(), "a".repeat(10_000)] {
+        assert_eq!(
+            refused(&|r| r.listeners[0].host = name.as_str().into()),
+            ErrorCode::INVALID_REGISTRATION
+        );
+    }
     let of_broker_1 = registration(1, Uuid::ZERO).log_dirs;
     assert_eq!(
         refused(&|r| r.log_dirs = of_broker_1.clone()),

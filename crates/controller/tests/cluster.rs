@@ -9,8 +9,11 @@ use common::cluster::BROKER;
 use common::{CLUSTER, Host};
 use metadata::topic::numbers;
 use metadata::{Durability, Image};
+use protocol::alter_partition_reassignments_request::ReassignableTopic;
 use protocol::update_features_request::FeatureUpdateKey;
-use protocol::{ControllerRegistrationRequest, UpdateFeaturesRequest};
+use protocol::{
+    AlterPartitionReassignmentsRequest, ControllerRegistrationRequest, UpdateFeaturesRequest,
+};
 use types::{BrokerId, ErrorCode};
 
 /// The replicas of all partitions.
@@ -172,4 +175,25 @@ fn a_change_of_several_batches_counts_whole_or_not_at_all() {
     // The next controller does not have the second batch.
     host.restart(&BTreeMap::new());
     assert!(*host.controller.image() == before);
+}
+
+#[test]
+fn reassignments_and_controllers_are_limited() {
+    let mut host = Host::cluster(&[]);
+    let topics = vec![ReassignableTopic {
+        name: "t".into(),
+        partitions: vec![Default::default(); 10_001],
+    }];
+    let response = host.call(AlterPartitionReassignmentsRequest {
+        topics,
+        ..Default::default()
+    });
+    assert_eq!(ErrorCode(response.error_code), ErrorCode::POLICY_VIOLATION);
+    for controller_id in 0..300 {
+        host.call(ControllerRegistrationRequest {
+            controller_id,
+            ..Default::default()
+        });
+    }
+    assert_eq!(host.controller.image().controllers().count(), 256);
 }
