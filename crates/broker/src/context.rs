@@ -15,6 +15,7 @@ use crate::fetch_session::Slots;
 use crate::first_batches::FirstBatches;
 use crate::forward::ControllerHandle;
 use crate::log_dirs::moves::Moves;
+use crate::membership::evidence::Suspects;
 use crate::memory::Memory;
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
@@ -53,6 +54,7 @@ pub(crate) struct Context<E: Env> {
     pub surplus_reports: SurplusReports,
     /// Whether the disk has too little room left for produce.
     pub disk_low: watch::Receiver<bool>,
+    pub suspects: Suspects,
     pub stopping: Stopping,
     /// Ports that the listeners are bound to, in the order of the configuration.
     pub bound_ports: Vec<u16>,

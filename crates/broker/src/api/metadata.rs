@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use env::Env;
+use env::{Clock, Env};
 use metadata::topic::numbers;
 use metadata::{Image, PartitionRegistration, TopicImage};
 use protocol::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use protocol::{MetadataRequest, MetadataResponse, Str};
-use types::{ErrorCode, Uuid};
+use types::{BrokerId, ErrorCode, Uuid};
 
 use super::{Call, authorized_operations, operations};
 use crate::answer::Reply;
@@ -40,8 +40,11 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
         _ => image.topics().map(|topic| topic.partitions.len()).sum(),
     };
     call.reserve_answer(partitions * PARTITION_BYTES).await;
+    let suspects = call.context.suspects.at(call.context.env.clock().mono());
     let brokers: Vec<_> = call
-        .brokers(&image, false)
+        .brokers(&image, true)
+        // librdkafka forgets a new leader if the old one leaves the list in the same answer.
+        .filter(|(broker, _)| !broker.fenced || suspects.contains(&broker.id))
         .map(|(broker, (host, port))| MetadataResponseBroker {
             node_id: broker.id.0,
             host,
@@ -55,7 +58,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
         topic_id: topic.id,
         is_internal: topic.is_internal(),
         partitions: (topic.partitions.iter())
-            .map(|(index, it)| describe_partition(&image, &brokers, version, *index, it))
+            .map(|(index, it)| describe_partition(&image, &brokers, &suspects, version, *index, it))
             .collect(),
         topic_authorized_operations: topic_operations,
     };
@@ -155,12 +158,15 @@ fn refuse_ids(request: &MetadataRequest) -> MetadataResponse {
 fn describe_partition(
     image: &Image,
     brokers: &[MetadataResponseBroker],
+    suspects: &[BrokerId],
     version: i16,
     index: i32,
     partition: &PartitionRegistration,
 ) -> MetadataResponsePartition {
     let leader = partition.leader;
-    let (error, leader_id) = if brokers.iter().any(|it| it.node_id == leader.0) {
+    let (error, leader_id) = if suspects.contains(&leader) {
+        (ErrorCode::LEADER_NOT_AVAILABLE, -1)
+    } else if brokers.iter().any(|it| it.node_id == leader.0) {
         (ErrorCode::NONE, leader.0)
     } else if image.is_active(leader) && version >= 6 {
         (ErrorCode::LISTENER_NOT_FOUND, -1)

@@ -1,11 +1,11 @@
-//! The active controller keeps an idle connection to each broker. If that ends and the broker's port
-//! refuses a new one, the process is gone, and the controller need not wait for its session to end.
+//! Each node keeps an idle connection to each broker. If that ends and the broker's port refuses a new
+//! one, the process is gone, and the active controller need not wait for its session to end.
 //!
 //! A broker with a wrong address refuses all the time, but sends heartbeats. So a controller reports a
 //! process only once, unless it has reached it since.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use controller::BrokerGone;
 use env::{Clock, Either3, Env, race, race3};
@@ -13,6 +13,7 @@ use futures_util::FutureExt;
 use futures_util::stream::FuturesUnordered;
 use metadata::{BrokerRegistration, Image};
 use protocol::ApiVersionsRequest;
+use types::{BrokerId, Mono};
 
 use crate::context::Context;
 use crate::link::Link;
@@ -22,15 +23,39 @@ use crate::wait::pause;
 const RETRY_MS_MIN: i64 = 5;
 const RETRY_MS_MAX: i64 = 1_000;
 const GREETING_MS: i64 = 5_000;
+/// If the controller has not fenced a broker after this time, only this node has lost it.
+const SUSPECT_MS: i64 = 1_000;
+
+/// Brokers whose connection has just ended.
+///
+/// Clients lose their connections at the same moment, and ask for metadata before the election is over. If
+/// librdkafka is told the dead leader, it loses up to two seconds. If it is told that there is none, it asks
+/// again after 100 ms.
+#[derive(Default)]
+pub(crate) struct Suspects(Mutex<BTreeMap<BrokerId, Mono>>);
+
+impl Suspects {
+    pub fn at(&self, now: Mono) -> Vec<BrokerId> {
+        let mut until = self.until();
+        until.retain(|_, until| now < *until);
+        until.keys().copied().collect()
+    }
+
+    fn until(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Mono>> {
+        self.0.lock().expect("nothing panics under this lock")
+    }
+}
 
 pub(crate) async fn watch_brokers<E: Env>(context: Arc<Context<E>>) {
     let (mut status, mut images) = (
         context.controller.quorum.status.clone(),
         context.applied.clone(),
     );
-    while status.wait_for(|status| status.is_active).await.is_ok() {
+    loop {
+        // A controller that becomes active probes all brokers at once.
+        let is_active = status.borrow().is_active;
         let (mut epochs, mut watches) = (BTreeMap::new(), FuturesUnordered::new());
-        while status.borrow_and_update().is_active {
+        while status.borrow_and_update().is_active == is_active {
             let image = images.borrow_and_update().clone();
             for broker in image
                 .brokers()
@@ -67,6 +92,7 @@ async fn probe<E: Env>(context: &Context<E>, broker: &BrokerRegistration) {
         return;
     };
     let (env, mut images) = (&context.env, context.applied.clone());
+    let is_active = || context.controller.quorum.status.borrow().is_active;
     let (mut is_reported, mut retry_ms) = (false, RETRY_MS_MIN);
     while images
         .wait_for(|image| image.is_active(broker.id))
@@ -83,10 +109,13 @@ async fn probe<E: Env>(context: &Context<E>, broker: &BrokerRegistration) {
                     .is_ok()
                 {
                     (is_reported, retry_ms) = (false, RETRY_MS_MIN);
+                    context.suspects.until().remove(&broker.id);
                     link.closed().await;
+                    let until = env.clock().mono().after_ms(SUSPECT_MS);
+                    context.suspects.until().insert(broker.id, until);
                 }
             }
-            Err(error) if error.is_refused() && !is_reported => {
+            Err(error) if error.is_refused() && !is_reported && is_active() => {
                 let gone = BrokerGone {
                     broker: broker.id,
                     epoch: broker.epoch,

@@ -172,6 +172,7 @@ impl<E: Env> Node<E> {
             disk_low: disk.is_low,
             stopping: tasks.stopping.clone(),
             bound_ports,
+            suspects: evidence::Suspects::default(),
             connection_ids: AtomicU64::new(1),
             config,
         });
