@@ -115,7 +115,7 @@ pub(crate) struct Serve {
     /// Data directory. Same as -X log.dirs=DIR.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Id of this node [default: 1]. Same as -X node.id=N.
+    /// Id of this node [default: that of the data directory, or 1]. Same as -X node.id=N.
     #[arg(long, value_name = "N", conflicts_with = "nodes")]
     pub node_id: Option<u16>,
     /// Join the cluster of these controllers, as a broker and a voter. With -X process.roles=broker the node does not

@@ -126,6 +126,16 @@ impl Settings {
                 values.insert(0, (Origin::File(path.clone()), value));
             }
         }
+        // Storage reports a file that cannot be read.
+        if self.get("node.id").or(self.get("broker.id")).is_none()
+            && let Ok(path) = node::log_dir(&self).map(|dir| dir.join("meta.properties"))
+            && let Some((key, id)) = read_file(&path)
+                .into_iter()
+                .flatten()
+                .find(|(key, _)| key == "node.id")
+        {
+            self.add(Origin::File(path), key, id);
+        }
         Ok(self)
     }
 

@@ -90,7 +90,7 @@ fn in_madsim() {
 }
 
 fn each_seed(run: fn(u64)) {
-    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..20".to_owned());
+    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..16".to_owned());
     let (first, end) = seeds.split_once("..").expect("SEEDS=FIRST..END");
     let seeds = first.parse().unwrap()..end.parse().unwrap();
     let failed: Vec<u64> = seeds

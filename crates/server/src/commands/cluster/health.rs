@@ -11,7 +11,7 @@ use env::{Clock, Env as _};
 use env_tokio::TokioEnv;
 use protocol::Str;
 
-use super::{MIN_ISR, Waiting, if_answered};
+use super::{MIN_ISR, STALE, START_VOTERS, Waiting, if_answered};
 use crate::connect::Connect;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, counted, rows, tell};
@@ -20,6 +20,7 @@ use crate::output::{self, Output, counted, rows, tell};
 const PERIOD: Duration = Duration::from_secs(2);
 /// A controller that has not fetched for so long counts as silent.
 const SILENT_MS: i64 = 10_000;
+const RISK: &str = "risk";
 const DEGRADED: &str = "degraded";
 const BROKEN: &str = "broken";
 const OK: &str = "ok";
@@ -37,7 +38,7 @@ pub(super) struct ShowHealth {
     /// Look again every 2 seconds, and print what has changed.
     #[arg(long)]
     watch: bool,
-    /// Wait until nothing is wrong. Use it between the steps of a rolling restart.
+    /// Wait until the status is ok, however long that takes. Use it between the steps of a rolling restart.
     #[arg(long, conflicts_with = "watch")]
     wait: bool,
 }
@@ -54,7 +55,7 @@ rows! {
     }
     /// Something that is wrong.
     struct Finding {
-        /// `degraded` or `broken`.
+        /// `degraded`, `broken`, or `risk`: nothing has failed, but one failure would interrupt clients.
         severity: String,
         /// What is wrong.
         what: String,
@@ -69,8 +70,15 @@ pub(super) fn run(connect: &Connect, args: &ShowHealth, output: Output) -> Resul
     }
     connect.ask(async |admin, deadline| {
         let mut health = look(admin).await?;
+        if args.wait && health.status != OK {
+            tell!("waiting, because {}", health.findings[0].what);
+        }
         let mut waiting = Waiting::new(deadline);
-        while let Some(finding) = health.findings.first().filter(|_| args.wait) {
+        while let Some(finding) = health
+            .findings
+            .first()
+            .filter(|_| args.wait && health.status != OK)
+        {
             waiting.pause(finding.what.clone()).await;
             admin.cluster().change_broker();
             health = look(admin).await?;
@@ -157,11 +165,7 @@ fn judge(
     };
     let mut silent = Vec::new();
     match quorum {
-        None => find(
-            BROKEN,
-            "there is no active controller".to_owned(),
-            "start the controllers: more than half of them must run; if they are lost for good, see `ottla cluster quorum recover --help`",
-        ),
+        None => find(BROKEN, STALE.to_owned(), START_VOTERS),
         Some(quorum) => {
             let latest = quorum
                 .voters
@@ -209,6 +213,7 @@ fn judge(
     let (mut leaderless, mut refused, mut behind) = (Vec::new(), Vec::new(), Vec::new());
     // Nodes that some partition cannot do without.
     let mut needed = Vec::new();
+    let mut fragile = Vec::new();
     for topic in topics {
         let min_isr = min_isr.get(&topic.name).copied().unwrap_or(1);
         for (number, partition) in &topic.partitions {
@@ -220,6 +225,9 @@ fn judge(
                 refused.push(name());
             } else if partition.isr.len() < partition.replicas.len() {
                 behind.push(name());
+            }
+            if partition.replicas.len() <= wanted {
+                fragile.push(name());
             }
             if partition.isr.len() <= wanted {
                 needed.extend(&partition.isr);
@@ -245,7 +253,7 @@ fn judge(
                 counted(refused.len(), "partition"),
                 some(&refused)
             ),
-            "start the nodes that are down",
+            "start the nodes that are down; if all run, their logs say why they do not catch up",
         );
     }
     if !behind.is_empty() {
@@ -256,11 +264,32 @@ fn judge(
                 counted(behind.len(), "partition"),
                 some(&behind)
             ),
-            "wait until they have caught up, or start the nodes that are down",
+            "start nodes that are down and wait; if a running node does not catch up, its log says why",
         );
     }
     // A majority of the controllers must remain.
     let voters = quorum.map_or(0, |quorum| quorum.voters.len());
+    if !fragile.is_empty() && cluster.brokers.len() > 1 {
+        find(
+            RISK,
+            format!(
+                "{} with no replica to spare: {}",
+                counted(fragile.len(), "partition"),
+                some(&fragile)
+            ),
+            "with three nodes or more, run `ottla cluster partitions reassign --replicas 3`",
+        );
+    }
+    if voters == 2 || (voters == 1 && cluster.brokers.len() > 1) {
+        find(
+            RISK,
+            format!(
+                "the cluster has {} and cannot do without any",
+                counted(voters, "voter")
+            ),
+            "add voters until there are three: `ottla serve --join`",
+        );
+    }
     let spare = (voters - silent.len().min(voters)).saturating_sub(voters / 2 + 1);
     let is_voter = |id: i32| {
         quorum.is_some_and(|quorum| quorum.voters.iter().any(|voter| voter.replica_id == id))
@@ -309,7 +338,7 @@ fn text(health: &Health) -> String {
             nodes[0]
         ),
         _ => format!(
-            "one of the nodes {} can be restarted now without an interruption\n",
+            "any one of the nodes {} can be restarted now without an interruption\n",
             nodes.join(", ")
         ),
     });

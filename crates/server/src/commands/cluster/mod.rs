@@ -31,9 +31,13 @@ pub(crate) use remove::Removed;
 
 use crate::connect::{Connect, Deadline};
 use crate::exit::{Exit, Failure};
-use crate::output::Output;
+use crate::output::{Output, tell};
 use crate::progress::StatusLine;
 
+const STALE: &str =
+    "no active controller answers, so nodes and leaders that are shown as running may be down";
+const START_VOTERS: &str = "start the voters: more than half of them must run; if they are lost for good, see \
+                            `ottla cluster quorum recover --help`";
 const MIN_ISR: &str = "min.insync.replicas";
 const DRAINED: &str = "ottla.drained";
 
@@ -78,6 +82,12 @@ pub(crate) fn run(args: &ClusterArgs, output: Output) -> Result<Exit> {
             Command::Partitions(args) => partitions::run(admin, args, output, deadline).await,
             Command::Remove(args) => remove::run(admin, args, output, deadline).await,
         })
+}
+
+async fn warn_if_stale(admin: &mut Admin<TokioEnv>) {
+    if if_answered(admin, Admin::describe_quorum).await.is_none() {
+        tell!("{STALE}");
+    }
 }
 
 fn no_such_node(node: i32) -> Failure {

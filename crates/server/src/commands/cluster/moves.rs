@@ -11,7 +11,7 @@ use protocol::Str;
 
 use super::partitions::{each, elect_preferred, find};
 use super::placement::{Broker, Wish, place};
-use super::{MIN_ISR, Waiting};
+use super::{MIN_ISR, Waiting, no_such_node};
 use crate::completion;
 use crate::confirm::Consent;
 use crate::connect::Deadline;
@@ -114,7 +114,10 @@ pub(super) async fn reassign(
 ) -> Result<Exit> {
     let topics = find(admin, &args.topics).await?;
     let wish = match (args.from, args.replicas) {
-        (Some(node), _) => Wish::Leave(node),
+        (Some(node), _) => {
+            check_nodes(admin, &[node]).await?;
+            Wish::Leave(node)
+        }
         (None, Some(count)) => Wish::Count(count.into()),
         (None, None) => return cancel(admin, &topics, &args.consent, output, deadline).await,
     };
@@ -141,8 +144,22 @@ pub(super) async fn move_topic(
                 .into());
         }
     }
+    check_nodes(admin, &args.to).await?;
     let wish = Wish::Exactly(args.to.clone());
     fulfil(admin, &topics, &wish, &args.consent, output, deadline).await
+}
+
+async fn check_nodes(admin: &mut Admin<TokioEnv>, nodes: &[i32]) -> Result<(), Failure> {
+    let described = admin.describe_cluster(true).await.map_err(failed)?;
+    for (at, node) in nodes.iter().enumerate() {
+        if !described.brokers.iter().any(|(it, _)| it.id == *node) {
+            return Err(no_such_node(*node));
+        }
+        if nodes[..at].contains(node) {
+            return Err(Failure::usage(format!("node {node} is named twice")));
+        }
+    }
+    Ok(())
 }
 
 async fn fulfil(

@@ -8,11 +8,11 @@ use client::Admin;
 use client::admin::Resource;
 use env_tokio::TokioEnv;
 
-use super::{DRAINED, if_answered};
+use super::{DRAINED, if_answered, warn_if_stale};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, rows};
 
-/// List the brokers with the number of partitions that each leads and has.
+/// List the brokers with the numbers of their leaders and replicas.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -38,12 +38,13 @@ rows! {
         /// Number of its replicas.
         replicas: usize => "REPLICAS",
         /// Number of its replicas that are not in sync.
-        behind: usize => "BEHIND",
+        behind: usize => "NOT-IN-SYNC",
     }
 }
 
 pub(super) async fn run(admin: &mut Admin<TokioEnv>, output: Output) -> Result<Exit> {
     let failed = |error: client::Error| Failure::client("listing the nodes", &error);
+    warn_if_stale(admin).await;
     let described = admin.describe_cluster(true).await.map_err(failed)?;
     let topics = admin.list_topics().await.map_err(failed)?;
     let drained = drained(admin).await?;

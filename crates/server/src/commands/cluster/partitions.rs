@@ -7,7 +7,7 @@ use client::{Admin, Partition, Topic, TopicPartition};
 use env_tokio::TokioEnv;
 use types::ErrorCode;
 
-use super::{if_answered, moves};
+use super::{STALE, if_answered, moves, nodes};
 use crate::completion;
 use crate::confirm::Consent;
 use crate::connect::Deadline;
@@ -133,9 +133,11 @@ pub(super) async fn find(admin: &mut Admin<TokioEnv>, names: &[String]) -> Resul
 
 async fn list(admin: &mut Admin<TokioEnv>, args: &List, output: Output) -> Result<Exit> {
     let topics = find(admin, &args.topics).await?;
-    let moves = if_answered(admin, Admin::list_reassignments)
-        .await
-        .unwrap_or_default();
+    let moves = if_answered(admin, Admin::list_reassignments).await;
+    let moves = moves.unwrap_or_else(|| {
+        tell!("{STALE}");
+        Vec::new()
+    });
     let mut rows = Vec::new();
     for topic in &topics {
         for (number, partition) in &topic.partitions {
@@ -185,9 +187,14 @@ async fn elect(
     deadline: &Deadline,
 ) -> Result<Exit> {
     let topics = find(admin, &args.topics).await?;
+    let drained = nodes::drained(admin).await?;
+    for node in &drained {
+        tell!("node {node} is drained: `ottla cluster undrain {node}` lets it lead again");
+    }
     let is_wanted = |partition: &Partition| match args.unclean {
         true => partition.leader < 0,
-        false => partition.replicas.first() != Some(&partition.leader),
+        false => (partition.replicas.first())
+            .is_some_and(|id| *id != partition.leader && !drained.contains(id)),
     };
     let wanted = each(&topics).filter(|(_, partition)| is_wanted(partition));
     let wanted: Vec<TopicPartition> = wanted.map(|(at, _)| at).collect();

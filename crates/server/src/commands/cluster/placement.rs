@@ -34,12 +34,6 @@ pub(super) fn place(
 ) -> Result<Vec<i32>, String> {
     let (mut replicas, count) = match wish {
         Wish::Exactly(nodes) => {
-            if let Some(unknown) = nodes
-                .iter()
-                .find(|id| !brokers.iter().any(|broker| broker.id == **id))
-            {
-                return Err(format!("there is no node {unknown}"));
-            }
             let mut nodes = nodes.clone();
             // Each node leads as many partitions as the others.
             let first = turn % nodes.len().max(1);
@@ -71,7 +65,10 @@ pub(super) fn place(
             .filter(is_free)
             .min_by_key(|broker| (racks.contains(&&broker.rack), broker.replicas, broker.id));
         let Some(best) = best.map(|broker| broker.id) else {
-            return Err(format!("{count} replicas need {count} running nodes"));
+            return Err(format!(
+                "{count} replicas need {count} running nodes, but only {} can have one",
+                replicas.len()
+            ));
         };
         replicas.push(best);
         if let Some(broker) = brokers.iter_mut().find(|broker| broker.id == best) {
@@ -143,6 +140,5 @@ mod tests {
         let wish = Wish::Exactly(vec![3, 1]);
         assert_eq!(place(&[1, 2], &wish, 0, &mut all).unwrap(), [3, 1]);
         assert_eq!(place(&[1, 2], &wish, 1, &mut all).unwrap(), [1, 3]);
-        assert!(place(&[1], &Wish::Exactly(vec![9]), 0, &mut all).is_err());
     }
 }

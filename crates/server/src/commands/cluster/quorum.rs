@@ -6,6 +6,7 @@ use client::Admin;
 use client::admin::{Quorum, QuorumReplica};
 use env_tokio::TokioEnv;
 
+use super::START_VOTERS;
 use crate::confirm::Consent;
 use crate::connect::Deadline;
 use crate::exit::{Exit, Failure};
@@ -86,8 +87,8 @@ rows! {
         node: i32 => "NODE",
         /// `leader`, `voter` or `observer`. Observers have no vote.
         role: String => "ROLE",
-        /// End of its log.
-        end: i64 => "END",
+        /// End of its log, if the leader has heard from it.
+        end: Option<i64> => "END",
         /// How many records it is behind the leader.
         lag: i64 => "LAG",
         /// When it last fetched records from the leader.
@@ -110,9 +111,19 @@ pub(super) async fn run(
     show(&describe(admin).await?, output)
 }
 
-async fn describe(admin: &mut Admin<TokioEnv>) -> Result<Quorum> {
-    let quorum = admin.describe_quorum().await;
-    Ok(quorum.map_err(|error| Failure::client("describing the quorum", &error))?)
+pub(super) async fn describe(admin: &mut Admin<TokioEnv>) -> Result<Quorum> {
+    let failed = |error| Failure::client("describing the quorum", &error);
+    // If this works, a later timeout is not the fault of the broker.
+    admin.describe_cluster(false).await.map_err(failed)?;
+    match admin.describe_quorum().await {
+        Err(error) if error.is_retriable() => Err(Failure::new(
+            Exit::Unreachable,
+            "there is no active controller",
+        )
+        .next(START_VOTERS)
+        .into()),
+        quorum => Ok(quorum.map_err(failed)?),
+    }
 }
 
 /// A node that got a new disk can be listed twice. The replica that fetched last is the new one.
@@ -170,7 +181,7 @@ fn show(quorum: &Quorum, output: Output) -> Result<Exit> {
             role
         }
         .to_owned(),
-        end: replica.log_end_offset,
+        end: Some(replica.log_end_offset).filter(|end| *end >= 0),
         lag: end - replica.log_end_offset.max(0),
         last_fetch: (replica.last_fetch_timestamp >= 0)
             .then_some(Time(replica.last_fetch_timestamp)),

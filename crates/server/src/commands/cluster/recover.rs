@@ -16,7 +16,7 @@ use crate::settings::{Sources, node};
 /// Make one surviving controller the only voter, when half of the voters or more are lost for good.
 ///
 /// Stop all nodes first. The command works on the data directory. Run it on one node only: the one for which --dry-run
-/// shows the highest epoch, and then the highest end. Changes of topics, settings and leaders that this node had not
+/// shows the highest EPOCH, and then the highest END. Changes of topics, settings and leaders that this node had not
 /// copied are lost.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -27,9 +27,6 @@ pub(super) struct Recover {
     /// Data directory [default: log.dirs of the configuration].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Node id [default: node.id of the configuration, or 1].
-    #[arg(long, value_name = "N")]
-    node_id: Option<u16>,
     #[command(flatten)]
     sources: Sources,
     #[command(flatten)]
@@ -46,7 +43,7 @@ rows! {
         /// Time of its last metadata record. Later changes are lost.
         last_change: Option<Time> => "LAST-CHANGE",
         /// Ids of the voters before the recovery.
-        voters: Vec<i32> => "VOTERS",
+        voters: Vec<i32> => "OLD-VOTERS",
         /// Ids of the brokers.
         brokers: Vec<i32> => "BROKERS",
         /// Number of topics.
@@ -55,13 +52,10 @@ rows! {
 }
 
 pub(super) fn run(args: &Recover, output: Output) -> Result<Exit> {
-    let settings = args.sources.gather(&[
-        (
-            "log.dirs",
-            args.data.as_ref().map(|dir| dir.display().to_string()),
-        ),
-        ("node.id", args.node_id.map(|id| id.to_string())),
-    ])?;
+    let settings = args.sources.gather(&[(
+        "log.dirs",
+        args.data.as_ref().map(|dir| dir.display().to_string()),
+    )])?;
     let config = node::broker_config(&settings, 1, Machine::this()).map_err(exit::configuration)?;
     let node = config.node_id;
     // Each call has an environment of its own, which holds the lock of the directory.
@@ -73,7 +67,7 @@ pub(super) fn run(args: &Recover, output: Output) -> Result<Exit> {
                     Exit::Precondition,
                     format!("cannot recover the quorum: {error}"),
                 )
-                .next("stop the node, and check `--data DIR` and `--node-id N`")
+                .next("stop the node, and check `--data DIR`")
             })?)
         })
     };

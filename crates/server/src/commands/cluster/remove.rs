@@ -10,7 +10,7 @@ use super::{moves, no_such_node};
 use crate::confirm::Consent;
 use crate::connect::Deadline;
 use crate::exit::{Exit, Failure, Tally};
-use crate::output::{self, Output, counted, rows};
+use crate::output::{self, Output, counted, rows, tell};
 
 /// Take a node out of the cluster for good.
 ///
@@ -53,7 +53,7 @@ pub(super) async fn run(
         .brokers
         .iter()
         .any(|(broker, _)| broker.id == node);
-    let quorum = admin.describe_quorum().await.map_err(failed)?;
+    let quorum = super::quorum::describe(admin).await?;
     let voter = quorum.voters.iter().find(|voter| voter.replica_id == node);
     if !is_broker && voter.is_none() {
         return Err(no_such_node(node).into());
@@ -100,6 +100,7 @@ pub(super) async fn run(
     if is_broker {
         admin.unregister_broker(node).await.map_err(failed)?;
     }
+    tell!("node {node} is removed; if it still runs, it stops now");
     let mut tally = Tally::default();
     tally.done();
     args.consent.report(output, &removed, &tally)?;

@@ -62,6 +62,22 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     Machine::claim_descriptors();
     let config =
         node::broker_config(&settings, cores, Machine::this()).map_err(exit::configuration)?;
+    if config.log_dir.join("node-1/meta.properties").exists() {
+        let text = format!("{} has the data of several nodes", config.log_dir.display());
+        return Err(Failure::new(Exit::Precondition, text)
+            .next("add `--nodes N`")
+            .into());
+    }
+    if args.join.is_some()
+        && config.cluster.roles != broker::Roles::Broker
+        && !config.log_dir.join("meta.properties").exists()
+    {
+        tracing::warn!(
+            "this node becomes a voter, and more than half of the voters must run (of two: both); before you stop it \
+             for good, run `ottla cluster remove {}`",
+            config.node_id
+        );
+    }
     tracing::info!(
         "at most {} connections and {} of waiting requests",
         config.limits.open_files.connections,

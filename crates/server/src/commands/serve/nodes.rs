@@ -137,7 +137,10 @@ pub(super) fn run(
                 ready.bootstrap,
                 table(output, &ready.nodes)
             );
-            output::value(output, &ready, &text)
+            match output.is_text() {
+                true => output::value(output, &ready, &text),
+                false => Ok(output::item(&mut std::io::stdout().lock(), output, &ready)?),
+            }
         };
         let end = cluster.supervise(signals, ready).await;
         cluster.stop().await;
