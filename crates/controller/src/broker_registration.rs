@@ -80,6 +80,12 @@ impl Controller {
         draft: &mut Draft,
     ) {
         let has_all_directories = old.log_dirs.iter().all(|dir| new.log_dirs.contains(dir));
+        if has_all_directories && new.log_dirs.len() > old.log_dirs.len() {
+            draft.change_all(
+                |it| !it.has_leader(),
+                |change| change.regained_a_directory(new.id),
+            );
+        }
         if has_all_directories && self.is_single_node(new.id) {
             return self.restart_single_node(new.id, draft);
         }

@@ -316,3 +316,18 @@ fn a_partition_that_starts_below_its_min_isr_survives_its_leader() {
             .is_some()
     );
 }
+
+#[test]
+fn a_sole_replica_that_was_never_reported_returns_with_the_failed_directory() {
+    let mut host = Host::empty(&[]);
+    let dirs = [1, 2].map(|n| Uuid([n; 16]));
+    host.start_with(1, |it| it.log_dirs = dirs.to_vec());
+    host.create_on(&[1]);
+    let mut heartbeat = host.heartbeat_of(1);
+    heartbeat.offline_log_dirs.push(dirs[1]);
+    host.call(heartbeat);
+    host.start_with(1, |it| it.log_dirs = vec![dirs[0]]);
+    assert_eq!(host.state(), "leader -1 last known [1]");
+    host.start_with(1, |it| it.log_dirs = dirs.to_vec());
+    assert_eq!(host.state(), "leader 1 isr [1]");
+}

@@ -109,6 +109,14 @@ impl<'a> Change<'a> {
         }
     }
 
+    /// The broker is back with one more directory. A sole replica that was too new to be reported
+    /// when a directory failed may be there, and no other copy can suffer if it is not.
+    pub fn regained_a_directory(&mut self, id: BrokerId) {
+        if self.after.directories == [DIRECTORY_LOST] {
+            self.set_directory(id, self.brokers.directory_for_new(id));
+        }
+    }
+
     /// The broker says in which directory its replica is.
     pub fn assign_directory(&mut self, id: BrokerId, directory: Uuid) {
         if self.after.directory(id) == Some(directory) {
