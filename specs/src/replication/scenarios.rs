@@ -35,7 +35,7 @@ pub(crate) fn all() -> Vec<Scenario> {
             .kills(&["REP-35"]),
         Scenario::new("m1-isr", model(Synced, 2, 1, &[(1, Produce), (1, Elect), (1, Lag), (1, Timeout)]))
             .kills(&["REP-15", "REP-16", "REP-45", "CTL-02"]),
-        Scenario::new("m1-epoch-start", model(Synced, 2, 2, &[(1, Produce), (1, Elect), (1, LateAnswer)]))
+        Scenario::new("m1-epoch-start", model(Synced, 2, 2, &[(1, Produce), (1, Elect), (2, LateAnswer)]))
             .kills(&["REP-05"]),
         Scenario::new("m1-sync", model(Synced, 3, 2, &[(2, Produce), (1, SlowDisk), (1, PowerLoss)]))
             .kills(&["OTT-i"]),
