@@ -92,6 +92,8 @@ fn every_api_is_asked_in_every_version() {
     // The versions that Apache Kafka 4.3.1 supports, for the APIs that Ottla has.
     let offered: BTreeMap<&str, (i64, i64)> = BTreeMap::from([
         ("AlterConfigs", (0, 2)),
+        ("AlterPartitionReassignments", (0, 1)),
+        ("AlterReplicaLogDirs", (1, 2)),
         ("ApiVersions", (0, 4)),
         ("CreatePartitions", (0, 3)),
         ("CreateTopics", (2, 7)),
@@ -105,6 +107,7 @@ fn every_api_is_asked_in_every_version() {
         ("DescribeProducers", (0, 0)),
         ("DescribeTopicPartitions", (0, 0)),
         ("DescribeTransactions", (0, 0)),
+        ("ElectLeaders", (0, 2)),
         ("Fetch", (4, 18)),
         ("FindCoordinator", (0, 6)),
         ("Heartbeat", (0, 4)),
@@ -115,6 +118,7 @@ fn every_api_is_asked_in_every_version() {
         ("ListConfigResources", (0, 1)),
         ("ListGroups", (0, 5)),
         ("ListOffsets", (1, 11)),
+        ("ListPartitionReassignments", (0, 0)),
         ("ListTransactions", (0, 2)),
         ("Metadata", (0, 13)),
         ("OffsetCommit", (2, 10)),
@@ -123,6 +127,7 @@ fn every_api_is_asked_in_every_version() {
         ("OffsetForLeaderEpoch", (2, 4)),
         ("Produce", (3, 13)),
         ("SyncGroup", (0, 5)),
+        ("UnregisterBroker", (0, 0)),
     ]);
     for (api, (from, to)) in offered {
         let versions = &asked[api].1;

@@ -31,7 +31,7 @@ use crate::settings::{FORMATTED_FILE, Sources, node};
 Examples:
   ottla format --random-id
   ottla format --data /var/lib/ottla --cluster-id MkU3OEVBNTcwNTJENDM2Qk --node-id 1
-  ottla format --data /var/lib/ottla -t MkU3OEVBNTcwNTJENDM2Qk --node-id 2 --voters 1@a:9092,2@b:9092,3@c:9092
+  ottla format --data /var/lib/ottla -t shop --node-id 2 --voters 1@a:9092,2@b:9092,3@c:9092
   ottla format --config server.properties --ignore-formatted
 
 Replaces: kafka-storage.sh format, kafka-storage.sh random-uuid")]

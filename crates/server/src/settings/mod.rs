@@ -58,6 +58,13 @@ impl Sources {
     /// Reads the whole configuration. `options` are the values of options like `--data`; they take precedence over
     /// everything else.
     pub(crate) fn gather(&self, options: &[(&str, Option<String>)]) -> Result<Settings> {
+        self.given(options)?
+            .with_formatted()
+            .map_err(exit::configuration)
+    }
+
+    /// The same without what the data directory says.
+    pub(crate) fn given(&self, options: &[(&str, Option<String>)]) -> Result<Settings> {
         let mut command_line = self.settings.clone();
         for (key, value) in options {
             command_line.extend(value.clone().map(|value| ((*key).to_owned(), value)));
@@ -66,7 +73,6 @@ impl Sources {
             .and_then(|variables| {
                 Settings::gather(self.config.as_deref(), variables, &command_line)
             })
-            .and_then(Settings::with_formatted)
             .map_err(exit::configuration)
     }
 }

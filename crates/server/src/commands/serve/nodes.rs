@@ -91,7 +91,7 @@ pub(super) fn run(
     log: &[(&'static str, String)],
 ) -> Result<Exit> {
     let started = Instant::now();
-    let settings = args.sources.gather(&[])?;
+    let settings = args.sources.given(&[])?;
     settings.check(args.lenient).map_err(exit::configuration)?;
     if let Some(key) = CHOSEN.iter().find(|key| settings.get(key).is_some()) {
         return Err(Failure::usage(format!("--nodes chooses {key} itself"))
