@@ -172,7 +172,7 @@ pub enum Done {
     /// The result of `replay`.
     Replay(Replayed),
     /// The result of `draw`.
-    Draw(Scenario),
+    Draw(Box<Scenario>),
     /// The result of `meta`.
     Meta {
         /// The seed.
@@ -329,10 +329,10 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
             })
         }
         Command::Replay(args) => replay(&args.file, args.trace.then_some(args.tail), log),
-        Command::Draw(args) => Ok(Done::Draw(swarm::draw_with(
+        Command::Draw(args) => Ok(Done::Draw(Box::new(swarm::draw_with(
             args.seed,
             args.nodes.map(usize::from),
-        ))),
+        )))),
         Command::Meta(args) => match &args.child {
             None => compare(args.seed),
             Some(ask) => {

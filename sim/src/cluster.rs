@@ -54,6 +54,7 @@ pub(crate) fn redundancy(scenario: &Scenario) -> Redundancy {
         min_isr: cluster.min_isr(),
         majority: voters / 2 + 1,
         covers_damage: cluster.survives_a_disk(),
+        has_log_dirs: cluster.second_log_dir,
     }
 }
 

@@ -78,6 +78,8 @@ mod tests {
             seed,
             invariant: invariant.to_owned(),
             detail: String::new(),
+            commit: String::new(),
+            scenario: String::new(),
             shrunk: None,
             faults: Vec::new(),
             file: None,

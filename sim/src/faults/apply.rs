@@ -145,8 +145,12 @@ fn hit_node(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
 }
 
 fn hit_disk(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
-    if !matches!(fault, Fault::SlowDisk { .. } | Fault::StallDisk { .. }) {
-        site.history.disk_may_fail(server.id);
+    match fault {
+        Fault::SlowDisk { .. } | Fault::StallDisk { .. } => {}
+        Fault::NoSpace { .. } | Fault::DiskFull { .. } | Fault::DiskFullForGood { .. } => {
+            site.history.disk_may_be_full(server.id)
+        }
+        _ => site.history.disk_may_fail(server.id),
     }
     let machine = server.machine;
     match *fault {

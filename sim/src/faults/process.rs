@@ -82,14 +82,14 @@ async fn run(env: SimEnv, config: BrokerConfig, state: Arc<Mutex<State>>, histor
     let id = config.node_id;
     let result = serve(env, config, &state, &history).await;
     tracing::info!(?result, "the process ends");
-    history.stopped(id, result == Ok(true));
     let mut state = lock(&state);
-    state.is_serving = false;
-    if let Err(error) = result {
-        history.gave_up(id, &error);
+    if let Err(error) = &result {
+        history.gave_up(id, state.is_serving, error);
         state.failures += 1;
-        state.last_error = Some(error);
+        state.last_error = Some(error.clone());
     }
+    state.is_serving = false;
+    history.stopped(id, result == Ok(true));
 }
 
 /// Runs a node from start to stop. Returns whether it had the time to stop cleanly.

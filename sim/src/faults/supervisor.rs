@@ -240,7 +240,10 @@ impl Site {
             state.restarts += u32::from(is_offline && self.plan().is_healing);
             is_offline && state.restarts <= RESTARTS_MAX
         };
-        if must_restart && world.is_running(server.machine) {
+        if must_restart
+            && self.history.may_need_restart(server.id)
+            && world.is_running(server.machine)
+        {
             self.history.exercised("operator-restart");
             // Some operators stop the node cleanly, others kill it.
             if world.stream("operator", world.now_ns()).coin() {

@@ -25,12 +25,17 @@ pub struct Redundancy {
     pub majority: usize,
     /// Whether other nodes have everything that is on the fragile node.
     pub covers_damage: bool,
+    /// Whether nodes have several log directories.
+    pub has_log_dirs: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Node {
     logs: LogOracle,
+    /// Its disk may have been full, or have failed, at some time in this run.
     disk_may_fail: bool,
+    /// A read, write or sync of its current process can fail, for another reason than space.
+    io_may_fail: bool,
     has_lost_power: bool,
     was_wiped: bool,
     /// A process has ended without a clean stop.
@@ -84,6 +89,15 @@ impl Inner {
             && register.depends_on(fragile)
             && (self.degraded.contains(&at)
                 || others.any(|it| it.disk_may_fail || (it.has_crashed && !synced)))
+    }
+
+    /// If a log directory fails before the controller knows where a new replica is, that replica
+    /// counts as lost (`docs/operating/disks.md`). Whether this can have hit the last candidate.
+    fn is_misplaced(&self, at: TopicPartition) -> bool {
+        self.redundancy.has_log_dirs
+            && self.registers.get(&at).is_some_and(|it| {
+                it.depends_on(BrokerId::NONE) && it.nodes().any(|id| self.nodes[&id].disk_may_fail)
+            })
     }
 
     fn check_log(&mut self, id: BrokerId, at: TopicPartition, event: &SeenAt, harmed: Marks) {
@@ -160,6 +174,7 @@ impl Inner {
             compacted: self.may_hold_groups(at),
             copies_min: if at == METADATA { majority } else { min_isr },
             is_damaged: harmed.any,
+            io_may_fail: node.io_may_fail,
             may_lose_unsynced,
             may_lose_committed: harmed.hides > Hidden::Nothing
                 || self.unclean.contains(&at)
@@ -212,9 +227,23 @@ impl History {
         inner.damage.follow(log);
     }
 
-    /// From now on, the node's disk can fail.
+    /// The node's disk can fail, until a process starts after the last fault.
     pub fn disk_may_fail(&self, node: BrokerId) {
+        self.disk_may_be_full(node);
+        self.lock().nodes.entry(node).or_default().io_may_fail = true;
+    }
+
+    /// From now on, the node's disk can be full.
+    pub fn disk_may_be_full(&self, node: BrokerId) {
         self.lock().nodes.entry(node).or_default().disk_may_fail = true;
+    }
+
+    /// Whether the node may need a restart to get its logs back. After a full disk it must not.
+    #[must_use]
+    pub fn may_need_restart(&self, node: BrokerId) -> bool {
+        let mut inner = self.lock();
+        inner.nodes.entry(node).or_default().io_may_fail
+            || (inner.fragile == Some(node) && inner.has_damage())
     }
 
     /// The node's machine lost power.
@@ -225,30 +254,37 @@ impl History {
     /// The node's process has ended.
     pub fn stopped(&self, node: BrokerId, is_clean: bool) {
         let mut inner = self.lock();
-        inner.nodes.entry(node).or_default().has_crashed |= !is_clean;
+        let is_healed = inner.draining;
+        let known = inner.nodes.entry(node).or_default();
+        known.has_crashed |= !is_clean;
+        known.io_may_fail &= !is_healed;
         for register in inner.registers.values_mut() {
             register.stopped(node);
         }
     }
 
     /// The node's process has ended with an error. Only its disk may be the reason.
-    pub fn gave_up(&self, node: BrokerId, error: &str) {
+    pub fn gave_up(&self, node: BrokerId, was_serving: bool, error: &str) {
         let mut inner = self.lock();
-        let is_explained = inner.nodes.entry(node).or_default().disk_may_fail
+        let known = inner.nodes.entry(node).or_default();
+        // A full disk can prevent a start, but must not end a node.
+        let id = if known.disk_may_fail { "V19" } else { "V1" };
+        let is_explained = known.io_may_fail
+            || (known.disk_may_fail && !was_serving)
             || (inner.fragile == Some(node) && inner.has_damage());
-        inner.judge.check("V1", is_explained, || {
+        inner.judge.check(id, is_explained, || {
             format!(
-                "node {} ended, and nothing was wrong with its disk: {error}",
+                "node {} ended, and its disk had not failed: {error}",
                 node.0
             )
         });
     }
 
-    /// Permits an unclean election if the partition has had a double fault. Returns whether it has.
+    /// Permits an unclean election if the partition has had faults that need one. Returns whether it has.
     #[must_use]
     pub fn permit_unclean_election(&self, at: TopicPartition) -> bool {
         let inner = &mut *self.lock();
-        let is_needed = inner.has_double_fault(at);
+        let is_needed = inner.has_double_fault(at) || inner.is_misplaced(at);
         inner.unclean.extend(is_needed.then_some(at));
         is_needed
     }

@@ -29,12 +29,13 @@ pub async fn run(client: Client) {
     let mut cluster = Cluster::new(&client.env, client.options());
     for topic in client.history.topics() {
         for partition in 0..topic.partitions {
-            let Some(audit) = read_back(&client, &mut cluster, &topic, partition).await else {
+            let at = partition_of(topic.id, partition);
+            let read = read_back(&client, &mut cluster, &topic, partition);
+            let Some(audit) = client.unless_damaged(at, read).await.flatten() else {
                 // Damaged, and the broker has reported it.
                 client.history.exercised("partition-reported");
                 continue;
             };
-            let at = partition_of(topic.id, partition);
             client.history.audited(at, &audit);
             check_lookups(&client, &mut cluster, &topic, partition, &audit).await;
             client.history.exercised("partition-audited");
@@ -65,6 +66,10 @@ pub async fn run(client: Client) {
         .await;
         look_for_the_deleted(&client, &mut cluster).await;
     }
+    // Nobody frees space any more.
+    if !crate::cluster::has_full_disk(scenario) {
+        health::write_everywhere(&client).await;
+    }
     hostile::one_answer_each(&client).await;
     client.history.finish(&client.name);
 }
@@ -81,7 +86,7 @@ async fn read_back(
         ..Audit::default()
     };
     let at = partition_of(topic.id, partition);
-    let (mut from, mut refusals) = (0, 0);
+    let mut from = 0;
     loop {
         let answer = fetch(client, cluster, topic, partition, from).await;
         let is_behind = |high_watermark| high_watermark < client.history.committed_end(at);
@@ -140,16 +145,6 @@ async fn read_back(
                     &client.name,
                     &format!("{}-{partition}: {error}", topic.name),
                 );
-                refusals += 1;
-                // Damage in the partition's files or in the metadata log can keep the partition
-                // offline.
-                let excused = {
-                    let mut inner = client.history.lock();
-                    inner.harmed(at).any || inner.harmed_metadata().any
-                };
-                if excused && refusals > 20 {
-                    return None;
-                }
                 client.sleep_ms(50).await;
                 continue;
             }

@@ -1,7 +1,7 @@
 //! After the last fault: waits until every partition has a full ISR and takes a new record.
 
 use client::{Admin, Cluster, Error, Repeat, TopicPartition as Place};
-use protocol::ListGroupsRequest;
+use protocol::{ListGroupsRequest, MetadataRequest};
 use records::{BatchBuilder, Codec};
 use types::{ErrorCode, TimestampMs};
 use world::SimEnv;
@@ -21,16 +21,22 @@ pub async fn run(client: Client) {
         client.topic(&topic.name).await;
     }
     until_replicated(&client).await;
-    let mut cluster = Cluster::new(&client.env, client.options());
-    for topic in &client.scenario.topics {
-        let topic = client.topic(&topic.name).await;
-        for partition in 0..topic.partitions {
-            write(&client, &mut cluster, &topic, partition).await;
-        }
-    }
-
+    write_everywhere(&client).await;
     client.history.recovered(&client.name);
     client.history.finish(&client.name);
+}
+
+/// Writes a record with `acks=all` to every partition of the load.
+pub async fn write_everywhere(client: &Client) {
+    let mut cluster = Cluster::new(&client.env, client.options());
+    for topic in client.history.topics() {
+        for partition in 0..topic.partitions {
+            let write = write(client, &mut cluster, &topic, partition);
+            client
+                .unless_damaged(partition_of(topic.id, partition), write)
+                .await;
+        }
+    }
 }
 
 async fn write(client: &Client, cluster: &mut Cluster<SimEnv>, topic: &TopicFacts, partition: i32) {
@@ -53,7 +59,7 @@ async fn write(client: &Client, cluster: &mut Cluster<SimEnv>, topic: &TopicFact
 }
 
 /// Waits until every partition has a leader, all its replicas that still exist are in sync, and
-/// every broker has loaded its groups.
+/// every broker has the same metadata and has loaded its groups.
 pub async fn until_replicated(client: &Client) {
     let mut admin = Admin::new(&client.env, client.options());
     while let Err(trouble) = check(client, &mut admin).await {
@@ -82,6 +88,14 @@ async fn check(client: &Client, admin: &mut Admin<SimEnv>) -> Result<(), String>
                     .await
                     .map_err(|error| error.to_string())?;
             }
+            if client
+                .history
+                .lock()
+                .harmed(partition_of(topic.id, *index))
+                .any
+            {
+                continue;
+            }
             let mut due = brokers
                 .iter()
                 .filter(|id| partition.replicas.contains(&id.0));
@@ -97,8 +111,25 @@ async fn check(client: &Client, admin: &mut Admin<SimEnv>) -> Result<(), String>
             }
         }
     }
+    let mut first = None;
     for broker in &brokers {
         let nodes = admin.cluster();
+        let (deadline, build) = (nodes.deadline(), |_| MetadataRequest {
+            topics: None,
+            ..MetadataRequest::default()
+        });
+        let metadata = nodes.call_node(broker.0, Repeat::Always, deadline, build, |_| Ok(()));
+        let topics = metadata.await.map_err(|error| error.to_string())?.topics;
+        if *first.get_or_insert_with(|| topics.clone()) != topics {
+            return Err(format!(
+                "nodes {} and {} have different metadata",
+                brokers[0].0, broker.0
+            ));
+        }
+        if client.history.lock().harmed_groups().any {
+            continue;
+        }
+
         let (deadline, build) = (nodes.deadline(), |_| ListGroupsRequest::default());
         let groups = nodes.call_node(broker.0, Repeat::Always, deadline, build, |it| {
             Error::check(it.error_code, None)

@@ -84,6 +84,27 @@ impl Client {
         self.sleep_ms(dice.below(ms_max + 1)).await;
     }
 
+    /// Runs `work` on a partition. Gives up after a while if the partition has damage that no other
+    /// replica makes up for.
+    pub async fn unless_damaged<T>(
+        &self,
+        at: types::TopicPartition,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let give_up = async {
+            loop {
+                self.sleep_ms(3_000).await;
+                if self.history.lock().harmed(at).any {
+                    break;
+                }
+            }
+        };
+        match env::race(work, give_up).await {
+            env::Either::First(result) => Some(result),
+            env::Either::Second(()) => None,
+        }
+    }
+
     /// Waits until a topic of the load exists.
     pub async fn topic(&self, name: &str) -> TopicFacts {
         loop {

@@ -79,7 +79,7 @@ impl<'a> Clients<'a> {
 /// Adds the client that reads everything back.
 pub fn add_auditor(world: &mut World, scenario: &Scenario, history: &History) -> NodeId {
     let mut clients = Clients::new(world, scenario, history, AUDIT_PATIENCE_MS);
-    clients.add("auditor".to_owned(), Needs::Everything, |client, _| {
+    clients.add("auditor".to_owned(), Needs::Metadata, |client, _| {
         audit::run(client)
     });
     clients.nodes[0]
@@ -140,6 +140,7 @@ pub fn add_clients(world: &mut World, scenario: &Scenario, history: &History) ->
             let (spec, topic) = (spec.clone(), name_of(spec.topic));
             let name = format!("{}-member-{number}", spec.id);
             let needs = Needs::GroupsAnd(topic.clone());
+            history.await_recovery(&name);
             clients.add(name, needs, move |client, process| {
                 team::run(client, spec.clone(), number, topic.clone(), process)
             });
@@ -159,7 +160,7 @@ pub fn add_clients(world: &mut World, scenario: &Scenario, history: &History) ->
         });
     }
     history.await_recovery("health");
-    clients.add("health".to_owned(), Needs::Everything, |client, _| {
+    clients.add("health".to_owned(), Needs::Metadata, |client, _| {
         health::run(client)
     });
     clients.nodes

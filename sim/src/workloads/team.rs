@@ -123,6 +123,9 @@ impl Member {
                 }
             }
             self.look(consumer);
+            if consumer.generation() >= 0 && consumer.owned_generation() == consumer.generation() {
+                history.recovered(&self.client.name);
+            }
             if draining && *quiet >= QUIET && history.team_has_all(&self.spec.id, &self.topic) {
                 return true;
             }

@@ -34,7 +34,7 @@ impl LogCopy {
             self.batches.clear();
         }
         (self.start, self.end, self.durable) = (start, end, end);
-        self.high_watermark = 0;
+        (self.high_watermark, self.leads) = (0, None);
     }
 
     /// Whether it has the batch, or had it until retention or compaction removed it.

@@ -28,6 +28,8 @@ pub struct Terms {
     pub copies_min: usize,
     /// The node's files of this partition were damaged.
     pub is_damaged: bool,
+    /// The node may be unable to open its log, and then replaces it.
+    pub io_may_fail: bool,
     /// The node may have lost records that it had not synced.
     pub may_lose_unsynced: bool,
     /// There were more faults than the promise covers: this node may lead without all committed
@@ -239,7 +241,7 @@ impl Register {
                 next_offset,
                 acks: -1,
                 ..
-            } if self.loss.is_none() => {
+            } if self.loss.is_none_or(|(epoch, _)| copy.leads >= Some(epoch)) => {
                 let end = self.committed_end();
                 judge.check("R10", next_offset.0 <= end, || {
                     format!(
@@ -320,8 +322,17 @@ impl Register {
     fn advances(&mut self, node: BrokerId, to: i64, terms: Terms, judge: &mut Judge) {
         let end = self.committed_end();
         let (loss_epoch, loss_end) = self.loss.unwrap_or_default();
+        // A follower cannot compare what the leader has deleted. It serves none of it, and R3 checks that
+        // it deletes it, too, before it joins the ISR.
+        let is_metadata = self.at.topic_id == Uuid::METADATA_TOPIC;
+        let starts = self
+            .copies
+            .values()
+            .filter(|_| !is_metadata)
+            .map(|copy| copy.start);
+        let comparable = starts.fold(loss_end, i64::max);
         let copy = self.copies.entry(node).or_default();
-        let from = std::mem::replace(&mut copy.high_watermark, to).max(loss_end);
+        let from = std::mem::replace(&mut copy.high_watermark, to).max(comparable);
         let copy = &self.copies[&node];
         let mut below = self
             .committed
@@ -339,7 +350,6 @@ impl Register {
         }
         // Nodes report the high watermark of the metadata when they apply it, and a follower can be
         // the first.
-        let is_metadata = self.at.topic_id == Uuid::METADATA_TOPIC;
         let Some(epoch) = copy.leads.or(is_metadata.then_some(loss_epoch)) else {
             // A replica learns of a loss only from the leader.
             return judge.check("R13", self.loss.is_some() || terms.is_damaged, || {
@@ -432,7 +442,7 @@ impl Register {
         let committed = cut.find(|(base, batch)| self.committed.get(base) == Some(batch));
         let is_in_sync =
             (self.members).is_some_and(|members| members.isr.iter().any(|it| it == node));
-        let repairs = terms.is_damaged && !is_in_sync;
+        let repairs = (terms.is_damaged || terms.io_may_fail) && !is_in_sync;
         judge.check(self.id("R14", "K8"), committed.is_none() || repairs, || {
             format!(
                 "{} is cut to {to}, and loses the committed {committed:?}",

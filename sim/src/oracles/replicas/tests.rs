@@ -1,3 +1,5 @@
+//! Each check of the register fails for a history with its mistake.
+
 use types::{LeaderEpoch, NextOffset, Offset, PartitionIndex};
 
 use super::*;
