@@ -67,6 +67,8 @@ pub struct Inner {
     moved: BTreeSet<TopicPartition>,
     /// Partitions for which an unclean election was requested.
     unclean: BTreeSet<TopicPartition>,
+    /// Partitions whose last eligible replica was damaged. A replica repairs itself only from a leader.
+    unrepairable: BTreeSet<TopicPartition>,
     /// Partitions that have had a replica offline, other than the fragile one.
     degraded: BTreeSet<TopicPartition>,
     /// The only node whose disk can be damaged, and its damage so far.
@@ -86,12 +88,12 @@ impl Inner {
     /// The damage of a partition that clients may notice.
     pub fn harmed(&mut self, at: TopicPartition) -> Marks {
         let marks = self.damage_of(at);
-        self.noticeable(marks)
+        self.noticeable(marks, self.unrepairable.contains(&at))
     }
 
     /// Other copies make up for all damage that a node can detect.
-    fn noticeable(&self, marks: Marks) -> Marks {
-        if self.redundancy.covers_damage && marks.hides == Hidden::Nothing {
+    fn noticeable(&self, marks: Marks, is_last_copy: bool) -> Marks {
+        if self.redundancy.covers_damage && !is_last_copy && marks.hides == Hidden::Nothing {
             Marks::default()
         } else {
             marks
@@ -126,7 +128,7 @@ impl Inner {
     /// The damage of the metadata log so far.
     pub fn harmed_metadata(&mut self) -> Marks {
         self.damage.refresh();
-        self.noticeable(self.damage.of_metadata())
+        self.noticeable(self.damage.of_metadata(), false)
     }
 
     /// The damage of the topic with committed offsets so far.
@@ -138,13 +140,22 @@ impl Inner {
                 hides: Hidden::Anything,
             };
         }
-        self.noticeable(self.damage.of_groups())
+        self.noticeable(
+            self.damage.of_groups(),
+            self.unrepairable.iter().any(|at| self.may_hold_groups(*at)),
+        )
+    }
+
+    /// Whether there is damage that no other copy makes up for.
+    pub fn has_lasting_damage(&mut self) -> bool {
+        self.damage.refresh();
+        self.noticeable(self.damage.of_all(), !self.unrepairable.is_empty())
+            .any
     }
 
     /// Whether the client may never finish, because something that it needs is damaged.
     fn is_excused(&mut self, client: &str) -> bool {
-        self.damage.refresh();
-        if !self.noticeable(self.damage.of_all()).any {
+        if !self.has_lasting_damage() {
             return false;
         }
         let needs = self.needs.get(client).cloned().unwrap_or_default();

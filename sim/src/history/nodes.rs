@@ -71,12 +71,17 @@ impl Inner {
     }
 
     /// Events name topics by id, and only those of the load are known.
-    fn may_hold_groups(&self, at: TopicPartition) -> bool {
+    pub(super) fn may_hold_groups(&self, at: TopicPartition) -> bool {
         at != METADATA && !self.topics.contains_key(&at.topic_id)
     }
 
     /// Whether the last replica that could lead was destroyed, after a fault had disqualified another.
     fn has_double_fault(&self, at: TopicPartition) -> bool {
+        self.nodes.values().any(|it| it.was_wiped) && self.depends_on_fragile(at)
+    }
+
+    /// Whether only the fragile node can lead, because faults have disqualified other replicas.
+    fn depends_on_fragile(&self, at: TopicPartition) -> bool {
         let (Some(register), Some(fragile)) = (self.registers.get(&at), self.fragile) else {
             return false;
         };
@@ -85,8 +90,7 @@ impl Inner {
             .nodes()
             .filter(|id| *id != fragile)
             .map(|id| &self.nodes[&id]);
-        self.nodes.get(&fragile).is_some_and(|it| it.was_wiped)
-            && register.depends_on(fragile)
+        register.depends_on(fragile)
             && (self.degraded.contains(&at)
                 || others.any(|it| it.disk_may_fail || (it.has_crashed && !synced)))
     }
@@ -396,6 +400,9 @@ impl History {
         }
         inner.check_log(id, at, event, harmed);
         inner.check_replicas(id, at, event, harmed);
+        if harmed.any && inner.depends_on_fragile(at) {
+            inner.unrepairable.insert(at);
+        }
         inner.verdict()
     }
 }

@@ -143,7 +143,8 @@ async fn check(client: &Client, admin: &mut Admin<SimEnv>) -> Result<(), String>
         .await
         .map_err(|error| error.to_string())?;
     // A move waits for as many in-sync replicas as its target has.
-    let can_end = brokers == client.scenario.cluster.brokers();
+    let can_end =
+        brokers == client.scenario.cluster.brokers() && !client.history.lock().has_lasting_damage();
     match moves.first().filter(|_| can_end) {
         Some(unfinished) => Err(format!("{unfinished:?}")),
         None => Ok(()),

@@ -270,9 +270,13 @@ impl Keeper {
     /// Reads the topic from its start and checks it. Returns whether it could be read.
     async fn read_back(&mut self) -> bool {
         let began = self.client.env.clock().mono();
+        let load = self.client.history.coordinator_load();
         match self.read().await {
             Ok(records) => {
-                self.judge(&records, began);
+                // Each read has a new client, which can meet a leader that does not know that it was replaced.
+                if self.client.history.coordinator_was_current(load) {
+                    self.judge(&records, began);
+                }
                 true
             }
             Err(error) => {
