@@ -6,8 +6,8 @@ use broker::{BrokerConfig, Roles};
 use env::{Disk, Env};
 use futures_util::FutureExt;
 use protocol::{
-    ApiVersionsRequest, BrokerHeartbeatRequest, InitProducerIdRequest, MetadataRequest,
-    RemoveRaftVoterRequest, UnregisterBrokerRequest,
+    ApiVersionsRequest, BrokerHeartbeatRequest, DescribeClusterRequest, InitProducerIdRequest,
+    MetadataRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
 };
 use types::{BrokerId, ErrorCode, Uuid};
 
@@ -58,7 +58,7 @@ fn leaders_move_at_once_when_a_process_ends() {
             let witness = victim % 3 + 1;
             assert_eq!(
                 cluster
-                    .ask(witness, MetadataRequest::default())
+                    .ask(witness, DescribeClusterRequest::default())
                     .brokers
                     .len(),
                 2,
@@ -136,6 +136,8 @@ fn every_voter_can_lose_its_disk_in_turn() {
 fn two_emptied_disks_found_nothing_and_the_survivor_recovers_the_quorum() {
     let mut cluster = Nodes::new(1, 3, founder);
     cluster.create(3, "orders", 3);
+    // The replicas create their logs.
+    cluster.pause(1_000);
     let (survivor, others) = (cluster.machines[&3], [1, 2]);
     // The survivor never learns of this block of producer ids.
     cluster.world.lose_power(survivor);
