@@ -194,7 +194,12 @@ fn what_nobody_is_shown_yet_is_known() {
         crc: 0,
     };
     assert!(!history.ends_at(partition, 0), "nobody told");
-    for (seen, end) in [(opened, 3), (appended, 5)] {
+    let leads = Seen::BecameLeader {
+        partition,
+        leader_epoch: LeaderEpoch(0),
+        log_end: NextOffset(3),
+    };
+    for (seen, end) in [(opened, 3), (leads, 3), (appended, 5)] {
         let seen = SeenAt {
             now_ns: 0,
             node,
