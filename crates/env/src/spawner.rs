@@ -14,7 +14,7 @@ pub trait Spawner: Clone + Send + Sync + 'static {
         future: impl Future<Output = ()> + Send + 'static,
     ) -> Self::Task;
 
-    /// Runs CPU-heavy `work` on a thread of low priority that runs no tasks. In the simulator, the seed decides when it runs.
+    /// Runs CPU-heavy `work` on a thread that runs no tasks. In the simulator, the seed decides when it runs.
     fn offload<T: Send + 'static>(
         &self,
         name: &'static str,
