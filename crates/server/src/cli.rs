@@ -8,9 +8,10 @@ use anyhow::Result;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
+#[cfg(feature = "simulator")]
+use crate::commands::simulator;
 use crate::commands::{
-    cluster, config, consume, explain, format, group, log, produce, serve, shell, simulator, topic,
-    version,
+    cluster, config, consume, explain, format, group, log, produce, serve, shell, topic, version,
 };
 use crate::completion;
 use crate::exit::{self, Exit};
@@ -84,6 +85,7 @@ enum Command {
     Config(config::Config),
     Explain(explain::Explain),
     Log(log::LogArgs),
+    #[cfg(feature = "simulator")]
     Sim(simulator::SimArgs),
     Completions(shell::Completions),
     Man(shell::Man),
@@ -254,11 +256,13 @@ fn with_plain_usage(mut error: clap::Error, words: &[OsString]) -> clap::Error {
 fn dispatch(cli: Cli) -> Result<Exit> {
     let output = cli.output;
     let level = match cli.command {
-        Command::Serve(_) => "info",
-        _ => "warn",
+        Command::Serve(_) => Some("info"),
+        // The simulator logs by itself, with simulated time.
+        #[cfg(feature = "simulator")]
+        Command::Sim(_) => None,
+        _ => Some("warn"),
     };
-    // The simulator logs by itself, with simulated time.
-    if !matches!(cli.command, Command::Sim(_)) {
+    if let Some(level) = level {
         logging::start(cli.log.as_deref().unwrap_or(level), cli.log_format)?;
     }
     match &cli.command {
@@ -274,6 +278,7 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Config(args) => config::run(args, output),
         Command::Explain(args) => explain::run(args, output),
         Command::Log(args) => log::run(args, output),
+        #[cfg(feature = "simulator")]
         Command::Sim(args) => simulator::run(args, cli.log.as_deref(), output),
         Command::Completions(args) => shell::completions(args),
         Command::Man(args) => shell::man(args, Cli::command()),

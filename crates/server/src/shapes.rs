@@ -2,8 +2,10 @@
 
 use serde_json::{Value, json};
 
+#[cfg(feature = "simulator")]
+use crate::commands::simulator;
 use crate::commands::{
-    cluster, config, explain, format, group, log, produce, serve, simulator, topic, version,
+    cluster, config, explain, format, group, log, produce, serve, topic, version,
 };
 use crate::formats::json::JsonRecord;
 use crate::output::Shape;
@@ -51,12 +53,16 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["log", "dump"] => Vec::<log::DumpEntry>::shape(),
         ["log", "verify"] => Vec::<log::VerifiedLog>::shape(),
         ["log", "repair"] => Vec::<log::RepairedLog>::shape(),
+        #[cfg(feature = "simulator")]
         ["sim", "run"] => simulator::SimReport::shape(),
+        #[cfg(feature = "simulator")]
         ["sim", "replay"] => simulator::SimReplay::shape(),
         ["sim", "draw"] => {
             json!({ "type": "object", "description": "A scenario, with the fields of its TOML file." })
         }
+        #[cfg(feature = "simulator")]
         ["sim", "meta"] => simulator::SimMeta::shape(),
+        #[cfg(feature = "simulator")]
         ["sim", "scoreboard"] => simulator::SimScoreboard::shape(),
         ["version"] => version::VersionInfo::shape(),
         _ => return None,

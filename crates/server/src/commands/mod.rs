@@ -10,6 +10,7 @@ pub(crate) mod log;
 pub(crate) mod produce;
 pub(crate) mod serve;
 pub(crate) mod shell;
+#[cfg(feature = "simulator")]
 pub(crate) mod simulator;
 pub(crate) mod topic;
 pub(crate) mod version;

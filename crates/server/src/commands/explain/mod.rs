@@ -71,10 +71,11 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
         output::list_as(output, &explained, &text.join("\n"))?;
         return Ok(Exit::Ok);
     }
-    let is_named = |known: &&sim::oracles::Invariant| {
-        known.id.eq_ignore_ascii_case(what) || known.name == what
-    };
-    if let Some(found) = sim::oracles::INVARIANTS.iter().find(is_named) {
+    #[cfg(feature = "simulator")]
+    if let Some(found) = sim::oracles::INVARIANTS
+        .iter()
+        .find(|known| known.id.eq_ignore_ascii_case(what) || known.name == what)
+    {
         let explained = InvariantExplained {
             id: found.id.to_owned(),
             name: found.name.to_owned(),
