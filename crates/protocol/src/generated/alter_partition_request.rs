@@ -98,6 +98,8 @@ pub struct PartitionData {
     pub leader_recovery_state: i8,
     /// `int32`, in versions 0+.
     pub partition_epoch: i32,
+    /// `OttlaLogReport`, in versions 3+; tag 10000.
+    pub ottla_log_report: OttlaLogReport,
 }
 
 impl PartitionData {
@@ -116,7 +118,14 @@ impl PartitionData {
         };
         let leader_recovery_state = r.i8()?;
         let partition_epoch = r.i32()?;
-        r.skip_tags()?;
+        let mut ottla_log_report = OttlaLogReport::default();
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 if version == 3 => ottla_log_report = OttlaLogReport::decode(r, version)?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             partition_index,
             leader_epoch,
@@ -124,6 +133,7 @@ impl PartitionData {
             new_isr_with_epochs,
             leader_recovery_state,
             partition_epoch,
+            ottla_log_report,
         })
     }
 
@@ -153,7 +163,20 @@ impl PartitionData {
         }
         w.i8(self.leader_recovery_state);
         w.i32(self.partition_epoch);
-        w.uvarint(0);
+        if version != 3 && self.ottla_log_report != OttlaLogReport::default() {
+            return Err(EncodeError::not_in_version(
+                "PartitionData.ottla_log_report",
+                version,
+            ));
+        }
+        let has_ottla_log_report =
+            version == 3 && self.ottla_log_report != OttlaLogReport::default();
+        w.uvarint(u32::from(has_ottla_log_report));
+        if has_ottla_log_report {
+            let mark = w.begin_tag(10000);
+            self.ottla_log_report.encode(w, version)?;
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }
@@ -190,6 +213,44 @@ impl BrokerState {
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
         w.i32(self.broker_id);
         w.i64(self.broker_epoch);
+        w.uvarint(0);
+        Ok(())
+    }
+}
+
+/// Part of [`AlterPartitionRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct OttlaLogReport {
+    /// `int8`, in versions 3+.
+    pub health: i8,
+    /// `int32`, in versions 3+.
+    pub last_epoch: i32,
+    /// `int64`, in versions 3+.
+    pub log_end: i64,
+    /// `int64`, in versions 3+.
+    pub high_watermark: i64,
+}
+
+impl OttlaLogReport {
+    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+        let health = r.i8()?;
+        let last_epoch = r.i32()?;
+        let log_end = r.i64()?;
+        let high_watermark = r.i64()?;
+        r.skip_tags()?;
+        Ok(Self {
+            health,
+            last_epoch,
+            log_end,
+            high_watermark,
+        })
+    }
+
+    fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
+        w.i8(self.health);
+        w.i32(self.last_epoch);
+        w.i64(self.log_end);
+        w.i64(self.high_watermark);
         w.uvarint(0);
         Ok(())
     }
