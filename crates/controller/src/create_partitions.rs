@@ -76,6 +76,10 @@ impl Controller {
             let why = "cannot grow: groups would lose their coordinators and offsets.";
             return invalid(format!("The topic {name} {why}"));
         }
+        if **name == *metadata::names::TRANSACTIONS_TOPIC {
+            let why = "cannot grow: transactions would lose their coordinators.";
+            return invalid(format!("The topic {name} {why}"));
+        }
         let now = topic.partitions.len() as i32;
         if count == now {
             return invalid(format!("Topic already has {now} partition(s)."));

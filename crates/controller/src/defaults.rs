@@ -29,6 +29,9 @@ impl Controller {
             _ if topic == names::OFFSETS_TOPIC => {
                 self.fit_to_cluster(asked, "offsets.topic.replication.factor")
             }
+            _ if topic == names::TRANSACTIONS_TOPIC => {
+                self.fit_to_cluster(asked, "transaction.state.log.replication.factor")
+            }
             _ => Ok(asked),
         }
     }

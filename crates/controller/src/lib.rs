@@ -243,10 +243,10 @@ impl StateMachine for Controller {
         }
         let mut draft = Draft::new(&image);
         if image.features().is_empty() {
-            for (name, level) in features::BOOTSTRAP {
+            for feature in features::SUPPORTED {
                 let record = FeatureLevelRecord {
-                    name: Str::from_static(name),
-                    feature_level: *level,
+                    name: Str::from_static(feature.name),
+                    feature_level: feature.level_max,
                 };
                 draft.push(record.into());
             }

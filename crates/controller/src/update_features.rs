@@ -15,13 +15,11 @@ use crate::draft::Draft;
 use crate::error::Refused;
 
 /// Kafka's features that this version does not support. Their level is 0.
-const NOT_YET: [&str; 6] = [
+const NOT_YET: &[&str] = &[
     "eligible.leader.replicas.version",
-    "group.version",
     "kraft.version",
     "share.version",
     "streams.version",
-    "transaction.version",
 ];
 
 impl Controller {

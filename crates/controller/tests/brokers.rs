@@ -49,7 +49,7 @@ fn a_new_cluster_starts_with_its_features() {
         host.controller.image().feature_level("metadata.version"),
         30
     );
-    assert_eq!(host.log.len(), 1);
+    assert_eq!(host.log.len(), metadata::features::SUPPORTED.len());
 }
 
 #[test]
@@ -393,10 +393,10 @@ fn features_stay_as_they_are() {
         ErrorCode::INVALID_UPDATE_VERSION
     );
     assert_eq!(
-        update("group.version", 1),
+        update("share.version", 1),
         ErrorCode::INVALID_UPDATE_VERSION
     );
-    assert_eq!(update("group.version", 0), ErrorCode::NONE);
+    assert_eq!(update("share.version", 0), ErrorCode::NONE);
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! The feature levels that this version supports.
 //!
 //! A finalised level is a promise of the whole cluster: the log can contain records of that level,
-//! and clients change their behaviour. So this list contains only what is implemented. For example,
-//! `group.version` 1 would make consumers use the new group protocol (KIP-848), and
-//! `transaction.version` 2 would make producers expect a new epoch for each transaction (KIP-890).
+//! and clients change their behaviour. So this list contains only what is implemented.
 
 use types::ErrorCode;
 
@@ -13,6 +11,12 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// The metadata version of a new cluster: that of Kafka 4.3 (4.3-IV0).
 pub const METADATA_VERSION_4_3: i16 = 30;
 
+/// Level 1 offers the consumer group protocol (KIP-848).
+pub const GROUP_VERSION: &str = "group.version";
+
+/// Level 2 tells producers to use a new epoch for each transaction (KIP-890).
+pub const TRANSACTION_VERSION: &str = "transaction.version";
+
 /// A feature and its supported levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SupportedFeature {
@@ -21,14 +25,24 @@ pub struct SupportedFeature {
     pub level_max: i16,
 }
 
-pub const SUPPORTED: &[SupportedFeature] = &[SupportedFeature {
-    name: METADATA_VERSION,
-    level_min: METADATA_VERSION_4_3,
-    level_max: METADATA_VERSION_4_3,
-}];
-
-/// The features of a new cluster.
-pub const BOOTSTRAP: &[(&str, i16)] = &[(METADATA_VERSION, METADATA_VERSION_4_3)];
+/// A new cluster starts with the highest level of each.
+pub const SUPPORTED: &[SupportedFeature] = &[
+    SupportedFeature {
+        name: METADATA_VERSION,
+        level_min: METADATA_VERSION_4_3,
+        level_max: METADATA_VERSION_4_3,
+    },
+    SupportedFeature {
+        name: GROUP_VERSION,
+        level_min: 0,
+        level_max: 1,
+    },
+    SupportedFeature {
+        name: TRANSACTION_VERSION,
+        level_min: 0,
+        level_max: 2,
+    },
+];
 
 /// Checks whether this version supports `level` of a feature. Level 0 means that the feature is
 /// off.

@@ -4,6 +4,7 @@
 //! [`requests!`](crate::requests) table of the core.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
 
 use types::Now;
@@ -72,6 +73,12 @@ impl<R> PartialEq for ReplyTo<R> {
 
 impl<R> Eq for ReplyTo<R> {}
 
+impl<R> Hash for ReplyTo<R> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.ticket.hash(state);
+    }
+}
+
 impl<R> fmt::Debug for ReplyTo<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.ticket.fmt(f)
@@ -85,10 +92,10 @@ impl<Record, Response> Decision<Record, Response> {
     }
 }
 
-/// Generates the enums `Request` and `Response` of a core.
+/// Generates the enums `Request` and `Response` of a core. Its [`Decision::orders`] follow `=>`.
 #[macro_export]
 macro_rules! requests {
-    ($core:ty: $($name:ident($request:ty),)*) => {
+    ($core:ty: $($name:ident($request:ty),)* $(=> $order:ident($work:ty),)*) => {
         /// A request of any type.
         #[derive(Clone, Debug, PartialEq)]
         #[allow(missing_docs, reason = "each is the request of that name")]
@@ -101,6 +108,7 @@ macro_rules! requests {
         #[allow(missing_docs, reason = "each is the answer to the request of that name")]
         pub enum Response {
             $($name(<$request as $crate::Ask<$core>>::Answer),)*
+            $($order($work),)*
         }
 
         impl Request {

@@ -1,10 +1,12 @@
 //! Converts between the records of a core and batches.
 
 use bytes::Bytes;
-use records::{BatchBuilder, BatchError, BatchHeader, Batches, Codec};
-use types::{Offset, TimestampMs, Wall};
+use records::{
+    BatchBuilder, BatchError, BatchHeader, Batches, Codec, ControlRecord, TransactionResult,
+};
+use types::{Offset, ProducerId, Sequence, TimestampMs, Wall};
 
-use crate::{KeyValue, LogRecord};
+use crate::{KeyValue, LogRecord, Producer};
 
 /// The largest size of a decompressed batch. The size of decisions is limited, so batches are much
 /// smaller.
@@ -30,9 +32,14 @@ impl std::error::Error for Unreadable {}
 #[must_use]
 pub fn batch_of<'a, R: LogRecord + 'a>(
     records: impl IntoIterator<Item = &'a R>,
+    transaction: Option<Producer>,
     now: Wall,
 ) -> Bytes {
     let mut builder = BatchBuilder::new(Codec::None);
+    if let Some(Producer { id, epoch }) = transaction {
+        // Kafka's coordinators write sequence 0, too. Nobody checks it.
+        builder = builder.producer(id, epoch, Sequence(0)).transactional(true);
+    }
     for record in records {
         let KeyValue { key, value } = record.encode();
         builder.append(
@@ -46,7 +53,7 @@ pub fn batch_of<'a, R: LogRecord + 'a>(
 }
 
 /// Calls `each` for all records from `from` on, and returns the header of the last batch. Skips control
-/// batches and unknown types of records.
+/// batches, transactional batches and unknown types of records.
 ///
 /// # Errors
 /// The first record that cannot be read, or that `each` refuses.
@@ -55,6 +62,23 @@ pub fn for_each_record<R: LogRecord>(
     from: Offset,
     mut each: impl FnMut(R) -> Result<(), String>,
 ) -> Result<Option<BatchHeader>, Unreadable> {
+    for_each_entry(batches, from, |entry| match entry {
+        Entry::Record(record) => each(record),
+        Entry::Pending(..) | Entry::Marker(..) => Ok(()),
+    })
+}
+
+pub(crate) enum Entry<R> {
+    Record(R),
+    Pending(ProducerId, R),
+    Marker(ProducerId, TransactionResult),
+}
+
+pub(crate) fn for_each_entry<R: LogRecord>(
+    batches: Bytes,
+    from: Offset,
+    mut each: impl FnMut(Entry<R>) -> Result<(), String>,
+) -> Result<Option<BatchHeader>, Unreadable> {
     let mut last: Option<BatchHeader> = None;
     for batch in Batches::new(batches) {
         let start = last.map_or(from, |last| last.next_offset().position());
@@ -62,7 +86,12 @@ pub fn for_each_record<R: LogRecord>(
         let in_batch = |error: BatchError| unreadable(start, error.to_string());
         let batch = batch.map_err(in_batch)?;
         last = Some(*batch.header());
-        if batch.header().attributes.is_control() {
+        let BatchHeader {
+            attributes,
+            producer_id,
+            ..
+        } = *batch.header();
+        if attributes.is_control() && !attributes.is_transactional() {
             continue;
         }
         for record in batch.records(DECOMPRESSED_BYTES_MAX).map_err(in_batch)? {
@@ -70,14 +99,23 @@ pub fn for_each_record<R: LogRecord>(
             if record.offset < from {
                 continue;
             }
-            let key_value = KeyValue {
-                key: record.key,
-                value: record.value,
+            let entry = if attributes.is_control() {
+                match ControlRecord::parse(&record).map_err(in_batch)? {
+                    ControlRecord::EndTransaction(it) => Entry::Marker(producer_id, it.result),
+                    _ => continue,
+                }
+            } else {
+                let key_value = KeyValue {
+                    key: record.key,
+                    value: record.value,
+                };
+                match R::decode(&key_value).map_err(|it| unreadable(record.offset, it.reason))? {
+                    Some(it) if attributes.is_transactional() => Entry::Pending(producer_id, it),
+                    Some(it) => Entry::Record(it),
+                    None => continue,
+                }
             };
-            let decoded = R::decode(&key_value).map_err(|error| error.to_string());
-            decoded
-                .and_then(|decoded| decoded.map_or(Ok(()), &mut each))
-                .map_err(|reason| unreadable(record.offset, reason))?;
+            each(entry).map_err(|reason| unreadable(record.offset, reason))?;
         }
     }
     Ok(last)

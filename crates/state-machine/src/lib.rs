@@ -1,4 +1,4 @@
-//! The common part of the controller, the group coordinator, and future coordinators.
+//! The common part of the controller, the group coordinator and the transaction coordinator.
 //!
 //! Such a core *handles* a request by returning records and an answer. Only *replaying* the records
 //! changes its state. [`Runtime`] appends the records as one batch, replays them, sends the answer
@@ -14,7 +14,7 @@ mod batch;
 mod runtime;
 
 use bytes::Bytes;
-use types::{Mono, Now};
+use types::{Mono, Now, ProducerEpoch, ProducerId};
 
 pub use ask::{Ask, Kind, ReplyTo, With};
 pub use batch::{Unreadable, batch_of, for_each_record};
@@ -24,6 +24,25 @@ pub use runtime::{Host, Proposal, REST_MS, Refused, Runtime, Standing, Unavailab
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
+/// One epoch of a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Producer {
+    pub id: ProducerId,
+    pub epoch: ProducerEpoch,
+}
+
+impl Producer {
+    pub const NONE: Producer = Producer::new(-1, -1);
+
+    #[must_use]
+    pub const fn new(id: i64, epoch: i16) -> Producer {
+        Producer {
+            id: ProducerId(id),
+            epoch: ProducerEpoch(epoch),
+        }
+    }
+}
+
 /// The result of a decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision<Record, Response> {
@@ -32,6 +51,10 @@ pub struct Decision<Record, Response> {
     /// These are sent when the records, and everything before them, are committed. Each request
     /// gets exactly one answer, either with its own decision or with a later one.
     pub replies: Vec<(Ticket, Response)>,
+    /// The records belong to the open transaction of this producer.
+    pub transaction: Option<Producer>,
+    /// Work for the host ([`Host::carry_out`]). It waits for the commit like a reply.
+    pub orders: Vec<Response>,
 }
 
 impl<Record, Response> Default for Decision<Record, Response> {
@@ -39,6 +62,8 @@ impl<Record, Response> Default for Decision<Record, Response> {
         Decision {
             records: Vec::new(),
             replies: Vec::new(),
+            transaction: None,
+            orders: Vec::new(),
         }
     }
 }
@@ -54,7 +79,7 @@ impl<Record, Response> Decision<Record, Response> {
 
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.records.is_empty() && self.replies.is_empty()
+        self.records.is_empty() && self.replies.is_empty() && self.orders.is_empty()
     }
 }
 
@@ -145,6 +170,13 @@ pub trait StateMachine {
         Ok(())
     }
 
-    /// Applies a record. Only this changes the state.
+    /// Applies a record. Only this and the next two methods change the state.
     fn replay(&mut self, record: &Self::Record);
+
+    /// Keeps a record that counts only if the transaction of its producer commits. Needed by cores
+    /// that set [`Decision::transaction`].
+    fn replay_pending(&mut self, _producer_id: ProducerId, _record: &Self::Record) {}
+
+    /// Applies a marker. A marker can be repeated, so the producer may have no pending records.
+    fn end_transaction(&mut self, _producer_id: ProducerId, _committed: bool) {}
 }

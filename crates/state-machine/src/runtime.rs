@@ -22,9 +22,12 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use types::{LeaderEpoch, LogPosition, LookupMap, Mono, NextOffset, Now, Offset, mutant};
+use records::TransactionResult;
+use types::{
+    LeaderEpoch, LogPosition, LookupMap, Mono, NextOffset, Now, Offset, ProducerId, mutant,
+};
 
-use crate::batch::{batch_of, for_each_record};
+use crate::batch::{Entry, batch_of, for_each_entry};
 use crate::{Decision, StateMachine, Ticket};
 
 /// How long to wait before a core is loaded again.
@@ -87,6 +90,9 @@ pub trait Host<M: StateMachine> {
     fn append(&mut self, proposal: Proposal) -> Result<NextOffset, Refused>;
 
     fn answer(&mut self, waiter: Self::Waiter, answer: Result<M::Response, Unavailable>);
+
+    /// Starts one of [`Decision::orders`]. Orders of a core that was dropped never arrive.
+    fn carry_out(&mut self, _order: M::Response) {}
 }
 
 enum Phase<M: StateMachine> {
@@ -111,6 +117,8 @@ pub struct Runtime<M: StateMachine, W> {
     next_ticket: u64,
     /// Answers, the offset that must be committed before each is sent, and the time of its decision.
     parked: VecDeque<(NextOffset, Mono, Ticket, M::Response)>,
+    /// Orders wait in the same way, but without a time limit.
+    orders: VecDeque<(NextOffset, M::Response)>,
     /// The leader epoch that the core was loaded in.
     epoch: LeaderEpoch,
     /// The number of loads. Batches of earlier loads are ignored.
@@ -129,6 +137,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
             waiting: LookupMap::new(),
             next_ticket: 0,
             parked: VecDeque::new(),
+            orders: VecDeque::new(),
             epoch: LeaderEpoch::NONE,
             loads: 0,
             failures: 0,
@@ -208,13 +217,23 @@ impl<M: StateMachine, W> Runtime<M, W> {
                 let mut decision = Decision::default();
                 let (core, soft) = &mut **active;
                 core.handle(soft, now, ticket, request, &mut decision);
-                return self.carry_out(now, decision, host);
+                return self.write(now, decision, host);
             }
             Phase::Idle => Unavailable::NotLeader,
             Phase::Loading { .. } => Unavailable::Loading,
             Phase::Failed { .. } => Unavailable::Failed,
         };
         host.answer(waiter, Err(why));
+    }
+
+    /// The host has appended a marker. Call this before the next request. A core that is still
+    /// loading finds the marker in the log.
+    pub fn marker_appended(&mut self, producer_id: ProducerId, committed: bool) {
+        if let Phase::Active(active) = &mut self.phase
+            && !mutant!("TXN-27")
+        {
+            active.0.end_transaction(producer_id, committed);
+        }
     }
 
     pub fn tick(&mut self, now: Now, host: &mut impl Host<M, Waiter = W>) {
@@ -232,7 +251,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
                 let mut decision = Decision::default();
                 let (core, soft) = &mut **active;
                 core.tick(soft, now, &mut decision);
-                self.carry_out(now, decision, host);
+                self.write(now, decision, host);
             }
             Phase::Failed { .. } => self.load(now, host),
             Phase::Idle | Phase::Loading { .. } => {}
@@ -241,7 +260,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
 
     /// Appends the records of a decision, replays them, and stores its answers until they are
     /// committed.
-    fn carry_out(
+    fn write(
         &mut self,
         now: Now,
         mut decision: Decision<M::Record, M::Response>,
@@ -251,7 +270,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
         if !decision.records.is_empty() {
             let append = |_, records: &[M::Record]| {
                 host.append(Proposal {
-                    batch: batch_of(records, now.wall),
+                    batch: batch_of(records, decision.transaction, now.wall),
                     records: u32::try_from(records.len()).expect("the records fit a batch"),
                     at: host.standing().position,
                 })
@@ -276,7 +295,10 @@ impl<M: StateMachine, W> Runtime<M, W> {
                 (Ok(appended), Phase::Active(active)) => {
                     end = appended;
                     for record in &decision.records {
-                        active.0.replay(record);
+                        match decision.transaction {
+                            Some(producer) => active.0.replay_pending(producer.id, record),
+                            None => active.0.replay(record),
+                        }
                     }
                 }
                 _ => {
@@ -293,11 +315,21 @@ impl<M: StateMachine, W> Runtime<M, W> {
         for (ticket, response) in decision.replies {
             self.parked.push_back((end, now.mono, ticket, response));
         }
+        let end = if mutant!("TXN-early-marker") {
+            NextOffset(0)
+        } else {
+            end
+        };
+        self.orders
+            .extend(decision.orders.into_iter().map(|order| (end, order)));
         self.answer_committed(host);
     }
 
     fn answer_committed(&mut self, host: &mut impl Host<M, Waiter = W>) {
         let committed = host.standing().high_watermark;
+        while let Some((_, order)) = self.orders.pop_front_if(|(end, _)| *end <= committed) {
+            host.carry_out(order);
+        }
         while let Some((_, _, ticket, response)) =
             self.parked.pop_front_if(|(end, ..)| *end <= committed)
         {
@@ -343,11 +375,19 @@ impl<M: StateMachine, W> Runtime<M, W> {
             return;
         }
         let replayed = batches.and_then(|batches| {
-            let replay = |record| {
-                core.replay(&record);
+            let replay = |entry| {
+                match entry {
+                    Entry::Record(record) => core.replay(&record),
+                    Entry::Pending(producer_id, record) => {
+                        core.replay_pending(producer_id, &record)
+                    }
+                    Entry::Marker(producer_id, result) => {
+                        core.end_transaction(producer_id, result == TransactionResult::Commit)
+                    }
+                }
                 Ok(())
             };
-            let last = for_each_record(batches, *at, replay).map_err(|error| error.to_string())?;
+            let last = for_each_entry(batches, *at, replay).map_err(|error| error.to_string())?;
             last.ok_or_else(|| format!("nothing can be read at offset {at}"))
         });
         match replayed {
@@ -371,7 +411,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
         let (mut soft, mut decision) = (M::Soft::default(), Decision::default());
         core.activate(&mut soft, now, &mut decision);
         self.phase = Phase::Active(Box::new((core, soft)));
-        self.carry_out(now, decision, host);
+        self.write(now, decision, host);
     }
 
     /// The log cannot be read. Tries again, with longer and longer pauses.
@@ -386,6 +426,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
     /// Drops the core and all answers that are not committed.
     fn drop_core(&mut self, phase: Phase<M>) {
         self.phase = phase;
+        self.orders.clear();
         if mutant!("OTT-e") {
             return;
         }

@@ -216,7 +216,7 @@ proptest! {
 
 #[test]
 fn records_carry_the_time_of_their_decision() {
-    let batch = ottla_state_machine::batch_of(&[Add(1)], Wall(7));
+    let batch = ottla_state_machine::batch_of(&[Add(1)], None, Wall(7));
     let header = records::BatchHeader::parse(&batch).unwrap();
     assert_eq!(header.max_timestamp.0, 7);
 }

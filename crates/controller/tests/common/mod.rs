@@ -136,11 +136,13 @@ pub fn registration(id: i32, incarnation_id: Uuid) -> BrokerRegistrationRequest 
             port: 9092,
             security_protocol: 0,
         }],
-        features: vec![Feature {
-            name: "metadata.version".into(),
-            min_supported_version: 30,
-            max_supported_version: 30,
-        }],
+        features: (metadata::features::SUPPORTED.iter())
+            .map(|feature| Feature {
+                name: feature.name.into(),
+                min_supported_version: feature.level_min,
+                max_supported_version: feature.level_max,
+            })
+            .collect(),
         log_dirs: vec![Uuid(log_dir)],
         ..Default::default()
     }

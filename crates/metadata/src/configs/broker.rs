@@ -31,6 +31,14 @@ pub struct BrokerConfig {
     pub disk_reserve_bytes: i64,
     pub producer_id_expiration_ms: i32,
     pub producer_id_expiration_check_interval_ms: i32,
+    pub transactional_id_expiration_ms: i64,
+    pub transaction_remove_expired_transaction_cleanup_interval_ms: i64,
+    pub transaction_partition_verification_enable: bool,
+    pub transaction_state_log_min_isr: i32,
+    pub transaction_state_log_num_partitions: i32,
+    pub transaction_state_log_replication_factor: i32,
+    pub transaction_state_log_segment_bytes: i32,
+    pub add_partitions_to_txn_retry_backoff_max_ms: i64,
     pub transaction_max_timeout_ms: i32,
     pub group_initial_rebalance_delay_ms: i32,
     pub group_min_session_timeout_ms: i32,
@@ -98,6 +106,21 @@ impl BrokerConfig {
             producer_id_expiration_ms: int("producer.id.expiration.ms"),
             producer_id_expiration_check_interval_ms: int(
                 "producer.id.expiration.check.interval.ms",
+            ),
+            transactional_id_expiration_ms: long("transactional.id.expiration.ms"),
+            transaction_remove_expired_transaction_cleanup_interval_ms: long(
+                "transaction.remove.expired.transaction.cleanup.interval.ms",
+            ),
+            transaction_partition_verification_enable: layers
+                .boolean("transaction.partition.verification.enable"),
+            transaction_state_log_min_isr: int("transaction.state.log.min.isr"),
+            transaction_state_log_num_partitions: int("transaction.state.log.num.partitions"),
+            transaction_state_log_replication_factor: int(
+                "transaction.state.log.replication.factor",
+            ),
+            transaction_state_log_segment_bytes: int("transaction.state.log.segment.bytes"),
+            add_partitions_to_txn_retry_backoff_max_ms: long(
+                "add.partitions.to.txn.retry.backoff.max.ms",
             ),
             transaction_max_timeout_ms: int("transaction.max.timeout.ms"),
             group_initial_rebalance_delay_ms: int("group.initial.rebalance.delay.ms"),

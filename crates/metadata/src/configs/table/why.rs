@@ -17,7 +17,6 @@ pub(super) const LOADBUF: &str = "Ottla sizes its buffers by what they hold.";
 pub(super) const KIP848: &str = "The newer consumer protocol (KIP-848) comes later.";
 pub(super) const STREAMS: &str = "Streams groups come later.";
 pub(super) const SHARE: &str = "Share groups come later.";
-pub(super) const TXN: &str = "Transactions come later.";
 pub(super) const TIER: &str = "Tiered storage comes later.";
 pub(super) const KERBEROS: &str = "Ottla has no Kerberos.";
 pub(super) const TELEMETRY: &str = "Clients are not asked for their metrics yet.";
