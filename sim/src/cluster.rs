@@ -108,6 +108,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
         listeners: listeners.into_iter().map(listener).collect(),
         cluster_id: has_id.then(|| CLUSTER.parse().expect("the text of an id")),
         log_dir: LOG_DIRS[0].into(),
+        features: broker::FEATURES,
         more_log_dirs: cluster
             .second_log_dir
             .then(|| LOG_DIRS[1].into())

@@ -157,6 +157,8 @@ pub struct BrokerConfig {
     pub cluster_id: Option<ClusterId>,
     /// How it finds the other nodes.
     pub cluster: ClusterConfig,
+    /// The features that it supports: [`crate::FEATURES`]. With fewer, a test plays an older version.
+    pub features: &'static [metadata::features::SupportedFeature],
     /// The first of `log.dirs`. It has the metadata log and the identity of the node.
     pub log_dir: PathBuf,
     /// The rest of `log.dirs`.

@@ -52,8 +52,6 @@ pub(crate) struct Context<E: Env> {
     /// What was refused, by reason.
     pub rejections: Arc<Rejections>,
     pub surplus_reports: SurplusReports,
-    /// Whether the disk has too little room left for produce.
-    pub disk_low: watch::Receiver<bool>,
     pub suspects: Suspects,
     pub stopping: Stopping,
     /// Ports that the listeners are bound to, in the order of the configuration.

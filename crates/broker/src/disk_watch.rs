@@ -1,92 +1,65 @@
-//! Watches the free space of the disk, keeps a reserve, and refuses produce requests before the
-//! disk is full.
+//! Watches the free space of each log directory, keeps a reserve there, and marks the directory as
+//! full before its disk is. Its partitions then refuse produce requests.
 //!
 //! The reserve ([`storage::reserve`]) is for work that must continue when the disk is full:
 //! offsets, metadata and checkpoints, and also retention and DeleteRecords, which free space but
 //! must write something first.
 
-use std::sync::Arc;
-
-use env::{Clock, Disk, Env, Spawner, race3, watch};
+use env::{Disk, Env};
+use futures_util::future::join_all;
 use storage::placement::DataDir;
 use storage::{Logs, Reserve};
-use tokio::sync::Notify;
+
+use crate::wait::within;
 
 /// How often to check the free space.
 const INTERVAL_MS: i64 = 2_000;
 
 pub(crate) struct DiskWatch<E: Env> {
-    pub task: <E::Spawner as Spawner>::Task,
-    /// Notify this when a write fails because the disk is full.
-    pub ran_out: Arc<Notify>,
-    /// Whether to refuse produce requests, because a log directory is full.
-    pub is_low: watch::Receiver<bool>,
+    env: E,
+    logs: Logs<E::Disk>,
+    /// Each with the place of its directory in `log.dirs`.
+    reserves: Vec<(usize, Reserve<E::Disk>)>,
 }
 
 impl<E: Env> DiskWatch<E> {
-    /// Starts to watch, and keeps a reserve of `reserve_bytes` in each log directory.
-    pub async fn start(env: &E, logs: &Logs<E::Disk>, reserve_bytes: u64) -> DiskWatch<E> {
-        let mut watched = Vec::new();
+    /// Keeps a reserve of `bytes` in each log directory.
+    pub async fn open(env: &E, logs: &Logs<E::Disk>, bytes: u64) -> DiskWatch<E> {
+        let mut reserves = Vec::new();
         for (index, dir) in logs.placement().dirs().iter().enumerate() {
             if dir.is_online() {
-                let reserve = Reserve::open(env.disk().clone(), &dir.path, reserve_bytes).await;
-                watched.push(Watched {
+                reserves.push((
                     index,
-                    reserve,
-                    is_low: false,
-                });
+                    Reserve::open(env.disk().clone(), &dir.path, bytes).await,
+                ));
             }
         }
-        let ran_out = Arc::new(Notify::new());
-        let (low, is_low) = watch::channel(false);
-        let watch = run(env.clone(), logs.clone(), watched, ran_out.clone(), low);
         DiskWatch {
-            task: env.spawner().spawn("disk-watch", watch),
-            ran_out,
-            is_low,
+            env: env.clone(),
+            logs: logs.clone(),
+            reserves,
         }
+    }
+
+    pub async fn run(self) {
+        let (env, dirs) = (&self.env, self.logs.placement().dirs());
+        let reserves = self.reserves.into_iter();
+        join_all(reserves.map(|(index, reserve)| watch(env, &dirs[index], reserve))).await;
     }
 }
 
-struct Watched<D> {
-    /// The place of the directory in `log.dirs`.
-    index: usize,
-    reserve: Reserve<D>,
-    is_low: bool,
-}
-
-/// Checks the free space every 2 seconds, and at once after `ran_out`. Sends the result to `low`.
-/// Ends when `low` has no receivers.
-async fn run<E: Env>(
-    env: E,
-    logs: Logs<E::Disk>,
-    mut watched: Vec<Watched<E::Disk>>,
-    ran_out: Arc<Notify>,
-    low: watch::Sender<bool>,
-) {
-    let clock = env.clock().clone();
+async fn watch<E: Env>(env: &E, dir: &DataDir, mut reserve: Reserve<E::Disk>) {
     let mut told_full = false;
-    loop {
-        let dirs = logs.placement().dirs();
-        watched.retain(|it| dirs[it.index].is_online());
-        for it in &mut watched {
-            check(&dirs[it.index], it, told_full).await;
-        }
-        let is_low = watched.iter().any(|it| it.is_low);
-        if is_low != *low.borrow() {
-            low.send_replace(is_low);
-        }
-        let sleep = clock.sleep_until(clock.mono().after_ms(INTERVAL_MS));
-        told_full = match race3(ran_out.notified(), sleep, low.closed()).await {
-            env::Either3::First(()) => true,
-            env::Either3::Second(()) => false,
-            env::Either3::Third(()) => return,
-        };
+    while dir.is_online() {
+        check(dir, &mut reserve, told_full).await;
+        told_full = within(env, INTERVAL_MS, dir.ran_out.notified())
+            .await
+            .is_some();
     }
 }
 
-async fn check<D: Disk>(dir: &DataDir, watched: &mut Watched<D>, told_full: bool) {
-    let (dir, reserve) = (dir.path.display(), &mut watched.reserve);
+async fn check<D: Disk>(watched: &DataDir, reserve: &mut Reserve<D>, told_full: bool) {
+    let dir = watched.path.display();
     let room = match reserve.look(told_full).await {
         Ok(room) => room,
         Err(error) => {
@@ -95,7 +68,7 @@ async fn check<D: Disk>(dir: &DataDir, watched: &mut Watched<D>, told_full: bool
             return;
         }
     };
-    if room.is_low == watched.is_low {
+    if room.is_low == watched.is_full() {
         return;
     }
     if room.is_low {
@@ -108,5 +81,5 @@ async fn check<D: Disk>(dir: &DataDir, watched: &mut Watched<D>, told_full: bool
     } else {
         tracing::info!(%dir, free = room.free, "the disk has room again");
     }
-    watched.is_low = room.is_low;
+    watched.set_full(room.is_low);
 }

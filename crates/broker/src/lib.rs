@@ -62,5 +62,6 @@ mod surplus;
 mod wait;
 
 pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, OpenFiles, Roles};
+pub use metadata::features::SUPPORTED as FEATURES;
 pub use node::{Node, StartError};
 pub use quorum::{QuorumError, QuorumRecovery, recover_quorum};

@@ -32,23 +32,28 @@ pub(crate) struct Publisher<D: Disk> {
 }
 
 impl<D: Disk> Publisher<D> {
+    /// Whether the shards and the handlers have no image yet.
+    pub fn is_first(&self) -> bool {
+        self.image.borrow().position().0 == NextOffset(0)
+    }
+
     /// Publishes `new` to this node.
-    pub async fn publish(&self, disk: &D, new: Image) {
+    pub async fn publish(&self, disk: &D, new: Image, history: &strays::History) {
         let new = Arc::new(new);
         let registered = new
             .broker(new.node_id())
             .map(|broker| broker.incarnation_id);
-        let is_first = self.image.borrow().position().0 == NextOffset(0);
+        let is_first = self.is_first();
         if self.incarnation_id.is_none() {
             self.image.send_replace(new.clone());
         } else if registered == self.incarnation_id || mutant!("OTT-b") {
             if is_first {
-                strays::sweep(disk, self.logs.placement(), &new).await;
+                strays::sweep(disk, &self.logs, &new, history).await;
             }
             self.tell_shards(&new, is_first).await;
             self.image.send_replace(new.clone());
         } else if is_first && mutant!("OTT-h") {
-            strays::sweep(disk, self.logs.placement(), &new).await;
+            strays::sweep(disk, &self.logs, &new, history).await;
         }
         self.applied.send_replace(new);
     }

@@ -130,7 +130,7 @@ impl Controller {
         self.check_directories(id, request)?;
         self.check_features(request)?;
         let endpoints = (request.listeners.iter())
-            .map(|it| BrokerEndpoint::new(&it.name, &it.host, it.port, it.security_protocol))
+            .map(BrokerEndpoint::try_from)
             .collect::<Result<_, _>>()
             .map_err(|_| ErrorCode::INVALID_REGISTRATION)?;
         Ok(BrokerRegistration {
@@ -138,15 +138,7 @@ impl Controller {
             epoch: self.next_broker_epoch(),
             incarnation_id: request.incarnation_id,
             endpoints,
-            features: (request.features.iter())
-                .map(|f| {
-                    (
-                        f.name.detached(),
-                        f.min_supported_version,
-                        f.max_supported_version,
-                    )
-                })
-                .collect(),
+            features: request.features.iter().map(Into::into).collect(),
             rack: request.rack.as_ref().map(protocol::Str::detached),
             fenced: true,
             in_controlled_shutdown: false,

@@ -51,17 +51,9 @@ fn registration_of(
         id: BrokerId(request.controller_id),
         incarnation_id: request.incarnation_id,
         endpoints: (request.listeners.iter())
-            .map(|it| BrokerEndpoint::new(&it.name, &it.host, it.port, it.security_protocol))
+            .map(BrokerEndpoint::try_from)
             .collect::<Result<_, _>>()
             .map_err(invalid)?,
-        features: (request.features.iter())
-            .map(|it| {
-                (
-                    it.name.detached(),
-                    it.min_supported_version,
-                    it.max_supported_version,
-                )
-            })
-            .collect(),
+        features: request.features.iter().map(Into::into).collect(),
     })
 }

@@ -38,7 +38,7 @@ impl Controller {
 
     fn fit_to_cluster(&self, wanted: i16, key: &str) -> Result<i16, Refused> {
         let brokers = i16::try_from(self.image.brokers().count()).unwrap_or(i16::MAX);
-        if brokers < wanted && self.voters >= SAFE_REPLICAS as usize {
+        if brokers < wanted && self.voters.len() >= SAFE_REPLICAS as usize {
             let why = format!(
                 "The topic gets {wanted} replicas, but only {brokers} broker(s) have registered so \
                  far. Start the other brokers, or set {key}."

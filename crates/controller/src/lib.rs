@@ -141,7 +141,8 @@ pub struct Controller {
     image: Image,
     /// The number of replayed records.
     replayed: u64,
-    voters: usize,
+    voters: Vec<BrokerId>,
+    features: &'static [features::SupportedFeature],
     failure: Option<ImageError>,
 }
 
@@ -154,14 +155,22 @@ impl Controller {
             seed,
             image,
             replayed: 0,
-            voters: 1,
+            voters: Vec::new(),
+            features: features::SUPPORTED,
             failure: None,
         }
     }
 
-    /// Sets the size of the quorum. It tells how large a cluster that is still starting will be.
-    pub fn set_voters(&mut self, voters: usize) {
-        self.voters = voters;
+    /// The voters tell how large a cluster that is still starting will be, and who must support a
+    /// feature before its level is raised.
+    pub fn set_voters(&mut self, voters: impl IntoIterator<Item = BrokerId>) {
+        self.voters.clear();
+        self.voters.extend(voters);
+    }
+
+    /// Sets the features that this node supports.
+    pub fn set_features(&mut self, features: &'static [features::SupportedFeature]) {
+        self.features = features;
     }
 
     /// The image with all decisions, also those that are not committed yet.
@@ -185,7 +194,7 @@ impl Controller {
 
     /// Whether this broker and this controller are one process, and the whole cluster.
     fn is_single_node(&self, id: BrokerId) -> bool {
-        id == self.image.node_id() && self.voters <= 1 && !self.image.has_several_brokers()
+        id == self.image.node_id() && self.voters.len() <= 1 && !self.image.has_several_brokers()
     }
 }
 
@@ -243,7 +252,7 @@ impl StateMachine for Controller {
         }
         let mut draft = Draft::new(&image);
         if image.features().is_empty() {
-            for feature in features::SUPPORTED {
+            for feature in self.features {
                 let record = FeatureLevelRecord {
                     name: Str::from_static(feature.name),
                     feature_level: feature.level_max,

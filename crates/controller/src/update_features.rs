@@ -1,10 +1,9 @@
 //! UpdateFeatures (key 57).
 //!
 //! To upgrade a cluster, restart each node with the new program, and then raise the level. The
-//! controller raises a level only if every registered node supports it, and from then on refuses
+//! controller raises a level only if every broker and voter supports it, and from then on refuses
 //! brokers that do not. No level can be lowered: the log may contain records that need it.
 
-use metadata::features::SUPPORTED;
 use protocol::update_features_request::FeatureUpdateKey;
 use protocol::update_features_response::UpdatableFeatureResult;
 use protocol::{FeatureLevelRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -83,7 +82,7 @@ impl Controller {
             return refused("A feature version cannot be less than 0.".into());
         }
         let me = self.image.node_id();
-        match SUPPORTED.iter().find(|feature| feature.name == &**name) {
+        match self.features.iter().find(|feature| feature.name == &**name) {
             Some(f) if (f.level_min..=f.level_max).contains(&level) => {
                 self.check_upgrade(name, level).or_else(refused)
             }
@@ -107,13 +106,18 @@ impl Controller {
             .image
             .brokers()
             .map(|it| ("Broker", it.id, &it.features));
-        let controllers = self
-            .image
-            .controllers()
-            .map(|it| ("Controller", it.id, &it.features));
+        // A controller stays registered after its removal, so only voters count.
+        let mut controllers = Vec::new();
+        for id in self.voters.iter().filter(|id| **id != self.image.node_id()) {
+            let registered = self.image.controllers().find(|it| it.id == *id);
+            let registered = registered.ok_or_else(|| {
+                format!("Controller {id} has not registered, and may not support this feature")
+            })?;
+            controllers.push(("Controller", *id, &registered.features));
+        }
         for (role, id, features) in brokers.chain(controllers) {
-            let found = features.iter().find(|(known, ..)| **known == *name);
-            let (min, max) = found.map_or((0, 0), |(_, min, max)| (*min, *max));
+            let found = features.iter().find(|it| *it.name == *name);
+            let (min, max) = found.map_or((0, 0), |it| it.levels.clone().into_inner());
             if !(min..=max).contains(&level) {
                 return Err(format!("{role} {id} only supports versions {min}-{max}"));
             }

@@ -84,7 +84,7 @@ fn defaults_grow_with_the_cluster_and_do_not_shrink_while_a_broker_is_down() {
 #[test]
 fn a_cluster_that_is_still_starting_makes_no_unsafe_topics() {
     let mut host = Host::new(&[]);
-    host.controller.set_voters(3);
+    host.controller.set_voters([1, 2, 3].map(BrokerId));
     host.start(2);
     assert_eq!(
         host.create("t", 1, -1),
@@ -128,7 +128,7 @@ fn a_single_node_does_not_fence_itself() {
 }
 
 #[test]
-fn a_level_needs_the_support_of_every_node() {
+fn a_level_needs_the_support_of_every_voter() {
     let mut host = Host::cluster(&[]);
     host.call(ControllerRegistrationRequest {
         controller_id: 9,
@@ -139,12 +139,26 @@ fn a_level_needs_the_support_of_every_node() {
         max_version_level: 30,
         ..Default::default()
     }];
-    let response = host.call(UpdateFeaturesRequest {
+    let request = UpdateFeaturesRequest {
         feature_updates,
         ..Default::default()
-    });
-    let message = response.error_message.unwrap();
-    assert!(message.ends_with("Controller 9 only supports versions 0-0"));
+    };
+    let mut refusal = |voters: &[i32]| {
+        host.controller
+            .set_voters(voters.iter().copied().map(BrokerId));
+        host.call(request.clone()).error_message
+    };
+    assert!(
+        refusal(&[9])
+            .unwrap()
+            .ends_with("Controller 9 only supports versions 0-0")
+    );
+    assert!(
+        refusal(&[8])
+            .unwrap()
+            .contains("Controller 8 has not registered")
+    );
+    assert_eq!(refusal(&[]), None, "controller 9 is removed");
 }
 
 #[test]

@@ -11,7 +11,6 @@ use types::{BrokerId, Uuid};
 use crate::broker::BrokerRegistration;
 use crate::configs::resource::{ConfigResource, ResourceType};
 use crate::controller::ControllerRegistration;
-use crate::features;
 use crate::image::Image;
 use crate::names;
 use crate::shared_map::SharedMap;
@@ -36,7 +35,10 @@ pub enum ImageError {
 impl Image {
     pub(crate) fn apply_now(&mut self, record: &MetadataRecord) -> Result<(), ImageError> {
         match record {
-            MetadataRecord::FeatureLevelRecord(r) => self.set_feature(&r.name, r.feature_level),
+            MetadataRecord::FeatureLevelRecord(r) => {
+                self.set_feature(&r.name, r.feature_level);
+                Ok(())
+            }
             MetadataRecord::RegisterBrokerRecord(r) => self.register_broker(r),
             MetadataRecord::UnregisterBrokerRecord(r) => {
                 let id = BrokerId(r.broker_id);
@@ -83,18 +85,13 @@ impl Image {
         }
     }
 
-    fn set_feature(&mut self, name: &Str, level: i16) -> Result<(), ImageError> {
-        features::check(name, level).map_err(|(_, why)| ImageError::Invalid {
-            what: format!("feature {name}"),
-            why,
-        })?;
+    fn set_feature(&mut self, name: &Str, level: i16) {
         let features = Arc::make_mut(&mut self.features);
         if level == 0 {
             features.remove(name);
         } else {
             features.insert(name.detached(), level);
         }
-        Ok(())
     }
 
     fn register_broker(&mut self, record: &RegisterBrokerRecord) -> Result<(), ImageError> {

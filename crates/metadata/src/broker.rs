@@ -1,8 +1,9 @@
 //! The registration of a broker.
 
-use protocol::register_broker_record::{BrokerEndpoint as EndpointRecord, BrokerFeature};
 use protocol::{RegisterBrokerRecord, Str};
 use types::{BrokerId, Uuid};
+
+use crate::FeatureRange;
 
 /// The numbers are Kafka's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,20 +51,6 @@ pub struct BrokerEndpoint {
     pub security_protocol: SecurityProtocol,
 }
 
-impl BrokerEndpoint {
-    /// # Errors
-    /// The security protocol does not exist.
-    pub fn new(name: &Str, host: &Str, port: u16, protocol: i16) -> Result<BrokerEndpoint, String> {
-        Ok(BrokerEndpoint {
-            name: name.detached(),
-            host: host.detached(),
-            port,
-            security_protocol: SecurityProtocol::from_number(protocol)
-                .ok_or_else(|| format!("security protocol {protocol} does not exist"))?,
-        })
-    }
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerRegistration {
     pub id: BrokerId,
@@ -72,8 +59,7 @@ pub struct BrokerRegistration {
     /// Changes with every start of the process.
     pub incarnation_id: Uuid,
     pub endpoints: Vec<BrokerEndpoint>,
-    /// Supported features: name, lowest and highest level.
-    pub features: Vec<(Str, i16, i16)>,
+    pub features: Vec<FeatureRange>,
     pub rack: Option<Str>,
     /// A fenced broker leads no partitions, and clients do not see it.
     pub fenced: bool,
@@ -100,22 +86,14 @@ impl BrokerRegistration {
     /// The security protocol does not exist.
     pub fn from_record(record: &RegisterBrokerRecord) -> Result<BrokerRegistration, String> {
         let endpoints = (record.end_points.iter())
-            .map(|it| BrokerEndpoint::new(&it.name, &it.host, it.port, it.security_protocol))
+            .map(BrokerEndpoint::try_from)
             .collect::<Result<_, String>>()?;
         Ok(BrokerRegistration {
             id: BrokerId(record.broker_id),
             epoch: record.broker_epoch,
             incarnation_id: record.incarnation_id,
             endpoints,
-            features: (record.features.iter())
-                .map(|f| {
-                    (
-                        f.name.detached(),
-                        f.min_supported_version,
-                        f.max_supported_version,
-                    )
-                })
-                .collect(),
+            features: record.features.iter().map(Into::into).collect(),
             rack: record.rack.as_ref().map(Str::detached),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
@@ -131,21 +109,8 @@ impl BrokerRegistration {
             is_migrating_zk_broker: false,
             incarnation_id: self.incarnation_id,
             broker_epoch: self.epoch,
-            end_points: (self.endpoints.iter())
-                .map(|endpoint| EndpointRecord {
-                    name: endpoint.name.clone(),
-                    host: endpoint.host.clone(),
-                    port: endpoint.port,
-                    security_protocol: endpoint.security_protocol.number(),
-                })
-                .collect(),
-            features: (self.features.iter())
-                .map(|(name, min, max)| BrokerFeature {
-                    name: name.clone(),
-                    min_supported_version: *min,
-                    max_supported_version: *max,
-                })
-                .collect(),
+            end_points: self.endpoints.iter().map(Into::into).collect(),
+            features: self.features.iter().map(Into::into).collect(),
             rack: self.rack.clone(),
             fenced: self.fenced,
             in_controlled_shutdown: self.in_controlled_shutdown,

@@ -1,10 +1,9 @@
 //! The registration of a controller (KIP-919).
 
-use protocol::register_controller_record::{ControllerEndpoint, ControllerFeature};
-use protocol::{RegisterControllerRecord, Str};
+use protocol::RegisterControllerRecord;
 use types::{BrokerId, Uuid};
 
-use crate::broker::BrokerEndpoint;
+use crate::{BrokerEndpoint, FeatureRange};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerRegistration {
@@ -12,8 +11,7 @@ pub struct ControllerRegistration {
     /// Changes with every start of the process.
     pub incarnation_id: Uuid,
     pub endpoints: Vec<BrokerEndpoint>,
-    /// Supported features: name, lowest and highest level.
-    pub features: Vec<(Str, i16, i16)>,
+    pub features: Vec<FeatureRange>,
 }
 
 impl ControllerRegistration {
@@ -26,17 +24,9 @@ impl ControllerRegistration {
             id: BrokerId(record.controller_id),
             incarnation_id: record.incarnation_id,
             endpoints: (record.end_points.iter())
-                .map(|it| BrokerEndpoint::new(&it.name, &it.host, it.port, it.security_protocol))
+                .map(BrokerEndpoint::try_from)
                 .collect::<Result<_, _>>()?,
-            features: (record.features.iter())
-                .map(|it| {
-                    (
-                        it.name.detached(),
-                        it.min_supported_version,
-                        it.max_supported_version,
-                    )
-                })
-                .collect(),
+            features: record.features.iter().map(Into::into).collect(),
         })
     }
 
@@ -46,21 +36,8 @@ impl ControllerRegistration {
             controller_id: self.id.0,
             incarnation_id: self.incarnation_id,
             zk_migration_ready: false,
-            end_points: (self.endpoints.iter())
-                .map(|endpoint| ControllerEndpoint {
-                    name: endpoint.name.clone(),
-                    host: endpoint.host.clone(),
-                    port: endpoint.port,
-                    security_protocol: endpoint.security_protocol.number(),
-                })
-                .collect(),
-            features: (self.features.iter())
-                .map(|(name, min, max)| ControllerFeature {
-                    name: name.clone(),
-                    min_supported_version: *min,
-                    max_supported_version: *max,
-                })
-                .collect(),
+            end_points: self.endpoints.iter().map(Into::into).collect(),
+            features: self.features.iter().map(Into::into).collect(),
         }
     }
 }

@@ -3,8 +3,6 @@
 //! A finalised level is a promise of the whole cluster: the log can contain records of that level,
 //! and clients change their behaviour. So this list contains only what is implemented.
 
-use types::ErrorCode;
-
 /// This feature decides which metadata records can be in the log.
 pub const METADATA_VERSION: &str = "metadata.version";
 
@@ -44,20 +42,11 @@ pub const SUPPORTED: &[SupportedFeature] = &[
     },
 ];
 
-/// Checks whether this version supports `level` of a feature. Level 0 means that the feature is
-/// off.
-///
-/// # Errors
-/// `FEATURE_UPDATE_FAILED` and a message.
-pub fn check(name: &str, level: i16) -> Result<(), (ErrorCode, String)> {
-    let refused = |why: String| Err((ErrorCode::FEATURE_UPDATE_FAILED, why));
-    match SUPPORTED.iter().find(|feature| feature.name == name) {
-        None if level == 0 => Ok(()),
-        None => refused(format!("this version does not have the feature {name}")),
-        Some(f) if (f.level_min..=f.level_max).contains(&level) => Ok(()),
-        Some(f) => refused(format!(
-            "this version supports levels {} to {} of {name}, not {level}",
-            f.level_min, f.level_max
-        )),
-    }
+/// Whether a program with these features supports `level`. Level 0 means that the feature is off.
+#[must_use]
+pub fn supports(features: &[SupportedFeature], name: &str, level: i16) -> bool {
+    let found = features.iter().find(|feature| feature.name == name);
+    found.map_or(level == 0, |it| {
+        (it.level_min..=it.level_max).contains(&level)
+    })
 }

@@ -27,6 +27,7 @@ mod apply;
 mod controller;
 mod delta;
 mod image;
+mod registration;
 mod shared_map;
 mod snapshot;
 mod transaction;
@@ -41,5 +42,6 @@ pub use configs::topic::{CleanupPolicy, CompressionType, Durability, TimestampTy
 pub use controller::ControllerRegistration;
 pub use delta::{Delta, ReplicaChange};
 pub use image::Image;
+pub use registration::FeatureRange;
 pub use shared_map::SharedMap;
 pub use topic::{LeaderRecoveryState, PartitionRegistration, TopicImage};

@@ -353,8 +353,7 @@ fn what_is_not_known_is_not_skipped() {
         .into()
     };
     assert_eq!(image.apply(&level("metadata.version", 30)), Ok(()));
-    assert!(image.apply(&level("metadata.version", 31)).is_err());
-    assert!(image.apply(&level("transaction.version", 3)).is_err());
+    assert_eq!(image.apply(&level("transaction.version", 2)), Ok(()));
     assert_eq!(image.apply(&level("transaction.version", 0)), Ok(()));
     assert_eq!(image.feature_level("metadata.version"), 30);
     assert_eq!(image.features().len(), 1);

@@ -1,15 +1,16 @@
 //! The log directories of a node (`log.dirs`, KIP-858), and which log is in which.
 //!
-//! A log stays where it is found. A new one goes to the directory with the fewest logs, as in Kafka.
-//! If two directories have a copy, the metadata decides.
+//! A log stays where it is found. A new one goes to the directory with the fewest logs, as in Kafka,
+//! but not to a full one. If two directories have a copy, the metadata decides.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use env::Disk;
+use tokio::sync::Notify;
 use types::{TopicPartition, Uuid};
 
 use crate::config::LogIdentity;
@@ -24,6 +25,9 @@ pub struct DataDir {
     pub path: PathBuf,
     /// `None` if the directory could not be opened.
     pub id: Option<Uuid>,
+    /// Notify this when a write fails because the disk is full.
+    pub ran_out: Arc<Notify>,
+    is_full: AtomicBool,
     has_failed: AtomicBool,
 }
 
@@ -33,6 +37,8 @@ impl DataDir {
         DataDir {
             path,
             id,
+            ran_out: Arc::default(),
+            is_full: AtomicBool::new(false),
             has_failed: AtomicBool::new(id.is_none()),
         }
     }
@@ -45,6 +51,16 @@ impl DataDir {
     /// No log in this directory is opened until the node restarts.
     pub fn set_offline(&self) {
         self.has_failed.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether it has too little room for the records of clients.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
+    pub fn set_full(&self, is_full: bool) {
+        self.is_full.store(is_full, Ordering::Relaxed);
     }
 
     fn offline_error(&self) -> StorageError {
@@ -119,6 +135,21 @@ impl Placement {
         self.homes().of_log.get(&partition).map(|home| home.dir)
     }
 
+    /// The directory of a log, or the first if the log was not placed.
+    #[must_use]
+    pub fn home_of(&self, partition: TopicPartition) -> &DataDir {
+        match &self.dirs[..] {
+            [only] => only,
+            dirs => &dirs[self.dir_of(partition).unwrap_or(0)],
+        }
+    }
+
+    /// Whether the directory of a log is full. Takes no lock while all directories have room.
+    #[must_use]
+    pub fn is_full(&self, partition: TopicPartition) -> bool {
+        self.online().any(DataDir::is_full) && self.home_of(partition).is_full()
+    }
+
     /// All placed logs with their directories.
     #[must_use]
     pub fn logs(&self) -> Vec<(TopicPartition, usize)> {
@@ -156,7 +187,7 @@ impl Placement {
     fn add_to_emptiest(&self, partition: TopicPartition) {
         let mut homes = self.homes();
         let online = (0..self.dirs.len()).filter(|dir| self.dirs[*dir].is_online());
-        let emptiest = online.min_by_key(|dir| homes.counts[*dir]);
+        let emptiest = online.min_by_key(|dir| (self.dirs[*dir].is_full(), homes.counts[*dir]));
         homes.set(partition, emptiest.unwrap_or(0), false);
     }
 

@@ -65,13 +65,17 @@ impl<D: Disk> Logs<D> {
 }
 
 impl<D: Disk> Relocation<D> {
-    /// Step 1. A further call copies the segments that were closed meanwhile.
+    /// Step 1. A further call copies the segments that were closed meanwhile. After each piece it waits
+    /// for `pace`, which gets the size of the piece.
     ///
     /// # Errors
     /// A disk fails or is full. Call [`Relocation::cancel`].
-    pub async fn copy_closed_segments(&mut self) -> Result<(), StorageError> {
+    pub async fn copy_closed_segments<F: Future<Output = ()>>(
+        &mut self,
+        pace: impl Fn(usize) -> F,
+    ) -> Result<(), StorageError> {
         for row in self.forget_changed_segments().await? {
-            match self.copy_segment(&row).await {
+            match self.copy_segment(&row, &pace).await {
                 Ok(()) => self.copied.push(row),
                 Err(CompactionError::Disk(error)) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(StorageError::io(&self.copy)(error));
@@ -81,6 +85,12 @@ impl<D: Disk> Relocation<D> {
             }
         }
         Ok(())
+    }
+
+    /// The size of the segments that step 1 has copied.
+    #[must_use]
+    pub fn copied_bytes(&self) -> u64 {
+        self.copied.iter().map(|row| u64::from(row.size)).sum()
     }
 
     /// Waits until the owner has closed the log, and keeps it closed.
@@ -163,7 +173,11 @@ impl<D: Disk> Relocation<D> {
     }
 
     /// Checks each batch, because compaction or a truncation can change the file meanwhile.
-    async fn copy_segment(&self, row: &SegmentRow) -> Result<(), CompactionError> {
+    async fn copy_segment<F: Future<Output = ()>>(
+        &self,
+        row: &SegmentRow,
+        pace: &impl Fn(usize) -> F,
+    ) -> Result<(), CompactionError> {
         let (from, to) = self
             .open_both(&names::segment_file(row.base, names::LOG))
             .await?;
@@ -174,6 +188,7 @@ impl<D: Disk> Relocation<D> {
             cursor.each_batch(piece.clone(), |batch| len += batch.bytes().len())?;
             to.write_at(position, vec![piece.slice(..len)]).await?;
             position += len as u64;
+            pace(len).await;
         }
         Ok(to.sync(SyncKind::All).await?)
     }

@@ -30,7 +30,7 @@ fn half_moved() -> (Follower, Logs<MemDisk>, Relocation<MemDisk>) {
     let logs = start(&follower.disk);
     now(logs.place(&identity(), Assignment::Unknown)).unwrap();
     let mut relocation = now(logs.relocate(identity(), 1)).unwrap();
-    now(relocation.copy_closed_segments()).unwrap();
+    now(relocation.copy_closed_segments(|_| async {})).unwrap();
     for step in [Step::Truncate(10), FETCH, FETCH, Step::Job { sync: false }] {
         follower.run(step);
     }

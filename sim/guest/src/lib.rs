@@ -48,6 +48,7 @@ pub fn config(hosts: &[&str], index: usize) -> BrokerConfig {
             ..ClusterConfig::default()
         },
         log_dir: "/data".into(),
+        features: broker::FEATURES,
         more_log_dirs: Vec::new(),
         shards: 2,
         open_mode: OpenMode::Buffered,

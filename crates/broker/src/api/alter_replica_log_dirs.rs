@@ -13,6 +13,7 @@ use types::{ErrorCode, PartitionIndex, TopicPartition};
 use super::Call;
 use crate::answer::Reply;
 use crate::context::Context;
+use crate::log_dirs::assignments::hosted;
 
 pub(crate) async fn handle<E: Env>(
     call: Call<'_, E>,
@@ -63,15 +64,20 @@ fn start<E: Env>(
         topic_id: image.topic(topic).ok_or(absent)?.id,
         partition: PartitionIndex(index),
     };
-    let from = placement.dir_of(partition).ok_or(absent)?;
-    if [from, to]
-        .iter()
-        .any(|dir| !placement.dirs()[*dir].is_online())
+    hosted(&image, partition).ok_or(absent)?;
+    // A new replica has no directory yet.
+    let from = placement.dir_of(partition);
+    if from
+        .into_iter()
+        .chain([to])
+        .any(|dir| !placement.dirs()[dir].is_online())
     {
         return Err(ErrorCode::KAFKA_STORAGE_ERROR);
     }
     // A move to the current directory takes an earlier one back.
-    if from != to || context.moves.targets().contains_key(&partition) {
+    let stays = from == Some(to) && !context.moves.targets().contains_key(&partition);
+    if !stays && placement.dirs().len() > 1 {
+        from.ok_or(absent)?;
         context.moves.add(partition, to);
     }
     Ok(())

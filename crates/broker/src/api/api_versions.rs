@@ -57,7 +57,9 @@ fn answer<E: Env>(context: &Arc<Context<E>>, version: i16) -> ApiVersionsRespons
                 max_version: served.max,
             })
             .collect(),
-        supported_features: metadata::features::SUPPORTED
+        supported_features: context
+            .config
+            .features
             .iter()
             // Versions before 4 cannot say that a feature may be off (KAFKA-17011).
             .filter(|feature| version >= 4 || feature.level_min > 0)

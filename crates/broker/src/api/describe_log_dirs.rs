@@ -1,6 +1,7 @@
 //! DescribeLogDirs (key 35): the sizes of the logs and the free space on the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 
 use env::{Disk, Env};
 use futures_util::future::join_all;
@@ -87,8 +88,12 @@ fn contents<E: Env>(
             });
         };
         add(dir, size.copied().unwrap_or(0), false);
-        if let Some(target) = target.filter(|target| **target != dir) {
-            add(*target, 0, true);
+        if let Some(target) = target.filter(|target| target.dir != dir) {
+            add(
+                target.dir,
+                target.copied_bytes.load(Ordering::Relaxed),
+                true,
+            );
         }
     }
     contents

@@ -14,11 +14,15 @@ use types::{BrokerId, ErrorCode, Uuid};
 use super::{Call, authorized_operations, operations};
 use crate::answer::Reply;
 use crate::auto_create;
+use crate::membership::evidence;
 
 /// About so many bytes of an answer describe one partition.
 const PARTITION_BYTES: usize = 64;
 
 pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataRequest) -> Reply {
+    if request.topics.as_ref().is_some_and(|it| !it.is_empty()) {
+        evidence::await_new_leaders(call.context).await;
+    }
     let version = call.to.version;
     let image = call.context.image();
     let topic_operations = authorized_operations(

@@ -227,7 +227,7 @@ fn judge<E: Env>(
         });
     }
     let limit = call.context.config.limits.decompressed_bytes_max;
-    if *call.context.disk_low.borrow() {
+    if call.context.logs.placement().is_full(partition) {
         return Err(Refusal {
             code: ErrorCode::KAFKA_STORAGE_ERROR,
             message: Some("The disk is nearly full".to_owned()),

@@ -87,7 +87,8 @@ impl<E: Env> ControllerHandle<E> {
     /// Returns when the decision is committed.
     ///
     /// # Errors
-    /// `REQUEST_TIMED_OUT` if there is no controller or no answer; the request may have had its effect.
+    /// `REQUEST_TIMED_OUT` if there is no controller, no answer, or this node cannot apply the change;
+    /// the request may have had its effect.
     /// `KAFKA_STORAGE_ERROR` if the controller's disk is full.
     pub async fn ask<R: ToController>(&self, request: R) -> Result<R::Response, ErrorCode> {
         let env = &self.peers.env;
@@ -112,8 +113,10 @@ impl<E: Env> ControllerHandle<E> {
                     };
                     match race(Box::pin(self.send(&address, &request)), replaced).await {
                         Either::First(Ok(response)) if matches!(R::ROUTE, Route::Write) => {
-                            within(env, DECISION_MS, Box::pin(self.catch_up())).await;
-                            Ok(response)
+                            let applied = within(env, DECISION_MS, Box::pin(self.catch_up())).await;
+                            applied
+                                .map(|()| response)
+                                .ok_or(ErrorCode::REQUEST_TIMED_OUT)
                         }
                         Either::First(result) => result,
                         Either::Second(()) => break,

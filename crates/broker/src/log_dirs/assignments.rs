@@ -14,7 +14,7 @@ use storage::placement::{Assignment, Placement};
 use types::{BrokerId, TopicPartition, Uuid};
 
 use crate::context::Context;
-use crate::wait::pause;
+use crate::wait::within;
 
 const INTERVAL_MS: i64 = 500;
 /// Kafka's limit for one request.
@@ -22,7 +22,7 @@ const PARTITIONS_MAX: usize = 2_250;
 
 pub(crate) async fn report<E: Env>(context: Arc<Context<E>>) {
     loop {
-        pause(&context.env, INTERVAL_MS).await;
+        within(&context.env, INTERVAL_MS, context.moves.switched.notified()).await;
         if let Some(request) = difference(&context.image(), context.logs.placement()) {
             // The image shows the result.
             let _ = context.controller.ask(request).await;
@@ -46,7 +46,7 @@ pub(crate) fn of(
 }
 
 /// The registration of a partition that has a replica on this node.
-pub(super) fn hosted(image: &Image, id: TopicPartition) -> Option<&PartitionRegistration> {
+pub(crate) fn hosted(image: &Image, id: TopicPartition) -> Option<&PartitionRegistration> {
     let registration = image.topic_by_id(id.topic_id)?.partition(id.partition.0)?;
     registration
         .replicas

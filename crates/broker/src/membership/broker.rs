@@ -76,7 +76,7 @@ impl<E: Env> Lifecycle<E> {
             .collect();
         // The active controller watches the first one.
         listeners.sort_by_key(|listener| *listener.name != *config.inter_broker_listener());
-        let features = metadata::features::SUPPORTED.iter().map(|feature| Feature {
+        let features = config.features.iter().map(|feature| Feature {
             name: Str::from(feature.name),
             min_supported_version: feature.level_min,
             max_supported_version: feature.level_max,
@@ -122,10 +122,7 @@ impl<E: Env> Lifecycle<E> {
                 let leader = controller.quorum.status.borrow().leader.clone();
                 refused.take_if(|(by, _)| *by != leader);
                 let (_, since) = refused.get_or_insert_with(|| {
-let holder = self.context.applied.borrow().broker(config.node_id).cloned();
-let address = holder.as_ref().and_then(|it| it.endpoints.first());
-tracing::warn!(address = address.map(|it| format!("{}:{}", it.host, it.port)),
-                        "another process has this node.id: if it still runs in {} s, this node gives up and needs another id", session_ms * 3 / 2_000);
+                    self.warn_of_duplicate(session_ms * 3 / 2_000);
                     (leader, env.clock().mono())
                 });
                 if asked_at > since.after_ms(session_ms * 3 / 2) || mutant!("OTT-o") {
@@ -134,6 +131,19 @@ tracing::warn!(address = address.map(|it| format!("{}:{}", it.host, it.port)),
             }
             pause(env, RETRY_MS).await;
         }
+    }
+
+    fn warn_of_duplicate(&self, seconds: i64) {
+        let image = self.context.applied.borrow().clone();
+        let endpoint = image
+            .broker(image.node_id())
+            .and_then(|it| it.endpoints.first());
+        let address = endpoint.map(|it| format!("{}:{}", it.host, it.port));
+        tracing::warn!(
+            address,
+            "another process has this node.id: if it still runs in {seconds} s, this node gives up \
+             and needs another id"
+        );
     }
 
     /// Returns when the controller no longer accepts the epoch.

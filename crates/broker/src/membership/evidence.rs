@@ -18,7 +18,7 @@ use types::{BrokerId, Mono};
 use crate::context::Context;
 use crate::link::Link;
 use crate::log_driver::next_job;
-use crate::wait::pause;
+use crate::wait::{pause, within};
 
 const RETRY_MS_MIN: i64 = 5;
 const RETRY_MS_MAX: i64 = 1_000;
@@ -26,11 +26,10 @@ const GREETING_MS: i64 = 5_000;
 /// If the controller has not fenced a broker after this time, only this node has lost it.
 const SUSPECT_MS: i64 = 1_000;
 
+/// A process that dies closes its connections one by one. This node may learn so much later than a client.
+const NOTICE_MS: i64 = 10;
+
 /// Brokers whose connection has just ended.
-///
-/// Clients lose their connections at the same moment, and ask for metadata before the election is over. If
-/// librdkafka is told the dead leader, it loses up to two seconds. If it is told that there is none, it asks
-/// again after 100 ms.
 #[derive(Default)]
 pub(crate) struct Suspects(Mutex<BTreeMap<BrokerId, Mono>>);
 
@@ -44,6 +43,30 @@ impl Suspects {
     fn until(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Mono>> {
         self.0.lock().expect("nothing panics under this lock")
     }
+}
+
+/// Waits until the partitions of a broker that has just died have new leaders, at most [`SUSPECT_MS`].
+///
+/// A client asks for metadata as soon as it loses a connection. If the answer has no new leader,
+/// librdkafka can take a second to ask again.
+pub(crate) async fn await_new_leaders<E: Env>(context: &Context<E>) {
+    if !context.image().has_several_brokers() {
+        return;
+    }
+    let (env, mut images) = (&context.env, context.image.clone());
+    pause(env, NOTICE_MS).await;
+    let are_fenced = |image: &Arc<Image>| {
+        let suspects = context.suspects.at(env.clock().mono());
+        !suspects.iter().any(|id| image.is_active(*id))
+    };
+    // A suspicion can also end without a new image.
+    let settled = async {
+        while within(env, NOTICE_MS, images.wait_for(&are_fenced))
+            .await
+            .is_none()
+        {}
+    };
+    within(env, SUSPECT_MS, settled).await;
 }
 
 pub(crate) async fn watch_brokers<E: Env>(context: Arc<Context<E>>) {

@@ -198,7 +198,10 @@ impl<E: Env> Applicant<E> {
     }
 
     fn registration(&self) -> ControllerRegistrationRequest {
-        let features = metadata::features::SUPPORTED
+        let features = self
+            .context
+            .config
+            .features
             .iter()
             .map(|feature| registration::Feature {
                 name: Str::from(feature.name),

@@ -47,7 +47,6 @@ pub struct Node<E: Env> {
     failure: Failure,
     shards: Shards<E>,
     quorum: <E::Spawner as Spawner>::Task,
-    disk_watch: <E::Spawner as Spawner>::Task,
 }
 
 impl<E: Env> Node<E> {
@@ -110,8 +109,6 @@ impl<E: Env> Node<E> {
         }
         controller.quorum.stop().await;
         self.tasks.stop().await;
-        self.disk_watch.abort();
-        self.disk_watch.ended().await;
         if self.shards.stop(clock, deadline).await
             && let Some(epoch) = broker_epoch
         {

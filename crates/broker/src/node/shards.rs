@@ -6,7 +6,7 @@ use env::{Clock, Either, Env, Spawner, Task, race, watch};
 use group::GroupConfig;
 use metadata::Image;
 use storage::Logs;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use types::Mono;
 
 use crate::cleaner::Cleaner;
@@ -31,7 +31,6 @@ impl<E: Env> Shards<E> {
         logs: &Logs<E::Disk>,
         config: &BrokerConfig,
         image: &watch::Receiver<Arc<Image>>,
-        ran_out: &Arc<Notify>,
         replication: &Arc<Replication>,
     ) -> Shards<E> {
         let cleaner = Cleaner::new(image.clone());
@@ -46,7 +45,6 @@ impl<E: Env> Shards<E> {
             producer_id_expiration_ms: i64::from(settings.producer_id_expiration_ms),
             decompressed_bytes_max: config.limits.decompressed_bytes_max,
             group: Arc::new(group_config(settings)),
-            ran_out: ran_out.clone(),
             cleaner,
             first_batches: Arc::default(),
             replication: replication.clone(),

@@ -33,7 +33,7 @@ use crate::memory::Memory;
 use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::publish::Publisher;
-use crate::quorum::{Found, QuorumHandle, QuorumParts, QuorumTask, voters};
+use crate::quorum::{Found, QuorumHandle, QuorumParts, QuorumTask, missed, voters};
 use crate::rejections::{self, Rejections};
 use crate::replication::{Replication, send_isr_changes};
 use crate::shard::{Tally, log_recovery};
@@ -91,9 +91,12 @@ impl<E: Env> Node<E> {
             fresh_ids,
         )
         .await?;
+        missed::check_mark(env.disk(), &config.log_dir)
+            .await
+            .map_err(|error| StartError::Stopped(Arc::new(error)))?;
         let logs = log_dirs::open(&env, &config, &dir).await?;
         // First of all, because on a full disk the start needs the space of the reserve.
-        let disk = DiskWatch::start(&env, &logs, config.limits.disk_reserve_bytes).await;
+        let disk = DiskWatch::open(&env, &logs, config.limits.disk_reserve_bytes).await;
 
         let empty =
             Image::new(dir.cluster_id()).on_node(config.node_id, config.static_configs.clone());
@@ -112,8 +115,8 @@ impl<E: Env> Node<E> {
 
         let (image_sender, image) = watch::channel(Arc::new(empty.clone()));
         let (applied_sender, applied) = watch::channel(Arc::new(empty.clone()));
-        let replication = Replication::new(&config, image.clone(), disk.is_low.clone());
-        let shards = Shards::start(&env, &logs, &config, &image, &disk.ran_out, &replication);
+        let replication = Replication::new(&config, image.clone());
+        let shards = Shards::start(&env, &logs, &config, &image, &replication);
         let is_broker = config.cluster.roles != Roles::Controller;
         let publisher = Publisher {
             shards: shards.queues.clone(),
@@ -137,7 +140,7 @@ impl<E: Env> Node<E> {
             publisher,
             mailbox,
             random,
-            ran_out: disk.ran_out,
+            ran_out: logs.placement().dirs()[0].ran_out.clone(),
         };
         let (tasks, failure) = (Tasks::new(&env), Failure::new());
         let quorum = failure
@@ -169,7 +172,6 @@ impl<E: Env> Node<E> {
             read_ahead: ReadAhead::new(ahead_bytes, limits.read_ahead_piece_bytes),
             rejections: Arc::new(Rejections::new()),
             surplus_reports: SurplusReports::default(),
-            disk_low: disk.is_low,
             stopping: tasks.stopping.clone(),
             bound_ports,
             suspects: evidence::Suspects::default(),
@@ -182,8 +184,8 @@ impl<E: Env> Node<E> {
             failure,
             shards,
             quorum,
-            disk_watch: disk.task,
         };
+        node.tasks.spawn("disk-watch", disk.run());
         node.serve(listeners);
         if is_broker {
             node.tasks.spawn(

@@ -5,7 +5,7 @@ use env::Env;
 use raft::Input;
 use rand_core::Rng;
 use state_machine::{Host, Proposal, Refused, Standing, Unavailable};
-use types::{ErrorCode, LogPosition, NextOffset, Offset};
+use types::{BrokerId, ErrorCode, LogPosition, NextOffset, Offset};
 
 use super::handle::Reply;
 use super::log::MetadataLog;
@@ -13,9 +13,12 @@ use super::replay::{READ_BYTES, read};
 use super::{Job, Quorum};
 
 impl<E: Env> Quorum<E> {
-    pub(super) fn voter_count(&self) -> usize {
-        let log = self.log.as_ref();
-        log.map_or(1, |log| log.replica.voters().latest().iter().count())
+    pub(super) fn voter_ids(&self) -> impl Iterator<Item = BrokerId> {
+        let voters = self
+            .log
+            .iter()
+            .flat_map(|log| log.replica.voters().latest().iter());
+        voters.map(|voter| voter.id)
     }
 }
 
@@ -41,7 +44,8 @@ impl<E: Env> Host<Controller> for Quorum<E> {
         let image = self.replay.image.clone();
         let (end, _) = image.position();
         let mut controller = Controller::new(image, seed);
-        controller.set_voters(self.voter_count());
+        controller.set_voters(self.voter_ids());
+        controller.set_features(self.features);
         (controller, end.position())
     }
 

@@ -5,7 +5,7 @@
 //!  handlers --> controller (if this node leads) --> log --> image --> shards and handlers
 //! ```
 //!
-//! * `open`, `identity`: what the node finds on its disk
+//! * `open`, `identity`, `missed`: what the node finds on its disk
 //! * `log`, `store`: the Raft replica and its files
 //! * `network`, `serve`, `transfer`, `wire`: requests to and from other replicas
 //! * `replay`: applies committed records to the image and publishes it to the node
@@ -20,6 +20,7 @@ mod error;
 mod handle;
 
 mod identity;
+pub(crate) mod missed;
 mod open;
 mod recover;
 
@@ -155,6 +156,10 @@ struct Quorum<E: Env> {
     me: ReplicaKey,
     founders: BTreeMap<BrokerId, Vec<Endpoint>>,
     settings: Arc<metadata::BrokerConfig>,
+    features: &'static [metadata::features::SupportedFeature],
+    /// When this process started, if it had no metadata log then.
+    started_empty: Option<Mono>,
+    next_reminder: Mono,
     empty: Image,
     logs: Logs<E::Disk>,
     /// `None` while it is being opened again.
@@ -196,6 +201,9 @@ impl<E: Env> QuorumTask<E> {
         let mut quorum = Quorum {
             me: found.identity.key,
             founders: found.founders(config, parts.endpoint.as_ref()),
+            features: config.features,
+            started_empty: found.is_empty().then(|| env.clock().mono()),
+            next_reminder: Mono(0),
             settings: parts.empty.broker_config().clone(),
             empty: parts.empty,
             state_file: StateFile::new(env.disk().clone(), parts.logs.path()),
@@ -234,9 +242,11 @@ impl<E: Env> QuorumTask<E> {
         let clock = self.quorum.env.clock().clone();
         loop {
             let now = self.quorum.now();
+            replay::check_features(&self.quorum.replay.image, self.quorum.features)?;
             self.quorum.tick(now.mono);
+            self.quorum.remind_silent_voters(now.mono);
             if let Some(controller) = self.controller.core_mut() {
-                controller.set_voters(self.quorum.voter_count());
+                controller.set_voters(self.quorum.voter_ids());
             }
             self.controller.tick(now, &mut self.quorum);
             let deadline = self
@@ -259,7 +269,10 @@ impl<E: Env> QuorumTask<E> {
                 Either3::First(Either::First(job) | Either::Second(job)) => self.finish(job)?,
                 Either3::Second(Either::First(message)) => match message {
                     Some(Message::Raft(asked, reply)) => {
-                        self.quorum.check_not_missed(&asked.request)?;
+                        if self.quorum.is_missed(&asked.request) {
+                            let Quorum { env, logs, .. } = &self.quorum;
+                            return Err(missed::mark(env.disk(), logs.path()).await);
+                        }
                         self.quorum.serve(asked, reply);
                     }
                     Some(Message::Describe(reply)) => drop(reply.send(self.quorum.describe())),

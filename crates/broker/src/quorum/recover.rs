@@ -17,7 +17,7 @@ use storage::error::StorageError;
 use types::{BrokerId, LeaderEpoch, NextOffset, TimestampMs};
 
 use super::open::{Found, directory};
-use super::replay::{READ_BYTES, apply, read};
+use super::replay::{READ_BYTES, apply, check_features, read};
 use super::{Identity, QuorumError, checkpoint, voters};
 use crate::node::fresh_id;
 
@@ -69,6 +69,7 @@ pub async fn recover_quorum<E: Env>(
     let logs = Logs::new(disk.clone(), log_dir.into(), OPEN_FILES_MAX);
     let mut found = Found::read(env, &logs, &Image::new(cluster_id), identity).await?;
     let last_change = replay_all(&mut found).await?;
+    check_features(&found.image, crate::FEATURES)?;
     let (log_end, last_epoch) = found.image.position();
     if log_end == NextOffset(0) {
         return Err(no_metadata().into());
@@ -97,6 +98,12 @@ pub async fn recover_quorum<E: Env>(
     })
 }
 
+/// Whether the quorum may have been recovered between two images.
+pub(super) fn is_recovery(old: &Image, new: &Image) -> bool {
+    // The survivor's log can be shorter than that of `old`.
+    new.position().0.0 - old.position().0.0 > IDS_SKIPPED / 2
+}
+
 /// Applies the whole log, because all of it may be committed. Returns the time of the last record.
 async fn replay_all<E: Env>(found: &mut Found<E>) -> Result<Option<TimestampMs>, QuorumError> {
     let (end, mut time) = (found.opened.log.log_end_offset(), None);
@@ -108,7 +115,7 @@ async fn replay_all<E: Env>(found: &mut Found<E>) -> Result<Option<TimestampMs>,
             READ_BYTES,
         )
         .await;
-        time = Some(apply(&mut found.image, batches)?.max_timestamp);
+        time = Some(apply(&mut found.image, batches, None)?.max_timestamp);
     }
     Ok(time)
 }

@@ -9,15 +9,18 @@ use bytes::Bytes;
 use controller::Record;
 use env::{Disk, Env, Seen};
 use metadata::Image;
+use metadata::features::{SupportedFeature, supports};
 use records::BatchHeader;
 use state_machine::{Unreadable, for_each_record};
 use storage::error::ReadError;
 use storage::log::Log;
 use types::{NextOffset, Offset};
 
+use super::recover::is_recovery;
 use super::{Job, Jobs, METADATA_PARTITION, QuorumError};
 use crate::log_driver::RETRY_MS;
 use crate::publish::Publisher;
+use crate::strays::History;
 use crate::wait::pause;
 
 pub(super) const READ_BYTES: usize = 1 << 20;
@@ -44,6 +47,8 @@ pub(super) struct Replay<E: Env> {
     /// The published image contains all records below this offset.
     pub published: NextOffset,
     publisher: Arc<Publisher<E::Disk>>,
+    /// Needed only until the node has checked its directories.
+    history: Option<Arc<History>>,
     /// The image is published when it reaches this offset.
     goal: NextOffset,
     pub is_reading: bool,
@@ -57,6 +62,7 @@ impl<E: Env> Replay<E> {
     pub fn new(image: Image, publisher: Publisher<E::Disk>) -> Replay<E> {
         let (goal, _) = image.position();
         Replay {
+            history: Some(Arc::new(History::since(&image))),
             image,
             published: NextOffset(0),
             publisher: Arc::new(publisher),
@@ -80,12 +86,12 @@ impl<E: Env> Replay<E> {
         if !self.is_publishing && end == self.goal && self.published < end {
             self.is_publishing = true;
             let (publisher, image) = (self.publisher.clone(), self.image.clone());
-            let env = env.clone();
+            let (env, history) = (env.clone(), self.history.clone().unwrap_or_default());
             jobs.push(Box::pin(async move {
                 if env.buggify("quorum: publish late") {
                     pause(&env, 50).await;
                 }
-                publisher.publish(env.disk(), image).await;
+                publisher.publish(env.disk(), image, &history).await;
                 Job::Published(end)
             }));
         }
@@ -129,12 +135,19 @@ impl<E: Env> Replay<E> {
             return Ok(None);
         }
         self.failures = 0;
-        apply(&mut self.image, batches).map(Some)
+        let history = self.history.as_mut().map(Arc::make_mut);
+        apply(&mut self.image, batches, history).map(Some)
     }
 
     /// Goes on with the image of a snapshot, if that is newer.
     pub fn skip_to(&mut self, image: Image) {
         if image.position() > self.image.position() && !types::mutant!("CON-31") {
+            if let Some(history) = &mut self.history
+                && is_recovery(&self.image, &image)
+            {
+                // Replicas can be missing in the snapshot although nobody has deleted them.
+                *history = Arc::default();
+            }
             self.goal = image.position().0;
             self.image = image;
         }
@@ -144,6 +157,22 @@ impl<E: Env> Replay<E> {
     pub fn published(&mut self, end: NextOffset) {
         self.is_publishing = false;
         self.published = end;
+        self.history.take_if(|_| !self.publisher.is_first());
+    }
+}
+
+/// A node must not act on an image with a feature level that it does not support.
+pub(super) fn check_features(image: &Image, own: &[SupportedFeature]) -> Result<(), QuorumError> {
+    match image
+        .features()
+        .iter()
+        .find(|(name, level)| !supports(own, name, **level))
+    {
+        Some((name, level)) => Err(QuorumError::TooOld {
+            feature: name.to_string(),
+            level: *level,
+        }),
+        None => Ok(()),
     }
 }
 
@@ -154,6 +183,7 @@ impl<E: Env> Replay<E> {
 pub(super) fn apply(
     image: &mut Image,
     batches: Result<Bytes, ReadError>,
+    mut history: Option<&mut History>,
 ) -> Result<BatchHeader, QuorumError> {
     let (end, _) = image.position();
     let here = |reason| Unreadable {
@@ -162,6 +192,9 @@ pub(super) fn apply(
     };
     let batches = batches.map_err(|error| here(error.to_string()))?;
     let apply = |record: Record| {
+        if let Some(history) = &mut history {
+            history.note(image.node_id(), record.metadata());
+        }
         let applied = image.apply(record.metadata());
         applied.map_err(|error| error.to_string())
     };

@@ -13,7 +13,7 @@ use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, TimestampMs};
 use super::handle::Reply;
 use super::replay::{READ_BYTES, read};
 use super::wire::{Answered, Asked, TOPIC};
-use super::{Job, Quorum, QuorumError, voters};
+use super::{Job, Quorum, voters};
 
 /// A fetch waits at most this long, whatever it asks for.
 const WAIT_MS_MAX: i32 = 5_000;
@@ -62,6 +62,10 @@ impl Served {
         }
     }
 
+    pub fn last_fetch(&self, replica: ReplicaKey) -> Option<Mono> {
+        self.contacts.get(&replica)?.at
+    }
+
     fn next_token(&mut self) -> u64 {
         self.last_token += 1;
         self.last_token
@@ -88,22 +92,6 @@ impl Served {
 }
 
 impl<E: Env> Quorum<E> {
-    /// Fails if another quorum misses this node, and its own cluster has nothing to lose.
-    pub(super) fn check_not_missed(&self, request: &Request) -> Result<(), QuorumError> {
-        if let Request::Vote { voter, .. } | Request::BeginEpoch { voter, .. } = request
-            && voter.id == self.me.id
-            && *voter != self.me
-            && self.log.as_ref().is_some_and(|log| {
-                log.replica.voters().latest().is_only(self.me)
-                    && log.replica.log_end() == self.replay.published
-            })
-            && self.replay.image.topics().next().is_none()
-        {
-            return Err(QuorumError::LostDisk);
-        }
-        Ok(())
-    }
-
     pub(super) fn serve(&mut self, asked: Asked, reply: Reply<Answered>) {
         let (now, request) = (self.now(), asked.request);
         if asked.cluster_id.as_deref() != Some(self.replay.image.cluster_id().as_str()) {

@@ -25,9 +25,9 @@ use types::Uuid;
 pub(crate) use fetchers::{Demand, Fetched, Fetchers};
 pub(crate) use isr_changes::send_isr_changes;
 pub(crate) use session::Ask;
+pub(crate) use throttle::Throttle;
 
 use isr_changes::IsrChanges;
-use throttle::Throttle;
 
 use crate::config::BrokerConfig;
 
@@ -36,22 +36,16 @@ pub(crate) struct Replication {
     /// The name of the listener for other brokers.
     listener: String,
     image: watch::Receiver<Arc<Image>>,
-    pub disk_low: watch::Receiver<bool>,
     pub isr_changes: IsrChanges,
     pub leader_throttle: Throttle,
     pub follower_throttle: Throttle,
 }
 
 impl Replication {
-    pub fn new(
-        config: &BrokerConfig,
-        image: watch::Receiver<Arc<Image>>,
-        disk_low: watch::Receiver<bool>,
-    ) -> Arc<Replication> {
+    pub fn new(config: &BrokerConfig, image: watch::Receiver<Arc<Image>>) -> Arc<Replication> {
         Arc::new(Replication {
             listener: config.inter_broker_listener().to_owned(),
             image,
-            disk_low,
             isr_changes: IsrChanges::default(),
             leader_throttle: Throttle::default(),
             follower_throttle: Throttle::default(),

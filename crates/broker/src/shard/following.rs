@@ -123,8 +123,7 @@ impl<E: Env> Partition<E> {
     /// A nearly full disk takes only metadata and committed offsets. The follower goes on fetching
     /// all the same, because only the leader's log start can free its space.
     fn check_room(&self, work: &Work<E>) -> Result<(), ErrorCode> {
-        if !*work.config.replication.disk_low.borrow() || metadata::names::is_internal(&self.topic)
-        {
+        if !work.logs.placement().is_full(self.id) || metadata::names::is_internal(&self.topic) {
             return Ok(());
         }
         // Producers need not wait for this replica, if there are enough others.

@@ -25,6 +25,18 @@ impl<E: Env> Partition<E> {
         (self.driver.log).apply_retention(self.replica.log_state(), upto, now.wall);
     }
 
+    /// Returns whether the log has more than `bytes`.
+    pub fn roll_above(&mut self, work: &mut Work<E>, bytes: u64) -> bool {
+        let is_above = self.driver.log.size_bytes() > bytes;
+        if is_above && self.driver.is_sound() && self.cut.is_none() && self.driver.log.can_roll() {
+            self.driver
+                .log
+                .roll(self.replica.log_state(), work.now().wall);
+            work.dirty.push(self.id);
+        }
+        is_above
+    }
+
     /// Closes the log's files if nobody uses them. Returns the number of closed files.
     pub fn close_unused_files(&mut self, work: &mut Work<E>) -> usize {
         // There may be something to sync first.

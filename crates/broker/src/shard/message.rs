@@ -42,6 +42,8 @@ pub(crate) enum ShardMessage<D: env::Disk> {
     Describe(oneshot::Sender<Vec<(TopicPartition, u64)>>),
     /// Closes the log and opens it again, because its directory has failed or changes.
     Reopen(TopicPartition),
+    /// Starts a new segment if the log has more than so many bytes. Answers whether it has.
+    RollAbove(TopicPartition, u64, oneshot::Sender<bool>),
     /// The idempotent producers of partitions.
     Producers(
         Vec<TopicPartition>,

@@ -37,7 +37,7 @@ use env::{Either3, Env, race3};
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use storage::Logs;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use types::TopicPartition;
 
 pub(crate) use message::{
@@ -80,8 +80,6 @@ pub(crate) struct ShardConfig {
     pub producer_id_expiration_ms: i64,
     pub decompressed_bytes_max: usize,
     pub group: Arc<group::GroupConfig>,
-    /// Notified when the disk is full.
-    pub ran_out: Arc<Notify>,
     /// Limits the compaction of the whole node.
     pub cleaner: Arc<Cleaner>,
     pub first_batches: Arc<FirstBatches>,

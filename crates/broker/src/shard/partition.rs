@@ -321,7 +321,8 @@ impl<E: Env> Partition<E> {
 
     /// A disk operation has ended.
     pub fn finish_job(&mut self, work: &mut Work<E>, done: Done<E>) {
-        for event in self.driver.finish(&work.env, &work.config.ran_out, done) {
+        let ran_out = &work.logs.placement().home_of(self.id).ran_out;
+        for event in self.driver.finish(&work.env, ran_out, done) {
             self.step(work, event.into(), None);
         }
         work.dirty.push(self.id);

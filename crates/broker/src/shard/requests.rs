@@ -56,6 +56,11 @@ impl<E: Env> Shard<E> {
                     self.work.dirty.push(partition);
                 }
             }
+            ShardMessage::RollAbove(partition, bytes, reply) => {
+                if let Ok((partition, work)) = self.open_slot(&partition) {
+                    let _ = reply.send(partition.roll_above(work, bytes));
+                }
+            }
             ShardMessage::Describe(reply) => {
                 let open = self.slots.values().filter_map(|slot| match slot {
                     Slot::Open(hosted) => Some((

@@ -234,7 +234,8 @@ impl<E: Env> Shard<E> {
         // A full disk often has space again soon. A lack of descriptors can last, and each attempt
         // needs some that others could use.
         let pause_ms = if error.is_full() {
-            self.work.config.ran_out.notify_one();
+            let dir = self.work.logs.placement().home_of(install.partition);
+            dir.ran_out.notify_one();
             RETRY_MS
         } else {
             open::pause_ms(opening.failures)

@@ -269,6 +269,7 @@ pub async fn start_with_segments(
         }],
         cluster_id: None,
         log_dir: dir.to_path_buf(),
+        features: ottla_broker::FEATURES,
         more_log_dirs: Vec::new(),
         shards: 2,
         open_mode: env::OpenMode::Buffered,

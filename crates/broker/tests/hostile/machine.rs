@@ -22,6 +22,8 @@ pub struct Descriptors {
     refused: AtomicUsize,
     /// Whether opening a file waits.
     is_stuck: AtomicBool,
+    /// This directory reports no free space.
+    pub full_dir: Mutex<Option<PathBuf>>,
     /// The first segments of logs with this in their path fail the second time that they are opened
     /// for reading.
     trouble: Mutex<Option<(&'static str, BTreeMap<PathBuf, usize>)>>,
@@ -35,6 +37,7 @@ impl Descriptors {
             refused: AtomicUsize::new(0),
             is_stuck: AtomicBool::new(false),
             trouble: Mutex::default(),
+            full_dir: Mutex::default(),
         })
     }
 
@@ -207,7 +210,9 @@ impl Disk for MachineDisk {
     }
 
     fn free_bytes(&self, path: &Path) -> impl Future<Output = io::Result<u64>> + Send + 'static {
-        self.inner.free_bytes(path)
+        let free = self.inner.free_bytes(path);
+        let is_full = self.descriptors.full_dir.lock().unwrap().as_deref() == Some(path);
+        async move { if is_full { Ok(0) } else { free.await } }
     }
 
     fn lock_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static {

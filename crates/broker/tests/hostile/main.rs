@@ -18,6 +18,7 @@ mod connections;
 mod coordinator;
 mod full_disk;
 mod large_requests;
+mod log_dirs;
 mod memory;
 #[cfg(feature = "mutants")]
 mod mutants;
@@ -27,3 +28,4 @@ mod quorum;
 mod replication;
 mod slow;
 mod snapshots;
+mod upgrade;

@@ -7,10 +7,13 @@ use std::time::Duration;
 use broker::{BrokerConfig, ClusterConfig, ListenerConfig, Node};
 use env::{Disk, Env, File, OpenOptions};
 use protocol::create_topics_request::CreatableTopic;
+use protocol::delete_topics_request::DeleteTopicState;
 use protocol::describe_quorum_request::TopicData;
 use protocol::describe_quorum_response::PartitionData;
-use protocol::{CreateTopicsRequest, DescribeQuorumRequest, MetadataRequest, Request};
-use types::{BrokerId, Uuid};
+use protocol::{
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest, MetadataRequest, Request,
+};
+use types::{BrokerId, ErrorCode, Uuid};
 use world::{NodeId, Profile, World};
 
 use crate::machine::{Descriptors, Machine, machine};
@@ -25,6 +28,7 @@ pub struct Nodes {
     pub client: NodeId,
     pub machines: BTreeMap<i32, NodeId>,
     started: Started,
+    configs: BTreeMap<i32, Arc<Mutex<BrokerConfig>>>,
 }
 
 pub fn host(n: i32) -> String {
@@ -78,6 +82,7 @@ impl Nodes {
             client,
             machines: BTreeMap::new(),
             started: Started::default(),
+            configs: BTreeMap::new(),
         };
         (1..=nodes).for_each(|n| cluster.add(n, config(n)));
         (1..=nodes).for_each(|n| cluster.ready(n).unwrap());
@@ -85,9 +90,10 @@ impl Nodes {
     }
 
     pub fn add(&mut self, n: i32, config: BrokerConfig) {
-        let started = self.started.clone();
+        let (started, config) = (self.started.clone(), Arc::new(Mutex::new(config)));
+        self.configs.insert(n, config.clone());
         let id = self.world.start_node(&host(n), move |env| {
-            let (config, started) = (config.clone(), started.clone());
+            let (config, started) = (config.lock().unwrap().clone(), started.clone());
             async move {
                 let node = Node::start(machine(env, Descriptors::unlimited()), config).await;
                 started
@@ -98,6 +104,14 @@ impl Nodes {
             }
         });
         self.machines.insert(n, id);
+    }
+
+    /// Stops a node in order, and starts it with another configuration.
+    pub fn restart_with(&mut self, n: i32, config: BrokerConfig) -> Result<(), String> {
+        self.stop(n);
+        *self.configs[&n].lock().unwrap() = config;
+        self.start(n);
+        self.ready(n)
     }
 
     /// Waits a minute for the start of a node to end.
@@ -200,6 +214,21 @@ impl Nodes {
         );
         assert_eq!(response.topics[0].error_code, 0, "{response:?}");
         assert_eq!(self.leaders(n, name).len(), 3);
+    }
+
+    pub fn delete(&mut self, n: i32, name: &str) -> ErrorCode {
+        let topics = vec![DeleteTopicState {
+            name: Some(name.into()),
+            ..Default::default()
+        }];
+        let response = self.ask(
+            n,
+            DeleteTopicsRequest {
+                topics,
+                ..Default::default()
+            },
+        );
+        ErrorCode(response.responses[0].error_code)
     }
 
     /// The leaders of a topic's partitions, as node `n` knows them.

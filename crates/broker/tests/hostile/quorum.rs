@@ -15,12 +15,12 @@ use crate::machine::{Descriptors, machine};
 use crate::nodes::{Nodes, founder, host, joiner, listener, single};
 use crate::site::{OTHER_PORT, PORT, Wire};
 
-fn with(mut config: BrokerConfig, key: &str, value: &str) -> BrokerConfig {
+pub fn with(mut config: BrokerConfig, key: &str, value: &str) -> BrokerConfig {
     config.static_configs.insert(key.into(), value.into());
     config
 }
 
-fn with_snapshots(config: BrokerConfig) -> BrokerConfig {
+pub fn with_snapshots(config: BrokerConfig) -> BrokerConfig {
     let config = with(config, "controller.quorum.fetch.snapshot.max.bytes", "200");
     with(
         config,
@@ -104,13 +104,47 @@ fn a_single_node_grows_to_three_and_can_then_be_lost() {
     cluster.ready(1).unwrap();
     assert_eq!(cluster.leaders(1, "new").len(), 3);
 
-    // Without its disk it knows of no cluster, but the next election finds it.
-    let leader = cluster.quorum(2).leader_id;
-    start_with_an_emptied_disk(&mut cluster, 1).unwrap();
-    cluster.kill(leader);
+    // Without its disk it knows of no cluster, but the leader finds it.
     cluster.pause(1_000);
+    start_with_an_emptied_disk(&mut cluster, 1).unwrap();
+    cluster.create(1, "old", 1);
+    cluster.pause(1_500);
     let failure = cluster.take(1).failed().now_or_never().unwrap();
     assert!(matches!(*failure, broker::QuorumError::LostDisk));
+    (1..=3).for_each(|n| cluster.kill(n));
+    cluster.start(1);
+    assert_eq!(cluster.ready(1), Err(failure.to_string()));
+}
+
+#[test]
+fn a_client_that_asks_as_a_process_ends_is_told_the_new_leaders() {
+    for victim in 1..=3 {
+        let mut cluster = Nodes::new(1, 3, founder);
+        cluster.create(2, "orders", 3);
+        cluster.pause(1_000);
+        cluster.kill(victim);
+        let leaders = cluster.leaders(victim % 3 + 1, "orders");
+        assert!(
+            !leaders.contains(&victim) && !leaders.contains(&-1),
+            "{leaders:?}"
+        );
+    }
+}
+
+#[test]
+fn a_node_reports_no_success_for_a_change_that_it_has_not_applied() {
+    let mut cluster = Nodes::new(1, 3, founder);
+    let controller = cluster.quorum(1).leader_id;
+    let asked = controller % 3 + 1;
+    cluster.create(asked, "orders", 3);
+    cluster
+        .world
+        .stall_disk(cluster.machines[&asked], 20_000_000_000);
+    assert_eq!(
+        cluster.delete(asked, "orders"),
+        ErrorCode::REQUEST_TIMED_OUT
+    );
+    assert_eq!(cluster.leaders(controller, "orders"), [0; 0]);
 }
 
 pub fn start_with_an_emptied_disk(cluster: &mut Nodes, n: i32) -> Result<(), String> {

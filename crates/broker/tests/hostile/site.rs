@@ -58,6 +58,7 @@ pub fn config(limits: Limits, settings: &[(&str, &str)]) -> BrokerConfig {
         listeners: vec![listener(PORT), listener(OTHER_PORT)],
         cluster_id: None,
         log_dir: "/data".into(),
+        features: broker::FEATURES,
         more_log_dirs: Vec::new(),
         shards: 2,
         open_mode: OpenMode::Buffered,
@@ -87,7 +88,10 @@ impl Site {
 
     /// The same in another world.
     pub fn with(profile: Profile, limits: Limits, settings: &[(&str, &str)]) -> Site {
-        let config = config(limits, settings);
+        Site::of(profile, config(limits, settings))
+    }
+
+    pub fn of(profile: Profile, config: BrokerConfig) -> Site {
         let mut world = World::new(1, profile);
         let node = Running::default();
         let running = node.clone();

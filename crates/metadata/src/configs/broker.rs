@@ -62,6 +62,7 @@ pub struct BrokerConfig {
     pub replica_socket_timeout_ms: i64,
     pub leader_replication_throttled_rate: i64,
     pub follower_replication_throttled_rate: i64,
+    pub replica_alter_log_dirs_io_max_bytes_per_second: i64,
     pub broker_heartbeat_interval_ms: i64,
     pub broker_session_timeout_ms: i64,
     pub initial_broker_registration_timeout_ms: i64,
@@ -149,6 +150,9 @@ impl BrokerConfig {
             replica_socket_timeout_ms: long("replica.socket.timeout.ms"),
             leader_replication_throttled_rate: long("leader.replication.throttled.rate"),
             follower_replication_throttled_rate: long("follower.replication.throttled.rate"),
+            replica_alter_log_dirs_io_max_bytes_per_second: long(
+                "replica.alter.log.dirs.io.max.bytes.per.second",
+            ),
             broker_heartbeat_interval_ms: long("broker.heartbeat.interval.ms"),
             broker_session_timeout_ms: long("broker.session.timeout.ms"),
             initial_broker_registration_timeout_ms: long("initial.broker.registration.timeout.ms"),

@@ -71,6 +71,7 @@ pub(crate) fn broker_config(
         listeners,
         cluster_id,
         log_dir: log_dir(settings)?,
+        features: broker::FEATURES,
         more_log_dirs: log_dirs(settings)?.split_off(1),
         open_mode: match settings.get("ottla.disk.direct") {
             Some("false") => OpenMode::Buffered,

@@ -18,7 +18,7 @@ keys! {
     "num.replica.fetchers" Int "1" [AtLeast(1)] High ClusterWide
         "Threads that copy from each other broker." NoEffect("Each shard has one fetcher for each leader.");
     "num.replica.alter.log.dirs.threads" Int null [Any] High ReadOnly
-        "Threads that move replicas between directories." NoEffect(LATER);
+        "Threads that move replicas between directories." NoEffect("A node moves one replica at a time.");
     "replica.fetch.backoff.ms" Int "1000" [AtLeast(0)] Medium ReadOnly
         "How long a follower waits after a failed fetch." Partly("It is the longest pause. The first pauses are shorter.");
     "replica.fetch.max.bytes" Int "1048576" [AtLeast(0)] Medium ReadOnly
@@ -44,15 +44,15 @@ keys! {
     "replication.quota.window.size.seconds" Int "1" [AtLeast(1)] Low ReadOnly
         "The length of a sample of the replication quota." NoEffect("The throttle averages over one second.");
     "alter.log.dirs.replication.quota.window.num" Int "11" [AtLeast(1)] Low ReadOnly
-        "How many samples the quota of moves between directories is averaged over." NoEffect(QUOTA);
+        "How many samples the quota of moves between directories is averaged over." NoEffect("The throttle averages over one second.");
     "alter.log.dirs.replication.quota.window.size.seconds" Int "1" [AtLeast(1)] Low ReadOnly
-        "The length of a sample of the quota of moves between directories." NoEffect(QUOTA);
+        "The length of a sample of the quota of moves between directories." NoEffect("The throttle averages over one second.");
     hidden "leader.replication.throttled.rate" Long "9223372036854775807" [AtLeast(0)] Medium ClusterWide
         "Bytes a second that a leader may send for throttled replicas." Implemented;
     hidden "follower.replication.throttled.rate" Long "9223372036854775807" [AtLeast(0)] Medium ClusterWide
         "Bytes a second that a follower may fetch for throttled replicas." Implemented;
     hidden "replica.alter.log.dirs.io.max.bytes.per.second" Long "9223372036854775807" [AtLeast(0)] Medium ClusterWide
-        "Bytes a second for moves between directories." NoEffect(QUOTA);
+        "Bytes a second for moves between directories." Implemented;
     "broker.heartbeat.interval.ms" Int "2000" [Any] Medium ReadOnly
         "How often a broker tells the controller that it lives." Implemented;
     "broker.session.timeout.ms" Int "9000" [Any] Medium ReadOnly
