@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use env::Env;
 use metadata::Image;
-use metadata::names::OFFSETS_TOPIC;
+use metadata::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::{CreateTopicsRequest, Str};
 use types::ErrorCode;
@@ -90,13 +90,15 @@ fn room<E: Env>(context: &Context<E>, image: &Image, wanted: usize) -> usize {
     at_once.min(room)
 }
 
-/// Creates the topic of committed offsets if it does not exist. Called when a client looks for a
-/// group coordinator.
-pub(crate) async fn offsets_topic<E: Env>(context: &Arc<Context<E>>) -> Result<(), ErrorCode> {
-    if context.image().topic(OFFSETS_TOPIC).is_some() {
+/// Creates the topic of a kind of coordinator, if it does not exist.
+pub(crate) async fn internal_topic<E: Env>(
+    context: &Arc<Context<E>>,
+    name: &'static str,
+) -> Result<(), ErrorCode> {
+    if context.image().topic(name).is_some() {
         return Ok(());
     }
-    let name = Str::from_static(OFFSETS_TOPIC);
+    let name = Str::from_static(name);
     let made = create(context, &[&name]).await?;
     match made.first().map(|(_, error)| *error) {
         Some(ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS) => Ok(()),
@@ -126,7 +128,7 @@ async fn create<E: Env>(
 fn new_topic(name: &Str, image: &Image) -> CreatableTopic {
     let config = image.broker_config();
     let short = |factor: i32| i16::try_from(factor).unwrap_or(i16::MAX);
-    if **name != *OFFSETS_TOPIC {
+    if !matches!(&**name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC) {
         // As in Kafka, what is set on this broker counts before the defaults of the controller.
         let if_set = |key, value| {
             if image.layers().is_set(key) {
@@ -149,6 +151,27 @@ fn new_topic(name: &Str, image: &Image) -> CreatableTopic {
         name: Str::from(name),
         value: Some(Str::from(value)),
     };
+    if **name == *TRANSACTIONS_TOPIC {
+        return CreatableTopic {
+            name: name.clone(),
+            num_partitions: config.transaction_state_log_num_partitions,
+            replication_factor: short(config.transaction_state_log_replication_factor),
+            configs: vec![
+                setting("cleanup.policy", "compact"),
+                setting("compression.type", "uncompressed"),
+                setting("unclean.leader.election.enable", "false"),
+                setting(
+                    "min.insync.replicas",
+                    &config.transaction_state_log_min_isr.to_string(),
+                ),
+                setting(
+                    "segment.bytes",
+                    &config.transaction_state_log_segment_bytes.to_string(),
+                ),
+            ],
+            ..Default::default()
+        };
+    }
     CreatableTopic {
         name: name.clone(),
         num_partitions: config.offsets_topic_num_partitions,

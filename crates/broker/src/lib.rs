@@ -12,6 +12,7 @@
 //! | `fetch_session` | incremental fetches |
 //! | `shard` | owns partitions with their replicas, logs and coordinators |
 //! | `replication`, `link` | fetches from other brokers, and ISR changes |
+//! | `coordinators`, `transactions` | requests to coordinators; verification and markers |
 //! | `log_driver` | writes and syncs a log for its owner |
 //! | `quorum`, `publish` | the metadata log and its controller; publish metadata to the node |
 //! | `forward`, `peers` | requests to the active controller |
@@ -51,6 +52,7 @@ mod log_dirs;
 mod log_driver;
 mod replication;
 mod shard;
+mod transactions;
 
 mod forward;
 mod membership;

@@ -120,6 +120,7 @@ impl<D: Disk> Publisher<D> {
             let (reply, _) = oneshot::channel();
             let question = Asked::<GroupCoordinator> {
                 request: request.into(),
+                writer: None,
                 reply,
             };
             let message = ShardMessage::Ask(partition, Box::new(question));

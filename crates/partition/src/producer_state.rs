@@ -188,7 +188,11 @@ impl ProducerState {
     #[must_use]
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         let ongoing = self.ongoing.keys().next();
-        let unreplicated = self.unreplicated.keys().next();
+        let unreplicated = self
+            .unreplicated
+            .keys()
+            .next()
+            .filter(|_| !mutant!("TXN-03"));
         ongoing.into_iter().chain(unreplicated).min().copied()
     }
 
@@ -223,7 +227,7 @@ impl ProducerState {
             Some(Control::EndTransaction {
                 coordinator_epoch, ..
             }) => {
-                if coordinator_epoch < entry.coordinator_epoch {
+                if coordinator_epoch < entry.coordinator_epoch && !mutant!("TXN-old-coordinator") {
                     return Err(ErrorCode::TRANSACTION_COORDINATOR_FENCED);
                 }
             }
@@ -356,6 +360,7 @@ impl ProducerState {
     /// Markers below the high watermark no longer limit the last stable offset.
     pub(crate) fn committed_upto(&mut self, high_watermark: NextOffset) {
         if !self.unreplicated.is_empty() {
+            let high_watermark = NextOffset(high_watermark.0 + i64::from(mutant!("TXN-02")));
             self.unreplicated
                 .retain(|_, txn| !txn.last_offset.is_before(high_watermark));
         }

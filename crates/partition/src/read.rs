@@ -112,6 +112,7 @@ impl Replica {
         match isolation {
             Isolation::LogEnd => self.log_end,
             Isolation::HighWatermark => self.high_watermark,
+            Isolation::LastStable if types::mutant!("TXN-05") => self.high_watermark,
             Isolation::LastStable => self.last_stable_offset(),
         }
     }

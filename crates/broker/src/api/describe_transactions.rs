@@ -1,34 +1,52 @@
-//! DescribeTransactions (key 65). There is no transaction coordinator yet, so there are no
-//! transactions.
+//! DescribeTransactions (key 65): the state of transactional ids.
 
 use env::Env;
-use protocol::describe_transactions_response::TransactionState;
-use protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
-use types::ErrorCode;
+use protocol::describe_transactions_response::{TopicData, TransactionState};
+use protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse, Str};
+use txn::{Describe, Transaction, by_topic};
 
 use super::Call;
 use super::repeats::Repeats;
 use crate::answer::Reply;
+use crate::transactions;
 
 pub(crate) async fn handle<E: Env>(
     call: Call<'_, E>,
     request: DescribeTransactionsRequest,
 ) -> Reply {
-    let state = |transactional_id: protocol::Str| TransactionState {
-        error_code: if transactional_id.is_empty() {
-            ErrorCode::INVALID_REQUEST.0
-        } else {
-            ErrorCode::TRANSACTIONAL_ID_NOT_FOUND.0
-        },
-        transactional_id,
-        ..Default::default()
-    };
-    let mut named = Repeats::new();
-    let ids = request.transactional_ids.into_iter();
-    let ids = ids.filter(|id| named.admit(id.clone()));
-    let response = DescribeTransactionsResponse {
-        transaction_states: ids.map(state).collect(),
-        ..Default::default()
-    };
+    let (mut named, mut response) = (Repeats::new(), DescribeTransactionsResponse::default());
+    for id in request.transactional_ids {
+        if !named.admit(id.clone()) {
+            continue;
+        }
+        let describe = Describe {
+            transactional_id: id.clone(),
+        };
+        let found = transactions::ask(call.context, &id, describe).await.await;
+        response.transaction_states.push(match found {
+            Ok(txn) => state_of(id, &txn),
+            Err(error) => TransactionState {
+                error_code: error.0,
+                transactional_id: id,
+                ..Default::default()
+            },
+        });
+    }
     call.to.now(&response)
+}
+
+fn state_of(transactional_id: Str, txn: &Transaction) -> TransactionState {
+    TransactionState {
+        error_code: 0,
+        transactional_id,
+        transaction_state: Str::from_static(txn.state.name()),
+        transaction_timeout_ms: txn.timeout_ms,
+        transaction_start_time_ms: txn.started.0,
+        producer_id: txn.producer.id.0,
+        producer_epoch: txn.producer.epoch.0,
+        topics: by_topic(&txn.partitions, |topic, partitions| TopicData {
+            topic,
+            partitions,
+        }),
+    }
 }

@@ -1,6 +1,7 @@
-//! FindCoordinator (key 10): which broker coordinates a group.
+//! FindCoordinator (key 10): which broker coordinates a group or a transactional id.
 
 use env::Env;
+use metadata::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use protocol::find_coordinator_response::Coordinator;
 use protocol::{FindCoordinatorRequest, FindCoordinatorResponse, Str};
 use types::{BrokerId, ErrorCode};
@@ -15,8 +16,9 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
-const TOO_FEW_BROKERS: &str = "there are too few brokers for the topic of committed offsets: start \
-                               the others, or lower offsets.topic.replication.factor";
+const TOO_FEW_BROKERS: &str = "there are too few brokers for the coordinators' topic: start the \
+                               others, or lower offsets.topic.replication.factor and \
+                               transaction.state.log.replication.factor";
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRequest) -> Reply {
     let version = call.to.version;
@@ -25,8 +27,12 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
     } else {
         vec![request.key]
     };
+    let topic = match request.key_type {
+        TRANSACTION => TRANSACTIONS_TOPIC,
+        _ => OFFSETS_TOPIC,
+    };
     let error = match request.key_type {
-        GROUP => match auto_create::offsets_topic(call.context).await {
+        GROUP | TRANSACTION => match auto_create::internal_topic(call.context, topic).await {
             Ok(()) => None,
             Err(ErrorCode::INVALID_REPLICATION_FACTOR) => {
                 if call.context.rejections.count(Reason::AutoCreate) {
@@ -35,16 +41,10 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
                 Some((ErrorCode::COORDINATOR_NOT_AVAILABLE, Some(TOO_FEW_BROKERS)))
             }
             Err(error) => {
-                tracing::warn!(%error, "the topic of committed offsets cannot be made");
+                tracing::warn!(topic, %error, "the coordinators' topic cannot be made");
                 Some((ErrorCode::COORDINATOR_NOT_AVAILABLE, None))
             }
         },
-        // With this code, the Java client and librdkafka give up and show our text. With other codes they retry
-        // or show a text of their own.
-        TRANSACTION => Some((
-            ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-            Some("transactions are not supported by this version of the broker"),
-        )),
         SHARE if version >= 6 => Some((
             ErrorCode::INVALID_REQUEST,
             Some("share groups are not supported by this version of the broker"),
@@ -53,7 +53,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
     };
     let find = |key: &str| match error {
         Some(error) => Err(error),
-        None => coordinator_of(&call, key).ok_or((ErrorCode::COORDINATOR_NOT_AVAILABLE, None)),
+        None => {
+            coordinator_of(&call, topic, key).ok_or((ErrorCode::COORDINATOR_NOT_AVAILABLE, None))
+        }
     };
     let answer = |key: Str| match find(&key) {
         Ok((id, (host, port))) => Coordinator {
@@ -98,11 +100,12 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
     call.to.now(&response)
 }
 
-/// The leader of the group's partition, and its address.
-fn coordinator_of<E: Env>(call: &Call<'_, E>, group_id: &str) -> Option<(BrokerId, (Str, i32))> {
-    let id = coordinators::partition_of(call.context, group_id).ok()?;
+fn coordinator_of<E: Env>(
+    call: &Call<'_, E>,
+    topic: &str,
+    key: &str,
+) -> Option<(BrokerId, (Str, i32))> {
     let image = call.context.image();
-    let partition = image.topic_by_id(id.topic_id)?.partition(id.partition.0)?;
-    let leader = image.broker(partition.leader)?;
+    let leader = image.broker(coordinators::leader_of(&image, topic, key)?)?;
     Some((leader.id, call.address_of(leader)?))
 }

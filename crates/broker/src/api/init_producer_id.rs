@@ -1,40 +1,47 @@
-//! InitProducerId (key 22): an id for an idempotent producer.
+//! InitProducerId (key 22): an id and an epoch for an idempotent or transactional producer.
 
 use env::Env;
 use protocol::{InitProducerIdRequest, InitProducerIdResponse};
+use txn::{InitProducer, Producer};
 use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
+use crate::transactions;
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: InitProducerIdRequest) -> Reply {
-    let refused = |error: ErrorCode| InitProducerIdResponse {
-        error_code: error.0,
-        producer_id: -1,
-        producer_epoch: -1,
-        ..Default::default()
-    };
-    if let Some(id) = &request.transactional_id {
-        // Transactions have no coordinator yet, which FindCoordinator has already told the client. Every client
-        // gives up at this code; it would retry "coordinator not available" for ever.
-        let error = if id.is_empty() {
-            ErrorCode::INVALID_REQUEST
-        } else {
-            ErrorCode::CLUSTER_AUTHORIZATION_FAILED
-        };
-        return call.to.now(&refused(error));
-    }
-    if (request.producer_id == -1) != (request.producer_epoch == -1) {
-        return call.to.now(&refused(ErrorCode::INVALID_REQUEST));
-    }
-    // A producer without a transactional id that asks again simply gets a new id.
-    let response = match call.context.producer_ids.next().await {
-        Ok(producer_id) => InitProducerIdResponse {
-            producer_id: producer_id.0,
-            producer_epoch: 0,
+    let to = call.to;
+    let respond = move |result: Result<Producer, ErrorCode>| {
+        let producer = result.unwrap_or(Producer::NONE);
+        InitProducerIdResponse {
+            error_code: transactions::error_for(result.err(), to.version >= 4),
+            producer_id: producer.id.0,
+            producer_epoch: producer.epoch.0,
             ..Default::default()
-        },
-        Err(error) => refused(error),
+        }
     };
-    call.to.now(&response)
+    if (request.producer_id == -1) != (request.producer_epoch == -1) {
+        return to.now(&respond(Err(ErrorCode::INVALID_REQUEST)));
+    }
+    let unused_id = match call.context.producer_ids.next().await {
+        Ok(id) => id,
+        // librdkafka and Java give up after other codes.
+        Err(_) if request.transactional_id.is_some() => {
+            return to.now(&respond(Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)));
+        }
+        Err(error) => return to.now(&respond(Err(error))),
+    };
+    let Some(id) = request.transactional_id else {
+        // A producer without a transactional id that asks again simply gets a new id.
+        return to.now(&respond(Ok(Producer::new(unused_id.0, 0))));
+    };
+    let current = Producer::new(request.producer_id, request.producer_epoch);
+    let init = InitProducer {
+        transactional_id: id.clone(),
+        timeout_ms: request.transaction_timeout_ms,
+        current: (current != Producer::NONE).then_some(current),
+        unused_id,
+    };
+    let asked = transactions::ask(call.context, &id, init).await;
+    to.later(async move { respond(asked.await) })
 }

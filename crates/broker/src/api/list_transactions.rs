@@ -1,31 +1,75 @@
-//! ListTransactions (key 66). There is no transaction coordinator yet, so the list is empty.
+//! ListTransactions (key 66): the transactional ids that this node coordinates.
+
+use std::sync::Arc;
 
 use env::Env;
+use metadata::names::TRANSACTIONS_TOPIC;
+use protocol::list_transactions_response::TransactionState;
 use protocol::{ListTransactionsRequest, ListTransactionsResponse, Str};
+use txn::{List, State};
+use types::{ErrorCode, ProducerId};
 
 use super::Call;
 use crate::answer::Reply;
+use crate::{coordinators, transactions};
 
-/// The states that a filter can contain.
-const STATES: &[&str] = &[
-    "Empty",
-    "Ongoing",
-    "PrepareCommit",
-    "PrepareAbort",
-    "CompleteCommit",
-    "CompleteAbort",
-    "Dead",
-    "PrepareEpochFence",
-];
+/// Kafka has these states for a moment, and only in memory.
+const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListTransactionsRequest) -> Reply {
-    let unknown_state_filters: Vec<Str> = request
-        .state_filters
-        .into_iter()
-        .filter(|state| !STATES.contains(&&**state))
-        .collect();
-    call.to.now(&ListTransactionsResponse {
-        unknown_state_filters,
-        ..Default::default()
-    })
+    let mut response = ListTransactionsResponse::default();
+    match list(&call, &request).await {
+        Ok(states) => response.transaction_states = states,
+        Err(error) => response.error_code = error.0,
+    }
+    let known = State::ALL.map(State::name);
+    response.unknown_state_filters = request.state_filters;
+    response
+        .unknown_state_filters
+        .retain(|name| !known.contains(&&**name) && !PASSING_STATES.contains(&&**name));
+    call.to.now(&response)
+}
+
+async fn list<E: Env>(
+    call: &Call<'_, E>,
+    request: &ListTransactionsRequest,
+) -> Result<Vec<TransactionState>, ErrorCode> {
+    let pattern = request
+        .transactional_id_pattern
+        .as_deref()
+        .filter(|it| !it.is_empty());
+    if pattern.is_some() {
+        return Err(ErrorCode::INVALID_REGULAR_EXPRESSION);
+    }
+    let names = &request.state_filters;
+    let is_wanted =
+        |state: &State| names.is_empty() || names.iter().any(|it| **it == *state.name());
+    let filter = List {
+        states: State::ALL.into_iter().filter(is_wanted).collect(),
+        producer_ids: Arc::new(
+            request
+                .producer_id_filters
+                .iter()
+                .copied()
+                .map(ProducerId)
+                .collect(),
+        ),
+        older_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
+    };
+    let mut states = Vec::new();
+    for partition in coordinators::led_partitions(call.context, TRANSACTIONS_TOPIC) {
+        let listed = transactions::ask_partition(call.context, Ok(partition), filter.clone())
+            .await
+            .await;
+        // A partial list would hide transactions. After this code, clients ask again.
+        for it in listed.or(Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))? {
+            states.push(TransactionState {
+                transactional_id: it.transactional_id,
+                producer_id: it.producer_id.0,
+                transaction_state: Str::from_static(it.state.name()),
+            });
+        }
+    }
+    states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+    Ok(states)
 }

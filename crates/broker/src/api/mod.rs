@@ -1,6 +1,8 @@
 //! One file per API. Each says what it asks of whom; none decides what is committed.
 
 pub(crate) mod acls;
+pub(crate) mod add_offsets_to_txn;
+pub(crate) mod add_partitions_to_txn;
 mod addresses;
 pub(crate) mod alter_configs;
 pub(crate) mod api_versions;
@@ -18,6 +20,7 @@ pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_producers;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
+pub(crate) mod end_txn;
 pub(crate) mod envelope;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
@@ -39,6 +42,7 @@ pub(crate) mod quorum;
 mod repeats;
 pub(crate) mod sasl;
 pub(crate) mod topics;
+pub(crate) mod write_txn_markers;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -26,6 +26,7 @@ use crate::answer::{Outcome, Reply};
 use crate::policy;
 use crate::rejections::{Closing, Reason};
 use crate::shard::{Produce, Produced, ShardMessage};
+use crate::transactions::Writer;
 use crate::wait::rare_pause;
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -> Reply {
@@ -68,7 +69,16 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                 Ok((partition, _)) if !named.insert(partition) => {
                     out.error_code = ErrorCode::INVALID_REQUEST.0
                 }
+                Ok((_, batch))
+                    if batch.header.attributes.is_transactional()
+                        && request.transactional_id.is_none() =>
+                {
+                    out.error_code = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.0
+                }
                 Ok((partition, batch)) => {
+                    let writer = (request.transactional_id.clone())
+                        .filter(|_| batch.header.attributes.is_transactional())
+                        .map(|id| Box::new(Writer::of_produce(id, &batch.header, call.to.version)));
                     let place = (
                         response.responses.len(),
                         topic_response.partition_responses.len(),
@@ -78,6 +88,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                     accepted.push(Produce {
                         partition,
                         batch,
+                        writer,
                         acks: acks.expect("batches are accepted only with valid acks"),
                         timeout_ms: request.timeout_ms,
                         held: held.clone(),
@@ -236,15 +247,6 @@ fn judge<E: Env>(
     }
     let policy = policy::produce(&topic.config, call.to.version, now, limit);
     let validated = records::validate(bytes, &policy).map_err(refused)?;
-    if validated.header.attributes.is_transactional() {
-        // No transaction can be open: there is no transaction coordinator yet.
-        let code = if call.to.version >= 11 {
-            ErrorCode::TRANSACTION_ABORTABLE
-        } else {
-            ErrorCode::INVALID_TXN_STATE
-        };
-        return Err(code.into());
-    }
     Ok((partition, validated))
 }
 

@@ -42,7 +42,7 @@ pub(crate) enum Done<E: Env> {
 }
 
 /// The next job that ends. Waits if there are no jobs.
-pub(crate) async fn next_job<T>(jobs: &mut FuturesUnordered<BoxFuture<'static, T>>) -> T {
+pub(crate) async fn next_job<T>(jobs: &mut FuturesUnordered<BoxFuture<'_, T>>) -> T {
     std::future::poll_fn(|cx| match jobs.poll_next_unpin(cx) {
         Poll::Ready(Some(job)) => Poll::Ready(job),
         Poll::Ready(None) | Poll::Pending => Poll::Pending,

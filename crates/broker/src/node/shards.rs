@@ -14,6 +14,7 @@ use crate::config::BrokerConfig;
 use crate::first_batches::FirstBatches;
 use crate::replication::Replication;
 use crate::shard::{Shard, ShardConfig, ShardMessage};
+use crate::transactions::Errands;
 
 /// The highest number of messages that wait for a shard.
 const QUEUE: usize = 1024;
@@ -32,6 +33,7 @@ impl<E: Env> Shards<E> {
         config: &BrokerConfig,
         image: &watch::Receiver<Arc<Image>>,
         replication: &Arc<Replication>,
+        errands: Arc<Errands>,
     ) -> Shards<E> {
         let cleaner = Cleaner::new(image.clone());
         let image = image.borrow().clone();
@@ -45,6 +47,14 @@ impl<E: Env> Shards<E> {
             producer_id_expiration_ms: i64::from(settings.producer_id_expiration_ms),
             decompressed_bytes_max: config.limits.decompressed_bytes_max,
             group: Arc::new(group_config(settings)),
+            transactions: txn::TransactionConfig {
+                timeout_ms_max: settings.transaction_max_timeout_ms,
+                id_expiration_ms: settings.transactional_id_expiration_ms,
+                expiration_check_ms: settings
+                    .transaction_remove_expired_transaction_cleanup_interval_ms,
+                wait_ms_max: settings.add_partitions_to_txn_retry_backoff_max_ms,
+            },
+            errands,
             cleaner,
             first_batches: Arc::default(),
             replication: replication.clone(),

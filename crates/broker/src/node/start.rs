@@ -38,6 +38,7 @@ use crate::rejections::{self, Rejections};
 use crate::replication::{Replication, send_isr_changes};
 use crate::shard::{Tally, log_recovery};
 use crate::surplus::SurplusReports;
+use crate::transactions::{Errands, run_errands};
 use crate::wait::within;
 
 /// Fetch sessions can use one eighth of the memory limit for clients, and so can reading ahead.
@@ -116,7 +117,8 @@ impl<E: Env> Node<E> {
         let (image_sender, image) = watch::channel(Arc::new(empty.clone()));
         let (applied_sender, applied) = watch::channel(Arc::new(empty.clone()));
         let replication = Replication::new(&config, image.clone());
-        let shards = Shards::start(&env, &logs, &config, &image, &replication);
+        let (errands, errand_queue) = Errands::new();
+        let shards = Shards::start(&env, &logs, &config, &image, &replication, errands);
         let is_broker = config.cluster.roles != Roles::Controller;
         let publisher = Publisher {
             shards: shards.queues.clone(),
@@ -192,6 +194,8 @@ impl<E: Env> Node<E> {
                 "isr-changes",
                 send_isr_changes(context.clone(), replication),
             );
+            node.tasks
+                .spawn("transactions", run_errands(context.clone(), errand_queue));
             node.start_broker(incarnation_id, began, tally);
             node.watch_log_dirs();
         }

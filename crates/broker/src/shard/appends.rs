@@ -83,8 +83,13 @@ impl<E: Env> Partition<E> {
         token: u64,
         result: Result<Appended, ErrorCode>,
     ) {
-        let Some(Request::Produce { acks, reply, .. }) = self.requests.take(token) else {
-            return;
+        let (acks, reply) = match self.requests.take(token) {
+            Some(Request::Produce { acks, reply, .. }) => (acks, reply),
+            Some(Request::Marker(reply)) => {
+                let _ = reply.send(result.map(drop));
+                return;
+            }
+            Some(Request::Deletion(_)) | None => return,
         };
         if let Ok(appended) = &result {
             if acks != Acks::All {

@@ -1,4 +1,4 @@
-//! Group coordinators, and other replayed cores that store their records in a topic.
+//! Group and transaction coordinators: replayed cores that store their records in a topic.
 //!
 //! A new coordinator needs a core, an implementation of [`Coordinates`], and a line in
 //! [`on_topic`]. `state_machine::Runtime` runs all of them.
@@ -7,17 +7,19 @@ use std::any::Any;
 
 use env::{Clock, Entropy, Env};
 use group::GroupCoordinator;
-use partition::Fence;
+use partition::{Fence, Replica};
 use state_machine::{Host, Proposal, Refused, Runtime, Standing, StateMachine, Unavailable};
 use storage::error::ReadError;
 use tokio::sync::oneshot;
-use types::{ErrorCode, NextOffset, Offset, TopicPartition};
+use txn::TransactionCoordinator;
+use types::{ErrorCode, NextOffset, Offset, ProducerId, TopicPartition};
 
 use super::ShardConfig;
 use super::partition::Partition;
 use super::recovery::Tally;
 use super::timers::{Alarm, Timer};
 use super::work::{Job, Work};
+use crate::transactions::{Errand, Writer, markers};
 use crate::wait::rare_pause;
 
 /// How much to read at once during a replay.
@@ -33,8 +35,13 @@ pub(crate) trait Coordinates:
     /// A core without any state.
     fn new<E: Env>(env: &E, config: &ShardConfig, partition: TopicPartition) -> Self;
 
-    /// The number of groups, or of other things that it coordinates.
-    fn count(&self) -> usize;
+    /// The number of groups, for the summary of a start.
+    fn count(&self) -> usize {
+        0
+    }
+
+    /// See [`Host::carry_out`].
+    fn carry_out(_order: Self::Response, _replica: &Replica, _config: &ShardConfig) {}
 }
 
 impl Coordinates for GroupCoordinator {
@@ -52,6 +59,24 @@ impl Coordinates for GroupCoordinator {
     }
 }
 
+impl Coordinates for TransactionCoordinator {
+    const TOPIC: &'static str = metadata::names::TRANSACTIONS_TOPIC;
+
+    fn new<E: Env>(_: &E, config: &ShardConfig, _: TopicPartition) -> TransactionCoordinator {
+        TransactionCoordinator::new(config.transactions, config.errands.next_load())
+    }
+
+    fn carry_out(order: txn::Response, replica: &Replica, config: &ShardConfig) {
+        if let txn::Response::Markers(markers) = order {
+            config.errands.add(Errand::Markers(markers::Order {
+                coordinator: replica.partition(),
+                coordinator_epoch: replica.leader_epoch(),
+                markers,
+            }));
+        }
+    }
+}
+
 /// The coordinator for a partition of this topic, if the topic has one.
 pub(crate) fn on_topic<E: Env>(
     topic: &str,
@@ -61,6 +86,11 @@ pub(crate) fn on_topic<E: Env>(
     match topic {
         <GroupCoordinator as Coordinates>::TOPIC => {
             Some(Box::new(Hosted::<GroupCoordinator>::new(partition, life)))
+        }
+        <TransactionCoordinator as Coordinates>::TOPIC => {
+            Some(Box::new(Hosted::<TransactionCoordinator>::new(
+                partition, life,
+            )))
         }
         _ => None,
     }
@@ -80,6 +110,11 @@ pub(crate) enum Event {
     /// A read of its log has ended.
     Read(ReadLog),
     Asked(Box<dyn Question>),
+    /// A marker was appended to its log.
+    Marker {
+        producer_id: ProducerId,
+        committed: bool,
+    },
 }
 
 /// Batches of a coordinator's log.
@@ -93,16 +128,23 @@ pub(crate) struct ReadLog {
 /// A request to a coordinator with any core.
 pub(crate) trait Question: Any + Send {
     fn refuse(self: Box<Self>, error: ErrorCode);
+    fn take_writer(&mut self) -> Option<Box<Writer>>;
 }
 
 type Reply<M> = oneshot::Sender<Result<<M as StateMachine>::Response, ErrorCode>>;
 
 pub(crate) struct Asked<M: Coordinates> {
     pub request: M::Request,
+    /// Set if the records of the request belong to a transaction.
+    pub writer: Option<Box<Writer>>,
     pub reply: Reply<M>,
 }
 
 impl<M: Coordinates> Question for Asked<M> {
+    fn take_writer(&mut self) -> Option<Box<Writer>> {
+        self.writer.take()
+    }
+
     fn refuse(self: Box<Self>, error: ErrorCode) {
         // The caller may have gone.
         let _ = self.reply.send(Err(error));
@@ -140,6 +182,10 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
         };
         match event {
             Event::Partition => runtime.follow(now, &mut host),
+            Event::Marker {
+                producer_id,
+                committed,
+            } => runtime.marker_appended(producer_id, committed),
             Event::Timer => {
                 self.alarm.rang(now.mono);
                 runtime.tick(now, &mut host);
@@ -228,6 +274,10 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
 
     fn append(&mut self, proposal: Proposal) -> Result<NextOffset, Refused> {
         self.partition.propose(self.work, proposal)
+    }
+
+    fn carry_out(&mut self, order: M::Response) {
+        M::carry_out(order, &self.partition.replica, &self.work.config);
     }
 
     fn answer(&mut self, waiter: Reply<M>, answer: Result<M::Response, Unavailable>) {

@@ -8,7 +8,9 @@ use std::sync::{Arc, Weak};
 
 use super::coordinator::Question;
 use super::recovery::Tally;
+use super::transactions::WriteMarker;
 use crate::memory::Held;
+use crate::transactions::{Verification, Writer};
 use metadata::{PartitionRegistration, TopicConfig};
 use partition::{Acks, Appended, Follower};
 use protocol::Str;
@@ -30,6 +32,9 @@ pub(crate) enum ShardMessage<D: env::Disk> {
     /// The settings of the topic have changed.
     Configure(TopicPartition, Arc<TopicConfig>),
     Produce(Vec<Produce>),
+    /// The answer of a transaction coordinator.
+    Verified(Box<Verification>, Result<(), ErrorCode>),
+    Markers(Vec<WriteMarker>),
     Fetch(Fetch<D>),
     ListOffsets(Vec<OffsetQuery>, oneshot::Sender<Vec<OffsetAnswer<D>>>),
     /// The end offsets of leader epochs.
@@ -83,6 +88,8 @@ pub(crate) type Reply<T> = oneshot::Sender<Result<T, ErrorCode>>;
 pub(crate) struct Produce {
     pub partition: TopicPartition,
     pub batch: records::Validated,
+    /// Set for a transactional batch.
+    pub writer: Option<Box<Writer>>,
     pub acks: Acks,
     pub timeout_ms: i32,
     /// The memory of the request.

@@ -18,6 +18,7 @@ mod housekeeping;
 mod leading;
 mod reads;
 mod repair;
+mod transactions;
 
 mod coordinator;
 
@@ -45,9 +46,10 @@ pub(crate) use message::{
     OffsetFound, OffsetQuery, OffsetSpec, Produce, Produced, Reader, ShardMessage,
 };
 
-pub(crate) use coordinator::Asked;
+pub(crate) use coordinator::{Asked, Coordinates};
 pub(crate) use reads::read_error;
 pub(crate) use recovery::{Tally, log_recovery};
+pub(crate) use transactions::WriteMarker;
 
 use compaction::Compactions;
 use coordinator::Event;
@@ -61,6 +63,7 @@ use crate::cleaner::Cleaner;
 use crate::first_batches::FirstBatches;
 use crate::log_driver::next_job;
 use crate::replication::Replication;
+use crate::transactions::Errands;
 
 /// How many messages to accept before the next disk operations start.
 const MESSAGES_PER_TURN: usize = 256;
@@ -80,6 +83,8 @@ pub(crate) struct ShardConfig {
     pub producer_id_expiration_ms: i64,
     pub decompressed_bytes_max: usize,
     pub group: Arc<group::GroupConfig>,
+    pub transactions: txn::TransactionConfig,
+    pub errands: Arc<Errands>,
     /// Limits the compaction of the whole node.
     pub cleaner: Arc<Cleaner>,
     pub first_batches: Arc<FirstBatches>,

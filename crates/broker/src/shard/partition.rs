@@ -8,10 +8,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::{Env, Seen, watch};
 use metadata::{PartitionRegistration, TopicConfig};
-use partition::{Acks, Cut, Effect, Input, Replica, ReplicaConfig};
+use partition::{Acks, Cut, Effect, Gate, Input, Replica, ReplicaConfig};
 use protocol::Str;
 use records::BatchHeader;
-use types::{LeaderEpoch, Offset, TopicPartition};
+use types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use super::appends::append_error;
 use super::following::Following;
@@ -20,6 +20,7 @@ use super::message::Install;
 use super::open::{OpenLog, log_config};
 use super::repair::Damage;
 use super::timers::{Alarm, Timer};
+use super::transactions::Write;
 use super::waiting::{Fetches, Requests};
 use super::work::{Job, Work};
 use crate::log_driver::{Done, LogDriver, Place};
@@ -44,6 +45,7 @@ pub(crate) struct Partition<E: Env> {
     /// The last state from the controller.
     pub registration: Arc<PartitionRegistration>,
     alarm: Alarm,
+    pub gate: Gate<Write>,
     pub requests: Requests,
     pub consumers: Fetches,
     pub followers: Fetches,
@@ -84,6 +86,7 @@ impl<E: Env> Partition<E> {
             compaction: None,
             registration: install.registration.clone(),
             alarm: Alarm::default(),
+            gate: Gate::default(),
             requests: Requests::default(),
             consumers: Fetches::default(),
             followers: Fetches::default(),
@@ -343,6 +346,9 @@ impl<E: Env> Partition<E> {
     /// Answers all who wait, and stops fetching. Returns what is needed to open the partition again.
     pub fn stop(&mut self, work: &mut Work<E>) -> Install {
         self.step(work, Input::Stop, None);
+        for write in self.gate.close() {
+            write.refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         self.update_fetcher(work);
         self.wake_fetches();
         Install {

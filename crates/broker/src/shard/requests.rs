@@ -5,13 +5,13 @@ use partition::Input;
 use types::{ErrorCode, TopicPartition};
 
 use super::Shard;
-use super::coordinator::{Event, Question};
+use super::coordinator::Question;
 use super::message::{
     EpochAnswer, EpochQuery, Fetch, FetchAnswer, OffsetAnswer, OffsetFound, OffsetQuery, Produce,
     ShardMessage,
 };
 use super::partition::Partition;
-use super::slots::Slot;
+use super::slots::{Hosted, Slot};
 use super::work::Work;
 
 impl<E: Env> Shard<E> {
@@ -28,6 +28,19 @@ impl<E: Env> Shard<E> {
                 Some(Slot::Deleting(None)) | None => {}
             },
             ShardMessage::Produce(batches) => batches.into_iter().for_each(|it| self.produce(it)),
+            ShardMessage::Verified(asked, answer) => {
+                if let Ok((hosted, work)) = self.hosted(&asked.partition) {
+                    hosted.verified(work, *asked, answer);
+                }
+            }
+            ShardMessage::Markers(orders) => {
+                for order in orders {
+                    match self.hosted(&order.partition) {
+                        Ok((hosted, work)) => hosted.write_marker(work, order),
+                        Err(error) => drop(order.reply.send(Err(error))),
+                    }
+                }
+            }
             ShardMessage::Fetch(fetch) => self.fetch(fetch),
             ShardMessage::ListOffsets(queries, reply) => {
                 let answers = queries.iter().map(|query| self.look_up(query)).collect();
@@ -95,7 +108,7 @@ impl<E: Env> Shard<E> {
     fn ask(&mut self, partition: &TopicPartition, question: Box<dyn Question>) {
         let error = match self.slots.get_mut(partition) {
             Some(Slot::Open(hosted)) if hosted.coordinator.is_some() => {
-                return hosted.tell_coordinator(&mut self.work, Event::Asked(question));
+                return hosted.ask(&mut self.work, question);
             }
             Some(Slot::Opening(opening))
                 if opening.install.registration.leader == self.work.config.me =>
@@ -113,8 +126,16 @@ impl<E: Env> Shard<E> {
         &mut self,
         partition: &TopicPartition,
     ) -> Result<(&mut Partition<E>, &mut Work<E>), ErrorCode> {
+        let (hosted, work) = self.hosted(partition)?;
+        Ok((&mut hosted.partition, work))
+    }
+
+    fn hosted(
+        &mut self,
+        partition: &TopicPartition,
+    ) -> Result<(&mut Hosted<E>, &mut Work<E>), ErrorCode> {
         match self.slots.get_mut(partition) {
-            Some(Slot::Open(hosted)) => Ok((&mut hosted.partition, &mut self.work)),
+            Some(Slot::Open(hosted)) => Ok((hosted, &mut self.work)),
             // Kafka returns the same error if it is not the leader yet. Java's consumer does not
             // know another suitable error in fetch responses, and fails after an unknown one.
             Some(Slot::Opening(_) | Slot::Deleting(_)) | None => {
@@ -128,8 +149,8 @@ impl<E: Env> Shard<E> {
         if let Some(Slot::Opening(opening)) = self.slots.get_mut(&produce.partition) {
             return opening.keep(&mut self.work, produce);
         }
-        match self.open_slot(&produce.partition) {
-            Ok((partition, work)) => partition.produce(work, produce),
+        match self.hosted(&produce.partition) {
+            Ok((hosted, work)) => hosted.produce(work, produce),
             Err(error) => produce.refuse(error),
         }
     }

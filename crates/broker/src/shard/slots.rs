@@ -221,7 +221,7 @@ impl<E: Env> Shard<E> {
         hosted.partition.dropped_appends_in = opening.dropped_appends_in;
         hosted.install(work, install);
         for (produce, _) in opening.batches {
-            hosted.partition.produce(work, produce);
+            hosted.produce(work, produce);
         }
         Slot::Open(hosted)
     }

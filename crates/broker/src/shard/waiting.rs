@@ -17,6 +17,7 @@ pub(crate) enum Request {
         /// The batch uses this memory even if its client has gone.
         _held: Arc<Held>,
     },
+    Marker(Reply<()>),
     Deletion(Reply<Offset>),
 }
 

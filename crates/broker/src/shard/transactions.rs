@@ -1,0 +1,156 @@
+//! Transactional writes and markers of a partition. Its `partition::Gate` decides on both.
+
+use env::Env;
+use partition::{Acks, Admission, Input, Origin};
+use records::control::end_transaction_batch;
+use records::{BatchHeader, EndTransactionMarker, TransactionResult};
+use storage::batch_meta;
+use txn::Producer;
+use types::{ErrorCode, TopicPartition};
+
+use super::coordinator::{Event, Question};
+use super::message::{Produce, Reply};
+use super::slots::Hosted;
+use super::waiting::Request;
+use super::work::Work;
+use crate::transactions::{Errand, Verification, Writer};
+
+pub(crate) struct WriteMarker {
+    pub partition: TopicPartition,
+    pub producer: Producer,
+    pub committed: bool,
+    /// See [`txn::Markers::is_bumped`].
+    pub is_bumped: bool,
+    pub coordinator_epoch: i32,
+    pub timeout_ms: i64,
+    pub reply: Reply<()>,
+}
+
+/// A write in a transaction.
+pub(crate) enum Write {
+    Batch(Box<Writer>, Produce),
+    /// A request for which the coordinator on this partition writes records.
+    Question(Box<Writer>, Box<dyn Question>),
+}
+
+impl Write {
+    pub fn refuse(self, error: ErrorCode) {
+        match self {
+            Write::Batch(writer, produce) => produce.refuse(writer.error(error)),
+            Write::Question(writer, question) => question.refuse(writer.error(error)),
+        }
+    }
+}
+
+impl<E: Env> Hosted<E> {
+    pub fn produce(&mut self, work: &mut Work<E>, mut produce: Produce) {
+        match produce.writer.take() {
+            Some(writer) => self.admit(work, Write::Batch(writer, produce)),
+            None => self.partition.produce(work, produce),
+        }
+    }
+
+    pub fn ask(&mut self, work: &mut Work<E>, mut question: Box<dyn Question>) {
+        match question.take_writer() {
+            Some(writer) => self.admit(work, Write::Question(writer, question)),
+            None => self.tell_coordinator(work, Event::Asked(question)),
+        }
+    }
+
+    fn admit(&mut self, work: &mut Work<E>, write: Write) {
+        let (Write::Batch(writer, _) | Write::Question(writer, _)) = &write;
+        let (writer, partition) = (Writer::clone(writer), &mut self.partition);
+        let image = work.config.replication.image();
+        let must_verify = writer.adds
+            || image
+                .broker_config()
+                .transaction_partition_verification_enable;
+        let Producer { id, epoch } = writer.producer;
+        match partition
+            .gate
+            .admit(&partition.replica, id, epoch, must_verify, write)
+        {
+            Admission::Pass(write) => self.write(work, write),
+            Admission::Refuse(write, error) => write.refuse(error),
+            Admission::Verify => work.config.errands.add(Errand::Verify(Verification {
+                writer,
+                partition: partition.id,
+                topic: partition.topic.clone(),
+                fence: partition.replica.fence(),
+            })),
+            Admission::Wait => {}
+        }
+    }
+
+    pub fn verified(
+        &mut self,
+        work: &mut Work<E>,
+        asked: Verification,
+        answer: Result<(), ErrorCode>,
+    ) {
+        let partition = &mut self.partition;
+        if asked.fence != partition.replica.fence() {
+            return;
+        }
+        let Producer { id, epoch } = asked.writer.producer;
+        match partition
+            .gate
+            .verified(&partition.replica, id, epoch, answer)
+        {
+            Admission::Pass(writes) => writes.into_iter().for_each(|it| self.write(work, it)),
+            Admission::Refuse(writes, error) => writes.into_iter().for_each(|it| it.refuse(error)),
+            Admission::Verify => work.config.errands.add(Errand::Verify(asked)),
+            Admission::Wait => {}
+        }
+    }
+
+    fn write(&mut self, work: &mut Work<E>, write: Write) {
+        match write {
+            Write::Batch(_, produce) => self.partition.produce(work, produce),
+            Write::Question(_, question) => self.tell_coordinator(work, Event::Asked(question)),
+        }
+    }
+
+    pub fn write_marker(&mut self, work: &mut Work<E>, order: WriteMarker) {
+        let partition = &mut self.partition;
+        let Producer { id, epoch } = order.producer;
+        if let Err(error) =
+            partition
+                .gate
+                .admit_marker(&partition.replica, id, epoch, order.is_bumped)
+        {
+            let _ = order.reply.send(Err(error));
+            return;
+        }
+        let marker = EndTransactionMarker {
+            result: match order.committed {
+                true => TransactionResult::Commit,
+                false => TransactionResult::Abort,
+            },
+            coordinator_epoch: order.coordinator_epoch,
+        };
+        let batch = end_transaction_batch(id, epoch, marker, work.now().wall.into());
+        let header = BatchHeader::parse(&batch).expect("it was built just now");
+        let deadline = Some(work.deadline(order.timeout_ms));
+        let input = Input::Append {
+            token: partition
+                .requests
+                .add(Request::Marker(order.reply), deadline),
+            batch: batch_meta::of_batch(&header, &batch),
+            acks: Acks::All,
+            origin: Origin::Coordinator,
+            expected: None,
+        };
+        let end = partition.replica.log_end();
+        partition.step(work, input, Some((&batch, &header)));
+        if partition.replica.log_end() > end {
+            self.tell_coordinator(
+                work,
+                Event::Marker {
+                    producer_id: id,
+                    committed: order.committed,
+                },
+            );
+        }
+    }
+}

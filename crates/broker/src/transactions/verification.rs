@@ -1,0 +1,222 @@
+//! Both sides of AddPartitionsToTxn: the leader that asks, and the coordinator that answers.
+
+use std::collections::BTreeMap;
+
+use env::Env;
+use futures_util::future::{BoxFuture, FutureExt};
+use metadata::names::TRANSACTIONS_TOPIC;
+use partition::Fence;
+use protocol::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use protocol::add_partitions_to_txn_response::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
+};
+use protocol::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, Str, TxnOffsetCommitRequest,
+};
+use txn::{AddPartitions, Partitions, Producer, VerifyPartitions, by_topic};
+use types::{ErrorCode, TopicPartition};
+
+use super::lanes::{Batched, Lanes};
+use crate::context::Context;
+use crate::coordinators;
+use crate::shard::ShardMessage;
+use crate::wait::rare_pause;
+
+/// A producer that writes in a transaction, and what its version of the API understands.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Writer {
+    pub transactional_id: Str,
+    pub producer: Producer,
+    /// Transaction version 2: the write adds its partition to the transaction.
+    pub adds: bool,
+    knows_abortable: bool,
+    is_offset_commit: bool,
+}
+
+impl Writer {
+    pub fn of_produce(transactional_id: Str, batch: &records::BatchHeader, version: i16) -> Writer {
+        Writer {
+            transactional_id,
+            producer: Producer {
+                id: batch.producer_id,
+                epoch: batch.producer_epoch,
+            },
+            adds: version >= 12,
+            knows_abortable: version >= 11,
+            is_offset_commit: false,
+        }
+    }
+
+    pub fn of_offset_commit(request: &TxnOffsetCommitRequest, version: i16) -> Writer {
+        Writer {
+            transactional_id: request.transactional_id.clone(),
+            producer: Producer::new(request.producer_id, request.producer_epoch),
+            adds: version >= 5,
+            knows_abortable: version >= 4,
+            is_offset_commit: true,
+        }
+    }
+
+    /// Translates an error of the coordinator or the replica into one that the client expects.
+    pub fn error(&self, error: ErrorCode) -> ErrorCode {
+        match error {
+            ErrorCode::PRODUCER_FENCED => ErrorCode::INVALID_PRODUCER_EPOCH,
+            ErrorCode::TRANSACTION_ABORTABLE if !self.knows_abortable => {
+                ErrorCode::INVALID_TXN_STATE
+            }
+            ErrorCode::TRANSACTION_ABORTABLE
+            | ErrorCode::INVALID_PRODUCER_EPOCH
+            | ErrorCode::INVALID_PRODUCER_ID_MAPPING
+            | ErrorCode::INVALID_REQUEST => error,
+            ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::KAFKA_STORAGE_ERROR => {
+                match self.is_offset_commit {
+                    true => ErrorCode::NOT_COORDINATOR,
+                    false => error,
+                }
+            }
+            // After these two codes, all clients send the same request to the same broker again.
+            _ if self.is_offset_commit => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            _ => ErrorCode::NOT_ENOUGH_REPLICAS,
+        }
+    }
+}
+
+/// The question of a `partition::Gate`.
+pub(crate) struct Verification {
+    pub writer: Writer,
+    pub partition: TopicPartition,
+    pub topic: Str,
+    /// A log that was opened again has another gate.
+    pub fence: Fence,
+}
+
+impl Batched for AddPartitionsToTxnRequest {
+    type Item = AddPartitionsToTxnTransaction;
+    type Result = AddPartitionsToTxnResult;
+
+    fn of(transactions: Vec<Self::Item>) -> Self {
+        AddPartitionsToTxnRequest {
+            transactions,
+            ..Default::default()
+        }
+    }
+
+    fn results(response: AddPartitionsToTxnResponse) -> Vec<Self::Result> {
+        response.results_by_transaction
+    }
+}
+
+/// Asks the coordinator of `writer`, and tells the shards.
+pub(super) async fn verify<E: Env>(
+    context: &Context<E>,
+    lanes: &Lanes<E, AddPartitionsToTxnRequest>,
+    writer: Writer,
+    all: Vec<Verification>,
+) {
+    let key = |it: &Verification| (it.topic.clone(), it.partition.partition.0);
+    let coordinator = coordinators::leader_of(
+        &context.image(),
+        TRANSACTIONS_TOPIC,
+        &writer.transactional_id,
+    );
+    let question = AddPartitionsToTxnTransaction {
+        transactional_id: writer.transactional_id,
+        producer_id: writer.producer.id.0,
+        producer_epoch: writer.producer.epoch.0,
+        verify_only: !writer.adds,
+        topics: by_topic(&all.iter().map(key).collect(), |name, partitions| {
+            AddPartitionsToTxnTopic { name, partitions }
+        }),
+    };
+    let answer = match coordinator {
+        Some(broker) if broker == context.config.node_id => {
+            Some(serve(context, question, |_| Ok(())).await.await)
+        }
+        Some(broker) => lanes.call(broker, question).await,
+        None => None,
+    };
+    rare_pause(&context.env, "verification is late", 50).await;
+    let mut errors = BTreeMap::new();
+    for topic in answer.unwrap_or_default().topic_results {
+        for it in topic.results_by_partition {
+            errors.insert(
+                (topic.name.clone(), it.partition_index),
+                ErrorCode(it.partition_error_code),
+            );
+        }
+    }
+    for verification in all {
+        let result = match errors.get(&key(&verification)).copied() {
+            Some(ErrorCode::NONE) => Ok(()),
+            error => Err(error.unwrap_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)),
+        };
+        let shard = &context.shards[context.shard_of(&verification.partition)];
+        // A shard stops only when the node stops.
+        let _ = shard
+            .send(ShardMessage::Verified(Box::new(verification), result))
+            .await;
+    }
+}
+
+/// Puts the question into the queue of the coordinator on this node. If one partition is unknown, or
+/// `check_topic` refuses it, none is added.
+pub(crate) async fn serve<E: Env>(
+    context: &Context<E>,
+    question: AddPartitionsToTxnTransaction,
+    check_topic: impl Fn(&str) -> Result<(), ErrorCode>,
+) -> BoxFuture<'static, AddPartitionsToTxnResult> {
+    let (image, id) = (context.image(), question.transactional_id);
+    let (mut partitions, mut refused) = (Partitions::new(), BTreeMap::new());
+    for topic in question.topics {
+        let known = check_topic(&topic.name).map(|()| image.topic(&topic.name));
+        for index in topic.partitions {
+            let found = known.and_then(|topic| {
+                topic
+                    .and_then(|it| it.partition(index))
+                    .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+            });
+            let key = (topic.name.clone(), index);
+            refused.extend(found.err().map(|error| (key.clone(), error)));
+            partitions.insert(key);
+        }
+    }
+    let request = AddPartitions {
+        transactional_id: id.clone(),
+        producer: Producer::new(question.producer_id, question.producer_epoch),
+        partitions: partitions.clone(),
+    };
+    let outside = if !refused.is_empty() {
+        std::future::ready(Err(ErrorCode::OPERATION_NOT_ATTEMPTED)).boxed()
+    } else if question.verify_only {
+        super::ask(context, &id, VerifyPartitions(request))
+            .await
+            .boxed()
+    } else {
+        let added = super::ask(context, &id, request).await;
+        async { added.await.map(|()| Partitions::new()) }.boxed()
+    };
+    Box::pin(async move {
+        let outside = outside.await;
+        let error = |key| match &outside {
+            Ok(outside) if outside.contains(&key) => ErrorCode::TRANSACTION_ABORTABLE,
+            Ok(_) => ErrorCode::NONE,
+            Err(error) => *refused.get(&key).unwrap_or(error),
+        };
+        let topic_results = by_topic(&partitions, |name, indexes| {
+            let result = |partition_index| AddPartitionsToTxnPartitionResult {
+                partition_index,
+                partition_error_code: error((name.clone(), partition_index)).0,
+            };
+            AddPartitionsToTxnTopicResult {
+                results_by_partition: indexes.into_iter().map(result).collect(),
+                name,
+            }
+        });
+        AddPartitionsToTxnResult {
+            transactional_id: id,
+            topic_results,
+        }
+    })
+}

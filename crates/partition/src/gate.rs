@@ -1,0 +1,154 @@
+//! Keeps transactional writes out of the log until their coordinator knows of this partition (KIP-890).
+//!
+//! Without this, a batch that arrives after its marker would open a transaction that nobody ends.
+//! The first write of a transaction waits here while the host asks the coordinator. Later writes of
+//! the producer wait behind it, so their order stays.
+//!
+//! The coordinator's "yes" can be out of date when it arrives. A marker with a new epoch fences the
+//! writes by itself. After any other marker, or another leader, the host must ask again.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, mutant};
+
+use crate::replica::Replica;
+
+/// The waiting writes of one replica. A write is whatever the host needs to append it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Gate<W> {
+    waiting: BTreeMap<(ProducerId, ProducerEpoch), Queue<W>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Queue<W> {
+    writes: Vec<W>,
+    /// The leader epoch in which the coordinator was asked. `None` after a marker.
+    guard: Option<LeaderEpoch>,
+}
+
+/// What the host must do with writes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Admission<T> {
+    /// Append at once.
+    Pass(T),
+    Refuse(T, ErrorCode),
+    /// Ask the coordinator, and call [`Gate::verified`] exactly once.
+    Verify,
+    Wait,
+}
+
+impl<W> Default for Gate<W> {
+    fn default() -> Self {
+        Gate {
+            waiting: BTreeMap::new(),
+        }
+    }
+}
+
+impl<W> Gate<W> {
+    /// `must_verify` is false if `transaction.partition.verification.enable` allows that.
+    pub fn admit(
+        &mut self,
+        replica: &Replica,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+        must_verify: bool,
+        write: W,
+    ) -> Admission<W> {
+        if let Err(error) = check(replica, id, epoch) {
+            return Admission::Refuse(write, error);
+        }
+        let is_open = open_epoch(replica, id).is_some_and(|it| it == epoch || mutant!("TXN-10"));
+        match self.waiting.entry((id, epoch)) {
+            Entry::Occupied(_) if mutant!("TXN-09") => Admission::Pass(write),
+            Entry::Occupied(queue) => {
+                queue.into_mut().writes.push(write);
+                Admission::Wait
+            }
+            Entry::Vacant(_) if is_open || !must_verify || mutant!("TXN-07") => {
+                Admission::Pass(write)
+            }
+            Entry::Vacant(place) => {
+                place.insert(Queue {
+                    writes: vec![write],
+                    guard: Some(replica.leader_epoch()),
+                });
+                Admission::Verify
+            }
+        }
+    }
+
+    /// The coordinator has answered, or cannot be reached.
+    pub fn verified(
+        &mut self,
+        replica: &Replica,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+        answer: Result<(), ErrorCode>,
+    ) -> Admission<Vec<W>> {
+        let Entry::Occupied(mut queue) = self.waiting.entry((id, epoch)) else {
+            return Admission::Wait;
+        };
+        if let Err(error) = check(replica, id, epoch).and(answer) {
+            return Admission::Refuse(queue.remove().writes, error);
+        }
+        match queue.get_mut().guard.replace(replica.leader_epoch()) {
+            Some(asked_in) if asked_in == replica.leader_epoch() || mutant!("TXN-32") => {
+                Admission::Pass(queue.remove().writes)
+            }
+            _ => Admission::Verify,
+        }
+    }
+
+    /// Call this before a marker is appended. `is_bumped` says that the records of its transaction
+    /// have a lower epoch.
+    ///
+    /// **Errors**: as [`Replica::check_leader`], and 47 for a marker of an earlier transaction.
+    pub fn admit_marker(
+        &mut self,
+        replica: &Replica,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+        is_bumped: bool,
+    ) -> Result<(), ErrorCode> {
+        check(replica, id, epoch)?;
+        if is_bumped {
+            if open_epoch(replica, id) == Some(epoch) && !mutant!("TXN-12") {
+                return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
+            }
+        } else if let Some(queue) = self.waiting.get_mut(&(id, epoch))
+            && !mutant!("TXN-08")
+        {
+            queue.guard = None;
+        }
+        Ok(())
+    }
+
+    /// Removes all writes, because the replica ends.
+    pub fn close(&mut self) -> impl Iterator<Item = W> + use<W> {
+        std::mem::take(&mut self.waiting)
+            .into_values()
+            .flat_map(|queue| queue.writes)
+    }
+}
+
+fn check(replica: &Replica, id: ProducerId, epoch: ProducerEpoch) -> Result<(), ErrorCode> {
+    replica.check_leader(None)?;
+    let known = replica.producers().producer(id);
+    if id.0 < 0 {
+        Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
+    } else if epoch < known.map_or(ProducerEpoch(0), |it| it.producer_epoch) {
+        Err(ErrorCode::INVALID_PRODUCER_EPOCH)
+    } else {
+        Ok(())
+    }
+}
+
+/// The epoch of the producer's open transaction.
+fn open_epoch(replica: &Replica, id: ProducerId) -> Option<ProducerEpoch> {
+    let entry = replica.producers().producer(id)?;
+    entry
+        .current_txn_first_offset
+        .and(Some(entry.producer_epoch))
+}

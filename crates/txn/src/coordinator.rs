@@ -1,0 +1,175 @@
+//! The coordinator as a replayed core: its state, its start and its timers.
+
+use std::collections::BTreeMap;
+
+use protocol::Str;
+use state_machine::{Decision, StateMachine, Ticket};
+use types::{Mono, Now, mutant};
+
+use crate::draft::Draft;
+use crate::record::Record;
+use crate::requests::{Request, Response};
+use crate::soft::{Soft, Timer};
+use crate::transaction::{State, Transaction};
+
+/// How long an answer waits for its commit. Then the client looks for the coordinator again.
+const COMMIT_TIMEOUT_MS: i64 = 5_000;
+
+pub(crate) type Out = Decision<Record, Response>;
+pub(crate) type With<'a> = state_machine::With<'a, TransactionCoordinator>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct TransactionConfig {
+    pub timeout_ms_max: i32,
+    pub id_expiration_ms: i64,
+    pub expiration_check_ms: i64,
+    /// How long a request waits for the markers of the transaction before it.
+    pub wait_ms_max: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct TransactionCoordinator {
+    pub(crate) config: TransactionConfig,
+    pub(crate) load: u64,
+    transactions: BTreeMap<Str, Transaction>,
+}
+
+impl TransactionCoordinator {
+    /// `load` must differ from that of each earlier coordinator whose markers are still under way.
+    #[must_use]
+    pub fn new(config: TransactionConfig, load: u64) -> TransactionCoordinator {
+        TransactionCoordinator {
+            config,
+            load,
+            transactions: BTreeMap::new(),
+        }
+    }
+
+    #[must_use]
+    pub fn transactions(&self) -> &BTreeMap<Str, Transaction> {
+        &self.transactions
+    }
+
+    fn expire_ids(&self, now: Now, out: &mut Out) {
+        for (id, txn) in &self.transactions {
+            let idle_ms = now.wall.0.saturating_sub(txn.updated.0);
+            if txn.state.is_idle() && idle_ms >= self.config.id_expiration_ms {
+                out.record(Record {
+                    transactional_id: id.clone(),
+                    value: None,
+                });
+            }
+        }
+    }
+
+    fn draft<'a>(&'a self, id: &Str, soft: &'a mut Soft, now: Now, out: &'a mut Out) -> Draft<'a> {
+        Draft::new(
+            With {
+                core: self,
+                soft,
+                now,
+                out,
+            },
+            id,
+        )
+    }
+}
+
+impl StateMachine for TransactionCoordinator {
+    type Request = Request;
+    type Response = Response;
+    type Record = Record;
+    type Soft = Soft;
+
+    /// Each record is a valid state, so the log may end after any of them.
+    const BATCH_RECORDS_MAX: usize = 16;
+
+    fn handle(&self, soft: &mut Soft, now: Now, ticket: Ticket, request: Request, out: &mut Out) {
+        request.decide(
+            With {
+                core: self,
+                soft,
+                now,
+                out,
+            },
+            ticket,
+        );
+    }
+
+    fn tick(&self, soft: &mut Soft, now: Now, out: &mut Out) {
+        // An id with a timeout has no other timer, and the other timers write nothing. So no
+        // draft misses the records of another.
+        while let Some((timer, id)) = soft.timers.pop_due(now.mono) {
+            let mut draft = self.draft(&id, soft, now, out);
+            match timer {
+                Timer::Timeout => {
+                    tracing::info!(
+                        transactional_id = &*id,
+                        "a transaction is aborted: it has taken longer than its transaction.timeout.ms"
+                    );
+                    draft.fence();
+                }
+                Timer::Markers => draft.order_markers(),
+                Timer::Waiting => draft.refuse_waiting(),
+            }
+        }
+        if soft.expire_at <= now.mono {
+            soft.expire_at = now.mono.after_ms(self.config.expiration_check_ms);
+            self.expire_ids(now, out);
+        }
+    }
+
+    fn deadline(&self, soft: &Soft) -> Option<Mono> {
+        let expiry = (!self.transactions.is_empty()).then_some(soft.expire_at);
+        soft.timers.next().into_iter().chain(expiry).min()
+    }
+
+    fn commit_timeout_ms(&self) -> Option<i64> {
+        Some(COMMIT_TIMEOUT_MS)
+    }
+
+    fn activate(&self, soft: &mut Soft, now: Now, out: &mut Out) {
+        soft.expire_at = now.mono.after_ms(self.config.expiration_check_ms);
+        for (id, txn) in &self.transactions {
+            if txn.state == State::Ongoing && !mutant!("TXN-38") {
+                // The clock of the last leader may have been ahead.
+                let used_ms = now.wall.0.saturating_sub(txn.started.0).max(0);
+                let at = now
+                    .mono
+                    .after_ms(i64::from(txn.timeout_ms).saturating_sub(used_ms));
+                soft.timers.set(Timer::Timeout, id, at);
+            } else if txn.state.is_prepared() && !mutant!("TXN-15") {
+                self.draft(id, soft, now, out).begin_markers(txn.clone());
+            }
+        }
+    }
+
+    fn check(&self, records: &[Record]) -> Result<(), String> {
+        let mut states = BTreeMap::new();
+        for Record {
+            transactional_id: id,
+            value,
+        } in records
+        {
+            let state_of = |txn: Option<&Transaction>| txn.map_or(State::Empty, |it| it.state);
+            let next = state_of(value.as_ref());
+            let last = states
+                .insert(id, next)
+                .unwrap_or_else(|| state_of(self.transactions.get(id)));
+            if !last.may_become(next) {
+                return Err(format!(
+                    "the transaction {id} goes from {last:?} to {next:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn replay(&mut self, record: &Record) {
+        let id = &record.transactional_id;
+        match &record.value {
+            Some(txn) => self.transactions.insert(id.clone(), txn.clone()),
+            None => self.transactions.remove(id),
+        };
+    }
+}
