@@ -50,6 +50,7 @@ transaction.state.log.min.isr=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
+group.consumer.assignment.interval.ms=0
 ${EXTRA:-}
 P
   tool kafka.tools.StorageTool format -t "$cluster" -c "$dir/$id.properties" >"$dir/$id.log" 2>&1

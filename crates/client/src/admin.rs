@@ -6,6 +6,7 @@
 //! created while another is refused.
 
 mod replicas;
+mod transactions;
 
 use std::collections::BTreeMap;
 
@@ -37,6 +38,7 @@ use crate::options::ClientOptions;
 use crate::{Error, Result};
 
 pub use replicas::{Quorum, QuorumReplica, Reassignment};
+pub use transactions::{ListedTransaction, TransactionDescription, TransactionFilter};
 
 pub use protocol::describe_configs_response::DescribeConfigsResourceResult as ConfigEntry;
 pub use protocol::describe_log_dirs_response::DescribeLogDirsResult as LogDir;

@@ -116,6 +116,15 @@ impl<E: Env> Cluster<E> {
         }
     }
 
+    /// A copy without connections, for another task.
+    pub(crate) fn fork(&self) -> Cluster<E> {
+        Cluster {
+            metadata: self.metadata.clone(),
+            coordinators: self.coordinators.clone(),
+            ..Cluster::new(&self.env, self.options.clone())
+        }
+    }
+
     /// Lets metadata requests create missing topics, if the brokers allow it.
     pub fn set_allow_auto_create(&mut self, allow: bool) {
         self.allow_auto_create = allow;
@@ -156,8 +165,8 @@ impl<E: Env> Cluster<E> {
         self.now().after(self.options.timeout)
     }
 
-    pub(crate) fn options_and_rng(&mut self) -> (&ClientOptions, &mut ChaCha8Rng) {
-        (&self.options, &mut self.rng)
+    pub(crate) fn pause_ms(&mut self, tries: u32) -> i64 {
+        pause_ms(&self.options, tries, &mut self.rng)
     }
 
     /// The deadline of a request that is sent now.

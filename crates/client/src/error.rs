@@ -222,6 +222,22 @@ impl Error {
         )
     }
 
+    /// Whether a commit failed because the group has changed. Continue to poll. Whoever owns the
+    /// partitions next reads from the offsets that were committed before.
+    #[must_use]
+    pub fn is_rebalance(&self) -> bool {
+        matches!(
+            self.code(),
+            Some(
+                ErrorCode::REBALANCE_IN_PROGRESS
+                    | ErrorCode::ILLEGAL_GENERATION
+                    | ErrorCode::UNKNOWN_MEMBER_ID
+                    | ErrorCode::STALE_MEMBER_EPOCH
+                    | ErrorCode::FENCED_MEMBER_EPOCH
+            )
+        )
+    }
+
     /// Whether the same request can succeed later.
     #[must_use]
     pub fn is_retriable(&self) -> bool {

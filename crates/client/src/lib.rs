@@ -3,10 +3,32 @@
 //! It works with any Kafka broker. It uses the clock, the network and randomness only through
 //! [`env::Env`], so the simulator can run it unchanged. It does not depend on the broker.
 //!
+//! Start with a [`Client`]: in a tokio program, `Client::new(&TokioEnv::current()?, "localhost")?`,
+//! with `TokioEnv` from `ottla-env-tokio`. There are guides for those who come
+//! [from rdkafka](guide::from_rdkafka) or [from Java](guide::from_java).
+//!
+//! # At least once
+//!
+//! This service writes an invoice for each order. After a crash it can write some of them again.
+//!
+//! ```
+#![doc = include_str!("../examples/invoicer/at_least_once.rs")]
+//! ```
+//!
+//! # Exactly once
+//!
+//! The same with transactions. Each running copy of the service needs its own `id`.
+//!
+//! ```
+#![doc = include_str!("../examples/invoicer/exactly_once.rs")]
+//! ```
+//!
+//! # The parts
+//!
 //! | Module | Content |
 //! |---|---|
-//! | [`admin`] | topics, settings, records, cluster; for groups see [`group::admin`] |
-//! | [`producer`] | writes records |
+//! | [`admin`] | topics, settings, records, transactions, cluster; for groups see [`group::admin`] |
+//! | [`producer`] | writes records, also in transactions |
 //! | [`consumer`] | reads records from partitions |
 //! | [`group`] | a consumer that is a member of a group |
 //! | [`offsets`] | finds offsets by position or time |
@@ -19,13 +41,15 @@
 //!
 //! Each connection, producer and group membership has a background task.
 //!
-//! Not supported yet: TLS, SASL, transactions, share groups, and the new group protocol (KIP-848).
+//! Not supported yet: TLS, SASL, share groups.
 
 #![warn(missing_docs)]
 
 pub mod admin;
 mod any_broker;
+mod client;
 pub mod cluster;
+mod config;
 pub mod connection;
 pub mod consumer;
 mod error;
@@ -37,15 +61,36 @@ mod one_at_a_time;
 mod options;
 pub mod producer;
 
+/// For those who know another client.
+pub mod guide {
+    #[doc = include_str!("../guide/from-java.md")]
+    pub mod from_java {}
+    #[doc = include_str!("../guide/from-rdkafka.md")]
+    pub mod from_rdkafka {}
+}
+
 pub use admin::Admin;
+pub use client::{Client, GroupBuilder};
 pub use cluster::{Cluster, CoordinatorKind, Lane, Repeat, Topics};
+pub use config::Config;
 pub use connection::{Connection, Versions};
 pub use consumer::{Consumer, ConsumerOptions, ConsumerRecord, LogState, Reset, Start};
 pub use error::{Error, Outcome, Result};
-pub use group::{Assignor, CommittedOffset, GroupConsumer, GroupOptions, Polled};
+pub use group::{
+    Assignor, Batch, CommittedOffset, GroupConsumer, GroupMetadata, GroupOptions, GroupProtocol,
+    Polled, RebalanceListener, Subscription,
+};
 pub use metadata::{Metadata, Node, Partition, Topic, TopicPartition};
 pub use offsets::{FoundOffset, Isolation, OffsetSpec};
 pub use options::{ClientOptions, parse_bootstrap};
 pub use producer::{
     Acks, Delivered, Delivery, DeliveryError, Producer, ProducerOptions, ProducerRecord,
+    Transaction, TransactionError, TransactionOptions, TransactionProtocol, TransactionalProducer,
 };
+
+// Types of other crates that appear in this one's interface.
+pub use bytes::Bytes;
+pub use env::Env;
+pub use protocol::Str;
+pub use records::{Codec, Header, TimestampType};
+pub use types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TimestampMs, Uuid};

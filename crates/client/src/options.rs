@@ -12,21 +12,21 @@ const DEFAULT_PORT: u16 = 9092;
 pub struct ClientOptions {
     /// Brokers for the first connection. One that answers is enough.
     pub bootstrap: Vec<(String, u16)>,
-    /// The name of this client in logs, quotas and groups of the broker.
+    /// The name of this client in logs, quotas and groups of the broker. Default: `ottla`.
     pub client_id: String,
-    /// How long an operation can take, with all its tries.
+    /// How long an operation can take, with all its tries. Default: 30 s.
     pub timeout: Duration,
-    /// How long a request can take. Then its connection is closed.
+    /// How long a request can take. Then its connection is closed. Default: 15 s.
     pub request_timeout: Duration,
-    /// How long it can take to connect and to exchange versions.
+    /// How long it can take to connect and to exchange versions. Default: 5 s.
     pub connect_timeout: Duration,
-    /// The pause before the second try. It doubles with each further try.
+    /// The pause before the second try. It doubles with each further try. Default: 50 ms.
     pub backoff: Duration,
-    /// The longest pause between tries.
+    /// The longest pause between tries. Default: 1 s.
     pub backoff_max: Duration,
-    /// The age after which metadata are updated.
+    /// The age after which metadata are updated. Default: 5 min.
     pub metadata_max_age: Duration,
-    /// The largest response to accept, in bytes.
+    /// The largest response to accept, in bytes. Default: 128 MiB.
     pub response_bytes_max: usize,
 }
 

@@ -44,6 +44,15 @@ struct Parts {
 }
 
 impl TokioEnv {
+    /// An environment with default options on the tokio runtime of the caller.
+    ///
+    /// # Errors
+    /// The caller does not run on a tokio runtime, or the operating system gave no entropy.
+    pub fn current() -> std::io::Result<TokioEnv> {
+        let handle = tokio::runtime::Handle::try_current().map_err(std::io::Error::other)?;
+        TokioEnv::new(handle, Seed::OperatingSystem, DiskOptions::default())
+    }
+
     /// An environment on the tokio runtime of `handle`.
     ///
     /// # Errors

@@ -76,6 +76,7 @@ impl Member {
             ..ConsumerOptions::default()
         };
         let belonging = GroupOptions {
+            protocol: client::GroupProtocol::Classic,
             instance_id: instance.map(Str::from),
             session_timeout: ms(spec.session_ms),
             rebalance_timeout: ms(spec.rebalance_ms),

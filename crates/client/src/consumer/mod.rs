@@ -18,103 +18,21 @@ use std::time::Duration;
 
 use env::{Clock, Either, Env, race};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use protocol::fetch_request::FetchPartition;
-use protocol::fetch_response::PartitionData;
-use protocol::{FetchRequest, FetchResponse, Records, Str};
-use types::{ErrorCode, LeaderEpoch, Mono, Offset, Uuid, mutant};
+use protocol::FetchResponse;
+use types::{LeaderEpoch, Mono, Offset, mutant};
 
-use crate::cluster::{Cluster, QUIET_TRIES, Repeat, Topics, pause_ms};
-use crate::connection::Connection;
-use crate::metadata::{Metadata, TopicPartition};
-use crate::offsets::{Isolation, OffsetSpec};
-use crate::options::ClientOptions;
-use crate::{Error, Result};
+use crate::cluster::{Cluster, QUIET_TRIES, Repeat};
+use crate::{ClientOptions, Connection, Error, Metadata, OffsetSpec, Result, TopicPartition};
 
 mod decode;
+mod options;
+mod requests;
+mod responses;
 mod session;
 
 pub use decode::ConsumerRecord;
-use decode::{Reading, decode};
-use session::{Session, Wanted};
-
-/// Where to start reading.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Start {
-    /// An offset. With the epoch of the record before it, the broker can detect that the log was
-    /// truncated.
-    Offset(Offset, Option<LeaderEpoch>),
-    /// A position that must be looked up. If all records are older than a timestamp, it is the end.
-    Place(OffsetSpec),
-}
-
-/// What to do if the log does not contain a position.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Reset {
-    /// Start from the first record.
-    Earliest,
-    /// Start from the end.
-    #[default]
-    Latest,
-    /// Return an error.
-    Fail,
-}
-
-impl Reset {
-    /// The new position, if there is one.
-    #[must_use]
-    pub fn place(self) -> Option<OffsetSpec> {
-        match self {
-            Reset::Earliest => Some(OffsetSpec::Earliest),
-            Reset::Latest => Some(OffsetSpec::Latest),
-            Reset::Fail => None,
-        }
-    }
-}
-
-/// Options of a consumer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConsumerOptions {
-    /// Whether to read records of open and aborted transactions.
-    pub isolation: Isolation,
-    /// What to do if the log does not contain a position.
-    pub reset: Reset,
-    /// How long a broker waits until it has `fetch_bytes_min`.
-    pub fetch_wait: Duration,
-    /// A broker answers at once if it has this many bytes.
-    pub fetch_bytes_min: i32,
-    /// The largest size of a response. A single batch can exceed it.
-    pub fetch_bytes_max: i32,
-    /// The largest size per partition in a response. A single batch can exceed it.
-    pub partition_bytes_max: i32,
-    /// The largest number of records that a poll returns.
-    pub poll_records_max: usize,
-    /// The largest size of a batch after decompression.
-    pub decompressed_bytes_max: usize,
-    /// Whether to use fetch sessions (KIP-227).
-    pub sessions: bool,
-    /// Whether to verify checksums.
-    pub check_crc: bool,
-    /// The location of the consumer. A replica in the same location can serve it.
-    pub rack: String,
-}
-
-impl Default for ConsumerOptions {
-    fn default() -> Self {
-        ConsumerOptions {
-            isolation: Isolation::ReadUncommitted,
-            reset: Reset::Latest,
-            fetch_wait: Duration::from_millis(500),
-            fetch_bytes_min: 1,
-            fetch_bytes_max: 50 * 1024 * 1024,
-            partition_bytes_max: 1024 * 1024,
-            poll_records_max: 500,
-            decompressed_bytes_max: 128 * 1024 * 1024,
-            sessions: true,
-            check_crc: true,
-            rack: String::new(),
-        }
-    }
-}
+pub use options::{ConsumerOptions, Reset, Start};
+use session::Session;
 
 /// The offsets that a broker reported with the last fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,6 +48,7 @@ pub struct LogState {
 #[derive(Debug)]
 struct Assigned {
     start: Start,
+    first_returned: Option<Offset>,
     /// Changes with each seek.
     token: u64,
     paused: bool,
@@ -240,6 +159,7 @@ impl<E: Env> Consumer<E> {
             self.chunks.retain(|chunk| chunk.at != at);
             let assigned = Assigned {
                 start,
+                first_returned: None,
                 token: self.token(),
                 paused: false,
                 buffered: false,
@@ -276,6 +196,35 @@ impl<E: Env> Consumer<E> {
         assigned.seek(start, token);
         self.chunks.retain(|chunk| chunk.at != *at);
         Ok(())
+    }
+
+    /// Goes back, so that the next polls return these records again, and all after them. Skips
+    /// partitions that are no longer assigned.
+    pub fn rewind(&mut self, records: &[ConsumerRecord]) {
+        let mut first: BTreeMap<&TopicPartition, Offset> = BTreeMap::new();
+        for record in records {
+            let offset = first.entry(&record.at).or_insert(record.offset);
+            *offset = record.offset.min(*offset);
+        }
+        for (at, offset) in first {
+            let _not_assigned = self.seek(at, Start::Offset(offset, None));
+        }
+    }
+
+    /// The offset of the first record that was returned since the partition was assigned.
+    pub(crate) fn first_returned(&self, at: &TopicPartition) -> Option<Offset> {
+        self.partitions.get(at)?.first_returned
+    }
+
+    /// How many offsets are readable behind the position, as of the last fetch.
+    #[must_use]
+    pub fn lag(&self, at: &TopicPartition) -> Option<i64> {
+        let (log, (position, _)) = (self.log_state(at)?, self.position(at)?);
+        let end = match self.options.isolation {
+            crate::Isolation::ReadUncommitted => log.high_watermark,
+            crate::Isolation::ReadCommitted => log.last_stable,
+        };
+        Some(end.0.saturating_sub(position.0).max(0))
     }
 
     /// Pauses or resumes a partition. Records that were already fetched are still returned.
@@ -323,7 +272,7 @@ impl<E: Env> Consumer<E> {
     }
 
     /// Waits up to `wait` for records. Returns none if there are none. If a start position must be
-    /// looked up first, it can take longer than `wait`.
+    /// looked up first, it can take longer than `wait`. Cancel safe: no record is lost.
     ///
     /// # Errors
     /// Errors that are not temporary: no access to a topic, a position out of range with
@@ -380,6 +329,7 @@ impl<E: Env> Consumer<E> {
                 };
                 let epoch = (record.leader_epoch.0 >= 0).then_some(record.leader_epoch);
                 assigned.start = Start::Offset(record.offset.plus(1), epoch);
+                assigned.first_returned.get_or_insert(record.offset);
                 records.push(record);
             }
             if !chunk.records.as_slice().is_empty() {
@@ -469,430 +419,6 @@ impl<E: Env> Consumer<E> {
             }
         }
     }
-
-    /// Sends a fetch to each broker that has none in flight, if a partition needs one.
-    async fn start_fetches(&mut self, until: Mono) -> Result<()> {
-        self.find_leaders(until).await?;
-        let now = self.cluster.now();
-        let mut wanted: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-        for (at, assigned) in &self.partitions {
-            let idle = assigned.paused || assigned.buffered || assigned.not_before > now;
-            if idle || matches!(assigned.start, Start::Place(_)) {
-                continue;
-            }
-            if let Some(id) = assigned.source(at, self.cluster.metadata(), now) {
-                wanted.entry(id).or_default().push(at.clone());
-            }
-        }
-        for (id, partitions) in wanted {
-            let broker = self.brokers.entry(id).or_default();
-            if broker.in_flight || broker.not_before > now {
-                continue;
-            }
-            let open = self.connections.get(&id).filter(|open| !open.is_closed());
-            let Some(connection) = open.cloned() else {
-                self.connect(id, partitions);
-                continue;
-            };
-            if let Err(error) = self.start_fetch(id, &connection, &partitions) {
-                self.broker_failed(id, &partitions, error)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Connects beside the fetches, so that a silent broker delays only its own partitions.
-    fn connect(&mut self, id: i32, partitions: Vec<TopicPartition>) {
-        let Some(node) = self.cluster.metadata().node(id).cloned() else {
-            return;
-        };
-        self.brokers.entry(id).or_default().in_flight = true;
-        let (env, options) = (self.cluster.env().clone(), self.cluster.options().clone());
-        let deadline = self.cluster.deadline();
-        self.fetches.push(Box::pin(async move {
-            let connect = Connection::connect(&env, &options, &node.host, node.port, deadline);
-            Event::Connected(id, partitions, connect.await)
-        }));
-    }
-
-    fn on_connected(
-        &mut self,
-        id: i32,
-        partitions: &[TopicPartition],
-        result: Result<Connection<E>>,
-    ) -> Result<()> {
-        self.brokers.entry(id).or_default().in_flight = false;
-        match result {
-            Ok(connection) => {
-                self.connections.insert(id, connection);
-                Ok(())
-            }
-            Err(error) => self.broker_failed(id, partitions, error),
-        }
-    }
-
-    /// Returns the error if it is not temporary.
-    fn broker_failed(
-        &mut self,
-        id: i32,
-        partitions: &[TopicPartition],
-        error: Error,
-    ) -> Result<()> {
-        tracing::debug!(id, %error, "cannot fetch");
-        let now = self.cluster.now();
-        if let Some(broker) = self.brokers.get_mut(&id) {
-            broker.session.lost();
-            let pause = self.cluster.pause_ms(broker.tries);
-            broker.tries += 1;
-            broker.not_before = now.after_ms(pause);
-        }
-        for at in partitions {
-            self.cluster.metadata_mut().forget_leader(at);
-            if let Some(assigned) = self.partitions.get_mut(at) {
-                assigned.preferred = None;
-            }
-        }
-        if error.is_retriable() {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    }
-
-    /// Updates the metadata if a leader is unknown or the metadata are too old.
-    async fn find_leaders(&mut self, until: Mono) -> Result<()> {
-        let now = self.cluster.now();
-        if now < self.metadata_not_before {
-            return Ok(());
-        }
-        let metadata = self.cluster.metadata();
-        let age_max = self.cluster.options().metadata_max_age;
-        let old = metadata.updated().is_none_or(|at| now.since(at) > age_max);
-        let unknown = |at: &&TopicPartition| old || metadata.leader(at).is_err();
-        let mut topics: Vec<Str> = self
-            .partitions
-            .keys()
-            .filter(unknown)
-            .map(|at| at.topic.clone())
-            .collect();
-        topics.dedup();
-        if topics.is_empty() {
-            return Ok(());
-        }
-        let least = now.after(self.cluster.options().connect_timeout);
-        let deadline = until.max(least);
-        let result = self.cluster.refresh(Topics::Named(&topics), deadline).await;
-        // If metadata are needed again, this broker may have given old ones.
-        self.cluster.change_broker();
-        let pause = self.cluster.pause_ms(self.metadata_tries);
-        self.metadata_not_before = self.cluster.now().after_ms(pause);
-        self.metadata_tries += 1;
-        match result {
-            Ok(()) => self.unanswered = 0,
-            Err(error) if error.is_retriable() => {
-                self.unanswered += 1;
-                if self.unanswered == QUIET_TRIES {
-                    tracing::warn!(%error, "no broker answers; trying again");
-                }
-                return Ok(());
-            }
-            Err(error) => return Err(error),
-        }
-        let metadata = self.cluster.metadata();
-        let missing = topics.iter().find_map(|topic| {
-            let code = metadata.topic_error(topic)?;
-            (!code.is_retriable()).then(|| {
-                let text = format!("{}: {}", topic.as_str(), code.message());
-                Error::server_with(code, Some(&text))
-            })
-        });
-        let known = |at: &TopicPartition| metadata.leader(at).is_ok();
-        if self.partitions.keys().all(known) {
-            self.metadata_tries = 0;
-        }
-        missing.map_or(Ok(()), Err)
-    }
-
-    fn start_fetch(
-        &mut self,
-        id: i32,
-        connection: &Connection<E>,
-        partitions: &[TopicPartition],
-    ) -> Result<()> {
-        let metadata = self.cluster.metadata();
-        let id_of = |at: &TopicPartition| metadata.topic(&at.topic).map_or(Uuid::ZERO, |t| t.id);
-        let by_id = partitions.iter().all(|at| !id_of(at).is_zero());
-        let version_max = if by_id { i16::MAX } else { 12 };
-        let version = connection.version::<FetchRequest>(0, version_max)?;
-        let mut wanted = BTreeMap::new();
-        let mut asked = BTreeMap::new();
-        for at in partitions {
-            let Some(assigned) = self.partitions.get(at) else {
-                continue;
-            };
-            let Start::Offset(position, last_epoch) = assigned.start else {
-                continue;
-            };
-            let (leader_id, leader_epoch) = metadata.leader(at)?;
-            let last_epoch = last_epoch.filter(|_| version >= 12);
-            let partition = FetchPartition {
-                partition: at.partition,
-                current_leader_epoch: leader_epoch,
-                fetch_offset: position.0,
-                last_fetched_epoch: last_epoch.map_or(-1, |epoch| epoch.0),
-                partition_max_bytes: self.options.partition_bytes_max,
-                ..FetchPartition::default()
-            };
-            let topic_id = if version >= 13 { id_of(at) } else { Uuid::ZERO };
-            wanted.insert(
-                at.clone(),
-                Wanted {
-                    topic_id,
-                    partition,
-                },
-            );
-            let token = assigned.token;
-            asked.insert(
-                at.clone(),
-                Asked {
-                    token,
-                    position,
-                    is_leader: id == leader_id,
-                },
-            );
-        }
-        let sessions = self.options.sessions && version >= 7;
-        let broker = self.brokers.entry(id).or_default();
-        let session = broker.session.next_request(wanted, sessions);
-        let request = FetchRequest {
-            max_wait_ms: i32::try_from(self.options.fetch_wait.as_millis()).unwrap_or(i32::MAX),
-            min_bytes: self.options.fetch_bytes_min,
-            max_bytes: self.options.fetch_bytes_max,
-            isolation_level: self.options.isolation as i8,
-            session_id: session.session_id,
-            session_epoch: session.session_epoch,
-            topics: session.topics,
-            forgotten_topics_data: session.forgotten,
-            rack_id: Str::from(&self.options.rack),
-            ..FetchRequest::default()
-        };
-        let pending = connection.send(&request, version)?;
-        broker.in_flight = true;
-        let allowed = self.cluster.options().request_timeout + self.options.fetch_wait;
-        let deadline = self.cluster.now().after(allowed);
-        self.fetches.push(Box::pin(async move {
-            Event::Fetched(Fetched {
-                broker: id,
-                asked,
-                result: pending.answer(deadline).await,
-            })
-        }));
-        Ok(())
-    }
-
-    fn on_fetched(&mut self, fetched: Fetched) -> Result<()> {
-        let Fetched {
-            broker: id,
-            asked,
-            result,
-        } = fetched;
-        let broker = self.brokers.entry(id).or_default();
-        broker.in_flight = false;
-        let response = match result {
-            Ok(response) => response,
-            Err(error) => {
-                let partitions: Vec<TopicPartition> = asked.into_keys().collect();
-                return self.broker_failed(id, &partitions, error);
-            }
-        };
-        let code = ErrorCode(response.error_code);
-        if !code.is_none() {
-            let mended = broker.session.refused(code);
-            let pause = self.cluster.pause_ms(broker.tries);
-            broker.tries += 1;
-            broker.not_before = self.cluster.now().after_ms(pause);
-            let passes = mended || code.is_retriable();
-            return if passes {
-                Ok(())
-            } else {
-                Err(Error::server(code))
-            };
-        }
-        broker.tries = 0;
-        if self.options.sessions {
-            broker.session.answered(response.session_id);
-        }
-        for node in &response.node_endpoints {
-            if let Ok(port) = u16::try_from(node.port) {
-                let rack = node.rack.as_deref();
-                let metadata = self.cluster.metadata_mut();
-                metadata.set_node(node.node_id, &node.host, port, rack);
-            }
-        }
-        let mut failed = None;
-        for topic in response.responses {
-            let name = if topic.topic.is_empty() {
-                let broker = self.brokers.entry(id).or_default();
-                match broker.session.name_of(topic.topic_id) {
-                    Some(name) => name.clone(),
-                    None => continue,
-                }
-            } else {
-                topic.topic.detached()
-            };
-            for data in topic.partitions {
-                let at = TopicPartition::new(name.clone(), data.partition_index);
-                let Some(asked) = asked.get(&at) else {
-                    continue;
-                };
-                // Continue with the other partitions.
-                if let Err(error) = self.on_partition(&at, *asked, data) {
-                    failed = Some(error);
-                }
-            }
-        }
-        failed.map_or(Ok(()), Err)
-    }
-
-    fn on_partition(
-        &mut self,
-        at: &TopicPartition,
-        asked: Asked,
-        data: PartitionData,
-    ) -> Result<()> {
-        let current = self.partitions.get_mut(at);
-        let Some(assigned) = current.filter(|a| a.waits_for(asked)) else {
-            return Ok(());
-        };
-        let code = ErrorCode(data.error_code);
-        if !asked.is_leader && (!code.is_none() || data.diverging_epoch.end_offset >= 0) {
-            // A follower can lag. Only the leader can say that a position is wrong.
-            assigned.preferred = None;
-            self.hold_back(at, None);
-            return Ok(());
-        }
-        if code == ErrorCode::OFFSET_OUT_OF_RANGE {
-            return self.out_of_range(at, asked.position);
-        }
-        if !code.is_none() {
-            let hint = data.current_leader;
-            let metadata = self.cluster.metadata_mut();
-            if metadata.set_leader(at, hint.leader_id, hint.leader_epoch) {
-                return Ok(());
-            }
-            let error = Error::server_with(code, Some(&format!("{at}: {}", code.message())));
-            if error.wants_metadata() {
-                metadata.forget_leader(at);
-            }
-            self.hold_back(at, Some(&error));
-            return if error.is_retriable() {
-                Ok(())
-            } else {
-                Err(error)
-            };
-        }
-        if data.diverging_epoch.end_offset >= 0 {
-            // The leader's log does not contain the last record that was read: it was truncated.
-            let end = Offset(data.diverging_epoch.end_offset).min(asked.position);
-            tracing::warn!(%at, position = asked.position.0, end = end.0, "the log was truncated");
-            if self.options.reset == Reset::Fail {
-                self.hold_back(at, None);
-                let text = format!(
-                    "{at} was truncated to offset {end}, below the position {}.",
-                    asked.position
-                );
-                return Err(Error::server_with(
-                    ErrorCode::OFFSET_OUT_OF_RANGE,
-                    Some(&text),
-                ));
-            }
-            return self.seek(at, Start::Offset(end, None));
-        }
-        if data.preferred_read_replica >= 0 && !mutant!("OTT-n") {
-            let until = self
-                .cluster
-                .now()
-                .after(self.cluster.options().metadata_max_age);
-            assigned.preferred = Some((data.preferred_read_replica, until));
-            if self
-                .cluster
-                .metadata()
-                .node(data.preferred_read_replica)
-                .is_none()
-            {
-                // New metadata contain its address.
-                self.cluster.metadata_mut().forget_leader(at);
-            }
-            return Ok(());
-        }
-        assigned.tries = 0;
-        assigned.trouble = None;
-        assigned.log = Some(LogState {
-            log_start: Offset(data.log_start_offset),
-            high_watermark: Offset(data.high_watermark),
-            last_stable: Offset(data.last_stable_offset),
-        });
-        let bytes = data.records.map(Records::into_bytes).unwrap_or_default();
-        if bytes.is_empty() {
-            return Ok(());
-        }
-        let committed = self.options.isolation == Isolation::ReadCommitted;
-        let aborted = data.aborted_transactions.unwrap_or_default();
-        let reading = Reading {
-            at,
-            position: asked.position,
-            aborted: committed.then_some(&aborted),
-            check_crc: self.options.check_crc,
-            decompressed_bytes_max: self.options.decompressed_bytes_max,
-        };
-        let decoded = decode(bytes, reading).map_err(|error| {
-            Error::protocol(
-                "the leader",
-                format!("{at} at offset {}: {error}", asked.position),
-            )
-        });
-        let decoded = match decoded {
-            Ok(decoded) => decoded,
-            Err(error) => {
-                self.hold_back(at, None);
-                return Err(error);
-            }
-        };
-        let Some(next) = decoded.next else {
-            self.hold_back(at, None);
-            let text = format!(
-                "{at}: the response has no complete batch for offset {}",
-                asked.position
-            );
-            return Err(Error::protocol("the leader", text));
-        };
-        if decoded.records.is_empty() {
-            let epoch = (next.1.0 >= 0).then_some(next.1);
-            assigned.start = Start::Offset(next.0, epoch);
-            return Ok(());
-        }
-        assigned.buffered = true;
-        self.chunks.push_back(Chunk {
-            at: at.clone(),
-            token: asked.token,
-            records: decoded.records.into_iter(),
-            next,
-        });
-        Ok(())
-    }
-
-    fn out_of_range(&mut self, at: &TopicPartition, position: Offset) -> Result<()> {
-        let Some(place) = self.options.reset.place() else {
-            self.hold_back(at, None);
-            let text = format!("{at} does not contain the offset {position}.");
-            return Err(Error::server_with(
-                ErrorCode::OFFSET_OUT_OF_RANGE,
-                Some(&text),
-            ));
-        };
-        tracing::debug!(%at, %position, ?place, "position out of range");
-        self.seek(at, Start::Place(place))
-    }
 }
 
 impl Assigned {
@@ -918,12 +444,5 @@ impl Assigned {
         self.buffered = false;
         self.not_before = Mono(0);
         self.tries = 0;
-    }
-}
-
-impl<E: Env> Cluster<E> {
-    pub(crate) fn pause_ms(&mut self, tries: u32) -> i64 {
-        let (options, rng) = self.options_and_rng();
-        pause_ms(options, tries, rng)
     }
 }

@@ -10,7 +10,7 @@ use protocol::{
 };
 use types::{ErrorCode, Mono};
 
-use super::offsets::{CommittedOffset, Committer};
+use super::offsets::{CommittedOffset, GroupMetadata};
 use super::protocol_data::{PROTOCOL_TYPE, decode_assignment};
 use crate::cluster::{Backoff, CoordinatorKind, Lane, Repeat, Topics};
 use crate::metadata::{TopicPartition, by_topic};
@@ -243,11 +243,7 @@ impl<E: Env> Admin<E> {
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<BTreeMap<TopicPartition, Result<()>>> {
         let deadline = self.cluster().deadline();
-        let committer = Committer {
-            group: group.clone(),
-            generation: -1,
-            ..Committer::default()
-        };
+        let committer = GroupMetadata::standalone(group.clone());
         self.cluster()
             .commit_offsets(&committer, offsets, deadline)
             .await

@@ -1,4 +1,4 @@
-//! Sends heartbeats while the application processes records.
+//! Sends the heartbeats of the classic protocol while the application processes records.
 //!
 //! The task ends if the consumer is dropped, if the coordinator returns an error that the consumer
 //! must handle, or if the application does not poll for too long. In the last case it leaves the
@@ -13,7 +13,7 @@ use protocol::{HeartbeatRequest, LeaveGroupRequest, Str};
 use tokio::sync::mpsc;
 use types::{ErrorCode, Mono};
 
-use super::offsets::Committer;
+use super::offsets::GroupMetadata;
 use crate::connection::Connection;
 use crate::{Error, Result};
 
@@ -40,8 +40,9 @@ impl<E: Env> Drop for Heartbeat<E> {
 }
 
 impl<E: Env> Heartbeat<E> {
-    pub fn start(env: &E, connection: Connection<E>, member: Committer, beat: Beat) -> Self {
-        let (sender, events) = mpsc::channel(1);
+    pub fn start(env: &E, connection: Connection<E>, member: GroupMetadata, beat: Beat) -> Self {
+        // One place for a rebalance, and one for the error that ends the task.
+        let (sender, events) = mpsc::channel(2);
         let (polled, seen) = watch::channel(env.clock().mono());
         let task = run(env.clone(), connection, member, beat, seen, sender);
         Heartbeat {
@@ -74,7 +75,7 @@ impl<E: Env> Heartbeat<E> {
 async fn run<E: Env>(
     env: E,
     connection: Connection<E>,
-    member: Committer,
+    member: GroupMetadata,
     beat: Beat,
     polled: watch::Receiver<Mono>,
     events: mpsc::Sender<Error>,
@@ -89,12 +90,7 @@ async fn run<E: Env>(
             let deadline = now.after(beat.timeout);
             // If this fails, the session still times out later.
             let _ = leave(&connection, &member, "poll timeout has expired", deadline).await;
-            let text = format!(
-                "The consumer was not polled for {} ms and left the group.",
-                since.as_millis()
-            );
-            let error = Error::server_with(ErrorCode::UNKNOWN_MEMBER_ID, Some(&text));
-            let _ = events.send(error).await;
+            let _ = events.send(super::not_polled(since)).await;
             return;
         }
         let version_min = if member.instance_id.is_some() { 3 } else { 0 };
@@ -112,10 +108,11 @@ async fn run<E: Env>(
         };
         match result.await {
             Ok(()) => {}
-            // Continue, so that the member stays alive until it rejoins. If the queue is full, the
-            // consumer already knows.
+            // Continue, so that the member stays alive until it rejoins.
             Err(error) if error.code() == Some(ErrorCode::REBALANCE_IN_PROGRESS) => {
-                let _ = events.try_send(error);
+                if events.capacity() == events.max_capacity() {
+                    let _ = events.try_send(error);
+                }
             }
             Err(error) => {
                 let _ = events.send(error).await;
@@ -127,7 +124,7 @@ async fn run<E: Env>(
 
 pub(super) async fn leave<E: Env>(
     connection: &Connection<E>,
-    member: &Committer,
+    member: &GroupMetadata,
     reason: &'static str,
     deadline: Mono,
 ) -> Result<()> {

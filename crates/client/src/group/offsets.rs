@@ -42,15 +42,38 @@ impl CommittedOffset {
     }
 }
 
-/// The client that commits.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Committer {
-    pub group: Str,
-    /// Empty for admin clients, and for consumers that are not in a group.
-    pub member_id: Str,
-    pub instance_id: Option<Str>,
-    /// -1 for the same.
-    pub generation: i32,
+/// Says who commits offsets, so that the coordinator can refuse a member that it has removed. See
+/// [`crate::GroupConsumer::metadata`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupMetadata {
+    pub(crate) group: Str,
+    pub(crate) member_id: Str,
+    pub(crate) instance_id: Option<Str>,
+    /// The generation or the member epoch. -1 outside the group.
+    pub(crate) generation: i32,
+    pub(crate) is_standalone: bool,
+}
+
+impl GroupMetadata {
+    /// For a client that keeps offsets in a group, but chooses its partitions itself.
+    #[must_use]
+    pub fn standalone(group_id: impl Into<Str>) -> GroupMetadata {
+        GroupMetadata {
+            group: group_id.into(),
+            member_id: Str::new(),
+            instance_id: None,
+            generation: -1,
+            is_standalone: true,
+        }
+    }
+
+    /// The coordinator would take a member without a generation for a standalone client.
+    pub(crate) fn check(&self) -> Result<()> {
+        if self.generation < 0 && !self.is_standalone {
+            return Err(Error::server(ErrorCode::ILLEGAL_GENERATION));
+        }
+        Ok(())
+    }
 }
 
 impl<E: Env> Cluster<E> {
@@ -149,7 +172,7 @@ impl<E: Env> Cluster<E> {
     /// The coordinator does not answer.
     pub(crate) async fn commit_offsets(
         &mut self,
-        committer: &Committer,
+        committer: &GroupMetadata,
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
         deadline: Mono,
     ) -> Result<BTreeMap<TopicPartition, Result<()>>> {
@@ -181,7 +204,7 @@ impl<E: Env> Cluster<E> {
 
     async fn commit_offsets_once(
         &mut self,
-        committer: &Committer,
+        committer: &GroupMetadata,
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
         deadline: Mono,
     ) -> Result<BTreeMap<TopicPartition, Result<()>>> {

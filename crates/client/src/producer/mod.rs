@@ -23,8 +23,13 @@ use crate::{Error, Outcome, Result};
 pub mod partitioner;
 mod queues;
 mod sender;
+mod transaction;
 
 use queues::Waiter;
+use transaction::{Failure, Open, Written};
+pub use transaction::{
+    Transaction, TransactionError, TransactionOptions, TransactionProtocol, TransactionalProducer,
+};
 
 /// Which acknowledgement the producer waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,29 +46,30 @@ pub enum Acks {
 /// Options of a producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerOptions {
-    /// Which acknowledgement to wait for.
+    /// Which acknowledgement to wait for. Default: all.
     pub acks: Acks,
-    /// Whether to prevent duplicates and changes of the order. Needs [`Acks::All`].
+    /// Whether to prevent duplicates and changes of the order. Needs [`Acks::All`]. Default: true.
     pub idempotent: bool,
-    /// The compression of batches.
+    /// The compression of batches. Default: none.
     pub codec: Codec,
     /// The compression level. `None` for the default of the codec.
     pub compression_level: Option<i32>,
-    /// How long a batch waits for more records. Zero sends it as soon as possible.
+    /// How long a batch waits for more records. Zero sends it as soon as possible. Default: 5 ms.
     pub linger: Duration,
-    /// The size at which a batch is full, before compression.
+    /// The size at which a batch is full, before compression. Default: 64 KiB.
     pub batch_bytes: usize,
     /// The largest size of all batches in a request. Also the largest size of a record.
+    /// Default: 1 MiB.
     pub request_bytes_max: usize,
     /// The largest size of all records that are not delivered yet. Beyond it, [`Producer::send`]
-    /// waits.
+    /// waits. Default: 32 MiB.
     pub buffer_bytes: usize,
     /// The largest number of requests in flight to a broker: 1 to 5. Without idempotence, more than
-    /// one can change the order of records.
+    /// one can change the order of records. Default: 5.
     pub in_flight_max: usize,
-    /// How long it can take from [`Producer::send`] to the result.
+    /// How long it can take from [`Producer::send`] to the result. Default: 2 min.
     pub delivery_timeout: Duration,
-    /// Whether brokers may create missing topics.
+    /// Whether brokers may create missing topics. Default: true.
     pub allow_auto_create: bool,
 }
 
@@ -197,6 +203,9 @@ struct Accepted {
 enum Command {
     Record(Accepted),
     Flush(oneshot::Sender<()>),
+    Begin(Box<Open>),
+    /// Fails the records of the transaction that were not sent, and waits for the others.
+    End(oneshot::Sender<Written>),
 }
 
 /// Writes records. If it is dropped, accepted records are still delivered in the background.
@@ -251,11 +260,47 @@ impl<E: Env> Producer<E> {
     }
 
     /// Accepts a record. Waits if the buffer is full. Records of a partition are written in the
-    /// order in which they were accepted.
+    /// order in which they were accepted. If the call is cancelled, the record is not accepted.
     ///
     /// # Errors
     /// The record is too large, or the task has ended. The record will not be written.
     pub async fn send(&self, record: ProducerRecord) -> Result<Delivery> {
+        self.accept(record, None).await
+    }
+
+    /// Sends records and waits for all their results, which are in the order of the records. If the
+    /// call is cancelled, the records that it has accepted are still written.
+    ///
+    /// # Errors
+    /// The error of the first record that failed. Other records may have been written.
+    pub async fn send_all(
+        &self,
+        records: impl IntoIterator<Item = ProducerRecord>,
+    ) -> std::result::Result<Vec<Delivered>, DeliveryError> {
+        let mut deliveries = Vec::new();
+        let mut refused = None;
+        for record in records {
+            match self.send(record).await {
+                Ok(delivery) => deliveries.push(delivery),
+                Err(error) => {
+                    let outcome = Outcome::NotDone;
+                    refused = Some(Err(DeliveryError { outcome, error }));
+                    break;
+                }
+            }
+        }
+        let mut results = Vec::with_capacity(deliveries.len());
+        for delivery in deliveries {
+            results.push(delivery.await);
+        }
+        results.into_iter().chain(refused).collect()
+    }
+
+    async fn accept(
+        &self,
+        record: ProducerRecord,
+        transaction: Option<Failure>,
+    ) -> Result<Delivery> {
         let bytes = record.bytes();
         if bytes > self.request_bytes_max {
             return Err(Error::server_with(
@@ -280,6 +325,7 @@ impl<E: Env> Producer<E> {
             waiter: Waiter {
                 answer,
                 _room: room.ok(),
+                transaction,
             },
             at: self.env.clock().mono(),
         };
@@ -288,22 +334,23 @@ impl<E: Env> Producer<E> {
         Ok(Delivery { answer: receiver })
     }
 
-    /// Sends all accepted records without lingering, and waits for their results.
+    /// Sends all accepted records without lingering, and waits for their results. Cancel safe.
     ///
     /// # Errors
     /// [`Error::Timeout`] if this takes longer than `timeout`. The records are still delivered.
     pub async fn flush(&self, timeout: Duration) -> Result<()> {
         let deadline = self.env.clock().mono().after(timeout);
-        let (done, wait) = oneshot::channel();
-        let flush = async {
-            if self.commands.send(Command::Flush(done)).await.is_ok() {
-                // The task ends only when all records have a result.
-                let _ = wait.await;
-            }
-        };
-        match race(flush, self.env.clock().sleep_until(deadline)).await {
+        match race(self.flushed(), self.env.clock().sleep_until(deadline)).await {
             Either::First(()) => Ok(()),
             Either::Second(()) => Err(Error::timeout("flushing the producer", true)),
+        }
+    }
+
+    async fn flushed(&self) {
+        let (done, wait) = oneshot::channel();
+        if self.commands.send(Command::Flush(done)).await.is_ok() {
+            // The task ends only when all records have a result.
+            let _ = wait.await;
         }
     }
 

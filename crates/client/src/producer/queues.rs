@@ -13,7 +13,8 @@
 //!   new epoch, because this could write it twice. It fails with an unknown outcome.
 //!
 //! Each partition has its own producer epoch. Brokers allow this, because they compare epochs per
-//! partition.
+//! partition. In a transaction, the coordinator chooses the epoch, and nothing is sent after a
+//! permanent failure.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,7 +24,7 @@ use records::{BatchBuilder, BatchHeader};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use types::{ErrorCode, Mono, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, mutant};
 
-use super::{Delivered, DeliveryError, ProducerOptions, ProducerRecord};
+use super::{Delivered, DeliveryError, Failure, ProducerOptions, ProducerRecord};
 use crate::metadata::TopicPartition;
 use crate::{Error, Outcome};
 
@@ -33,10 +34,15 @@ pub(super) struct Waiter {
     pub answer: oneshot::Sender<Result<Delivered, DeliveryError>>,
     /// Released when the waiter is dropped.
     pub _room: Option<OwnedSemaphorePermit>,
+    /// A record that fails makes its transaction fail.
+    pub transaction: Option<Failure>,
 }
 
 impl Waiter {
     pub fn fail(self, outcome: Outcome, error: Error) {
+        if let Some(failure) = &self.transaction {
+            failure.get_or_init(|| error.clone());
+        }
         // The caller may have dropped the receiver.
         let _ = self.answer.send(Err(DeliveryError { outcome, error }));
     }
@@ -86,6 +92,8 @@ struct Queue {
     draining: bool,
     /// A sequence is missing, so the partition needs a new epoch.
     broken: bool,
+    /// Whether a batch was written.
+    has_written: bool,
     not_before: Mono,
     tries: u32,
 }
@@ -108,6 +116,8 @@ pub(super) enum Failed {
 pub(super) struct Queues {
     options: ProducerOptions,
     identity: Option<ProducerId>,
+    /// Set if the producer is transactional.
+    transaction_epoch: Option<ProducerEpoch>,
     partitions: BTreeMap<TopicPartition, Queue>,
     /// Records without a result.
     pending: usize,
@@ -119,6 +129,7 @@ impl Queues {
         Queues {
             options,
             identity: None,
+            transaction_epoch: None,
             partitions: BTreeMap::new(),
             pending: 0,
             last_served: None,
@@ -137,6 +148,15 @@ impl Queues {
 
     pub fn set_identity(&mut self, id: ProducerId) {
         self.identity = Some(id);
+    }
+
+    /// Records belong to a transaction from now on. With a new epoch, sequences start from 0.
+    pub fn begin(&mut self, id: ProducerId, epoch: ProducerEpoch) {
+        assert_eq!(self.pending, 0, "the transaction before has ended");
+        if (self.identity, self.transaction_epoch) != (Some(id), Some(epoch)) {
+            self.partitions.clear();
+        }
+        (self.identity, self.transaction_epoch) = (Some(id), Some(epoch));
     }
 
     /// The partitions that have batches to send or in flight.
@@ -171,7 +191,9 @@ impl Queues {
             }
         }
         let open = queue.open.get_or_insert_with(|| Open {
-            builder: BatchBuilder::new(self.options.codec).level(self.options.compression_level),
+            builder: BatchBuilder::new(self.options.codec)
+                .level(self.options.compression_level)
+                .transactional(self.transaction_epoch.is_some()),
             waiters: Vec::new(),
             due: now.after(self.options.linger),
             deadline: accepted.after(self.options.delivery_timeout),
@@ -229,8 +251,16 @@ impl Queues {
     pub fn start(&mut self, at: &TopicPartition, node: i32) -> Option<Outgoing> {
         let identity = self.identity;
         let queue = self.partitions.get_mut(at)?;
+        // A broker often refuses the first batch of a transaction for a moment. If it does not
+        // know the producer yet, it may then accept the second one.
+        let is_first = self.transaction_epoch.is_some() && !queue.has_written;
+        let in_flight_max = if is_first {
+            1
+        } else {
+            self.options.in_flight_max
+        };
         if !queue.in_flight.is_empty()
-            && (queue.in_flight_at != node || queue.in_flight.len() >= self.options.in_flight_max)
+            && (queue.in_flight_at != node || queue.in_flight.len() >= in_flight_max)
         {
             return None;
         }
@@ -240,7 +270,8 @@ impl Queues {
         let mut batch = queue.ready.pop_front()?;
         if self.options.idempotent && batch.stamp.is_none() {
             let id = identity.expect("nothing is sendable before the identity is known");
-            let (id, epoch) = *queue.identity.get_or_insert((id, ProducerEpoch(0)));
+            let first_epoch = self.transaction_epoch.unwrap_or(ProducerEpoch(0));
+            let (id, epoch) = *queue.identity.get_or_insert((id, first_epoch));
             let sequence = Sequence(queue.next_sequence);
             queue.next_sequence = sequence.plus(batch.waiters.len() as i32).0;
             let stamp = Stamp {
@@ -273,6 +304,7 @@ impl Queues {
             return;
         };
         queue.tries = 0;
+        queue.has_written = true;
         self.pending -= batch.waiters.len();
         for ((timestamp, waiter), i) in batch.waiters.into_iter().zip(0..) {
             // The caller may have dropped the receiver.

@@ -25,6 +25,7 @@ fn at() -> TopicPartition {
 fn push(queues: &mut Queues, value: u32, now: Mono) -> Answer {
     let (answer, receiver) = oneshot::channel();
     let waiter = Waiter {
+        transaction: None,
         answer,
         _room: None,
     };

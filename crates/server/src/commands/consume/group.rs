@@ -73,6 +73,8 @@ pub(super) async fn read(
     let failed = |error: client::Error| failed(name, &error);
     let group = GroupOptions {
         auto_commit: None,
+        // A classic member can join both kinds of group, and converts neither.
+        protocol: client::GroupProtocol::Classic,
         ..GroupOptions::new(name)
     };
     let topics = topics.iter().map(Str::from);

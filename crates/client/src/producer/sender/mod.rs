@@ -10,23 +10,23 @@ use std::pin::Pin;
 use env::entropy::ChaCha8Rng;
 use env::{Clock, Either3, Entropy, Env, race3};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::{
-    InitProducerIdRequest, InitProducerIdResponse, MetadataResponse, ProduceRequest,
-    ProduceResponse, Records, Request, Str,
+    InitProducerIdRequest, InitProducerIdResponse, MetadataResponse, ProduceResponse, Request, Str,
 };
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, Mono, Offset, ProducerId, TimestampMs, Uuid};
+use types::{ErrorCode, Mono, ProducerId, Uuid};
 
 use super::partitioner::{Sticky, partition_of_key};
-use super::queues::{Failed, Queues};
-use super::{Accepted, Acks, Command, ProducerOptions};
+use super::queues::Queues;
+use super::{Accepted, Command, Failure, Open, ProducerOptions};
 use crate::any_broker::AnyBroker;
 use crate::cluster::{Topics, metadata_request, pause_ms};
 use crate::connection::Connection;
 use crate::metadata::{Metadata, TopicPartition};
 use crate::options::ClientOptions;
 use crate::{Error, Outcome, Result};
+
+mod produce;
 
 /// How many commands to take before sending.
 const COMMANDS_AT_ONCE: usize = 1024;
@@ -38,6 +38,7 @@ enum Event<E: Env> {
     Metadata(Result<(Connection<E>, MetadataResponse)>),
     Identity(Result<(Connection<E>, InitProducerIdResponse)>),
     Produced(Sent, Result<ProduceResponse>),
+    PartitionsAdded(Failure),
 }
 
 struct Sent {
@@ -90,6 +91,7 @@ pub(super) struct Sender<E: Env> {
     /// A permanent error: this producer can never send.
     fatal: Option<Error>,
     queues: Queues,
+    transaction: Option<Box<Open>>,
     sticky: Sticky,
     /// Records whose topic is not known yet.
     unplaced: BTreeMap<Str, VecDeque<Accepted>>,
@@ -118,6 +120,7 @@ impl<E: Env> Sender<E> {
             metadata_wanted: true,
             identity_asking: Asking::default(),
             fatal: None,
+            transaction: None,
             queues: Queues::new(options.clone()),
             sticky: Sticky::new(
                 env.entropy().stream("producer partitions", id),
@@ -146,6 +149,11 @@ impl<E: Env> Sender<E> {
                 for done in self.flushes.drain(..) {
                     // The caller may have stopped waiting.
                     let _ = done.send(());
+                }
+                if let Some(open) = self.transaction.take_if(|open| open.ending.is_some())
+                    && let Some(done) = open.ending
+                {
+                    let _ = done.send(open.written);
                 }
                 if self.inbox_closed {
                     return;
@@ -222,6 +230,15 @@ impl<E: Env> Sender<E> {
     fn on_command(&mut self, command: Command) {
         match command {
             Command::Flush(done) => self.flushes.push(done),
+            Command::Begin(open) => {
+                self.queues.begin(open.identity.id, open.identity.epoch);
+                self.transaction = Some(open);
+            }
+            Command::End(done) => {
+                if let Some(open) = &mut self.transaction {
+                    open.ending = Some(done);
+                }
+            }
             Command::Record(record) => {
                 if let Some(error) = &self.fatal {
                     record.waiter.fail(Outcome::NotDone, error.clone());
@@ -375,7 +392,15 @@ impl<E: Env> Sender<E> {
                     }
                 }
             }
+            Event::PartitionsAdded(failure) => {
+                if let Some(open) = &mut self.transaction {
+                    open.on_added(&failure);
+                }
+            }
             Event::Produced(sent, result) => {
+                if let Some(open) = &mut self.transaction {
+                    open.written.unanswered |= result.is_err();
+                }
                 if let Some(broker) = self.brokers.get_mut(&sent.node) {
                     broker.in_flight -= 1;
                     if result.is_ok() {
@@ -410,83 +435,30 @@ impl<E: Env> Sender<E> {
         }
     }
 
-    fn on_produced(&mut self, mut sent: Sent, result: Result<ProduceResponse>) {
-        match result {
-            Err(error) => {
-                for (at, number) in sent.batches {
-                    self.batch_failed(&at, number, error.clone());
-                }
-            }
-            Ok(response) => {
-                for node in &response.node_endpoints {
-                    if let Ok(port) = u16::try_from(node.port) {
-                        let (id, rack) = (node.node_id, node.rack.as_deref());
-                        self.metadata.set_node(id, &node.host, port, rack);
-                    }
-                }
-                for topic in response.responses {
-                    let name = match sent.names.get(&topic.topic_id) {
-                        Some(name) if topic.name.is_empty() => name.clone(),
-                        _ => topic.name.detached(),
-                    };
-                    for p in topic.partition_responses {
-                        let at = TopicPartition::new(name.clone(), p.index);
-                        let Some(number) = sent.batches.remove(&at) else {
-                            continue;
-                        };
-                        let checked = Error::check(p.error_code, p.error_message.as_deref());
-                        let Err(error) = checked else {
-                            let offset = (p.base_offset >= 0).then_some(Offset(p.base_offset));
-                            let time = (p.log_append_time_ms >= 0)
-                                .then_some(TimestampMs(p.log_append_time_ms));
-                            self.queues.succeeded(&at, number, offset, time);
-                            continue;
-                        };
-                        if !p.record_errors.is_empty() && !error.is_retriable() {
-                            let messages = p.record_errors.into_iter().filter_map(|record| {
-                                let index = usize::try_from(record.batch_index).ok()?;
-                                Some((index, record.batch_index_error_message?.to_string()))
-                            });
-                            let code = ErrorCode(p.error_code);
-                            self.queues.refused(&at, number, code, &messages.collect());
-                            continue;
-                        }
-                        let hint = p.current_leader;
-                        let metadata = &mut self.metadata;
-                        let has_moved = metadata.set_leader(&at, hint.leader_id, hint.leader_epoch);
-                        self.batch_failed(&at, number, error);
-                        if has_moved {
-                            self.queues.end_pause(&at);
-                        }
-                    }
-                }
-                for (at, number) in sent.batches {
-                    let error =
-                        Error::protocol("the leader", "the response does not contain a partition");
-                    self.batch_failed(&at, number, error);
-                }
-            }
-        }
-    }
-
-    fn batch_failed(&mut self, at: &TopicPartition, number: u64, error: Error) {
-        tracing::debug!(%at, number, %error, "a batch was not written");
-        self.metadata_wanted |= error.wants_metadata();
-        let now = self.env.clock().mono();
-        let (client, rng) = (&self.client, &mut self.rng);
-        let pause = |tries| pause_ms(client, tries, rng);
-        if self.queues.failed(at, number, error, now, pause) == Failed::ForGood {
-            tracing::debug!(%at, number, "gave up a batch");
-        }
-    }
-
     fn start_work(&mut self) {
         let now = self.now();
         self.queues.expire(now);
         self.expire_unplaced(now);
+        self.fail_with_transaction();
         self.produce(now);
+        // A request that could not be sent may have failed the transaction.
+        self.fail_with_transaction();
         self.ask_identity(now);
         self.ask_metadata(now);
+    }
+
+    /// Fails the waiting records of a transaction that will not commit.
+    fn fail_with_transaction(&mut self) {
+        let Some(open) = &self.transaction else {
+            return;
+        };
+        if open.failure.get().is_some() || open.ending.is_some() {
+            let text = "The transaction of the record was aborted.";
+            let error = Error::server_with(ErrorCode::TRANSACTION_ABORTABLE, Some(text));
+            let error = open.failure.get().cloned().unwrap_or(error);
+            self.queues.fail_waiting(None, &error);
+            self.fail_unplaced(&error);
+        }
     }
 
     fn expire_unplaced(&mut self, now: Mono) {
@@ -510,140 +482,6 @@ impl<E: Env> Sender<E> {
         }
         unplaced.retain(|_, records| !records.is_empty());
         self.unplaced = unplaced;
-    }
-
-    fn produce(&mut self, now: Mono) {
-        let flush = !self.flushes.is_empty() || self.inbox_closed;
-        loop {
-            let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-            for at in self.queues.sendable(now, flush) {
-                match self.metadata.leader(&at) {
-                    Ok((leader, _)) => by_leader.entry(leader).or_default().push(at),
-                    Err(_) => self.metadata_wanted = true,
-                }
-            }
-            let mut progress = false;
-            for (node, partitions) in by_leader {
-                if self.connected(node, now) {
-                    progress |= self.produce_to(node, &partitions);
-                }
-            }
-            if !progress {
-                return;
-            }
-        }
-    }
-
-    /// Whether a request can be sent to `node` now. Connects if necessary.
-    fn connected(&mut self, node: i32, now: Mono) -> bool {
-        let broker = self.brokers.entry(node).or_default();
-        if let Some(connection) = &broker.connection {
-            if !connection.is_closed() {
-                return broker.in_flight < self.options.in_flight_max;
-            }
-            broker.connection = None;
-        }
-        // Wait until all batches of the broken connection have a result.
-        if broker.in_flight > 0 || !broker.connecting.may_start(now) {
-            return false;
-        }
-        let Some(address) = self.metadata.node(node) else {
-            self.metadata_wanted = true;
-            return false;
-        };
-        broker.connecting.under_way = true;
-        let (env, options) = (self.env.clone(), self.client.clone());
-        let (host, port) = (address.host.clone(), address.port);
-        let deadline = now.after(options.connect_timeout);
-        self.work.push(Box::pin(async move {
-            let connect = Connection::connect(&env, &options, &host, port, deadline);
-            Event::Connected(node, connect.await)
-        }));
-        false
-    }
-
-    /// Sends a request to a connected broker. Returns false if there was nothing to send.
-    fn produce_to(&mut self, node: i32, partitions: &[TopicPartition]) -> bool {
-        let Some(connection) = self.brokers.get(&node).and_then(|b| b.connection.clone()) else {
-            return false;
-        };
-        let mut topics: BTreeMap<Str, TopicProduceData> = BTreeMap::new();
-        let mut sent = Sent {
-            node,
-            batches: BTreeMap::new(),
-            names: BTreeMap::new(),
-        };
-        let mut bytes = 0;
-        for at in partitions {
-            let size = self.queues.next_size(at);
-            if bytes > 0 && bytes + size > self.options.request_bytes_max {
-                continue;
-            }
-            let Some(outgoing) = self.queues.start(at, node) else {
-                continue;
-            };
-            bytes += outgoing.bytes.len();
-            let id = self.metadata.topic(&at.topic).map_or(Uuid::ZERO, |t| t.id);
-            let topic = topics
-                .entry(at.topic.clone())
-                .or_insert_with(|| TopicProduceData {
-                    name: at.topic.clone(),
-                    topic_id: id,
-                    partition_data: Vec::new(),
-                });
-            topic.partition_data.push(PartitionProduceData {
-                index: at.partition,
-                records: Some(Records::from(outgoing.bytes)),
-            });
-            sent.names.insert(id, at.topic.clone());
-            sent.batches.insert(at.clone(), outgoing.number);
-        }
-        if sent.batches.is_empty() {
-            return false;
-        }
-        // Version 13 needs topic ids.
-        let version_max = if sent.names.contains_key(&Uuid::ZERO) {
-            12
-        } else {
-            i16::MAX
-        };
-        let timeout = self.client.request_timeout;
-        let request = ProduceRequest {
-            transactional_id: None,
-            acks: self.options.acks as i16,
-            // The broker must time out before the client does.
-            timeout_ms: i32::try_from((timeout * 4 / 5).as_millis()).unwrap_or(i32::MAX),
-            topic_data: topics.into_values().collect(),
-        };
-        let version = connection.version::<ProduceRequest>(3, version_max);
-        if self.options.acks == Acks::None {
-            let result = version.and_then(|v| connection.send_unanswered(&request, v));
-            for (at, number) in sent.batches {
-                match &result {
-                    Ok(()) => self.queues.succeeded(&at, number, None, None),
-                    Err(error) => self.batch_failed(&at, number, error.clone()),
-                }
-            }
-            return true;
-        }
-        match version.and_then(|v| connection.send(&request, v)) {
-            Ok(pending) => {
-                let deadline = self.now().after(timeout);
-                if let Some(broker) = self.brokers.get_mut(&node) {
-                    broker.in_flight += 1;
-                }
-                self.work.push(Box::pin(async move {
-                    let result = pending.answer(deadline).await;
-                    Event::Produced(sent, result)
-                }));
-            }
-            Err(error) => {
-                for (at, number) in sent.batches {
-                    self.batch_failed(&at, number, error.clone());
-                }
-            }
-        }
-        true
     }
 
     fn ask_identity(&mut self, now: Mono) {

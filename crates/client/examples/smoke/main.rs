@@ -3,13 +3,15 @@
 //! `cargo run -p ottla-client --example smoke -- 127.0.0.1:9092`
 //!
 //! Exits with 1 if a check failed. It creates topics and groups whose names start with `smoke-` and
-//! deletes them. It works with any Kafka broker.
+//! deletes the topics. It works with any broker that has the features of Kafka 4.0.
 #![allow(
     clippy::disallowed_macros,
     clippy::disallowed_methods,
     clippy::unwrap_used,
     reason = "a program run by hand: it takes an argument, prints, and may panic"
 )]
+
+mod stories;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -46,6 +48,8 @@ fn main() {
                 failed: 0,
             };
             smoke.run().await;
+            let config = client::Config::new(&address).unwrap();
+            stories::run(&smoke.env, config, &smoke.topic).await;
             done.send(smoke.failed).unwrap();
         };
         env.spawner().spawn("smoke", all).ended().await;
@@ -682,6 +686,7 @@ impl Smoke {
         change: impl FnOnce(&mut GroupOptions),
     ) -> GroupConsumer<TokioEnv> {
         let mut options = GroupOptions::new(format!("{}-{name}", self.topic.as_str()));
+        options.protocol = ottla_client::GroupProtocol::Classic;
         options.session_timeout = Duration::from_secs(6);
         options.heartbeat_interval = Duration::from_millis(200);
         options.rebalance_timeout = Duration::from_secs(10);

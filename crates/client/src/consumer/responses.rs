@@ -1,0 +1,216 @@
+//! What a fetch response means for each partition.
+
+use env::Env;
+use protocol::Records;
+use protocol::fetch_response::PartitionData;
+use types::{ErrorCode, Offset, mutant};
+
+use super::decode::{Reading, decode};
+use super::{Asked, Chunk, Consumer, Fetched, LogState, Reset, Start};
+use crate::{Error, Isolation, Result, TopicPartition};
+
+impl<E: Env> Consumer<E> {
+    pub(super) fn on_fetched(&mut self, fetched: Fetched) -> Result<()> {
+        let Fetched {
+            broker: id,
+            asked,
+            result,
+        } = fetched;
+        let broker = self.brokers.entry(id).or_default();
+        broker.in_flight = false;
+        let response = match result {
+            Ok(response) => response,
+            Err(error) => {
+                let partitions: Vec<TopicPartition> = asked.into_keys().collect();
+                return self.broker_failed(id, &partitions, error);
+            }
+        };
+        let code = ErrorCode(response.error_code);
+        if !code.is_none() {
+            let mended = broker.session.refused(code);
+            let pause = self.cluster.pause_ms(broker.tries);
+            broker.tries += 1;
+            broker.not_before = self.cluster.now().after_ms(pause);
+            let passes = mended || code.is_retriable();
+            return if passes {
+                Ok(())
+            } else {
+                Err(Error::server(code))
+            };
+        }
+        broker.tries = 0;
+        if self.options.sessions {
+            broker.session.answered(response.session_id);
+        }
+        for node in &response.node_endpoints {
+            if let Ok(port) = u16::try_from(node.port) {
+                let rack = node.rack.as_deref();
+                let metadata = self.cluster.metadata_mut();
+                metadata.set_node(node.node_id, &node.host, port, rack);
+            }
+        }
+        let mut failed = None;
+        for topic in response.responses {
+            let name = if topic.topic.is_empty() {
+                let broker = self.brokers.entry(id).or_default();
+                match broker.session.name_of(topic.topic_id) {
+                    Some(name) => name.clone(),
+                    None => continue,
+                }
+            } else {
+                topic.topic.detached()
+            };
+            for data in topic.partitions {
+                let at = TopicPartition::new(name.clone(), data.partition_index);
+                let Some(asked) = asked.get(&at) else {
+                    continue;
+                };
+                // Continue with the other partitions.
+                if let Err(error) = self.on_partition(&at, *asked, data) {
+                    failed = Some(error);
+                }
+            }
+        }
+        failed.map_or(Ok(()), Err)
+    }
+
+    fn on_partition(
+        &mut self,
+        at: &TopicPartition,
+        asked: Asked,
+        data: PartitionData,
+    ) -> Result<()> {
+        let current = self.partitions.get_mut(at);
+        let Some(assigned) = current.filter(|a| a.waits_for(asked)) else {
+            return Ok(());
+        };
+        let code = ErrorCode(data.error_code);
+        if !asked.is_leader && (!code.is_none() || data.diverging_epoch.end_offset >= 0) {
+            // A follower can lag. Only the leader can say that a position is wrong.
+            assigned.preferred = None;
+            self.hold_back(at, None);
+            return Ok(());
+        }
+        if code == ErrorCode::OFFSET_OUT_OF_RANGE {
+            return self.out_of_range(at, asked.position);
+        }
+        if !code.is_none() {
+            let hint = data.current_leader;
+            let metadata = self.cluster.metadata_mut();
+            if metadata.set_leader(at, hint.leader_id, hint.leader_epoch) {
+                return Ok(());
+            }
+            let error = Error::server_with(code, Some(&format!("{at}: {}", code.message())));
+            if error.wants_metadata() {
+                metadata.forget_leader(at);
+            }
+            self.hold_back(at, Some(&error));
+            return if error.is_retriable() {
+                Ok(())
+            } else {
+                Err(error)
+            };
+        }
+        if data.diverging_epoch.end_offset >= 0 {
+            // The leader's log does not contain the last record that was read: it was truncated.
+            let end = Offset(data.diverging_epoch.end_offset).min(asked.position);
+            tracing::warn!(%at, position = asked.position.0, end = end.0, "the log was truncated");
+            if self.options.reset == Reset::Fail {
+                self.hold_back(at, None);
+                let text = format!(
+                    "{at} was truncated to offset {end}, below the position {}.",
+                    asked.position
+                );
+                return Err(Error::server_with(
+                    ErrorCode::OFFSET_OUT_OF_RANGE,
+                    Some(&text),
+                ));
+            }
+            return self.seek(at, Start::Offset(end, None));
+        }
+        if data.preferred_read_replica >= 0 && !mutant!("OTT-n") {
+            let until = self
+                .cluster
+                .now()
+                .after(self.cluster.options().metadata_max_age);
+            assigned.preferred = Some((data.preferred_read_replica, until));
+            if self
+                .cluster
+                .metadata()
+                .node(data.preferred_read_replica)
+                .is_none()
+            {
+                // New metadata contain its address.
+                self.cluster.metadata_mut().forget_leader(at);
+            }
+            return Ok(());
+        }
+        assigned.tries = 0;
+        assigned.trouble = None;
+        assigned.log = Some(LogState {
+            log_start: Offset(data.log_start_offset),
+            high_watermark: Offset(data.high_watermark),
+            last_stable: Offset(data.last_stable_offset),
+        });
+        let bytes = data.records.map(Records::into_bytes).unwrap_or_default();
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        let committed = self.options.isolation == Isolation::ReadCommitted;
+        let aborted = data.aborted_transactions.unwrap_or_default();
+        let reading = Reading {
+            at,
+            position: asked.position,
+            aborted: committed.then_some(&aborted),
+            check_crc: self.options.check_crc,
+            decompressed_bytes_max: self.options.decompressed_bytes_max,
+        };
+        let decoded = decode(bytes, reading).map_err(|error| {
+            Error::protocol(
+                "the leader",
+                format!("{at} at offset {}: {error}", asked.position),
+            )
+        });
+        let decoded = match decoded {
+            Ok(decoded) => decoded,
+            Err(error) => {
+                self.hold_back(at, None);
+                return Err(error);
+            }
+        };
+        let Some(next) = decoded.next else {
+            self.hold_back(at, None);
+            let text = format!(
+                "{at}: the response has no complete batch for offset {}",
+                asked.position
+            );
+            return Err(Error::protocol("the leader", text));
+        };
+        if decoded.records.is_empty() {
+            let epoch = (next.1.0 >= 0).then_some(next.1);
+            assigned.start = Start::Offset(next.0, epoch);
+            return Ok(());
+        }
+        assigned.buffered = true;
+        self.chunks.push_back(Chunk {
+            at: at.clone(),
+            token: asked.token,
+            records: decoded.records.into_iter(),
+            next,
+        });
+        Ok(())
+    }
+
+    fn out_of_range(&mut self, at: &TopicPartition, position: Offset) -> Result<()> {
+        let Some(place) = self.options.reset.place() else {
+            self.hold_back(at, None);
+            let text = format!("{at} does not contain the offset {position}.");
+            return Err(Error::server_with(
+                ErrorCode::OFFSET_OUT_OF_RANGE,
+                Some(&text),
+            ));
+        };
+        tracing::debug!(%at, %position, ?place, "position out of range");
+        self.seek(at, Start::Place(place))
+    }
+}

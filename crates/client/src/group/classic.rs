@@ -1,0 +1,503 @@
+//! The classic protocol: all members join each generation, and its leader assigns partitions.
+//!
+//! ```text
+//! Out --JoinGroup--> Joining --answered--> Syncing --SyncGroup answered--> Stable
+//!  ^                    |                     |                              |
+//!  +---- refused, lost, or the group rebalances: heartbeat says so ----------+
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use env::{Clock, Either, Env, race};
+use protocol::join_group_request::JoinGroupRequestProtocol;
+use protocol::sync_group_request::SyncGroupRequestAssignment;
+use protocol::{JoinGroupRequest, JoinGroupResponse, Str, SyncGroupRequest, SyncGroupResponse};
+use types::{ErrorCode, Mono, mutant};
+
+use super::heartbeat::{self, Beat, Heartbeat};
+use super::protocol_data::{
+    PROTOCOL_TYPE, decode_assignment, decode_member, encode_assignment, encode_subscription,
+};
+use super::{Assignor, GroupConsumer, Phase, Polled};
+use crate::cluster::{CoordinatorKind, Lane, Topics};
+use crate::{Error, Result, TopicPartition};
+
+/// How long a member that leaves waits for its member id.
+const MEMBER_ID_WAIT_MS: i64 = 1_000;
+
+pub(super) struct Classic<E: Env> {
+    pub generation: i32,
+    /// The generation in which the current partitions were assigned.
+    pub owned_generation: i32,
+    pub heartbeat: Option<Heartbeat<E>>,
+    pub rejoin: bool,
+    /// Reported as owned when joining, but given up since. The group may assign them to this member
+    /// again.
+    claimed: BTreeSet<TopicPartition>,
+    /// If this member is the leader: the topics of all members and their numbers of partitions.
+    led: Option<BTreeMap<Str, i32>>,
+    next_topics_check: Mono,
+}
+
+impl<E: Env> Default for Classic<E> {
+    fn default() -> Self {
+        Classic {
+            generation: -1,
+            owned_generation: -1,
+            heartbeat: None,
+            rejoin: false,
+            claimed: BTreeSet::new(),
+            led: None,
+            next_topics_check: Mono(0),
+        }
+    }
+}
+
+impl<E: Env> GroupConsumer<E> {
+    fn cooperative(&self) -> bool {
+        self.options.assignors.iter().all(|a| a.is_cooperative())
+    }
+
+    fn owned(&self) -> Vec<TopicPartition> {
+        let mut owned: Vec<TopicPartition> = self.consumer.assignment().cloned().collect();
+        owned.extend(self.starting.iter().cloned());
+        owned
+    }
+
+    pub(super) fn on_heartbeat(&mut self, error: Error) -> Result<()> {
+        match error.code() {
+            Some(ErrorCode::REBALANCE_IN_PROGRESS) => {
+                self.classic.rejoin = true;
+                Ok(())
+            }
+            Some(ErrorCode::ILLEGAL_GENERATION) => {
+                self.lose();
+                Ok(())
+            }
+            Some(ErrorCode::UNKNOWN_MEMBER_ID) => {
+                tracing::info!(group = self.options.group_id.as_str(), %error, "the coordinator removed the member");
+                self.lose();
+                self.member_id = Str::new();
+                Ok(())
+            }
+            Some(ErrorCode::FENCED_INSTANCE_ID) => Err(self.fence(error)),
+            _ => {
+                // The membership may continue with another coordinator.
+                self.classic.heartbeat = None;
+                self.retry_later(Err(error))
+            }
+        }
+    }
+
+    /// Prepares a rejoin. An eager member first gives up all partitions.
+    pub(super) fn leave_generation(&mut self) {
+        if !self.cooperative() {
+            // Reading has not started, so there is nothing to revoke.
+            self.starting.clear();
+            let owned = self.owned();
+            if !owned.is_empty() {
+                // Stay `Stable` and send heartbeats, so that the application can commit first.
+                self.events.push_back(Polled::Revoked(owned));
+                return;
+            }
+        }
+        self.classic.rejoin = false;
+        self.phase = Phase::Out;
+    }
+
+    /// The subscription that is sent when joining: topics and owned partitions.
+    fn subscription_data(&self) -> Result<Bytes> {
+        // Use the generation of the assignment, not a newer one without an assignment.
+        let generation = if mutant!("GRP-24/b") {
+            self.classic.generation
+        } else {
+            self.classic.owned_generation
+        };
+        encode_subscription(&self.interest.topics, &self.owned(), generation)
+    }
+
+    pub(super) async fn join_classic(&mut self) -> Result<()> {
+        if self
+            .interest
+            .pattern
+            .as_ref()
+            .is_some_and(|pattern| !pattern.is_empty())
+        {
+            let text = "a pattern needs the consumer protocol (Kafka 4.0); name the topics instead";
+            return Err(Error::Invalid(text.to_owned()));
+        }
+        let deadline = self.consumer.cluster().deadline();
+        let group = self.options.group_id.clone();
+        let kind = CoordinatorKind::Group;
+        let cluster = self.consumer.cluster();
+        let connection = cluster
+            .coordinator(kind, &group, Lane::Group, deadline)
+            .await?;
+        let metadata = self.subscription_data()?;
+        tracing::debug!(group = group.as_str(), member = self.member_id.as_str(), owned = ?self.owned(),
+            generation = self.classic.owned_generation, "joins");
+        let version_min = if self.options.instance_id.is_some() {
+            5
+        } else {
+            0
+        };
+        let version = connection.version::<JoinGroupRequest>(version_min, i16::MAX)?;
+        let ms = |d: Duration| i32::try_from(d.as_millis()).unwrap_or(i32::MAX);
+        let request = JoinGroupRequest {
+            group_id: group,
+            session_timeout_ms: ms(self.options.session_timeout),
+            rebalance_timeout_ms: ms(self.options.rebalance_timeout),
+            member_id: self.member_id.clone(),
+            group_instance_id: self.options.instance_id.clone(),
+            protocol_type: Str::from_static(PROTOCOL_TYPE),
+            protocols: self
+                .options
+                .assignors
+                .iter()
+                .map(|assignor| JoinGroupRequestProtocol {
+                    name: Str::from_static(assignor.name()),
+                    metadata: metadata.clone(),
+                })
+                .collect(),
+            reason: None,
+        };
+        let pending = connection.send(&request, version)?;
+        // While a member joins, the coordinator expects no heartbeats.
+        self.classic.heartbeat = None;
+        let deadline = self.answer_deadline();
+        self.phase = Phase::Joining(Box::pin(pending.answer(deadline)));
+        Ok(())
+    }
+
+    /// The deadline for responses that wait for other members. A coordinator that has lost power
+    /// never answers, so the member does not wait for the whole rebalance. It can join again.
+    fn answer_deadline(&mut self) -> Mono {
+        let request_timeout = self.consumer.cluster().options().request_timeout;
+        let wait = self
+            .options
+            .rebalance_timeout
+            .min(self.options.session_timeout);
+        self.now().after(wait + request_timeout)
+    }
+
+    pub(super) async fn on_joined(&mut self, result: Result<JoinGroupResponse>) -> Result<()> {
+        let response = result?;
+        let code = ErrorCode(response.error_code);
+        match code {
+            ErrorCode::NONE => {}
+            ErrorCode::MEMBER_ID_REQUIRED => {
+                self.member_id = response.member_id.detached();
+                return Ok(());
+            }
+            ErrorCode::UNKNOWN_MEMBER_ID => {
+                self.lose();
+                self.member_id = Str::new();
+                return Ok(());
+            }
+            ErrorCode::FENCED_INSTANCE_ID => return Err(self.fence(Error::server(code))),
+            ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::ILLEGAL_GENERATION => return Ok(()),
+            code => return Err(Error::server(code)),
+        }
+        self.member_id = response.member_id.detached();
+        let known = [
+            self.classic.generation,
+            self.classic.generation.saturating_add(1),
+        ];
+        if self.classic.generation >= 0 && !known.contains(&response.generation_id) {
+            // The group formed a generation without this member, and others may have got its
+            // partitions.
+            self.classic.claimed = self.owned().into_iter().collect();
+            self.drop_partitions();
+            self.classic.owned_generation = -1;
+        }
+        self.classic.generation = response.generation_id;
+        self.classic.rejoin = false;
+        self.classic.led = None;
+        let leads = response.leader == response.member_id;
+        let assignments = if leads && !response.skip_assignment {
+            self.lead(&response).await?
+        } else {
+            Vec::new()
+        };
+        self.sync(response.protocol_name.map(|n| n.detached()), assignments)
+            .await
+    }
+
+    /// As the leader, assigns partitions to all members.
+    async fn lead(
+        &mut self,
+        response: &JoinGroupResponse,
+    ) -> Result<Vec<SyncGroupRequestAssignment>> {
+        let name = response.protocol_name.as_deref().unwrap_or_default();
+        let assignor = Assignor::from_name(name).ok_or_else(|| {
+            Error::protocol(
+                "the coordinator",
+                format!("it chose the unknown assignor `{name}`"),
+            )
+        })?;
+        let mut members = Vec::new();
+        for member in &response.members {
+            let instance = member.group_instance_id.as_ref();
+            let decoded = decode_member(&member.member_id, instance, &member.metadata);
+            members.push(decoded.map_err(|e| Error::decode("a member of the group", e))?);
+        }
+        let topics: BTreeSet<Str> = members
+            .iter()
+            .flat_map(|m| m.topics.iter().cloned())
+            .collect();
+        let topics: Vec<Str> = topics.into_iter().collect();
+        let cluster = self.consumer.cluster();
+        let deadline = cluster.deadline();
+        cluster
+            .refresh_until(Topics::Named(&topics), deadline)
+            .await?;
+        let counts = self.count_partitions(&topics);
+        let shares = assignor.assign(&members, &counts);
+        self.classic.led = Some(counts);
+        let max_age = self.consumer.cluster().options().metadata_max_age;
+        self.classic.next_topics_check = self.now().after(max_age);
+        let mut assignments = Vec::new();
+        for (member_id, partitions) in shares {
+            assignments.push(SyncGroupRequestAssignment {
+                member_id,
+                assignment: encode_assignment(&partitions)?,
+            });
+        }
+        Ok(assignments)
+    }
+
+    fn count_partitions(&mut self, topics: &[Str]) -> BTreeMap<Str, i32> {
+        let metadata = self.consumer.cluster().metadata();
+        let count = |name: &Str| {
+            let count = metadata.topic(name).map_or(0, |t| t.partitions.len());
+            (name.clone(), i32::try_from(count).unwrap_or(i32::MAX))
+        };
+        topics.iter().map(count).collect()
+    }
+
+    async fn sync(
+        &mut self,
+        protocol_name: Option<Str>,
+        assignments: Vec<SyncGroupRequestAssignment>,
+    ) -> Result<()> {
+        let deadline = self.consumer.cluster().deadline();
+        let group = self.options.group_id.clone();
+        let kind = CoordinatorKind::Group;
+        let cluster = self.consumer.cluster();
+        let connection = cluster
+            .coordinator(kind, &group, Lane::Group, deadline)
+            .await?;
+        let version_min = if self.options.instance_id.is_some() {
+            3
+        } else {
+            0
+        };
+        let version = connection.version::<SyncGroupRequest>(version_min, i16::MAX)?;
+        let request = SyncGroupRequest {
+            group_id: group,
+            generation_id: self.classic.generation,
+            member_id: self.member_id.clone(),
+            group_instance_id: self.options.instance_id.clone(),
+            protocol_type: Some(Str::from_static(PROTOCOL_TYPE)),
+            protocol_name,
+            assignments,
+        };
+        let pending = connection.send(&request, version)?;
+        let deadline = self.answer_deadline();
+        self.phase = Phase::Syncing(Box::pin(pending.answer(deadline)));
+        Ok(())
+    }
+
+    pub(super) fn on_synced(&mut self, result: Result<SyncGroupResponse>) -> Result<()> {
+        let response = result?;
+        let code = ErrorCode(response.error_code);
+        match code {
+            ErrorCode::NONE => {}
+            // Join again.
+            ErrorCode::REBALANCE_IN_PROGRESS => return Ok(()),
+            ErrorCode::ILLEGAL_GENERATION => {
+                self.lose();
+                return Ok(());
+            }
+            ErrorCode::UNKNOWN_MEMBER_ID => {
+                self.lose();
+                self.member_id = Str::new();
+                return Ok(());
+            }
+            ErrorCode::FENCED_INSTANCE_ID => return Err(self.fence(Error::server(code))),
+            code => return Err(Error::server(code)),
+        }
+        let assigned = decode_assignment(&response.assignment)
+            .map_err(|e| Error::decode("the group's leader", e))?;
+        self.phase = Phase::Stable;
+        self.tries = 0;
+        let owned: BTreeSet<TopicPartition> = self.owned().into_iter().collect();
+        let wanted: BTreeSet<TopicPartition> = assigned.into_iter().collect();
+        self.classic.owned_generation = self.classic.generation;
+        self.starting.retain(|at| wanted.contains(at));
+        let held = self.consumer.assignment();
+        let revoked: Vec<TopicPartition> =
+            held.filter(|at| !wanted.contains(*at)).cloned().collect();
+        if !revoked.is_empty() {
+            self.events.push_back(Polled::Revoked(revoked));
+        }
+        let mut claimed = std::mem::take(&mut self.classic.claimed);
+        claimed.extend(owned.iter().cloned());
+        if self.cooperative() && !claimed.is_subset(&wanted) {
+            // Other members get these partitions in a second rebalance, which this member starts
+            // after it has given them up.
+            self.classic.rejoin = true;
+        }
+        tracing::debug!(
+            group = self.options.group_id.as_str(),
+            member = self.member_id.as_str(),
+            generation = self.classic.generation,
+            ?owned,
+            ?wanted,
+            "got its assignment"
+        );
+        self.starting.extend(wanted.difference(&owned).cloned());
+        if wanted.is_empty() && owned.is_empty() {
+            // Tell the application that it is a member, even without partitions.
+            self.events.push_back(Polled::Assigned(Vec::new()));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn start_heartbeat(&mut self) -> Result<()> {
+        let group = self.options.group_id.clone();
+        let kind = CoordinatorKind::Group;
+        let cluster = self.consumer.cluster();
+        let deadline = cluster.deadline();
+        let timeout = cluster.options().request_timeout;
+        let connection = cluster
+            .coordinator(kind, &group, Lane::Group, deadline)
+            .await?;
+        let beat = Beat {
+            interval: self.options.heartbeat_interval,
+            timeout: timeout.min(self.options.session_timeout),
+            poll_max: self.options.rebalance_timeout,
+        };
+        let member = self.metadata();
+        self.classic.heartbeat = Some(Heartbeat::start(&self.env, connection, member, beat));
+        Ok(())
+    }
+
+    /// As the leader, starts a rebalance if a topic was created, deleted or got more partitions.
+    pub(super) async fn check_topics(&mut self) {
+        let Some(led) = &self.classic.led else { return };
+        if self.now() < self.classic.next_topics_check {
+            return;
+        }
+        let topics: Vec<Str> = led.keys().cloned().collect();
+        let cluster = self.consumer.cluster();
+        let (deadline, max_age) = (cluster.deadline(), cluster.options().metadata_max_age);
+        let refreshed = cluster.refresh(Topics::Named(&topics), deadline).await;
+        self.classic.next_topics_check = self.now().after(max_age);
+        if refreshed.is_ok() {
+            let counts = self.count_partitions(&topics);
+            self.classic.rejoin |= self.classic.led.as_ref() != Some(&counts);
+        }
+    }
+
+    /// A static member does not leave, so that it can return without a rebalance.
+    pub(super) async fn leave_classic(&mut self) -> Result<()> {
+        // The others would wait for a member that has only asked to join, too.
+        if let Phase::Joining(answer) = &mut self.phase
+            && self.member_id.is_empty()
+        {
+            let late = self.env.clock().mono().after_ms(MEMBER_ID_WAIT_MS);
+            let answered = race(answer, self.env.clock().sleep_until(late)).await;
+            if let Either::First(Ok(response)) = answered {
+                self.member_id = response.member_id.detached();
+            }
+        }
+        if self.options.instance_id.is_none() && !self.member_id.is_empty() {
+            let member = self.metadata();
+            let (kind, group) = (CoordinatorKind::Group, member.group.clone());
+            let cluster = self.consumer.cluster();
+            let deadline = cluster.deadline();
+            let connection = cluster
+                .coordinator(kind, &group, Lane::Main, deadline)
+                .await?;
+            let reason = "the consumer is being closed";
+            match heartbeat::leave(&connection, &member, reason, deadline).await {
+                // The coordinator has not admitted the member, or has removed it.
+                Err(error)
+                    if member.generation < 0
+                        && error.code() == Some(ErrorCode::UNKNOWN_MEMBER_ID) => {}
+                left => left?,
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use env_tokio::{Runtime, RuntimeOptions, TokioEnv, Workers};
+
+    use super::*;
+    use crate::one_at_a_time::alone;
+    use crate::{ClientOptions, ConsumerOptions, GroupOptions};
+
+    /// A member that owns a partition since generation 3. It has joined generation 4, but has no
+    /// assignment from it.
+    fn between_two_generations() -> GroupConsumer<TokioEnv> {
+        let runtime = Runtime::new(&RuntimeOptions {
+            workers: Workers::Caller,
+            ..RuntimeOptions::default()
+        });
+        let client = ClientOptions::new("localhost:1").unwrap();
+        let mut member = GroupConsumer::new(
+            runtime.unwrap().env(),
+            client,
+            ConsumerOptions::default(),
+            GroupOptions::new("g"),
+            [Str::from("t")],
+        )
+        .unwrap();
+        member.starting = [TopicPartition::new("t", 1)].into();
+        (member.classic.owned_generation, member.classic.generation) = (3, 4);
+        member
+    }
+
+    /// The generation that such a member reports.
+    fn claimed() -> i32 {
+        let member = between_two_generations();
+        let subscription_data = member.subscription_data().unwrap();
+        let subscription_data = decode_member(&Str::from("m"), None, &subscription_data).unwrap();
+        assert_eq!(subscription_data.owned, [TopicPartition::new("t", 1)]);
+        subscription_data.generation
+    }
+
+    #[test]
+    fn a_claim_is_as_old_as_the_share_that_gave_it() {
+        let _alone = alone();
+        assert_eq!(claimed(), 3);
+    }
+
+    #[test]
+    fn a_generation_whose_share_never_came_may_be_lost_with_the_coordinator() {
+        let mut member = between_two_generations();
+        let lost = Error::Closed {
+            peer: "broker".to_owned(),
+            sent: true,
+        };
+        member.retry_later(Err(lost)).unwrap();
+        assert_eq!((member.generation(), member.owned_generation()), (3, 3));
+    }
+
+    /// The tests find the planted bug.
+    #[cfg(feature = "mutants")]
+    #[test]
+    fn each_planted_bug_shows() {
+        let _alone = alone();
+        types::mutants::activate(Some("GRP-24/b"));
+        let wrong = claimed();
+        types::mutants::activate(None);
+        assert_eq!((wrong, claimed()), (4, 3));
+    }
+}

@@ -1,0 +1,181 @@
+//! The consumer protocol (KIP-848): the member follows the assignment that the coordinator sends.
+//!
+//! It first revokes partitions, and then starts new ones. It goes on reading all others.
+
+use env::{Entropy, Env};
+use protocol::{ConsumerGroupHeartbeatRequest, Str};
+use rand_core::Rng;
+use types::{ErrorCode, Uuid};
+
+use super::session::{Session, State};
+use super::{GroupConsumer, GroupProtocol, Phase, Polled};
+use crate::cluster::{CoordinatorKind, Lane, Topics};
+use crate::{Error, Result, TopicPartition};
+
+impl<E: Env> GroupConsumer<E> {
+    /// Joins with the protocol of the options, or with the newest that the coordinator has.
+    pub(super) async fn join(&mut self) -> Result<()> {
+        if self.options.protocol == GroupProtocol::Newest {
+            let cluster = self.consumer.cluster();
+            let (group, deadline) = (&self.options.group_id, cluster.deadline());
+            let connection = cluster
+                .coordinator(CoordinatorKind::Group, group, Lane::Main, deadline)
+                .await?;
+            // Brokers with only version 0 have a preview of the protocol.
+            if connection
+                .version::<ConsumerGroupHeartbeatRequest>(1, i16::MAX)
+                .is_err()
+            {
+                self.fall_back();
+            }
+        }
+        if self.options.protocol == GroupProtocol::Classic {
+            return self.join_classic().await;
+        }
+        if self.member_id.is_empty() {
+            self.member_id = self.new_member_id();
+        }
+        let state = State {
+            interest: self.interest.clone(),
+            polled: self.now(),
+            member_id: self.member_id.clone(),
+            ..State::default()
+        };
+        let rack = Some(Str::from(&self.consumer.options().rack)).filter(|rack| !rack.is_empty());
+        let cluster = self.consumer.cluster().fork();
+        self.phase = Phase::Member(Session::start(cluster, self.options.clone(), rack, state));
+        Ok(())
+    }
+
+    fn fall_back(&mut self) {
+        self.options.protocol = GroupProtocol::Classic;
+        self.member_id = Str::new();
+    }
+
+    /// In the simulator, members of one process differ only in their client id and the time.
+    fn new_member_id(&mut self) -> Str {
+        let client = types::mutants::hash(&self.consumer.cluster().options().client_id);
+        let name = client ^ self.now().0 as u64;
+        let mut bytes = [0; 16];
+        self.env
+            .entropy()
+            .stream("member id", name)
+            .fill_bytes(&mut bytes);
+        Str::from(Uuid::from_random(bytes).to_string())
+    }
+
+    pub(super) fn session(&self) -> Option<&Session<E>> {
+        match &self.phase {
+            Phase::Member(session) => Some(session),
+            _ => None,
+        }
+    }
+
+    /// Gives up all partitions if the session has ended.
+    pub(super) fn check_session(&mut self) -> Result<()> {
+        let Phase::Member(session) = &self.phase else {
+            return Ok(());
+        };
+        let state = session.state();
+        self.member_id = state.member_id.clone();
+        let has_joined = state.epoch > 0;
+        let Some(error) = state.ended.clone() else {
+            return Ok(());
+        };
+        drop(state);
+        self.lose();
+        match error.code() {
+            Some(ErrorCode::FENCED_INSTANCE_ID) => Err(self.fence(error)),
+            // The protocol is switched off, or the group is classic and cannot be converted.
+            Some(ErrorCode::UNSUPPORTED_VERSION | ErrorCode::GROUP_ID_NOT_FOUND)
+                if !has_joined && self.options.protocol == GroupProtocol::Newest =>
+            {
+                self.fall_back();
+                Ok(())
+            }
+            Some(ErrorCode::GROUP_ID_NOT_FOUND) if has_joined => Ok(()),
+            Some(ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID) => {
+                tracing::info!(group = self.options.group_id.as_str(), %error, "the coordinator removed the member");
+                self.postpone();
+                Ok(())
+            }
+            _ => self.retry_later(Err(error)),
+        }
+    }
+
+    /// Tells the coordinator that the member has given up these partitions.
+    pub(super) fn release(&self, partitions: &[TopicPartition]) {
+        let Some(session) = self.session().filter(|_| !partitions.is_empty()) else {
+            return;
+        };
+        let mut state = session.state();
+        for at in partitions {
+            state.held.remove(at);
+        }
+        session.beat_now();
+    }
+
+    /// Takes the next step towards the assignment.
+    pub(super) async fn reconcile(&mut self) -> Result<()> {
+        if self.follow_assignment() {
+            return Ok(());
+        }
+        let topics = match self.interest.pattern {
+            Some(_) => Topics::All,
+            None => Topics::Named(&self.interest.topics),
+        };
+        let cluster = self.consumer.cluster();
+        cluster.refresh(topics, cluster.deadline()).await?;
+        if self.follow_assignment() {
+            return Ok(());
+        }
+        self.consumer.cluster().change_broker();
+        Err(Error::server(ErrorCode::UNKNOWN_TOPIC_ID))
+    }
+
+    /// Returns false if the name of an assigned topic is not known.
+    fn follow_assignment(&mut self) -> bool {
+        let Phase::Member(session) = &mut self.phase else {
+            return true;
+        };
+        if !session.state().has_news {
+            return true;
+        }
+        let is_first = !std::mem::replace(&mut session.is_announced, true);
+        let state = &mut *session.state();
+        if is_first && state.assigned.is_empty() {
+            // Tell the application that it is a member, even without partitions.
+            self.events.push_back(Polled::Assigned(Vec::new()));
+        }
+        let mut revoked = Vec::new();
+        state.held.retain(|at, id| {
+            if state.assigned.contains(&(*id, at.partition)) {
+                return true;
+            }
+            // The application does not know a partition that has not started.
+            if self.starting.remove(at) {
+                session.beat_now();
+                return false;
+            }
+            revoked.push(at.clone());
+            true
+        });
+        if !revoked.is_empty() {
+            self.events.push_back(Polled::Revoked(revoked));
+            return true;
+        }
+        let metadata = self.consumer.cluster().metadata();
+        state.has_news = false;
+        for (id, partition) in &state.assigned {
+            let Some(name) = metadata.name_of(*id) else {
+                state.has_news = true;
+                continue;
+            };
+            let at = TopicPartition::new(name.clone(), *partition);
+            if state.held.insert(at.clone(), *id).is_none() {
+                self.starting.insert(at);
+            }
+        }
+        !state.has_news
+    }
+}
