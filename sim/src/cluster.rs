@@ -115,6 +115,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
             .into_iter()
             .collect(),
         shards: cluster.shards,
+        security: broker::SecurityConfig::default(),
         open_mode: if cluster.direct {
             OpenMode::Direct
         } else {

@@ -10,7 +10,9 @@ use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::{CreateTopicsRequest, Str};
 use types::ErrorCode;
 
+use crate::api::Call;
 use crate::context::Context;
+use crate::guard::Create;
 use crate::rejections::Reason;
 
 /// The highest number of records for one request, as for CreateTopics. A topic needs one record,
@@ -28,23 +30,36 @@ const REPLICATION_FACTOR: &str = "default.replication.factor";
 /// `UNKNOWN_TOPIC_OR_PARTITION`. If the limit of the request was reached, the client's next request
 /// creates more. If the limit of the cluster was reached, a warning is logged.
 pub(crate) async fn missing_topics<E: Env>(
-    context: &Arc<Context<E>>,
+    call: &Call<'_, E>,
     image: &Image,
     missing: Vec<Str>,
     may_create: bool,
 ) -> Vec<(Str, ErrorCode)> {
+    let context = call.context;
     let may_create = may_create && image.broker_config().auto_create_topics_enable;
-    let (valid, invalid) = missing
+    let (mut valid, invalid) = missing
         .iter()
         .partition::<Vec<&Str>, _>(|name| metadata::names::check(name).is_ok());
     let mut errors: BTreeMap<Str, ErrorCode> = BTreeMap::new();
     for name in invalid {
         errors.insert(name.clone(), ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
-    let count = if may_create { valid.len() } else { 0 };
-    let count = count.min(room(context, image, count));
-    if count > 0 {
-        let made = create(context, &valid[..count]).await.unwrap_or_default();
+    let wanted = if may_create { valid.len() } else { 0 };
+    let mut left = wanted.min(room(context, image, wanted));
+    let partitions = usize::try_from(image.broker_config().num_partitions).unwrap_or(1);
+    valid.retain(|name| {
+        if left == 0 {
+            return false;
+        }
+        if let Err(error) = call.access.check_cluster_or_topic(Create, name) {
+            errors.insert((*name).clone(), error);
+            return false;
+        }
+        left -= 1;
+        call.meter.mutate(partitions, true, &mut 0).is_ok()
+    });
+    if !valid.is_empty() {
+        let made = create(context, &valid).await.unwrap_or_default();
         for (name, error) in made {
             // Clients try again after all other errors.
             let is_final = match error {

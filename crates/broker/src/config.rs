@@ -2,10 +2,14 @@
 //! metadata image.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use env::OpenMode;
+use security::quota::Rate;
 use types::{BrokerId, ClusterId};
+
+use crate::SecurityConfig;
 
 /// A socket to listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +62,10 @@ pub struct Limits {
     pub open_files: OpenFiles,
     /// Connections at one time from one address (`max.connections.per.ip`).
     pub connections_per_ip_max: usize,
+    /// Exceptions to that (`max.connections.per.ip.overrides`).
+    pub connections_per_ip_overrides: BTreeMap<IpAddr, usize>,
+    /// New connections of clients (`max.connection.creation.rate`).
+    pub connection_rate_max: Option<Rate>,
     /// Idle time after which a connection is closed (`connections.max.idle.ms`).
     pub connection_idle_ms_max: i64,
     /// Requests of one connection that are read before the first of them is answered.
@@ -92,6 +100,8 @@ impl Default for Limits {
                 logs: 10_000,
             },
             connections_per_ip_max: usize::MAX,
+            connections_per_ip_overrides: BTreeMap::new(),
+            connection_rate_max: None,
             connection_idle_ms_max: 600_000,
             in_flight_max: 64,
             fetch_bytes_max: 55 * 1024 * 1024,
@@ -169,6 +179,8 @@ pub struct BrokerConfig {
     pub open_mode: OpenMode,
     /// Limits.
     pub limits: Limits,
+    /// Who gets in, and how this node gets into others.
+    pub security: SecurityConfig,
     /// Keys of `server.properties` as given, which other settings are resolved from.
     pub static_configs: BTreeMap<String, String>,
 }
@@ -283,7 +295,7 @@ impl BrokerConfig {
 
 /// Whether a host stands for every address of a machine. Nobody can connect to that.
 pub(crate) fn is_wildcard(host: &str) -> bool {
-    let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host.is_empty() || address.is_ok_and(|address| address.is_unspecified())
 }
 

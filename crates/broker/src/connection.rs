@@ -6,26 +6,36 @@
 //!
 //! The module before: `listener`. The module after: `dispatch`.
 
+mod login;
 mod read;
 mod write;
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Clock, Connection, Either, Env, Network, race};
+use security::Principal;
+use security::sasl::Session;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::answer::Reply;
 use crate::context::Context;
 use crate::fetch_session::Sessions;
+use crate::guard::{Identity, Throttle};
 use crate::memory::{Account, Held};
 use crate::rejections::{Closing, Reason};
+use crate::wait::within;
 
 /// How long answers may still be written after the client has stopped sending. The client may be gone, which a node
 /// notices only when it writes.
 const LAST_ANSWERS_MS: i64 = 60_000;
+/// How long a TLS handshake may take.
+const HANDSHAKE_MS: i64 = 10_000;
+/// A connection beyond the limits has only so long for the handshake, and for its login.
+const NODE_LOGIN_MS: i64 = 1_000;
 
 /// What handlers know about the client.
 pub(crate) struct Peer {
@@ -36,11 +46,25 @@ pub(crate) struct Peer {
     pub local: SocketAddr,
     /// Index of the listener that accepted the connection.
     pub listener: usize,
-    /// Whether it is another node, as its first request claims.
+    /// Whether its first request has the client id of nodes.
+    pub claims_node: bool,
+    /// Whether it has claimed that, has logged in, and has the right to act as a node.
     pub is_node: bool,
+    pub identity: Arc<Identity>,
+    /// `None` on a listener without SASL.
+    pub sasl: Option<Box<Session>>,
+    /// A login has failed. No further request is read.
+    pub is_refused: bool,
+    pub throttle: Throttle,
     pub sessions: Sessions,
     /// Name and version of the client's software, once ApiVersions has told them.
     pub software: Option<String>,
+}
+
+impl Peer {
+    pub fn is_logged_in(&self) -> bool {
+        self.sasl.as_deref().is_none_or(Session::is_open)
+    }
 }
 
 /// An answer that waits until all answers before it are written.
@@ -49,7 +73,7 @@ struct Pending {
     /// Memory of the request, and then of its answer.
     held: Held,
     /// Parts of the connection's own budgets, for requests and for answers.
-    _budgets: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
+    _budgets: (Option<OwnedSemaphorePermit>, Option<OwnedSemaphorePermit>),
 }
 
 /// Serves a connection until it ends.
@@ -60,18 +84,52 @@ pub(crate) async fn serve<E: Env>(
     listener: usize,
     must_be_node: bool,
 ) {
+    let (addr, local) = (connection.peer_addr(), connection.local_addr());
+    let name = &context.config.listeners[listener].name;
+    let security = context.config.security.listener(name);
+    let limit_ms = if must_be_node {
+        NODE_LOGIN_MS
+    } else {
+        HANDSHAKE_MS
+    };
+    let accepted = Box::pin(within(
+        &context.env,
+        limit_ms,
+        channel::accept::<E>(connection, security.tls.as_deref()),
+    ));
+    let (reader, writer, principal) =
+        match accepted.await.unwrap_or(Err(ErrorKind::TimedOut.into())) {
+            Ok(accepted) => accepted,
+            // Health checks connect and leave.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return,
+            Err(error) => {
+                let detail = format!("the TLS handshake failed: {error}");
+                return End::Closed(Closing::new(Reason::Tls, detail)).log(&context, id, addr);
+            }
+        };
+    let identity = Arc::new(Identity {
+        principal,
+        address: addr.ip(),
+        is_delegated: false,
+    });
+    if identity.principal != Principal::ANONYMOUS && security.sasl.is_none() {
+        identity.audit_login(name, "certificate");
+    }
     let peer = Peer {
         id,
-        addr: connection.peer_addr(),
-        local: connection.local_addr(),
+        addr,
+        local,
+        identity,
+        sasl: (security.sasl.as_ref()).map(|it| Box::new(Session::new(it.session_ms_max))),
+        is_refused: false,
+        throttle: Throttle::default(),
+        claims_node: false,
         listener,
         sessions: Sessions::new(context.fetch_session_slots.clone()),
         is_node: false,
         software: None,
     };
-    let addr = peer.addr;
     let account = Account::new(&context.memory);
-    let (reader, writer) = connection.split();
     // Boxed, because the queue reserves room for dozens of answers, and most connections never have more than one.
     let (replies, queue) = mpsc::channel::<Box<Pending>>(context.config.limits.in_flight_max);
     let clock = context.env.clock().clone();
@@ -98,16 +156,7 @@ pub(crate) async fn serve<E: Env>(
         }
         Either::Second(end) => end,
     };
-    match end {
-        End::Eof => tracing::debug!(connection = id, %addr, "closed by the client"),
-        End::Io(error) => tracing::debug!(connection = id, %addr, %error, "connection lost"),
-        End::Closed(Closing { reason, detail }) => {
-            if context.rejections.count(reason) {
-                let reason = reason.label();
-                tracing::info!(connection = id, %addr, reason, detail, "connection closed");
-            }
-        }
-    }
+    end.log(&context, id, addr);
 }
 
 /// Why a connection ended.
@@ -117,13 +166,29 @@ enum End {
     Io(std::io::Error),
     /// The node closed it.
     Closed(Closing),
+    /// The node closed it after a failed login, which is in the audit log.
+    Refused,
 }
 
 impl End {
+    fn log<E: Env>(self, context: &Context<E>, id: u64, addr: SocketAddr) {
+        match self {
+            End::Eof => tracing::debug!(connection = id, %addr, "closed by the client"),
+            End::Io(error) => tracing::debug!(connection = id, %addr, %error, "connection lost"),
+            End::Closed(Closing { reason, detail }) => {
+                if context.rejections.count(reason) {
+                    let reason = reason.label();
+                    tracing::info!(connection = id, %addr, reason, detail, "connection closed");
+                }
+            }
+            End::Refused => {}
+        }
+    }
+
     /// Whether answers to earlier requests are still written. Not if others wait for their memory.
     fn lets_answers_go(&self) -> bool {
         match self {
-            End::Eof => true,
+            End::Eof | End::Refused => true,
             End::Io(_) => false,
             End::Closed(closing) => {
                 !matches!(closing.reason, Reason::RequestMemory | Reason::Internal)

@@ -11,9 +11,11 @@ use tokio::sync::{Semaphore, mpsc};
 use types::TopicPartition;
 
 use crate::config::BrokerConfig;
+use crate::connection::Peer;
 use crate::fetch_session::Slots;
 use crate::first_batches::FirstBatches;
 use crate::forward::ControllerHandle;
+use crate::guard::{Guard, SaslConfig};
 use crate::log_dirs::moves::Moves;
 use crate::membership::evidence::Suspects;
 use crate::memory::Memory;
@@ -27,6 +29,7 @@ use crate::surplus::SurplusReports;
 pub(crate) struct Context<E: Env> {
     pub env: E,
     pub config: BrokerConfig,
+    pub guard: Arc<Guard>,
     /// The cluster as of the last committed metadata record that this node has applied.
     pub image: watch::Receiver<Arc<Image>>,
     /// The same, but also while it lacks the registration of this process.
@@ -63,6 +66,18 @@ impl<E: Env> Context<E> {
     /// The cluster, now.
     pub fn image(&self) -> Arc<Image> {
         self.image.borrow().clone()
+    }
+
+    /// The same, but `None` while the node starts and may lack recent changes.
+    pub fn image_if_ready(&self) -> Option<Arc<Image>> {
+        let is_ready = *self.is_ready.borrow();
+        is_ready.then(|| self.image())
+    }
+
+    /// How `peer` has to log in.
+    pub fn sasl_of(&self, peer: &Peer) -> Option<&SaslConfig> {
+        let name = &self.config.listeners[peer.listener].name;
+        self.config.security.listener(name).sasl.as_ref()
     }
 
     /// Whether no other node is known.

@@ -10,7 +10,9 @@ use state_machine::Kind;
 use tokio::sync::oneshot;
 use types::{BrokerId, ErrorCode, TopicPartition};
 
+use crate::api::Call;
 use crate::context::Context;
+use crate::guard::{Group, Operation, Read, TransactionalId, Write};
 use crate::shard::{Asked, Coordinates, ShardMessage};
 use crate::transactions::Writer;
 
@@ -83,32 +85,28 @@ pub(crate) async fn submit<E: Env, M: Coordinates, R: Kind<M::Response> + Into<M
 
 /// Puts a request about one group into the queue of its coordinator. The future returns the answer
 /// of the coordinator, or the request's own form of an error.
+///
+/// The client needs the right to do `operation` with the group.
 pub(crate) async fn ask<E: Env, R: GroupRequest>(
-    context: &Arc<Context<E>>,
+    call: &Call<'_, E>,
+    operation: Operation,
     request: R,
 ) -> impl Future<Output = R::Answer> + Send + use<E, R> {
-    ask_partition(
-        context,
-        partition_of_group(context, &request),
-        None,
-        request,
-    )
-    .await
+    let partition = partition_of_group(call, operation, &request);
+    ask_partition(call.context, partition, None, request).await
 }
 
 /// The same, but the coordinator gets the request only when its partition is in the transaction.
 pub(crate) async fn ask_in_transaction<E: Env, R: GroupRequest>(
-    context: &Arc<Context<E>>,
+    call: &Call<'_, E>,
     writer: Writer,
     request: R,
 ) -> impl Future<Output = R::Answer> + Send + use<E, R> {
-    ask_partition(
-        context,
-        partition_of_group(context, &request),
-        Some(writer),
-        request,
-    )
-    .await
+    let partition = (call
+        .access
+        .check(Write, TransactionalId, &writer.transactional_id))
+    .and_then(|()| partition_of_group(call, Read, &request));
+    ask_partition(call.context, partition, Some(writer), request).await
 }
 
 /// Puts a request into the queues of all group coordinators of this node.
@@ -124,11 +122,13 @@ pub(crate) async fn ask_all<E: Env, R: GroupRequest + Clone>(
 }
 
 fn partition_of_group<E: Env>(
-    context: &Context<E>,
+    call: &Call<'_, E>,
+    operation: Operation,
     request: &impl GroupRequest,
 ) -> Result<TopicPartition, ErrorCode> {
     let group_id = request.group_id().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
-    partition_of(&context.image(), OFFSETS_TOPIC, group_id)
+    call.access.check(operation, Group, group_id)?;
+    partition_of(&call.context.image(), OFFSETS_TOPIC, group_id)
 }
 
 async fn ask_partition<E: Env, R: GroupRequest>(

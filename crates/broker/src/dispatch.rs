@@ -2,18 +2,20 @@
 //!
 //! `ApiVersions` advertises exactly this list, so clients never send a request that is advertised but does not work.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::Env;
+use env::{Clock, Env};
 use protocol::frame::decode_request_header;
-use protocol::{ApiKey, Message, Reader};
+use protocol::{ApiKey, Message, Reader, Request};
 
 use crate::answer::{Outcome, Reply, Responder};
 use crate::api::{self, Call};
 use crate::config::BrokerConfig;
 use crate::connection::Peer;
 use crate::context::Context;
+use crate::guard::{Access, Guarded, Meter, Need};
 use crate::memory::Held;
 use crate::rejections::{Closing, Reason};
 use crate::wait::within;
@@ -27,88 +29,115 @@ pub(crate) struct Served {
     pub max: i16,
     /// Largest frame, in bytes; zero for the node's general limit.
     bytes_max: usize,
+    needs: &'static [Need],
 }
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
-const fn served(key: ApiKey, min: i16, max: i16, bytes_max: usize) -> Served {
-    Served {
-        key,
-        min,
-        max,
-        bytes_max,
-    }
+/// Makes [`SERVED`] and [`route`] from lines with a request, its versions, its largest frame and its handler.
+macro_rules! apis {
+    ($($request:ident $min:literal..=$max:literal, $bytes:expr => $($handler:ident)::+;)*) => {
+        /// All APIs that this node serves, by key.
+        pub(crate) const SERVED: &[Served] = &[$(Served {
+            key: protocol::$request::KEY,
+            min: $min,
+            max: $max,
+            bytes_max: $bytes,
+            needs: protocol::$request::NEEDS,
+        }),*];
+
+        async fn route<E: Env>(mut call: Call<'_, E>, reader: Reader) -> Reply {
+            match call.to.key {
+                $(protocol::$request::KEY => {
+                    if let Some(refusal) = protocol::$request::refusal(&call.access) {
+                        return call.to.now(&refusal);
+                    }
+                    match decode::<protocol::$request, E>(&mut call, &reader).await {
+                        Ok(request) => api::$($handler)::+(call, request).await,
+                        Err(refused) => refused,
+                    }
+                })*
+                key => unreachable!("{key} was found in SERVED"),
+            }
+        }
+    };
 }
 
-/// All APIs that this node serves, by key.
-///
-/// Produce is advertised from version 0 although 0-2 are refused: with a higher minimum,
-/// librdkafka takes the broker for one that knows no compressed batches (KAFKA-18659).
-pub(crate) const SERVED: &[Served] = &[
-    served(ApiKey::PRODUCE, 0, 13, 0),
-    served(ApiKey::FETCH, 4, 18, 8 * MIB),
-    served(ApiKey::LIST_OFFSETS, 1, 11, 8 * MIB),
-    served(ApiKey::METADATA, 0, 13, 8 * MIB),
-    served(ApiKey::OFFSET_COMMIT, 2, 10, 16 * MIB),
-    served(ApiKey::OFFSET_FETCH, 1, 10, 8 * MIB),
-    served(ApiKey::FIND_COORDINATOR, 0, 6, MIB),
-    served(ApiKey::JOIN_GROUP, 0, 9, 16 * MIB),
-    served(ApiKey::HEARTBEAT, 0, 4, 64 * KIB),
-    served(ApiKey::LEAVE_GROUP, 0, 5, MIB),
-    served(ApiKey::SYNC_GROUP, 0, 5, 0),
-    served(ApiKey::DESCRIBE_GROUPS, 0, 6, MIB),
-    served(ApiKey::LIST_GROUPS, 0, 5, 64 * KIB),
-    served(ApiKey::SASL_HANDSHAKE, 0, 1, 4 * KIB),
-    served(ApiKey::API_VERSIONS, 0, 4, 4 * KIB),
-    served(ApiKey::CREATE_TOPICS, 2, 7, 8 * MIB),
-    served(ApiKey::DELETE_TOPICS, 1, 6, 8 * MIB),
-    served(ApiKey::DELETE_RECORDS, 0, 2, 8 * MIB),
-    served(ApiKey::INIT_PRODUCER_ID, 0, 5, 64 * KIB),
-    served(ApiKey::OFFSET_FOR_LEADER_EPOCH, 2, 4, 8 * MIB),
-    served(ApiKey::ADD_PARTITIONS_TO_TXN, 0, 5, 16 * MIB),
-    served(ApiKey::ADD_OFFSETS_TO_TXN, 0, 4, 128 * KIB),
-    served(ApiKey::END_TXN, 0, 5, 128 * KIB),
-    served(ApiKey::WRITE_TXN_MARKERS, 1, 2, 16 * MIB),
-    served(ApiKey::DESCRIBE_ACLS, 1, 3, 64 * KIB),
-    served(ApiKey::CREATE_ACLS, 1, 3, MIB),
-    served(ApiKey::DELETE_ACLS, 1, 3, MIB),
-    served(ApiKey::DESCRIBE_CONFIGS, 1, 4, 8 * MIB),
-    served(ApiKey::ALTER_CONFIGS, 0, 2, 8 * MIB),
-    served(ApiKey::ALTER_REPLICA_LOG_DIRS, 1, 2, MIB),
-    served(ApiKey::DESCRIBE_LOG_DIRS, 1, 5, 8 * MIB),
-    served(ApiKey::SASL_AUTHENTICATE, 0, 2, 512 * KIB),
-    served(ApiKey::CREATE_PARTITIONS, 0, 3, 8 * MIB),
-    served(ApiKey::DELETE_GROUPS, 0, 2, MIB),
-    served(ApiKey::ELECT_LEADERS, 0, 2, MIB),
-    served(ApiKey::INCREMENTAL_ALTER_CONFIGS, 0, 1, 8 * MIB),
-    served(ApiKey::ALTER_PARTITION_REASSIGNMENTS, 0, 1, 4 * MIB),
-    served(ApiKey::LIST_PARTITION_REASSIGNMENTS, 0, 0, MIB),
-    served(ApiKey::OFFSET_DELETE, 0, 0, 8 * MIB),
-    served(ApiKey::VOTE, 2, 2, 4 * KIB),
-    served(ApiKey::BEGIN_QUORUM_EPOCH, 1, 1, 4 * KIB),
-    served(ApiKey::END_QUORUM_EPOCH, 1, 1, 4 * KIB),
-    served(ApiKey::DESCRIBE_QUORUM, 0, 2, 4 * KIB),
-    served(ApiKey::ALTER_PARTITION, 2, 3, 16 * MIB),
-    served(ApiKey::UPDATE_FEATURES, 0, 2, 64 * KIB),
-    served(ApiKey::ENVELOPE, 0, 0, 9 * MIB),
-    served(ApiKey::FETCH_SNAPSHOT, 0, 1, 4 * KIB),
-    served(ApiKey::DESCRIBE_CLUSTER, 0, 2, 4 * KIB),
-    served(ApiKey::DESCRIBE_PRODUCERS, 0, 0, 8 * MIB),
-    served(ApiKey::BROKER_REGISTRATION, 0, 4, 64 * KIB),
-    served(ApiKey::BROKER_HEARTBEAT, 0, 2, 64 * KIB),
-    served(ApiKey::UNREGISTER_BROKER, 0, 0, 4 * KIB),
-    served(ApiKey::DESCRIBE_TRANSACTIONS, 0, 0, MIB),
-    served(ApiKey::LIST_TRANSACTIONS, 0, 2, 64 * KIB),
-    served(ApiKey::ALLOCATE_PRODUCER_IDS, 0, 0, 4 * KIB),
-    served(ApiKey::CONTROLLER_REGISTRATION, 0, 0, 64 * KIB),
-    served(ApiKey::ASSIGN_REPLICAS_TO_DIRS, 0, 0, 8 * MIB),
-    served(ApiKey::LIST_CONFIG_RESOURCES, 0, 1, 64 * KIB),
-    served(ApiKey::DESCRIBE_TOPIC_PARTITIONS, 0, 0, 8 * MIB),
-    served(ApiKey::ADD_RAFT_VOTER, 0, 1, 4 * KIB),
-    served(ApiKey::REMOVE_RAFT_VOTER, 0, 0, 4 * KIB),
-    served(ApiKey::UPDATE_RAFT_VOTER, 0, 0, 4 * KIB),
-];
+// Produce is advertised from version 0 although 0-2 are refused: with a higher minimum,
+// librdkafka takes the broker for one that knows no compressed batches (KAFKA-18659).
+apis! {
+    ProduceRequest 0..=13, 0 => produce::handle;
+    FetchRequest 4..=18, 8 * MIB => fetch::handle;
+    ListOffsetsRequest 1..=11, 8 * MIB => list_offsets::handle;
+    MetadataRequest 0..=13, 8 * MIB => metadata::handle;
+    OffsetCommitRequest 2..=10, 16 * MIB => offset_commit::handle;
+    OffsetFetchRequest 1..=10, 8 * MIB => offset_fetch::handle;
+    FindCoordinatorRequest 0..=6, MIB => find_coordinator::handle;
+    JoinGroupRequest 0..=9, 16 * MIB => group_membership::join;
+    HeartbeatRequest 0..=4, 64 * KIB => group_membership::heartbeat;
+    LeaveGroupRequest 0..=5, MIB => group_membership::leave;
+    SyncGroupRequest 0..=5, 0 => group_membership::sync;
+    DescribeGroupsRequest 0..=6, MIB => describe_groups::handle;
+    ListGroupsRequest 0..=5, 64 * KIB => list_groups::handle;
+    SaslHandshakeRequest 0..=1, 4 * KIB => sasl::handshake;
+    ApiVersionsRequest 0..=4, 4 * KIB => api_versions::handle;
+    CreateTopicsRequest 2..=7, 8 * MIB => topics::create;
+    DeleteTopicsRequest 1..=6, 8 * MIB => topics::delete;
+    DeleteRecordsRequest 0..=2, 8 * MIB => delete_records::handle;
+    InitProducerIdRequest 0..=5, 64 * KIB => init_producer_id::handle;
+    OffsetForLeaderEpochRequest 2..=4, 8 * MIB => offset_for_leader_epoch::handle;
+    AddPartitionsToTxnRequest 0..=5, 16 * MIB => add_partitions_to_txn::handle;
+    AddOffsetsToTxnRequest 0..=4, 128 * KIB => add_offsets_to_txn::handle;
+    EndTxnRequest 0..=5, 128 * KIB => end_txn::handle;
+    WriteTxnMarkersRequest 1..=2, 16 * MIB => write_txn_markers::handle;
+    DescribeAclsRequest 1..=3, 64 * KIB => acls::describe;
+    CreateAclsRequest 1..=3, MIB => acls::create;
+    DeleteAclsRequest 1..=3, MIB => acls::delete;
+    DescribeConfigsRequest 1..=4, 8 * MIB => describe_configs::handle;
+    AlterConfigsRequest 0..=2, 8 * MIB => alter_configs::replace;
+    AlterReplicaLogDirsRequest 1..=2, MIB => alter_replica_log_dirs::handle;
+    DescribeLogDirsRequest 1..=5, 8 * MIB => describe_log_dirs::handle;
+    SaslAuthenticateRequest 0..=2, 512 * KIB => sasl::authenticate;
+    CreatePartitionsRequest 0..=3, 8 * MIB => topics::create_partitions;
+    CreateDelegationTokenRequest 1..=3, 64 * KIB => delegation_tokens::create;
+    RenewDelegationTokenRequest 1..=2, 4 * KIB => delegation_tokens::set_expiry;
+    ExpireDelegationTokenRequest 1..=2, 4 * KIB => delegation_tokens::set_expiry;
+    DescribeDelegationTokenRequest 1..=3, 64 * KIB => delegation_tokens::describe;
+    DeleteGroupsRequest 0..=2, MIB => delete_groups::handle;
+    ElectLeadersRequest 0..=2, MIB => cluster_admin::elect_leaders;
+    IncrementalAlterConfigsRequest 0..=1, 8 * MIB => alter_configs::incremental;
+    AlterPartitionReassignmentsRequest 0..=1, 4 * MIB => cluster_admin::alter_reassignments;
+    ListPartitionReassignmentsRequest 0..=0, MIB => cluster_admin::list_reassignments;
+    OffsetDeleteRequest 0..=0, 8 * MIB => offset_delete::handle;
+    DescribeClientQuotasRequest 0..=1, 64 * KIB => client_quotas::describe;
+    AlterClientQuotasRequest 0..=1, MIB => client_quotas::alter;
+    DescribeUserScramCredentialsRequest 0..=0, MIB => scram_credentials::describe;
+    AlterUserScramCredentialsRequest 0..=0, MIB => scram_credentials::alter;
+    VoteRequest 2..=2, 4 * KIB => quorum::replica;
+    BeginQuorumEpochRequest 1..=1, 4 * KIB => quorum::replica;
+    EndQuorumEpochRequest 1..=1, 4 * KIB => quorum::replica;
+    DescribeQuorumRequest 0..=2, 4 * KIB => quorum::describe;
+    AlterPartitionRequest 2..=3, 16 * MIB => quorum::controller;
+    UpdateFeaturesRequest 0..=2, 64 * KIB => cluster_admin::update_features;
+    EnvelopeRequest 0..=0, 9 * MIB => envelope::handle;
+    FetchSnapshotRequest 0..=1, 4 * KIB => quorum::fetch_snapshot;
+    DescribeClusterRequest 0..=2, 4 * KIB => describe_cluster::handle;
+    DescribeProducersRequest 0..=0, 8 * MIB => describe_producers::handle;
+    BrokerRegistrationRequest 0..=4, 64 * KIB => quorum::controller;
+    BrokerHeartbeatRequest 0..=2, 64 * KIB => quorum::controller;
+    UnregisterBrokerRequest 0..=0, 4 * KIB => cluster_admin::unregister_broker;
+    DescribeTransactionsRequest 0..=0, MIB => describe_transactions::handle;
+    ListTransactionsRequest 0..=2, 64 * KIB => list_transactions::handle;
+    AllocateProducerIdsRequest 0..=0, 4 * KIB => quorum::controller;
+    ControllerRegistrationRequest 0..=0, 64 * KIB => quorum::controller;
+    AssignReplicasToDirsRequest 0..=0, 8 * MIB => quorum::controller;
+    ListConfigResourcesRequest 0..=1, 64 * KIB => list_config_resources::handle;
+    DescribeTopicPartitionsRequest 0..=0, 8 * MIB => describe_topic_partitions::handle;
+    AddRaftVoterRequest 0..=1, 4 * KIB => quorum::controller;
+    RemoveRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
+    UpdateRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
+}
 
 /// How long the request of a client waits for a node that is starting. Then the client should try another.
 const STARTING_MS: i64 = 10_000;
@@ -127,7 +156,7 @@ pub(crate) fn is_offered(config: &BrokerConfig, peer: &Peer, key: ApiKey) -> boo
 async fn is_admitted<E: Env>(context: &Context<E>, peer: &Peer) -> bool {
     let config = &context.config;
     if *context.is_ready.borrow()
-        || peer.is_node
+        || peer.claims_node
         || !config.serves_clients(&config.listeners[peer.listener])
     {
         return true;
@@ -176,6 +205,12 @@ pub(crate) async fn dispatch<E: Env>(
         version,
         correlation_id,
     };
+    if let Some(session) = &peer.sasl
+        && let Err(why) = session.admit(key, context.env.clock().mono())
+    {
+        api::sasl::fail(context, peer, why.into()).await;
+        return Reply::Now(Outcome::Nothing);
+    }
     let Some(served) = find(key.0).filter(|_| is_offered(&context.config, peer, key)) else {
         let detail = format!("API key {} is not served here", key.0);
         return close(Reason::UnknownApi, detail);
@@ -206,15 +241,25 @@ pub(crate) async fn dispatch<E: Env>(
     if !is_admitted(context, peer).await {
         return close(Reason::Starting, "this node is not ready yet");
     }
+    let meter = Meter::new(
+        context,
+        peer,
+        key,
+        header.client_id.as_deref().unwrap_or(""),
+    );
+    meter.wait().await;
     let call = Call {
         context,
+        access: Access::new(context, &peer.identity, key, served.needs),
+        meter: &meter,
         peer,
         client_id: header.client_id,
         frame_bytes,
         held,
         to,
     };
-    route(call, reader).await
+    let handled = pin!(route(call, reader));
+    meter.timed(handled).await
 }
 
 /// Handling a request takes so many times the memory of its decoded form: handlers sort what it names by shard, and
@@ -264,108 +309,6 @@ fn report_surplus<E: Env>(call: &Call<'_, E>, bytes: usize) {
             bytes,
             "this client sends surplus bytes after its requests; they are ignored"
         );
-    }
-}
-
-async fn route<E: Env>(mut call: Call<'_, E>, reader: Reader) -> Reply {
-    macro_rules! handle {
-        ($handler:path) => {
-            match decode(&mut call, &reader).await {
-                Ok(request) => $handler(call, request).await,
-                Err(refused) => refused,
-            }
-        };
-    }
-    match call.to.key {
-        ApiKey::PRODUCE => handle!(api::produce::handle),
-        ApiKey::FETCH => handle!(api::fetch::handle),
-        ApiKey::LIST_OFFSETS => handle!(api::list_offsets::handle),
-        ApiKey::METADATA => handle!(api::metadata::handle),
-        ApiKey::OFFSET_COMMIT => handle!(api::offset_commit::handle),
-        ApiKey::OFFSET_FETCH => handle!(api::offset_fetch::handle),
-        ApiKey::FIND_COORDINATOR => handle!(api::find_coordinator::handle),
-        ApiKey::JOIN_GROUP => handle!(api::group_membership::join),
-        ApiKey::HEARTBEAT => handle!(api::group_membership::heartbeat),
-        ApiKey::LEAVE_GROUP => handle!(api::group_membership::leave),
-        ApiKey::SYNC_GROUP => handle!(api::group_membership::sync),
-        ApiKey::DESCRIBE_GROUPS => handle!(api::describe_groups::handle),
-        ApiKey::LIST_GROUPS => handle!(api::list_groups::handle),
-        ApiKey::API_VERSIONS => handle!(api::api_versions::handle),
-        ApiKey::SASL_HANDSHAKE => handle!(api::sasl::handshake),
-        ApiKey::SASL_AUTHENTICATE => handle!(api::sasl::authenticate),
-        ApiKey::CREATE_TOPICS => handle!(api::topics::create),
-        ApiKey::DELETE_TOPICS => handle!(api::topics::delete),
-        ApiKey::CREATE_PARTITIONS => handle!(api::topics::create_partitions),
-        ApiKey::ELECT_LEADERS => handle!(api::cluster_admin::elect_leaders),
-        ApiKey::ALTER_PARTITION_REASSIGNMENTS => handle!(api::cluster_admin::alter_reassignments),
-        ApiKey::LIST_PARTITION_REASSIGNMENTS => handle!(api::cluster_admin::list_reassignments),
-        ApiKey::UPDATE_FEATURES => handle!(api::cluster_admin::update_features),
-        ApiKey::UNREGISTER_BROKER => handle!(api::cluster_admin::unregister_broker),
-        ApiKey::DELETE_RECORDS => handle!(api::delete_records::handle),
-        ApiKey::INIT_PRODUCER_ID => handle!(api::init_producer_id::handle),
-        ApiKey::OFFSET_FOR_LEADER_EPOCH => handle!(api::offset_for_leader_epoch::handle),
-        ApiKey::ADD_PARTITIONS_TO_TXN => handle!(api::add_partitions_to_txn::handle),
-        ApiKey::ADD_OFFSETS_TO_TXN => handle!(api::add_offsets_to_txn::handle),
-        ApiKey::END_TXN => handle!(api::end_txn::handle),
-        ApiKey::WRITE_TXN_MARKERS => handle!(api::write_txn_markers::handle),
-        ApiKey::DESCRIBE_ACLS => handle!(api::acls::describe),
-        ApiKey::CREATE_ACLS => handle!(api::acls::create),
-        ApiKey::DELETE_ACLS => handle!(api::acls::delete),
-        ApiKey::DESCRIBE_CONFIGS => handle!(api::describe_configs::handle),
-        ApiKey::ALTER_CONFIGS => handle!(api::alter_configs::replace),
-        ApiKey::INCREMENTAL_ALTER_CONFIGS => handle!(api::alter_configs::incremental),
-        ApiKey::ALTER_REPLICA_LOG_DIRS => handle!(api::alter_replica_log_dirs::handle),
-        ApiKey::DESCRIBE_LOG_DIRS => handle!(api::describe_log_dirs::handle),
-        ApiKey::DELETE_GROUPS => handle!(api::delete_groups::handle),
-        ApiKey::OFFSET_DELETE => handle!(api::offset_delete::handle),
-        ApiKey::DESCRIBE_CLUSTER => handle!(api::describe_cluster::handle),
-        ApiKey::DESCRIBE_PRODUCERS => handle!(api::describe_producers::handle),
-        ApiKey::DESCRIBE_TRANSACTIONS => handle!(api::describe_transactions::handle),
-        ApiKey::LIST_TRANSACTIONS => handle!(api::list_transactions::handle),
-        ApiKey::LIST_CONFIG_RESOURCES => handle!(api::list_config_resources::handle),
-        ApiKey::DESCRIBE_TOPIC_PARTITIONS => handle!(api::describe_topic_partitions::handle),
-        ApiKey::VOTE => handle!(api::quorum::replica::<E, protocol::VoteRequest>),
-        ApiKey::BEGIN_QUORUM_EPOCH => {
-            handle!(api::quorum::replica::<E, protocol::BeginQuorumEpochRequest>)
-        }
-        ApiKey::END_QUORUM_EPOCH => {
-            handle!(api::quorum::replica::<E, protocol::EndQuorumEpochRequest>)
-        }
-        ApiKey::ADD_RAFT_VOTER => {
-            handle!(api::quorum::controller::<E, protocol::AddRaftVoterRequest>)
-        }
-        ApiKey::REMOVE_RAFT_VOTER => {
-            handle!(api::quorum::controller::<E, protocol::RemoveRaftVoterRequest>)
-        }
-        ApiKey::UPDATE_RAFT_VOTER => {
-            handle!(api::quorum::controller::<E, protocol::UpdateRaftVoterRequest>)
-        }
-        ApiKey::BROKER_REGISTRATION => {
-            handle!(api::quorum::controller::<E, protocol::BrokerRegistrationRequest>)
-        }
-        ApiKey::BROKER_HEARTBEAT => {
-            handle!(api::quorum::controller::<E, protocol::BrokerHeartbeatRequest>)
-        }
-        ApiKey::CONTROLLER_REGISTRATION => {
-            handle!(api::quorum::controller::<E, protocol::ControllerRegistrationRequest>)
-        }
-        ApiKey::ALTER_PARTITION => {
-            handle!(api::quorum::controller::<E, protocol::AlterPartitionRequest>)
-        }
-        ApiKey::ALLOCATE_PRODUCER_IDS => {
-            handle!(api::quorum::controller::<E, protocol::AllocateProducerIdsRequest>)
-        }
-        ApiKey::ASSIGN_REPLICAS_TO_DIRS => {
-            handle!(api::quorum::controller::<E, protocol::AssignReplicasToDirsRequest>)
-        }
-        ApiKey::DESCRIBE_QUORUM => handle!(api::quorum::describe),
-        ApiKey::FETCH_SNAPSHOT => handle!(api::quorum::fetch_snapshot),
-        ApiKey::ENVELOPE => handle!(api::envelope::handle),
-        // Not reached: this match covers the list above, which a test checks.
-        _ => close(
-            Reason::Internal,
-            format!("{} has no handler", call.to.key.name()),
-        ),
     }
 }
 

@@ -9,6 +9,7 @@
 //! | `listener`, `connection` | read requests, and send responses in the order of the requests |
 //! | `dispatch` | calls the handler of a request; the list of supported APIs |
 //! | `api` | one file for each API |
+//! | `guard` | logins, rights and quotas |
 //! | `fetch_session` | incremental fetches |
 //! | `shard` | owns partitions with their replicas, logs and coordinators |
 //! | `replication`, `link` | fetches from other brokers, and ISR changes |
@@ -23,6 +24,7 @@
 pub mod config;
 pub mod node;
 
+mod guard;
 mod link;
 mod listener;
 mod memory;
@@ -64,6 +66,7 @@ mod surplus;
 mod wait;
 
 pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, OpenFiles, Roles};
+pub use guard::{ListenerSecurity, SaslConfig, SecurityConfig};
 pub use metadata::features::SUPPORTED as FEATURES;
 pub use node::{Node, StartError};
 pub use quorum::{QuorumError, QuorumRecovery, recover_quorum};

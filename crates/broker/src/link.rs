@@ -3,9 +3,11 @@
 //! The other node answers requests in their order. After an error, drop the link and connect again.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
-use env::{Clock, Connection, Either, Env, Network, race};
+use channel::{Channel, Credentials, Dialer};
+use env::{Clock, Either, Env, race};
 use protocol::frame::{SIZE_BYTES, decode_response, encode_request};
 use protocol::{DecodeError, EncodeError, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -43,12 +45,10 @@ impl LinkError {
     }
 }
 
-type Stream<E> = <<E as Env>::Network as Network>::Connection;
-
 pub(crate) struct Link<E: Env> {
-    clock: E::Clock,
-    reader: <Stream<E> as Connection>::Reader,
-    writer: <Stream<E> as Connection>::Writer,
+    env: E,
+    channel: Channel<E>,
+    sasl: Option<Arc<Credentials>>,
     /// Its memory is used again when the last answer is dropped.
     buffer: BytesMut,
     /// The correlation ids of the last request and of the last answer.
@@ -57,15 +57,19 @@ pub(crate) struct Link<E: Env> {
 }
 
 impl<E: Env> Link<E> {
-    pub async fn connect(env: &E, host: &str, port: u16) -> Result<Link<E>, LinkError> {
-        let clock = env.clock().clone();
+    pub async fn connect(
+        env: &E,
+        dialer: &Dialer,
+        host: &str,
+        port: u16,
+    ) -> Result<Link<E>, LinkError> {
+        let clock = env.clock();
         let deadline = clock.mono().after_ms(CONNECT_MS_MAX);
-        let connecting = env.network().connect(host, port);
-        let (reader, writer) = before(&clock, deadline, connecting).await?.split();
+        let connecting = Box::pin(dialer.dial(env, host, port, CLIENT_ID));
         Ok(Link {
-            clock,
-            reader,
-            writer,
+            env: env.clone(),
+            channel: before(clock, deadline, connecting).await?,
+            sasl: dialer.sasl.clone(),
             buffer: BytesMut::new(),
             sent: 0,
             received: 0,
@@ -89,16 +93,28 @@ impl<E: Env> Link<E> {
         version: i16,
         deadline: Mono,
     ) -> Result<(), LinkError> {
+        let Channel {
+            reader,
+            writer,
+            login_due,
+        } = &mut self.channel;
+        let clock = self.env.clock();
+        if let Some(sasl) = &self.sasl
+            && self.sent == self.received
+            && login_due.is_some_and(|due| due <= clock.mono())
+        {
+            let login = sasl.login(&self.env, CLIENT_ID).run(reader, writer);
+            *login_due = Box::pin(before(clock, deadline, login)).await?;
+        }
         self.sent = self.sent.wrapping_add(1);
         let chunks = encode_request(self.sent, Some(CLIENT_ID), request, version)?;
-        let writer = &mut self.writer;
         let writing = async move {
             for chunk in chunks {
                 writer.write_all(&chunk).await?;
             }
             writer.flush().await
         };
-        before(&self.clock, deadline, writing).await
+        before(clock, deadline, writing).await
     }
 
     /// Waits for the answer to the oldest request. Dropping the future loses nothing.
@@ -107,7 +123,7 @@ impl<E: Env> Link<E> {
         version: i16,
         deadline: Mono,
     ) -> Result<R::Response, LinkError> {
-        let clock = self.clock.clone();
+        let clock = self.env.clock().clone();
         let frame = before(&clock, deadline, self.frame()).await?;
         self.received = self.received.wrapping_add(1);
         match decode_response::<R>(frame, version)? {
@@ -139,7 +155,7 @@ impl<E: Env> Link<E> {
                 self.buffer.reserve(READ_BYTES_MIN);
             }
             self.buffer.reserve(missing.min(READ_BYTES_MAX));
-            if self.reader.read_buf(&mut self.buffer).await? == 0 {
+            if self.channel.reader.read_buf(&mut self.buffer).await? == 0 {
                 return Err(LinkError::Closed);
             }
         }

@@ -11,6 +11,7 @@ use futures_util::FutureExt;
 use crate::connection;
 use crate::context::Context;
 use crate::rejections::Reason;
+use crate::wait::pause;
 
 /// How long a listener pauses after a failed accept. The pause doubles with each further failure.
 const PAUSE_MS_MIN: i64 = 50;
@@ -31,11 +32,10 @@ struct Counted {
 impl PerAddress {
     fn count(&self, ip: IpAddr, max: usize) -> Option<Counted> {
         let mut counts = self.0.lock().expect("no holder of this lock panics");
-        let count = counts.entry(ip).or_default();
-        if *count >= max {
+        if counts.get(&ip).unwrap_or(&0) >= &max {
             return None;
         }
-        *count += 1;
+        *counts.entry(ip).or_default() += 1;
         Some(Counted {
             counts: self.clone(),
             ip,
@@ -90,17 +90,31 @@ pub(crate) async fn accept_loop<E: Env>(
         };
         failures.end();
         let peer = connection.peer_addr();
-        let counted = per_address.count(peer.ip(), limits.connections_per_ip_max);
-        let free = counted
-            .as_ref()
-            .and_then(|_| context.connection_slots.clone().try_acquire_owned().ok());
-        let must_be_node = free.is_none()
-            && context
+        let is_for_nodes = || {
+            context
                 .config
                 .serves_nodes(&context.config.listeners[index])
-            && !context.is_alone();
-        if counted.is_none() && !must_be_node {
-            let reason = Reason::ConnectionsPerIp;
+                && !context.is_alone()
+        };
+        let own_max = limits
+            .connections_per_ip_overrides
+            .get(&peer.ip().to_canonical());
+        let counted = match is_within_rates(&context, peer.ip(), is_for_nodes).await {
+            true => (per_address.count(
+                peer.ip(),
+                *own_max.unwrap_or(&limits.connections_per_ip_max),
+            ))
+            .ok_or(Reason::ConnectionsPerIp),
+            false => Err(Reason::ConnectionRate),
+        };
+        let free = counted
+            .as_ref()
+            .ok()
+            .and_then(|_| context.connection_slots.clone().try_acquire_owned().ok());
+        let must_be_node = free.is_none() && is_for_nodes();
+        if let Err(reason) = counted
+            && !must_be_node
+        {
             if context.rejections.count(reason) {
                 let reason = reason.label();
                 tracing::info!(%peer, reason, "refused: too many connections from this address");
@@ -123,6 +137,24 @@ pub(crate) async fn accept_loop<E: Env>(
         let served = served.map(|_| drop((slot, counted)));
         context.env.spawner().spawn("connection", served);
     }
+}
+
+/// Counts a new connection. Above the rate of the whole node, the listener pauses, unless other nodes need it.
+async fn is_within_rates<E: Env>(
+    context: &Context<E>,
+    address: IpAddr,
+    is_for_nodes: impl Fn() -> bool,
+) -> bool {
+    let (quotas, now) = (&context.guard.quotas, context.env.clock().mono());
+    if quotas.count_connection(now, &context.image(), address) > 0 {
+        return false;
+    }
+    if let Some(rate) = context.config.limits.connection_rate_max
+        && !is_for_nodes()
+    {
+        pause(&context.env, quotas.count_accepted(now, rate).into()).await;
+    }
+    true
 }
 
 /// Failed accepts. The log gets a line for the first one, and then one each minute. It gets none when accepting works again:

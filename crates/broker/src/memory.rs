@@ -80,7 +80,7 @@ impl Account {
         })
     }
 
-    /// Takes memory from another pool. Call it before the first request.
+    /// Takes memory from another pool. Call it while nothing of the first pool is in use.
     pub fn use_pool(&self, memory: &Arc<Memory>) {
         self.other_pool.get_or_init(|| memory.clone());
     }

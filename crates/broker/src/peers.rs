@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use channel::Dialer;
 use env::{Clock, Env};
 use futures_util::FutureExt;
 use protocol::Request;
@@ -29,15 +30,17 @@ pub(crate) enum CallError {
 #[derive(Clone)]
 pub(crate) struct Peers<E: Env> {
     pub env: E,
+    dialer: Dialer,
     idle: Arc<Mutex<BTreeMap<Address, Vec<Link<E>>>>>,
     /// `controller.quorum.request.timeout.ms`.
     timeout_ms: i64,
 }
 
 impl<E: Env> Peers<E> {
-    pub fn new(env: E, timeout_ms: i64) -> Peers<E> {
+    pub fn new(env: E, dialer: &Dialer, timeout_ms: i64) -> Peers<E> {
         Peers {
             env,
+            dialer: dialer.clone(),
             idle: Arc::default(),
             timeout_ms,
         }
@@ -71,7 +74,7 @@ impl<E: Env> Peers<E> {
                 return Ok(link);
             }
         }
-        let connecting = Link::connect(&self.env, &to.0, to.1);
+        let connecting = Link::connect(&self.env, &self.dialer, &to.0, to.1);
         let link = within(&self.env, self.timeout_ms, connecting).await;
         link.unwrap_or(Err(LinkError::TimedOut))
     }

@@ -14,6 +14,8 @@ use env::{Clock, Env};
 const REPORT_MS: i64 = 60_000;
 /// Lines for each reason between two summaries.
 const LINES_MAX: u64 = 20;
+/// The same for reasons that go to the audit log.
+const AUDIT_LINES_MAX: u64 = 1_000;
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $label:literal,)*) => {
@@ -61,6 +63,14 @@ reasons! {
     Connections = "connections",
     /// `max.connections.per.ip`.
     ConnectionsPerIp = "connections_per_ip",
+    /// `connection_creation_rate` of an address.
+    ConnectionRate = "connection_rate",
+    /// A TLS handshake failed or took too long.
+    Tls = "tls",
+    /// A login failed, took too long, or was left out.
+    Authentication = "authentication",
+    /// The client lacked a right.
+    Unauthorized = "unauthorized",
     /// A produce request with acks=0 failed. Closing the connection is the only way to tell its client.
     UnansweredProduce = "unanswered_produce",
     /// A request would have created too many topics at once.
@@ -113,7 +123,11 @@ impl Rejections {
     pub fn count(&self, reason: Reason) -> bool {
         let counter = &self.counters[reason as usize];
         let before = counter.total.fetch_add(1, Ordering::Relaxed);
-        before.saturating_sub(counter.reported.load(Ordering::Relaxed)) < LINES_MAX
+        let lines_max = match reason {
+            Reason::Authentication | Reason::Unauthorized => AUDIT_LINES_MAX,
+            _ => LINES_MAX,
+        };
+        before.saturating_sub(counter.reported.load(Ordering::Relaxed)) < lines_max
     }
 
     /// Counts by label. Reasons that never occurred are left out.

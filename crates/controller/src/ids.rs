@@ -1,4 +1,4 @@
-//! Ids of new topics.
+//! Ids of new topics, ACLs and tokens.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};

@@ -28,6 +28,7 @@
 pub mod partition;
 pub mod record;
 
+mod acls;
 mod allocate_producer_ids;
 mod alter_configs;
 mod alter_partition;
@@ -35,11 +36,13 @@ mod assign_replicas_to_dirs;
 mod broker_heartbeat;
 mod broker_registration;
 mod brokers;
+mod client_quotas;
 mod controller_registration;
 mod create_partitions;
 mod create_topics;
 mod decided;
 mod defaults;
+mod delegation_tokens;
 mod delete_topics;
 mod draft;
 mod elect_leaders;
@@ -47,6 +50,7 @@ mod error;
 mod ids;
 mod placement;
 mod reassignments;
+mod scram_credentials;
 mod sessions;
 mod settings;
 mod unregister_broker;
@@ -55,31 +59,38 @@ mod update_features;
 use metadata::{Image, ImageError, features};
 use protocol::{
     AbortTransactionRecord, AllocateProducerIdsRequest, AllocateProducerIdsResponse,
-    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsResponse, AlterPartitionRequest, AlterPartitionResponse,
+    AlterClientQuotasRequest, AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterPartitionRequest,
+    AlterPartitionResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest,
     BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
-    ControllerRegistrationRequest, ControllerRegistrationResponse, CreatePartitionsRequest,
-    CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
-    DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse, FeatureLevelRecord,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, Str,
-    UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
+    ControllerRegistrationRequest, ControllerRegistrationResponse, CreateAclsRequest,
+    CreateAclsResponse, CreateDelegationTokenRequest, CreateDelegationTokenResponse,
+    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
+    DeleteAclsRequest, DeleteAclsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    ElectLeadersRequest, ElectLeadersResponse, ExpireDelegationTokenRequest,
+    ExpireDelegationTokenResponse, FeatureLevelRecord, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse, RenewDelegationTokenRequest, RenewDelegationTokenResponse,
+    Str, UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
     UpdateFeaturesResponse,
 };
+use security::Secret;
+use security::sasl::scram::Credential;
 use state_machine::{Ask, Decision, ReplyTo, StateMachine, Ticket, With};
 use types::{BrokerId, Mono, Now};
 
 use draft::Draft;
 use sessions::Sessions;
 
+pub use delegation_tokens::SentBy;
 pub use record::Record;
 pub use sessions::BrokerGone;
 
 /// Defines the requests: a name, Kafka's request and response, and the method that decides it.
-/// A method `with sessions` also gets the sessions and the time.
+/// A method `with sessions` also gets the sessions and the time. One `, at wall` gets the date.
 macro_rules! apis {
-    ($($name:ident($request:ty) -> $response:ty: $decide:ident $(with $soft:ident)?;)*) => {
+    ($($name:ident($request:ty) -> $response:ty: $decide:ident $(with $soft:ident)? $(, at $clock:ident)?;)*) => {
         state_machine::requests! {
             Controller: $($name($request),)*
         }
@@ -90,7 +101,7 @@ macro_rules! apis {
             fn decide(self, with: With<'_, Controller>, to: ReplyTo<Self>) {
                 let mut draft = Draft::new(&with.core.image);
                 let response =
-                    with.core.$decide(&self, &mut draft $(, &mut with.soft.$soft, with.now.mono)?);
+                    with.core.$decide(&self, &mut draft $(, &mut with.soft.$soft, with.now.mono)? $(, with.now.$clock)?);
                 draft.write(&mut with.out.records);
                 with.out.answer(to, response);
             }
@@ -124,6 +135,17 @@ apis! {
         register_controller;
     AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse:
         assign_replicas_to_dirs;
+    CreateAcls(CreateAclsRequest) -> CreateAclsResponse: create_acls;
+    DeleteAcls(DeleteAclsRequest) -> DeleteAclsResponse: delete_acls;
+    AlterUserScramCredentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse:
+        alter_scram_credentials;
+    AlterClientQuotas(AlterClientQuotasRequest) -> AlterClientQuotasResponse: alter_client_quotas;
+    CreateToken(SentBy<CreateDelegationTokenRequest>) -> CreateDelegationTokenResponse:
+        create_token, at wall;
+    RenewToken(SentBy<RenewDelegationTokenRequest>) -> RenewDelegationTokenResponse:
+        renew_token, at wall;
+    ExpireToken(SentBy<ExpireDelegationTokenRequest>) -> ExpireDelegationTokenResponse:
+        expire_token, at wall;
 }
 
 /// What only the active controller knows. The next one starts without it.
@@ -131,6 +153,15 @@ apis! {
 pub struct Soft {
     sessions: Sessions,
     rebalance_at: Option<Mono>,
+}
+
+/// What a controller gets from its node, and not from the log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Secrets {
+    /// The users of a new cluster, from `ottla format`.
+    pub first_users: Vec<(String, Credential)>,
+    /// `delegation.token.secret.key`.
+    pub token_key: Option<Secret>,
 }
 
 /// The cluster metadata, and the decisions that change them.
@@ -143,6 +174,7 @@ pub struct Controller {
     replayed: u64,
     voters: Vec<BrokerId>,
     features: &'static [features::SupportedFeature],
+    secrets: Secrets,
     failure: Option<ImageError>,
 }
 
@@ -157,6 +189,7 @@ impl Controller {
             replayed: 0,
             voters: Vec::new(),
             features: features::SUPPORTED,
+            secrets: Secrets::default(),
             failure: None,
         }
     }
@@ -171,6 +204,10 @@ impl Controller {
     /// Sets the features that this node supports.
     pub fn set_features(&mut self, features: &'static [features::SupportedFeature]) {
         self.features = features;
+    }
+
+    pub fn set_secrets(&mut self, secrets: Secrets) {
+        self.secrets = secrets;
     }
 
     /// The image with all decisions, also those that are not committed yet.
@@ -241,7 +278,7 @@ impl StateMachine for Controller {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Aborts what the last controller left unfinished, writes the features of a new cluster, and
+    /// Aborts what the last controller left unfinished, writes the features and users of a new cluster, and
     /// gives each active broker a whole session to find this controller.
     fn activate(&self, soft: &mut Soft, now: Now, out: &mut Decision<Record, Response>) {
         let mut image = self.image.clone();
@@ -258,6 +295,9 @@ impl StateMachine for Controller {
                     feature_level: feature.level_max,
                 };
                 draft.push(record.into());
+            }
+            for (user, credential) in &self.secrets.first_users {
+                draft.push(credential.to_record(user).into());
             }
         }
         self.follow_settings(&mut draft);

@@ -403,7 +403,7 @@ fn features_stay_as_they_are() {
 fn a_record_that_is_not_understood_stops_the_controller() {
     use state_machine::StateMachine;
     let mut controller = Host::new(&[]).controller;
-    let record = Record::new(protocol::ClientQuotaRecord::default().into());
+    let record = Record::new(protocol::ZkMigrationStateRecord::default().into());
     assert!(controller.check(std::slice::from_ref(&record)).is_err());
     assert_eq!(controller.failure(), None);
     controller.replay(&record);

@@ -76,7 +76,7 @@ fn a_retry_keeps_the_epoch() -> bool {
 fn an_unknown_record_is_refused() -> bool {
     let mut image = Host::new(&[]).controller.image().clone();
     image
-        .apply(&protocol::ClientQuotaRecord::default().into())
+        .apply(&protocol::ZkMigrationStateRecord::default().into())
         .is_err()
 }
 

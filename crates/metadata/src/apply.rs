@@ -78,10 +78,10 @@ impl Image {
                 Ok(())
             }
             MetadataRecord::NoOpRecord(_) => Ok(()),
-            _ if types::mutant!("CTL-12") => Ok(()),
-            other => Err(ImageError::Unsupported {
-                record_type: other.api_key(),
-            }),
+            other => match self.security.apply(other) {
+                Err(ImageError::Unsupported { .. }) if types::mutant!("CTL-12") => Ok(()),
+                result => result,
+            },
         }
     }
 

@@ -14,6 +14,7 @@ use crate::configs::resource::{ConfigResource, ResourceType};
 use crate::configs::topic::TopicConfig;
 use crate::controller::ControllerRegistration;
 use crate::names;
+use crate::security_image::SecurityImage;
 use crate::shared_map::SharedMap;
 use crate::topic::{PartitionRegistration, TopicImage};
 use crate::transaction::Transaction;
@@ -37,6 +38,7 @@ pub struct Image {
     pub(crate) partition_count: usize,
     pub(crate) configs: SharedMap<ConfigResource, Arc<Configs>>,
     pub(crate) next_producer_id: i64,
+    pub(crate) security: SecurityImage,
     pub(crate) transaction: Option<Transaction>,
 
     node_id: BrokerId,
@@ -71,6 +73,7 @@ impl Image {
             partition_count: 0,
             configs: SharedMap::default(),
             next_producer_id: 0,
+            security: SecurityImage::default(),
             controllers: SharedMap::default(),
             transaction: None,
         }
@@ -228,6 +231,11 @@ impl Image {
     #[must_use]
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id
+    }
+
+    #[must_use]
+    pub fn security(&self) -> &SecurityImage {
+        &self.security
     }
 
     /// The node that uses this image.

@@ -1,7 +1,8 @@
 //! The cluster metadata that every node has.
 //!
 //! The metadata log contains Kafka's metadata records. An [`Image`] is the result of replaying
-//! them: brokers, topics with partitions and settings, features, producer ids. The controller and
+//! them: brokers, topics with partitions and settings, features, producer ids, users, ACLs and
+//! quotas. The controller and
 //! the brokers read it. A [`Delta`] between two images says what a broker must do with its
 //! replicas. The crate also contains the table of all settings ([`configs`]).
 //!
@@ -23,15 +24,18 @@ pub mod features;
 pub mod names;
 pub mod topic;
 
+mod acls;
 mod apply;
 mod controller;
 mod delta;
 mod image;
 mod registration;
+mod security_image;
 mod shared_map;
 mod snapshot;
 mod transaction;
 
+pub use acls::Acls;
 pub use apply::ImageError;
 pub use broker::{BrokerEndpoint, BrokerRegistration, SecurityProtocol};
 pub use configs::broker::BrokerConfig;
@@ -43,5 +47,6 @@ pub use controller::ControllerRegistration;
 pub use delta::{Delta, ReplicaChange};
 pub use image::Image;
 pub use registration::FeatureRange;
+pub use security_image::{SecurityImage, quota_record};
 pub use shared_map::SharedMap;
 pub use topic::{LeaderRecoveryState, PartitionRegistration, TopicImage};

@@ -48,6 +48,7 @@ impl Image {
             .chain(configs)
             .chain(topics)
             .chain(producer_ids)
+            .chain(self.security.records())
             .chain(self.transaction.iter().flat_map(|open| open.records()))
     }
 }

@@ -14,7 +14,7 @@ use crate::{Image, ImageError};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Transaction(Arc<Vec<MetadataRecord>>);
 
-// Only records of quotas contain floats, and the image does not take those.
+// Only records of quotas contain floats, and the controller writes no NaN.
 impl Eq for Transaction {}
 
 impl Transaction {

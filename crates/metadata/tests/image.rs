@@ -340,10 +340,10 @@ fn a_replica_that_is_reassigned_is_removed() {
 #[test]
 fn what_is_not_known_is_not_skipped() {
     let mut image = Image::new(id(0));
-    let unknown: MetadataRecord = protocol::ClientQuotaRecord::default().into();
+    let unknown: MetadataRecord = protocol::ZkMigrationStateRecord::default().into();
     assert_eq!(
         image.apply(&unknown),
-        Err(ImageError::Unsupported { record_type: 14 })
+        Err(ImageError::Unsupported { record_type: 21 })
     );
     let level = |name: &str, feature_level| -> MetadataRecord {
         FeatureLevelRecord {

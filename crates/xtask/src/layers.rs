@@ -17,18 +17,23 @@ use serde::Deserialize;
 
 use crate::workspaces::{self, WORKSPACES};
 
-/// External packages that pure crates can use: data types and codecs.
+/// External packages that pure crates can use: data types, codecs and hashes.
 const PURE: &[&str] = &[
+    "base64",
     "bytes",
     "crc-fast",
     "flate2",
+    "hmac",
     "lz4_flex",
+    "pbkdf2",
     "rand_chacha",
     "rand_core",
     "rustc-hash",
     "serde",
     "serde_json",
+    "sha2",
     "snap",
+    "subtle",
     "thiserror",
     "tracing",
     "zstd",

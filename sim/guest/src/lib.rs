@@ -51,6 +51,7 @@ pub fn config(hosts: &[&str], index: usize) -> BrokerConfig {
         features: broker::FEATURES,
         more_log_dirs: Vec::new(),
         shards: 2,
+        security: broker::SecurityConfig::default(),
         open_mode: OpenMode::Buffered,
         limits: Limits {
             disk_reserve_bytes: 0,

@@ -8,7 +8,10 @@ use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
+use crate::guard::{Group, Read, TransactionalId, Write, needs};
 use crate::{auto_create, coordinators, transactions};
+
+needs!(AddOffsetsToTxnRequest: Write on TransactionalId, Read on Group);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: AddOffsetsToTxnRequest) -> Reply {
     let (to, id) = (call.to, request.transactional_id);
@@ -16,6 +19,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: AddOffsetsToTxnRe
         error_code: transactions::error_for(error, to.version >= 2),
         ..Default::default()
     };
+    let allowed = call
+        .access
+        .check(Write, TransactionalId, &id)
+        .and_then(|()| call.access.check(Read, Group, &request.group_id));
+    if allowed.is_err() {
+        return to.now(&respond(allowed.err()));
+    }
     // A producer sends this before it looks for the group's coordinator.
     let created = auto_create::internal_topic(call.context, OFFSETS_TOPIC).await;
     let found = coordinators::partition_of(&call.context.image(), OFFSETS_TOPIC, &request.group_id);

@@ -9,7 +9,10 @@ use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
+use crate::guard::{ClusterAction, Topic, TransactionalId, Write, needs};
 use crate::transactions::{self, verification};
+
+needs!(AddPartitionsToTxnRequest: Write on TransactionalId, Write on Topic, ClusterAction on Cluster);
 
 /// The memory that one partition needs on its way to the coordinator and back.
 pub(super) const PARTITION_BYTES: usize = 320;
@@ -40,7 +43,15 @@ async fn from_producer<E: Env>(call: Call<'_, E>, request: AddPartitionsToTxnReq
         verify_only: false,
         topics: request.v3_and_below_topics,
     };
-    let asked = verification::serve(call.context, question, |_| Ok(())).await;
+    let allowed = call
+        .access
+        .check(Write, TransactionalId, &question.transactional_id);
+    if allowed.is_err() && question.topics.iter().all(|it| it.partitions.is_empty()) {
+        // No partition can carry the error, and the coordinator would begin a transaction.
+        return call.to.now(&AddPartitionsToTxnResponse::default());
+    }
+    let check_topic = |name: &str| allowed.and_then(|()| call.access.check(Write, Topic, name));
+    let asked = verification::serve(call.context, question, check_topic).await;
     let knows_fenced = call.to.version >= 2;
     call.to.later(async move {
         let mut topics = asked.await.topic_results;
@@ -59,6 +70,12 @@ async fn from_producer<E: Env>(call: Call<'_, E>, request: AddPartitionsToTxnReq
 }
 
 async fn from_broker<E: Env>(call: Call<'_, E>, request: AddPartitionsToTxnRequest) -> Reply {
+    if let Err(error) = call.access.check_cluster(ClusterAction) {
+        return call.to.now(&AddPartitionsToTxnResponse {
+            error_code: error.0,
+            ..Default::default()
+        });
+    }
     let mut asked = Vec::new();
     for question in request.transactions {
         asked.push(verification::serve(call.context, question, |_| Ok(())).await);

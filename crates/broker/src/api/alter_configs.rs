@@ -1,65 +1,45 @@
 //! IncrementalAlterConfigs and AlterConfigs (keys 44, 33). The controller decides.
-//!
-//! Without a controller, or if its disk is full, the response has that error for each resource.
 
 use env::Env;
-use protocol::{
-    AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_response,
-};
+use protocol::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
 
 use super::Call;
+use super::describe_configs::check_resource;
+use super::screened::Screened;
 use crate::answer::Reply;
+use crate::guard::{AlterConfigs, needs};
 
-pub(crate) async fn incremental<E: Env>(
-    call: Call<'_, E>,
-    request: IncrementalAlterConfigsRequest,
-) -> Reply {
-    let controller = call.context.controller.clone();
-    let resources = request.resources.iter();
-    let names: Vec<_> = resources
-        .map(|it| (it.resource_type, it.resource_name.clone()))
-        .collect();
-    call.to.later(async move {
-        let decided = controller.ask(request).await;
-        decided.unwrap_or_else(|error| {
-            let refused = |(resource_type, resource_name)| {
-                incremental_alter_configs_response::AlterConfigsResourceResponse {
-                    error_code: error.0,
-                    resource_type,
-                    resource_name,
-                    ..Default::default()
+needs!(AlterConfigsRequest, IncrementalAlterConfigsRequest:
+    AlterConfigs on Topic, AlterConfigs on Group, AlterConfigs on Cluster);
+
+macro_rules! handler {
+    ($name:ident($request:ty) -> $response:ident) => {
+        pub(crate) async fn $name<E: Env>(call: Call<'_, E>, mut request: $request) -> Reply {
+            let screened = Screened::new(&mut request.resources, |it| {
+                let (kind, name) = (it.resource_type, &it.resource_name);
+                (
+                    (kind, name.clone()),
+                    check_resource(&call.access, AlterConfigs, kind, name),
+                )
+            });
+            let decided = screened.forward(&call, request);
+            call.to.later(async move {
+                let (mut response, refused) = decided.await;
+                for ((resource_type, resource_name), error) in refused {
+                    response
+                        .responses
+                        .push(protocol::$response::AlterConfigsResourceResponse {
+                            error_code: error.0,
+                            error_message: None,
+                            resource_type,
+                            resource_name,
+                        });
                 }
-            };
-            IncrementalAlterConfigsResponse {
-                responses: names.into_iter().map(refused).collect(),
-                ..Default::default()
-            }
-        })
-    })
+                response
+            })
+        }
+    };
 }
 
-pub(crate) async fn replace<E: Env>(call: Call<'_, E>, request: AlterConfigsRequest) -> Reply {
-    let controller = call.context.controller.clone();
-    let resources = request.resources.iter();
-    let names: Vec<_> = resources
-        .map(|it| (it.resource_type, it.resource_name.clone()))
-        .collect();
-    call.to.later(async move {
-        let decided = controller.ask(request).await;
-        decided.unwrap_or_else(|error| {
-            let refused = |(resource_type, resource_name)| {
-                alter_configs_response::AlterConfigsResourceResponse {
-                    error_code: error.0,
-                    resource_type,
-                    resource_name,
-                    ..Default::default()
-                }
-            };
-            AlterConfigsResponse {
-                responses: names.into_iter().map(refused).collect(),
-                ..Default::default()
-            }
-        })
-    })
-}
+handler!(incremental(IncrementalAlterConfigsRequest) -> incremental_alter_configs_response);
+handler!(replace(AlterConfigsRequest) -> alter_configs_response);

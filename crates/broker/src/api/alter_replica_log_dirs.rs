@@ -13,12 +13,16 @@ use types::{ErrorCode, PartitionIndex, TopicPartition};
 use super::Call;
 use crate::answer::Reply;
 use crate::context::Context;
+use crate::guard::{Alter, needs};
 use crate::log_dirs::assignments::hosted;
+
+needs!(AlterReplicaLogDirsRequest: Alter on Cluster);
 
 pub(crate) async fn handle<E: Env>(
     call: Call<'_, E>,
     request: AlterReplicaLogDirsRequest,
 ) -> Reply {
+    let allowed = call.access.check_cluster(Alter);
     let dirs = call.context.logs.placement().dirs();
     let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for wanted in request.dirs {
@@ -27,7 +31,8 @@ pub(crate) async fn handle<E: Env>(
             .position(|dir| dir.path == Path::new(&*wanted.path));
         for topic in wanted.topics {
             let results = topic.partitions.iter().map(|&partition_index| {
-                let started = start(call.context, &topic.name, partition_index, to);
+                let started =
+                    allowed.and_then(|()| start(call.context, &topic.name, partition_index, to));
                 let error_code = started.err().unwrap_or(ErrorCode::NONE).0;
                 AlterReplicaLogDirPartitionResult {
                     partition_index,

@@ -11,6 +11,9 @@ use super::Call;
 use crate::answer::{Reply, Responder};
 use crate::context::Context;
 use crate::dispatch::{SERVED, is_offered};
+use crate::guard::needs;
+
+needs!(ApiVersionsRequest: nothing);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ApiVersionsRequest) -> Reply {
     if call.to.version >= 3 {

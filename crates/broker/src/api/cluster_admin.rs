@@ -14,13 +14,19 @@ use protocol::{
 
 use super::Call;
 use crate::answer::Reply;
+use crate::guard::{Alter, needs};
+
+needs!(AlterPartitionReassignmentsRequest, UpdateFeaturesRequest, UnregisterBrokerRequest:
+    only Alter on Cluster);
+needs!(ListPartitionReassignmentsRequest: only Describe on Cluster);
+needs!(ElectLeadersRequest: Alter on Cluster);
 
 macro_rules! handlers {
     ($($name:ident($request:ty) -> $response:ident;)*) => {$(
         pub(crate) async fn $name<E: Env>(call: Call<'_, E>, request: $request) -> Reply {
-            let controller = call.context.controller.clone();
+            let decided = call.forward(Ok(request));
             call.to.later(async move {
-                controller.ask(request).await.unwrap_or_else(|error| $response {
+                decided.await.unwrap_or_else(|error| $response {
                     error_code: error.0,
                     error_message: None,
                     ..Default::default()
@@ -41,10 +47,11 @@ pub(crate) async fn elect_leaders<E: Env>(
     call: Call<'_, E>,
     request: ElectLeadersRequest,
 ) -> Reply {
-    let (version, controller) = (call.to.version, call.context.controller.clone());
+    let version = call.to.version;
     let topics = request.topic_partitions.clone().unwrap_or_default();
+    let decided = call.forward(call.access.check_cluster(Alter).map(|()| request));
     call.to.later(async move {
-        controller.ask(request).await.unwrap_or_else(|error| {
+        decided.await.unwrap_or_else(|error| {
             let refused = |partition_id| PartitionResult {
                 partition_id,
                 error_code: error.0,

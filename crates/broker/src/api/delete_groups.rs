@@ -8,6 +8,9 @@ use protocol::{DeleteGroupsRequest, DeleteGroupsResponse};
 use super::Call;
 use crate::answer::Reply;
 use crate::coordinators;
+use crate::guard::{Delete, needs};
+
+needs!(DeleteGroupsRequest: Delete on Group);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteGroupsRequest) -> Reply {
     let mut waiting = Vec::new();
@@ -15,7 +18,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteGroupsReque
     names.sort();
     names.dedup();
     for group_id in names {
-        waiting.push(coordinators::ask(call.context, DeleteGroup { group_id }).await);
+        waiting.push(coordinators::ask(&call, Delete, DeleteGroup { group_id }).await);
     }
     call.to.later(async move {
         DeleteGroupsResponse {

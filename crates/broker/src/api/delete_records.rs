@@ -8,8 +8,11 @@ use types::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 
 use super::Call;
 use crate::answer::Reply;
+use crate::guard::{Delete, needs, with_partition};
 use crate::shard::{DeleteRecords, ShardMessage};
 use crate::wait::rare_pause;
+
+needs!(DeleteRecordsRequest: Delete on Topic);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteRecordsRequest) -> Reply {
     let image = call.context.image();
@@ -17,7 +20,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteRecordsRequ
     let mut places = Vec::new();
     let mut orders = Vec::new();
     for topic in &request.topics {
-        let found = image.topic(&topic.name);
+        let found = call.access.topic(Delete, &image, &topic.name);
         let mut out = DeleteRecordsTopicResult {
             name: topic.name.clone(),
             ..Default::default()
@@ -29,15 +32,15 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DeleteRecordsRequ
                 low_watermark: -1,
                 ..Default::default()
             };
-            match found.filter(|found| found.partitions.contains_key(&index)) {
-                None => result.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0,
-                Some(found) if found.is_internal() => {
+            match with_partition(found, index) {
+                Err(error) => result.error_code = error.0,
+                Ok(found) if found.is_internal() => {
                     result.error_code = ErrorCode::INVALID_TOPIC_EXCEPTION.0;
                 }
-                Some(found) if !found.config.deletes() => {
+                Ok(found) if !found.config.deletes() => {
                     result.error_code = ErrorCode::POLICY_VIOLATION.0;
                 }
-                Some(found) => {
+                Ok(found) => {
                     let (reply, answer) = oneshot::channel();
                     orders.push(DeleteRecords {
                         partition: TopicPartition {

@@ -5,9 +5,12 @@ use protocol::describe_cluster_response::DescribeClusterBroker;
 use protocol::{DescribeClusterRequest, DescribeClusterResponse, Str};
 use types::ErrorCode;
 
-use super::{Call, authorized_operations, operations};
+use super::Call;
 use crate::answer::Reply;
+use crate::guard::{Alter, needs};
 use crate::quorum::voters;
+
+needs!(DescribeClusterRequest: Describe on Cluster, Alter on Cluster);
 
 /// The endpoint types of the request.
 const BROKERS: i8 = 1;
@@ -57,10 +60,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeClusterRe
         cluster_id: Str::from(image.cluster_id().as_str()),
         controller_id: call.controller_id(&image),
         brokers: brokers.collect(),
-        cluster_authorized_operations: authorized_operations(
-            request.include_cluster_authorized_operations,
-            operations::CLUSTER,
-        ),
+        cluster_authorized_operations: call
+            .access
+            .cluster_operations(request.include_cluster_authorized_operations),
         ..Default::default()
     };
     call.to.now(&response)
@@ -70,6 +72,16 @@ fn controllers<E: Env>(
     call: &Call<'_, E>,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
+    // Kafka asks this of tools that connect to a controller.
+    if !call.peer.is_node
+        && let Err(error) = call.access.check_cluster(Alter)
+    {
+        return DescribeClusterResponse {
+            error_code: error.0,
+            endpoint_type: CONTROLLERS,
+            ..Default::default()
+        };
+    }
     let quorum = &call.context.controller.quorum;
     let status = quorum.status.borrow();
     let voters = status.voters.iter().filter_map(|voter| {
@@ -86,10 +98,9 @@ fn controllers<E: Env>(
         cluster_id: Str::from(quorum.cluster_id.as_str()),
         controller_id: status.leader.as_ref().map_or(-1, |leader| leader.id.0),
         brokers: voters.collect(),
-        cluster_authorized_operations: authorized_operations(
-            request.include_cluster_authorized_operations,
-            operations::CLUSTER,
-        ),
+        cluster_authorized_operations: call
+            .access
+            .cluster_operations(request.include_cluster_authorized_operations),
         ..Default::default()
     }
 }

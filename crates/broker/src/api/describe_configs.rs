@@ -1,10 +1,17 @@
 //! DescribeConfigs (key 32): settings, where they come from, and what they stand for.
 
 use env::Env;
+use metadata::ResourceType;
 use protocol::DescribeConfigsRequest;
+use protocol::describe_configs_response::DescribeConfigsResult;
+use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
+use crate::guard::{Access, DescribeConfigs, Group, Operation, Topic, needs};
+
+needs!(DescribeConfigsRequest:
+    DescribeConfigs on Topic, DescribeConfigs on Group, DescribeConfigs on Cluster);
 
 /// About so many bytes of an answer describe one resource.
 const RESOURCE_BYTES: usize = 8 * 1024;
@@ -13,10 +20,42 @@ const RESERVED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 pub(crate) async fn handle<E: Env>(
     mut call: Call<'_, E>,
-    request: DescribeConfigsRequest,
+    mut request: DescribeConfigsRequest,
 ) -> Reply {
+    let mut refused = Vec::new();
+    request.resources.retain(|it| {
+        let verdict = check_resource(
+            &call.access,
+            DescribeConfigs,
+            it.resource_type,
+            &it.resource_name,
+        );
+        refused.extend(verdict.err().map(|error| DescribeConfigsResult {
+            error_code: error.0,
+            error_message: None,
+            resource_type: it.resource_type,
+            resource_name: it.resource_name.clone(),
+            configs: Vec::new(),
+        }));
+        verdict.is_ok()
+    });
     let bytes = request.resources.len() * RESOURCE_BYTES;
     call.reserve_answer(bytes.min(RESERVED_BYTES_MAX)).await;
-    let image = call.context.image();
-    call.to.now(&image.describe_configs(&request))
+    let mut response = call.context.image().describe_configs(&request);
+    response.results.extend(refused);
+    call.to.now(&response)
+}
+
+/// Topics and groups have rules of their own. All other settings belong to the cluster.
+pub(super) fn check_resource(
+    access: &Access,
+    operation: Operation,
+    kind: i8,
+    name: &str,
+) -> Result<(), ErrorCode> {
+    match ResourceType::from_number(kind) {
+        Some(ResourceType::Topic) => access.check(operation, Topic, name),
+        Some(ResourceType::Group) => access.check(operation, Group, name),
+        _ => access.check_cluster(operation),
+    }
 }

@@ -5,10 +5,13 @@ use futures_util::future::join_all;
 use group::DescribeGroup;
 use protocol::{DescribeGroupsRequest, DescribeGroupsResponse};
 
+use super::Call;
 use super::repeats::Repeats;
-use super::{Call, authorized_operations, operations};
 use crate::answer::Reply;
 use crate::coordinators;
+use crate::guard::{Describe, Group, needs};
+
+needs!(DescribeGroupsRequest: Describe on Group);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeGroupsRequest) -> Reply {
     let version = call.to.version;
@@ -17,12 +20,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeGroupsReq
     let mut named = Repeats::new();
     let groups = request.groups.into_iter();
     for group_id in groups.filter(|group_id| named.admit(group_id.clone())) {
+        let operations = call.access.operations(asked_operations, Group, &group_id);
         let request = DescribeGroup { version, group_id };
-        let asked = coordinators::ask(call.context, request).await;
+        let asked = coordinators::ask(&call, Describe, request).await;
         waiting.push(async move {
             let mut group = asked.await;
             group.authorized_operations = if group.error_code == 0 {
-                authorized_operations(asked_operations, operations::GROUP)
+                operations
             } else {
                 i32::MIN
             };

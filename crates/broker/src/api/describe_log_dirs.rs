@@ -16,7 +16,10 @@ use types::{ErrorCode, TopicPartition};
 use super::Call;
 use crate::answer::Reply;
 use crate::context::Context;
+use crate::guard::needs;
 use crate::shard::ShardMessage;
+
+needs!(DescribeLogDirsRequest: only Describe on Cluster);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeLogDirsRequest) -> Reply {
     // Null means all partitions, an empty list means none.

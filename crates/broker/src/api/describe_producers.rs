@@ -11,7 +11,10 @@ use super::Call;
 use super::ask_owners::ask_owners;
 use super::repeats::Repeats;
 use crate::answer::Reply;
+use crate::guard::{Read, needs, with_partition};
 use crate::shard::ShardMessage;
+
+needs!(DescribeProducersRequest: Read on Topic);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeProducersRequest) -> Reply {
     let image = call.context.image();
@@ -20,7 +23,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeProducers
     let mut places: BTreeMap<TopicPartition, Vec<(usize, usize)>> = BTreeMap::new();
     let mut named = Repeats::new();
     for topic in request.topics {
-        let found = image.topic(&topic.name);
+        let found = call.access.topic(Read, &image, &topic.name);
         let invalid = metadata::names::check(&topic.name).err();
         let mut out = TopicResponse {
             name: topic.name,
@@ -32,8 +35,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeProducers
                 partition_index: index,
                 ..Default::default()
             };
-            match found.filter(|found| found.partitions.contains_key(&index)) {
-                Some(found) => {
+            match with_partition(found, index) {
+                Ok(found) => {
                     let partition = TopicPartition {
                         topic_id: found.id,
                         partition: PartitionIndex(index),
@@ -41,11 +44,11 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeProducers
                     let place = (response.topics.len(), out.partitions.len());
                     places.entry(partition).or_default().push(place);
                 }
-                None => {
+                Err(error) => {
                     let error = if invalid.is_some() {
                         ErrorCode::INVALID_TOPIC_EXCEPTION
                     } else {
-                        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                        error
                     };
                     answer.error_code = error.0;
                     answer.error_message = invalid

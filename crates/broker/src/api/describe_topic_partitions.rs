@@ -7,8 +7,11 @@ use protocol::describe_topic_partitions_response::{
 use protocol::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, Str};
 use types::{BrokerId, ErrorCode};
 
-use super::{Call, authorized_operations, operations};
+use super::Call;
 use crate::answer::Reply;
+use crate::guard::{Describe, Topic, needs};
+
+needs!(DescribeTopicPartitionsRequest: Describe on Topic);
 
 /// The highest number of partitions in a page (`max.request.partition.size.limit`).
 const PAGE_PARTITIONS_MAX: i32 = 2000;
@@ -22,7 +25,11 @@ pub(crate) async fn handle<E: Env>(
     let mut left = usize::try_from(limit).unwrap_or(0).max(1);
     let all = request.topics.is_empty();
     let mut names: Vec<Str> = if all {
-        image.topics().map(|topic| topic.name.clone()).collect()
+        image
+            .topics()
+            .filter(|topic| call.access.allows(Describe, Topic, &topic.name))
+            .map(|topic| topic.name.clone())
+            .collect()
     } else {
         request
             .topics
@@ -60,8 +67,12 @@ pub(crate) async fn handle<E: Env>(
                 first_partition = cursor.partition_index.max(0);
             }
         }
-        let Some(topic) = image.topic(&name) else {
-            let error = if metadata::names::check(&name).is_err() {
+        let allowed = call.access.check(Describe, Topic, &name);
+        let topic_authorized_operations = call.access.operations(allowed.is_ok(), Topic, &name);
+        let Some(topic) = image.topic(&name).filter(|_| allowed.is_ok()) else {
+            let error = if let Err(error) = allowed {
+                error
+            } else if metadata::names::check(&name).is_err() {
                 ErrorCode::INVALID_TOPIC_EXCEPTION
             } else {
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
@@ -69,7 +80,7 @@ pub(crate) async fn handle<E: Env>(
             response.topics.push(DescribeTopicPartitionsResponseTopic {
                 error_code: error.0,
                 name: Some(name),
-                topic_authorized_operations: authorized_operations(true, operations::TOPIC),
+                topic_authorized_operations,
                 ..Default::default()
             });
             continue;
@@ -104,7 +115,7 @@ pub(crate) async fn handle<E: Env>(
                     },
                 )
                 .collect(),
-            topic_authorized_operations: authorized_operations(true, operations::TOPIC),
+            topic_authorized_operations,
         });
         left -= page;
         if page < rest.len() {

@@ -3,12 +3,15 @@
 use env::Env;
 use protocol::describe_transactions_response::{TopicData, TransactionState};
 use protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse, Str};
-use txn::{Describe, Transaction, by_topic};
+use txn::{Transaction, by_topic};
 
 use super::Call;
 use super::repeats::Repeats;
 use crate::answer::Reply;
+use crate::guard::{Describe, Topic, TransactionalId, needs};
 use crate::transactions;
+
+needs!(DescribeTransactionsRequest: Describe on TransactionalId, Describe on Topic);
 
 pub(crate) async fn handle<E: Env>(
     call: Call<'_, E>,
@@ -19,10 +22,13 @@ pub(crate) async fn handle<E: Env>(
         if !named.admit(id.clone()) {
             continue;
         }
-        let describe = Describe {
+        let describe = txn::Describe {
             transactional_id: id.clone(),
         };
-        let found = transactions::ask(call.context, &id, describe).await.await;
+        let found = match call.access.check(Describe, TransactionalId, &id) {
+            Ok(()) => transactions::ask(call.context, &id, describe).await.await,
+            Err(error) => Err(error),
+        };
         response.transaction_states.push(match found {
             Ok(txn) => state_of(id, &txn),
             Err(error) => TransactionState {
@@ -31,6 +37,11 @@ pub(crate) async fn handle<E: Env>(
                 ..Default::default()
             },
         });
+    }
+    for state in &mut response.transaction_states {
+        state
+            .topics
+            .retain(|it| call.access.allows(Describe, Topic, &it.topic));
     }
     call.to.now(&response)
 }

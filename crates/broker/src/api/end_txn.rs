@@ -7,7 +7,10 @@ use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
+use crate::guard::{TransactionalId, Write, needs};
 use crate::transactions;
+
+needs!(EndTxnRequest: Write on TransactionalId);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: EndTxnRequest) -> Reply {
     let (to, id) = (call.to, request.transactional_id);
@@ -23,6 +26,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: EndTxnRequest) ->
             ..Default::default()
         }
     };
+    if let Err(error) = call.access.check(Write, TransactionalId, &id) {
+        return to.now(&respond(Err(error)));
+    }
     let mut end = EndTransaction {
         transactional_id: id.clone(),
         producer: Producer::new(request.producer_id, request.producer_epoch),

@@ -1,8 +1,9 @@
 //! Envelope (key 58): the request of a client that another node has forwarded. It is never forwarded
-//! again.
+//! again. That node has checked the rights of the client.
 
 use env::Env;
 use protocol::{EnvelopeRequest, EnvelopeResponse, Reader, Request, decode_request_header};
+use security::Principal;
 use types::ErrorCode;
 
 use super::Call;
@@ -10,9 +11,17 @@ use super::quorum::WithError;
 use crate::answer::{Outcome, Reply, Responder};
 use crate::dispatch::{decode, frame_bytes_max};
 use crate::forward::ToController;
-use crate::forward::envelope::without_size;
+use crate::forward::envelope::{principal, without_size};
+use crate::guard::needs;
+
+needs!(EnvelopeRequest: only ClusterAction on Cluster);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, envelope: EnvelopeRequest) -> Reply {
+    let Some(sender) = principal(&envelope) else {
+        return call.to.now(&EnvelopeResponse::with_error(
+            ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE,
+        ));
+    };
     let mut body = Reader::new(envelope.request_data);
     if let Ok(header) = decode_request_header(&mut body)
         && body.remaining() <= frame_bytes_max(header.api_key.0, usize::MAX)
@@ -25,7 +34,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, envelope: EnvelopeRequest)
         macro_rules! open {
             ($($request:ident)*) => {$(
                 if inner.key == protocol::$request::KEY {
-                    return open::<E, protocol::$request>(call, inner, &body).await;
+                    return open::<E, protocol::$request>(call, sender, inner, &body).await;
                 }
             )*};
         }
@@ -33,7 +42,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, envelope: EnvelopeRequest)
             CreateTopicsRequest DeleteTopicsRequest CreatePartitionsRequest AlterConfigsRequest
             IncrementalAlterConfigsRequest UpdateFeaturesRequest ElectLeadersRequest
             AlterPartitionReassignmentsRequest ListPartitionReassignmentsRequest UnregisterBrokerRequest
-            DescribeQuorumRequest AddRaftVoterRequest RemoveRaftVoterRequest
+            DescribeQuorumRequest AddRaftVoterRequest RemoveRaftVoterRequest CreateAclsRequest
+            DeleteAclsRequest AlterUserScramCredentialsRequest AlterClientQuotasRequest
+            CreateDelegationTokenRequest RenewDelegationTokenRequest ExpireDelegationTokenRequest
         }
     }
     call.to
@@ -42,6 +53,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, envelope: EnvelopeRequest)
 
 async fn open<E: Env, R: ToController>(
     mut call: Call<'_, E>,
+    sender: Principal,
     inner: Responder,
     body: &Reader,
 ) -> Reply {
@@ -53,7 +65,7 @@ async fn open<E: Env, R: ToController>(
     let quorum = call.context.controller.quorum.clone();
     outer.later(async move {
         match request
-            .ask_here(&quorum)
+            .ask_here(&quorum, &sender)
             .await
             .map(|response| inner.frame(&response))
         {

@@ -16,6 +16,7 @@ use protocol::fetch_response::{
 };
 use protocol::{FetchRequest, FetchResponse, Records, Str};
 use rand_core::Rng;
+use security::quota;
 use storage::ReadAhead;
 use storage::error::ReadError;
 use storage::read::{ReadPlan, ReadResult};
@@ -28,7 +29,10 @@ use super::Call;
 use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
 use crate::fetch_session::{Answered, Kind, Wanted};
+use crate::guard::needs;
 use crate::shard::{FetchAnswer, Isolation, Reader, ShardMessage, read_error};
+
+needs!(FetchRequest: Read on Topic, ClusterAction on Cluster);
 
 /// How long unused read-ahead data stays in memory, at least.
 const IDLE_MS: i64 = 5_000;
@@ -99,24 +103,37 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
             return call.to.now(&response);
         }
     };
+    let quota_bytes_max = call.meter.fetch_bytes_max();
     let poll = Poll {
         context: call.context.clone(),
+        access: call.access,
         version,
         listener: call.peer.listener,
         reader,
         is_claim,
-        bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
+        bytes_min: usize::try_from(request.min_bytes)
+            .unwrap_or(0)
+            .min(quota_bytes_max),
         bytes_max: usize::try_from(request.max_bytes)
             .unwrap_or(0)
-            .min(call.context.config.limits.fetch_bytes_max),
+            .min(call.context.config.limits.fetch_bytes_max)
+            .min(quota_bytes_max),
         deadline: arrived.after_ms(request.max_wait_ms.into()),
         may_wait: request.max_wait_ms > 0,
         wanted,
         held: call.held.take(),
     };
-    let to = call.to;
+    let (to, meter) = (call.to, call.meter.clone());
     Reply::InTurn(Box::pin(async move {
-        let (response, held) = poll.run(kind, superseded).await;
+        meter.wait().await;
+        let polling = std::pin::pin!(poll.run(kind, superseded));
+        let (mut response, held) = meter.timed(polling).await;
+        let partitions = response.responses.iter().flat_map(|it| &it.partitions);
+        let bytes: usize = partitions
+            .flat_map(|it| &it.records)
+            .map(Records::len)
+            .sum();
+        response.throttle_time_ms = meter.spend(quota::Kind::Fetch, bytes as f64);
         match to.frame(&response) {
             Outcome::Frame(chunks) => Outcome::Held(chunks, held),
             other => other,

@@ -9,8 +9,11 @@ use types::{BrokerId, ErrorCode};
 use super::Call;
 use super::repeats::Repeats;
 use crate::answer::Reply;
+use crate::guard::{Describe, Group, TransactionalId, needs};
 use crate::rejections::Reason;
 use crate::{auto_create, coordinators};
+
+needs!(FindCoordinatorRequest: Describe on Group, Describe on TransactionalId);
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -27,11 +30,16 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
     } else {
         vec![request.key]
     };
-    let topic = match request.key_type {
-        TRANSACTION => TRANSACTIONS_TOPIC,
-        _ => OFFSETS_TOPIC,
+    let (topic, resource) = match request.key_type {
+        TRANSACTION => (TRANSACTIONS_TOPIC, TransactionalId),
+        _ => (OFFSETS_TOPIC, Group),
     };
+    let has_rights = keys
+        .iter()
+        .any(|key| call.access.allows(Describe, resource, key));
     let error = match request.key_type {
+        // Such a client creates no internal topic.
+        GROUP | TRANSACTION if !has_rights => None,
         GROUP | TRANSACTION => match auto_create::internal_topic(call.context, topic).await {
             Ok(()) => None,
             Err(ErrorCode::INVALID_REPLICATION_FACTOR) => {
@@ -51,7 +59,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
         )),
         _ => Some((ErrorCode::INVALID_REQUEST, None)),
     };
-    let find = |key: &str| match error {
+    let refusal = |key: &str| {
+        call.access
+            .check(Describe, resource, key)
+            .err()
+            .map(|code| (code, None))
+    };
+    let find = |key: &str| match refusal(key).or(error) {
         Some(error) => Err(error),
         None => {
             coordinator_of(&call, topic, key).ok_or((ErrorCode::COORDINATOR_NOT_AVAILABLE, None))

@@ -9,6 +9,9 @@ use protocol::{
 use super::Call;
 use crate::answer::Reply;
 use crate::coordinators;
+use crate::guard::{Read, needs};
+
+needs!(JoinGroupRequest, SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest: Read on Group);
 
 pub(crate) async fn join<E: Env>(call: Call<'_, E>, request: JoinGroupRequest) -> Reply {
     let request = JoinGroup {
@@ -38,6 +41,6 @@ async fn ask<E: Env, R: GroupRequest + Send + 'static>(call: Call<'_, E>, reques
 where
     R::Answer: Message + Send + 'static,
 {
-    let answer = coordinators::ask(call.context, request).await;
+    let answer = coordinators::ask(&call, Read, request).await;
     call.to.later(answer)
 }

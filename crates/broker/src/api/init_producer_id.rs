@@ -7,7 +7,10 @@ use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
+use crate::guard::{IdempotentWrite, Topic, TransactionalId, Write, needs};
 use crate::transactions;
+
+needs!(InitProducerIdRequest: Write on TransactionalId, Write on Topic, IdempotentWrite on Cluster);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: InitProducerIdRequest) -> Reply {
     let to = call.to;
@@ -20,6 +23,14 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: InitProducerIdReq
             ..Default::default()
         }
     };
+    let allowed = match &request.transactional_id {
+        Some(id) => call.access.check(Write, TransactionalId, id),
+        None if call.access.allows_any(Write, Topic) => Ok(()),
+        None => call.access.check_cluster(IdempotentWrite),
+    };
+    if let Err(error) = allowed {
+        return to.now(&respond(Err(error)));
+    }
     if (request.producer_id == -1) != (request.producer_epoch == -1) {
         return to.now(&respond(Err(ErrorCode::INVALID_REQUEST)));
     }

@@ -9,6 +9,9 @@ use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
+use crate::guard::needs;
+
+needs!(ListConfigResourcesRequest: only DescribeConfigs on Cluster);
 
 /// The resource types if the request has none, in Kafka's order.
 const ALL: &[ResourceType] = &[

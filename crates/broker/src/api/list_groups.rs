@@ -9,6 +9,9 @@ use types::ErrorCode;
 use super::Call;
 use crate::answer::Reply;
 use crate::coordinators;
+use crate::guard::{Describe, Group, needs};
+
+needs!(ListGroupsRequest: Describe on Group, Describe on Cluster);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListGroupsRequest) -> Reply {
     let request = ListGroups {
@@ -16,6 +19,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListGroupsRequest
         types: request.types_filter,
     };
     let asked = coordinators::ask_all(call.context, request).await;
+    let access = call.access;
     call.to.later(async move {
         let mut response = ListGroupsResponse::default();
         for answer in join_all(asked).await {
@@ -33,6 +37,11 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListGroupsRequest
                     break;
                 }
             }
+        }
+        if !access.allows_cluster(Describe) {
+            response
+                .groups
+                .retain(|it| access.allows(Describe, Group, &it.group_id));
         }
         response.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
         response

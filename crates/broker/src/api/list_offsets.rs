@@ -11,10 +11,13 @@ use types::{ErrorCode, PartitionIndex, TimestampMs, TopicPartition};
 use super::ask_owners::ask_owners;
 use super::{Call, epoch_if_known};
 use crate::answer::Reply;
+use crate::guard::{Describe, needs, with_partition};
 use storage::error::ReadError;
 use storage::time_lookup::TimestampOffset;
 
 use crate::shard::{Isolation, OffsetFound, OffsetQuery, OffsetSpec, ShardMessage, read_error};
+
+needs!(ListOffsetsRequest: Describe on Topic);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsRequest) -> Reply {
     let version = call.to.version;
@@ -37,7 +40,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
         }
     }
     for topic in &request.topics {
-        let found = image.topic(&topic.name);
+        let found = call.access.topic(Describe, &image, &topic.name);
         let mut out = ListOffsetsTopicResponse {
             name: topic.name.clone(),
             ..Default::default()
@@ -57,13 +60,11 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
                 leader_epoch: -1,
                 ..Default::default()
             };
+            let found = with_partition(found, index);
             let spec = spec(partition.timestamp, version);
             if is_twice {
                 answer.error_code = ErrorCode::INVALID_REQUEST.0;
-            } else if let (Some(found), Some(spec)) = (
-                found.filter(|found| found.partitions.contains_key(&index)),
-                spec,
-            ) {
+            } else if let (Ok(found), Some(spec)) = (found, spec) {
                 queries.push(OffsetQuery {
                     index: places.len(),
                     partition: TopicPartition {
@@ -77,8 +78,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
                 places.push((response.topics.len(), out.partitions.len()));
             } else if spec.is_none() {
                 answer.error_code = ErrorCode::UNSUPPORTED_VERSION.0;
-            } else {
-                answer.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0;
+            } else if let Err(error) = found {
+                answer.error_code = error.0;
             }
             out.partitions.push(answer);
         }

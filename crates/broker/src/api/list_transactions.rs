@@ -11,7 +11,10 @@ use types::{ErrorCode, ProducerId};
 
 use super::Call;
 use crate::answer::Reply;
+use crate::guard::{Describe, TransactionalId, needs};
 use crate::{coordinators, transactions};
+
+needs!(ListTransactionsRequest: Describe on TransactionalId);
 
 /// Kafka has these states for a moment, and only in memory.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
@@ -70,6 +73,10 @@ async fn list<E: Env>(
             });
         }
     }
+    states.retain(|it| {
+        call.access
+            .allows(Describe, TransactionalId, &it.transactional_id)
+    });
     states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     Ok(states)
 }

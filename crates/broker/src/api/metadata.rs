@@ -11,10 +11,13 @@ use protocol::metadata_response::{
 use protocol::{MetadataRequest, MetadataResponse, Str};
 use types::{BrokerId, ErrorCode, Uuid};
 
-use super::{Call, authorized_operations, operations};
+use super::Call;
 use crate::answer::Reply;
 use crate::auto_create;
+use crate::guard::{Describe, Topic, needs};
 use crate::membership::evidence;
+
+needs!(MetadataRequest: Describe on Topic, Create on Topic, Create on Cluster, Describe on Cluster);
 
 /// About so many bytes of an answer describe one partition.
 const PARTITION_BYTES: usize = 64;
@@ -25,10 +28,6 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
     }
     let version = call.to.version;
     let image = call.context.image();
-    let topic_operations = authorized_operations(
-        request.include_topic_authorized_operations,
-        operations::TOPIC,
-    );
     let mut topics = Vec::new();
     if (10..12).contains(&version) && by_id_too_early(&request) {
         return call.to.now(&refuse_ids(&request));
@@ -64,16 +63,25 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
         partitions: (topic.partitions.iter())
             .map(|(index, it)| describe_partition(&image, &brokers, &suspects, version, *index, it))
             .collect(),
-        topic_authorized_operations: topic_operations,
+        topic_authorized_operations: call.access.operations(
+            request.include_topic_authorized_operations,
+            Topic,
+            &topic.name,
+        ),
+    };
+    let visible = || {
+        image
+            .topics()
+            .filter(|it| call.access.allows(Describe, Topic, &it.name))
     };
     match request.topics {
         // Version 0 has no null: an empty list asks for all topics, as null does later.
-        None => topics.extend(image.topics().map(|topic| described(topic))),
+        None => topics.extend(visible().map(|topic| described(topic))),
         Some(wanted) if version == 0 && wanted.is_empty() => {
-            topics.extend(image.topics().map(|topic| described(topic)));
+            topics.extend(visible().map(|topic| described(topic)));
         }
         Some(wanted) => {
-            let mut missing: Vec<Str> = Vec::new();
+            let (mut missing, mut failed) = (Vec::new(), Vec::new());
             // What is asked twice is answered once: an answer may be much larger than its question.
             let (mut names, mut ids) = (BTreeSet::new(), BTreeSet::new());
             for topic in &wanted {
@@ -82,12 +90,12 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
                     if !ids.insert(topic.topic_id) {
                         continue;
                     }
-                    let found = image.topic_by_id(topic.topic_id);
+                    let found = call.access.topic_by_id(Describe, &image, topic.topic_id);
                     names.extend(found.map(|found| found.name.clone()));
                     topics.push(match found {
-                        Some(found) => described(found),
-                        None => MetadataResponseTopic {
-                            error_code: ErrorCode::UNKNOWN_TOPIC_ID.0,
+                        Ok(found) => described(found),
+                        Err(error) => MetadataResponseTopic {
+                            error_code: error.0,
                             name: None,
                             topic_id: topic.topic_id,
                             topic_authorized_operations: i32::MIN,
@@ -100,22 +108,27 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
                 if !names.insert(name.clone()) {
                     continue;
                 }
-                match image.topic(&name) {
-                    Some(found) => topics.push(described(found)),
-                    None => missing.push(name),
+                match call.access.topic(Describe, &image, &name) {
+                    Ok(found) => topics.push(described(found)),
+                    Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => missing.push(name),
+                    Err(error) => failed.push((name, error)),
                 }
             }
             // Versions before 4 have no say: topics are made if the broker makes any.
             let may_create = version < 4 || request.allow_auto_topic_creation;
-            let made = auto_create::missing_topics(call.context, &image, missing, may_create).await;
-            topics.extend(made.into_iter().map(|(name, error)| MetadataResponseTopic {
-                error_code: error.0,
-                is_internal: metadata::names::is_internal(&name),
-                name: Some(name),
-                topic_id: Uuid::ZERO,
-                topic_authorized_operations: i32::MIN,
-                ..Default::default()
-            }));
+            failed.extend(auto_create::missing_topics(&call, &image, missing, may_create).await);
+            topics.extend(
+                failed
+                    .into_iter()
+                    .map(|(name, error)| MetadataResponseTopic {
+                        error_code: error.0,
+                        is_internal: metadata::names::is_internal(&name),
+                        name: Some(name),
+                        topic_id: Uuid::ZERO,
+                        topic_authorized_operations: i32::MIN,
+                        ..Default::default()
+                    }),
+            );
         }
     }
     let response = MetadataResponse {
@@ -123,10 +136,9 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
         cluster_id: Some(Str::from(image.cluster_id().as_str())),
         controller_id: call.controller_id(&image),
         topics,
-        cluster_authorized_operations: authorized_operations(
-            request.include_cluster_authorized_operations,
-            operations::CLUSTER,
-        ),
+        cluster_authorized_operations: call
+            .access
+            .cluster_operations(request.include_cluster_authorized_operations),
         ..Default::default()
     };
     call.to.now(&response)

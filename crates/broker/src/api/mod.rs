@@ -26,6 +26,8 @@ pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
 pub(crate) mod group_membership;
 
+pub(crate) mod client_quotas;
+pub(crate) mod delegation_tokens;
 pub(crate) mod init_producer_id;
 mod leader_hints;
 pub(crate) mod list_config_resources;
@@ -41,6 +43,8 @@ pub(crate) mod produce;
 pub(crate) mod quorum;
 mod repeats;
 pub(crate) mod sasl;
+pub(crate) mod scram_credentials;
+mod screened;
 pub(crate) mod topics;
 pub(crate) mod write_txn_markers;
 
@@ -50,18 +54,22 @@ use std::sync::Arc;
 
 use env::Env;
 use protocol::Str;
-use types::LeaderEpoch;
+use types::{ErrorCode, LeaderEpoch};
 
 use crate::answer::Responder;
 use crate::config::ListenerConfig;
 use crate::connection::Peer;
 use crate::context::Context;
+use crate::forward::ToController;
+use crate::guard::{Access, Meter};
 use crate::memory::Held;
 
 /// A request being handled.
 pub(crate) struct Call<'a, E: Env> {
     pub context: &'a Arc<Context<E>>,
     pub peer: &'a mut Peer,
+    pub access: Access,
+    pub meter: &'a Meter<E>,
     pub client_id: Option<Str>,
     /// Size of the request as it arrived.
     pub frame_bytes: usize,
@@ -74,6 +82,15 @@ impl<E: Env> Call<'_, E> {
     /// Reserves memory for an answer of about `bytes`, for requests whose answer may be much larger than themselves.
     pub async fn reserve_answer(&mut self, bytes: usize) {
         self.held.grow(self.held.bytes() + bytes).await;
+    }
+
+    /// Sends a request to the controller in the name of this client, unless it is refused already.
+    pub fn forward<R: ToController>(
+        &self,
+        request: Result<R, ErrorCode>,
+    ) -> impl Future<Output = Result<R::Response, ErrorCode>> + Send + use<E, R> {
+        let (context, sender) = (self.context.clone(), self.peer.identity.clone());
+        async move { Box::pin(context.controller.ask_for(&sender, request?)).await }
     }
 
     /// The listener that the request came through.
@@ -119,52 +136,4 @@ fn extend<T, K: Ord>(
 /// A leader epoch as a client gives it: -1 for not knowing.
 pub(crate) fn epoch_if_known(epoch: i32) -> Option<LeaderEpoch> {
     (epoch != -1).then_some(LeaderEpoch(epoch))
-}
-
-/// The authorized-operations field of a client that may do everything, or that did not ask.
-/// Without an authorizer Kafka answers with every operation that a resource knows.
-pub(crate) fn authorized_operations(asked: bool, operations: &[u8]) -> i32 {
-    if asked {
-        operations.iter().fold(0, |bits, op| bits | 1 << op)
-    } else {
-        i32::MIN
-    }
-}
-
-/// Operations by their codes in Kafka's `AclOperation`.
-pub(crate) mod operations {
-    const READ: u8 = 3;
-    const WRITE: u8 = 4;
-    const CREATE: u8 = 5;
-    const DELETE: u8 = 6;
-    const ALTER: u8 = 7;
-    const DESCRIBE: u8 = 8;
-    const CLUSTER_ACTION: u8 = 9;
-    const DESCRIBE_CONFIGS: u8 = 10;
-    const ALTER_CONFIGS: u8 = 11;
-    const IDEMPOTENT_WRITE: u8 = 12;
-
-    /// What can be done with a topic.
-    pub const TOPIC: &[u8] = &[
-        READ,
-        WRITE,
-        CREATE,
-        DELETE,
-        ALTER,
-        DESCRIBE,
-        DESCRIBE_CONFIGS,
-        ALTER_CONFIGS,
-    ];
-    /// What can be done with a group.
-    pub const GROUP: &[u8] = &[READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS];
-    /// What can be done with the cluster.
-    pub const CLUSTER: &[u8] = &[
-        CREATE,
-        ALTER,
-        DESCRIBE,
-        CLUSTER_ACTION,
-        DESCRIBE_CONFIGS,
-        ALTER_CONFIGS,
-        IDEMPOTENT_WRITE,
-    ];
 }

@@ -4,31 +4,27 @@ use env::Env;
 use group::OffsetCommit;
 use protocol::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use protocol::{OffsetCommitRequest, OffsetCommitResponse};
-use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
 use crate::coordinators;
+use crate::guard::{Group, Read, needs, with_partition};
+
+needs!(OffsetCommitRequest: Read on Group, Read on Topic);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: OffsetCommitRequest) -> Reply {
     let version = call.to.version;
     let image = call.context.image();
+    let allowed = call.access.check(Read, Group, &request.group_id);
     // Unknown topics and partitions are answered here. The coordinator gets the rest.
     let mut refused: Vec<OffsetCommitResponseTopic> = Vec::new();
     let mut known = Vec::new();
     for mut topic in std::mem::take(&mut request.topics) {
-        let (found, error) = if version >= 10 {
-            (
-                image.topic_by_id(topic.topic_id),
-                ErrorCode::UNKNOWN_TOPIC_ID,
-            )
-        } else {
-            (
-                image.topic(&topic.name),
-                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-            )
-        };
-        if let Some(found) = found {
+        let found = allowed.and_then(|()| match version {
+            10.. => call.access.topic_by_id(Read, &image, topic.topic_id),
+            _ => call.access.topic(Read, &image, &topic.name),
+        });
+        if let Ok(found) = found {
             topic.name = found.name.clone();
             topic.topic_id = found.id;
         }
@@ -38,20 +34,14 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: OffsetCommitR
             ..Default::default()
         };
         topic.partitions.retain(|partition| {
-            let exists = found
-                .is_some_and(|found| found.partitions.contains_key(&partition.partition_index));
-            if !exists {
-                let error = if found.is_some() {
-                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-                } else {
-                    error
-                };
+            let found = with_partition(found, partition.partition_index);
+            if let Err(error) = found {
                 unknown.partitions.push(OffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
                     error_code: error.0,
                 });
             }
-            exists
+            found.is_ok()
         });
         if !unknown.partitions.is_empty() {
             refused.push(unknown);
@@ -68,7 +58,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: OffsetCommitR
         return call.to.now(&response);
     }
     request.topics = known;
-    let asked = coordinators::ask(call.context, OffsetCommit { version, request }).await;
+    let asked = coordinators::ask(&call, Read, OffsetCommit { version, request }).await;
     call.to.later(async move {
         let mut response = asked.await;
         // As in Kafka, unknown topics and partitions come first.

@@ -4,12 +4,14 @@ use env::Env;
 use futures_util::future::join_all;
 use protocol::OffsetFetchRequest;
 use protocol::offset_fetch_response::{OffsetFetchResponsePartitions, OffsetFetchResponseTopics};
-use types::ErrorCode;
 
 use super::Call;
 use super::repeats::Repeats;
 use crate::answer::Reply;
 use crate::coordinators;
+use crate::guard::{Describe, Group, Topic, needs};
+
+needs!(OffsetFetchRequest: Describe on Group, Describe on Topic);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: OffsetFetchRequest) -> Reply {
     let version = call.to.version;
@@ -34,17 +36,26 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: OffsetFetchReques
                 }
             }
         }
-        // Version 10 uses topic ids. Unknown ids are answered here.
+        // Unknown ids and forbidden topics are answered here.
         let mut unknown = Vec::new();
-        if version >= 10
+        let access = call.access.clone();
+        if access.allows(Describe, Group, &part.group_id)
             && let Some(topics) = &mut part.topics
         {
-            topics.retain_mut(|topic| match image.topic_by_id(topic.topic_id) {
-                Some(found) => {
-                    topic.name = found.name.clone();
+            let name_of = |topic: &group::OffsetFetchTopic| match version {
+                10.. => access
+                    .topic_by_id(Describe, &image, topic.topic_id)
+                    .map(|it| it.name.clone()),
+                _ => access
+                    .check(Describe, Topic, &topic.name)
+                    .map(|()| topic.name.clone()),
+            };
+            topics.retain_mut(|topic| match name_of(topic) {
+                Ok(name) => {
+                    topic.name = name;
                     true
                 }
-                None => {
+                Err(error) => {
                     unknown.push(OffsetFetchResponseTopics {
                         name: topic.name.clone(),
                         topic_id: topic.topic_id,
@@ -56,7 +67,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: OffsetFetchReques
                                 committed_offset: -1,
                                 committed_leader_epoch: -1,
                                 metadata: Some(protocol::Str::default()),
-                                error_code: ErrorCode::UNKNOWN_TOPIC_ID.0,
+                                error_code: error.0,
                             })
                             .collect(),
                     });
@@ -64,10 +75,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: OffsetFetchReques
                 }
             });
         }
-        let asked = coordinators::ask(call.context, part).await;
+        let asked = coordinators::ask(&call, Describe, part).await;
         waiting.push(async move {
             let mut group = asked.await;
             if group.error_code == 0 {
+                group
+                    .topics
+                    .retain(|it| access.allows(Describe, Topic, &it.name));
                 group.topics.extend(unknown);
             }
             group

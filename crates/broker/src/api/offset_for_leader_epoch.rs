@@ -8,7 +8,10 @@ use types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition};
 use super::ask_owners::ask_owners;
 use super::{Call, epoch_if_known};
 use crate::answer::Reply;
+use crate::guard::{Describe, needs, with_partition};
 use crate::shard::{EpochQuery, ShardMessage};
+
+needs!(OffsetForLeaderEpochRequest: Describe on Topic);
 
 pub(crate) async fn handle<E: Env>(
     call: Call<'_, E>,
@@ -19,7 +22,7 @@ pub(crate) async fn handle<E: Env>(
     let mut places = Vec::new();
     let mut queries = Vec::new();
     for topic in &request.topics {
-        let found = image.topic(&topic.topic);
+        let found = call.access.topic(Describe, &image, &topic.topic);
         let mut out = OffsetForLeaderTopicResult {
             topic: topic.topic.clone(),
             ..Default::default()
@@ -31,8 +34,8 @@ pub(crate) async fn handle<E: Env>(
                 end_offset: -1,
                 ..Default::default()
             };
-            match found.filter(|found| found.partitions.contains_key(&partition.partition)) {
-                Some(found) => {
+            match with_partition(found, partition.partition) {
+                Ok(found) => {
                     queries.push(EpochQuery {
                         index: places.len(),
                         partition: TopicPartition {
@@ -44,7 +47,7 @@ pub(crate) async fn handle<E: Env>(
                     });
                     places.push((response.topics.len(), out.partitions.len()));
                 }
-                None => answer.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0,
+                Err(error) => answer.error_code = error.0,
             }
             out.partitions.push(answer);
         }

@@ -17,17 +17,21 @@ use protocol::produce_response::{
     TopicProduceResponse,
 };
 use protocol::{ProduceRequest, ProduceResponse, Str};
+use security::quota;
 use tokio::sync::oneshot;
 use types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 
 use super::Call;
 use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
+use crate::guard::{TransactionalId, Write, needs, with_partition};
 use crate::policy;
 use crate::rejections::{Closing, Reason};
 use crate::shard::{Produce, Produced, ShardMessage};
 use crate::transactions::Writer;
 use crate::wait::rare_pause;
+
+needs!(ProduceRequest: Write on Topic, Write on TransactionalId);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -> Reply {
     let context = call.context;
@@ -39,17 +43,25 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
         _ => None,
     };
     let now = context.env.clock().wall();
-    let mut response = ProduceResponse::default();
+    let transactional_id = request.transactional_id.filter(|id| !id.is_empty());
+    let allowed = transactional_id
+        .as_ref()
+        .map_or(Ok(()), |id| call.access.check(Write, TransactionalId, id));
+    let mut response = ProduceResponse {
+        throttle_time_ms: call
+            .meter
+            .spend(quota::Kind::Produce, call.frame_bytes as f64),
+        ..Default::default()
+    };
     let held = Arc::new(call.held.take());
     let (mut accepted, mut named) = (Vec::new(), BTreeSet::new());
     // The result of each accepted batch, and its place in the response.
     let mut waiting = Vec::new();
     for topic_data in request.topic_data {
-        let topic = if call.to.version >= 13 {
-            image.topic_by_id(topic_data.topic_id)
-        } else {
-            image.topic(&topic_data.name)
-        };
+        let topic = allowed.and_then(|()| match call.to.version {
+            13.. => call.access.topic_by_id(Write, &image, topic_data.topic_id),
+            _ => call.access.topic(Write, &image, &topic_data.name),
+        });
         let mut topic_response = TopicProduceResponse {
             name: topic_data.name,
             topic_id: topic_data.topic_id,
@@ -70,13 +82,12 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                     out.error_code = ErrorCode::INVALID_REQUEST.0
                 }
                 Ok((_, batch))
-                    if batch.header.attributes.is_transactional()
-                        && request.transactional_id.is_none() =>
+                    if batch.header.attributes.is_transactional() && transactional_id.is_none() =>
                 {
                     out.error_code = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.0
                 }
                 Ok((partition, batch)) => {
-                    let writer = (request.transactional_id.clone())
+                    let writer = (transactional_id.clone())
                         .filter(|_| batch.header.attributes.is_transactional())
                         .map(|id| Box::new(Writer::of_produce(id, &batch.header, call.to.version)));
                     let place = (
@@ -201,28 +212,22 @@ impl From<ErrorCode> for Refusal {
 
 fn judge<E: Env>(
     call: &Call<'_, E>,
-    topic: Option<&Arc<TopicImage>>,
+    topic: Result<&Arc<TopicImage>, ErrorCode>,
     index: i32,
     batch: Option<protocol::Records>,
     acks: Option<Acks>,
     now: types::Wall,
 ) -> Result<(TopicPartition, records::Validated), Refusal> {
     let bytes = batch.map(protocol::Records::into_bytes).unwrap_or_default();
-    if let Ok(header) = records::BatchHeader::parse(&bytes) {
+    let is_allowed = matches!(
+        topic,
+        Ok(_) | Err(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    );
+    if is_allowed && let Ok(header) = records::BatchHeader::parse(&bytes) {
         let (context, topic) = (call.context, topic.map_or(Uuid::ZERO, |topic| topic.id));
         (context.first_batches).arrived(context.env.clock(), topic, PartitionIndex(index), &header);
     }
-    let Some(topic) = topic else {
-        let code = if call.to.version >= 13 {
-            ErrorCode::UNKNOWN_TOPIC_ID
-        } else {
-            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-        };
-        return Err(code.into());
-    };
-    if !topic.partitions.contains_key(&index) {
-        return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.into());
-    }
+    let topic = with_partition(topic, index)?;
     let partition = TopicPartition {
         topic_id: topic.id,
         partition: PartitionIndex(index),

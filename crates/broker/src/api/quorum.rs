@@ -7,11 +7,22 @@ use types::ErrorCode;
 use super::Call;
 use crate::answer::Reply;
 use crate::forward::{Route, ToController};
+use crate::guard::{ClusterAction, needs};
 use crate::quorum::read_piece;
 use crate::quorum::wire::Rpc;
 
+needs!(VoteRequest, BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchSnapshotRequest,
+    UpdateRaftVoterRequest, BrokerRegistrationRequest, BrokerHeartbeatRequest,
+    ControllerRegistrationRequest, AlterPartitionRequest, AllocateProducerIdsRequest,
+    AssignReplicasToDirsRequest: only ClusterAction on Cluster);
+needs!(AddRaftVoterRequest, RemoveRaftVoterRequest: only Alter on Cluster);
+needs!(DescribeQuorumRequest: only Describe on Cluster);
+
 /// Vote, BeginQuorumEpoch, EndQuorumEpoch, and Fetch of the metadata log.
 pub(crate) async fn replica<E: Env, R: Rpc>(call: Call<'_, E>, request: R) -> Reply {
+    if let Err(error) = call.access.check_cluster(ClusterAction) {
+        return call.to.now(&R::refuse(error));
+    }
     let Some(asked) = request.read().filter(|_| call.to.version == R::VERSIONS.1) else {
         return call.to.now(&R::refuse(ErrorCode::INVALID_REQUEST));
     };
@@ -51,10 +62,15 @@ where
     R: ToController<Response: WithError>,
 {
     let controller = call.context.controller.clone();
+    let sender = call.peer.identity.clone();
     call.to.later(async move {
         let response = match R::ROUTE {
-            Route::Direct(_) => request.ask_here(&controller.quorum).await,
-            Route::Read | Route::Write => controller.ask(request).await,
+            Route::Direct(_) => {
+                request
+                    .ask_here(&controller.quorum, &sender.principal)
+                    .await
+            }
+            Route::Read | Route::Write => controller.ask_for(&sender, request).await,
         };
         response.unwrap_or_else(WithError::with_error)
     })
@@ -65,12 +81,9 @@ pub(crate) async fn describe<E: Env>(
     call: Call<'_, E>,
     request: protocol::DescribeQuorumRequest,
 ) -> Reply {
-    let (controller, version) = (call.context.controller.clone(), call.to.version);
+    let (decided, version) = (call.forward(Ok(request)), call.to.version);
     call.to.later(async move {
-        let mut response = controller
-            .ask(request)
-            .await
-            .unwrap_or_else(WithError::with_error);
+        let mut response = decided.await.unwrap_or_else(WithError::with_error);
         if version < 2 {
             response.nodes.clear();
             for it in response
@@ -106,4 +119,6 @@ with_error! {
     AddRaftVoterResponse RemoveRaftVoterResponse UpdateRaftVoterResponse
     BrokerRegistrationResponse BrokerHeartbeatResponse ControllerRegistrationResponse
     AlterPartitionResponse AllocateProducerIdsResponse AssignReplicasToDirsResponse
+    CreateDelegationTokenResponse RenewDelegationTokenResponse ExpireDelegationTokenResponse
+    DescribeDelegationTokenResponse
 }

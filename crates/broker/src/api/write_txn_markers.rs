@@ -2,12 +2,20 @@
 
 use env::Env;
 use futures_util::future::join_all;
+use protocol::write_txn_markers_request::WritableTxnMarker;
+use protocol::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
 use protocol::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use types::ErrorCode;
 
 use super::Call;
 use super::add_partitions_to_txn::PARTITION_BYTES;
 use crate::answer::Reply;
+use crate::guard::{Alter, ClusterAction, needs};
 use crate::transactions::markers;
+
+needs!(WriteTxnMarkersRequest: ClusterAction on Cluster, Alter on Cluster);
 
 pub(crate) async fn handle<E: Env>(
     mut call: Call<'_, E>,
@@ -16,6 +24,16 @@ pub(crate) async fn handle<E: Env>(
     let topics = request.markers.iter().flat_map(|it| &it.topics);
     let count: usize = topics.map(|it| it.partition_indexes.len()).sum();
     call.reserve_answer(count * PARTITION_BYTES).await;
+    if !call.access.allows_cluster(ClusterAction)
+        && let Err(error) = call.access.check_cluster(Alter)
+    {
+        let markers = request
+            .markers
+            .into_iter()
+            .map(|it| refused(it, error))
+            .collect();
+        return call.to.now(&WriteTxnMarkersResponse { markers });
+    }
     let mut written = Vec::new();
     for marker in request.markers {
         written.push(markers::serve(call.context, marker).await);
@@ -25,4 +43,22 @@ pub(crate) async fn handle<E: Env>(
             markers: join_all(written).await,
         }
     })
+}
+
+fn refused(marker: WritableTxnMarker, error: ErrorCode) -> WritableTxnMarkerResult {
+    let partition = |partition_index| WritableTxnMarkerPartitionResult {
+        partition_index,
+        error_code: error.0,
+    };
+    let topics = marker
+        .topics
+        .into_iter()
+        .map(|it| WritableTxnMarkerTopicResult {
+            name: it.name,
+            partitions: it.partition_indexes.into_iter().map(partition).collect(),
+        });
+    WritableTxnMarkerResult {
+        producer_id: marker.producer_id,
+        topics: topics.collect(),
+    }
 }

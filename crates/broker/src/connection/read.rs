@@ -11,20 +11,18 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use env::{Clock, Connection, Either, Env, Network, Spawner, race};
+use env::{Clock, Either, Env, Spawner, race};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use types::Mono;
 
-use super::{End, Peer, Pending, len};
+use super::{End, Peer, Pending, len, login};
 use crate::answer::{Outcome, Reply};
 use crate::context::Context;
 use crate::dispatch;
-use crate::fetch_session::Sessions;
 use crate::link::CLIENT_ID;
 use crate::memory::{Account, Grown, Held, OVER_LIMIT_MS_MAX, PRIVATE_BYTES};
 use crate::rejections::{Closing, Reason};
-use crate::wait::within;
 
 /// Size of the read buffer. Requests up to this size are copied out of it; larger ones are read into their own buffer.
 const AHEAD_BYTES: usize = 16 * 1024;
@@ -36,8 +34,6 @@ const QUIET_BYTES: usize = 64;
 const HEAD_BYTES: usize = 14;
 /// How long the head may take after its first byte.
 const HEAD_MS: i64 = 5_000;
-/// How long a connection beyond the limits has to show that it comes from a node.
-const NODE_MS: i64 = 250;
 /// How often the speed of a request is checked.
 const INTERVAL_MS: i64 = 10_000;
 const BYTES_PER_SECOND_MIN: usize = 10 * 1024;
@@ -81,7 +77,7 @@ impl Budget {
 
 pub(super) async fn read_loop<E: Env>(
     context: Arc<Context<E>>,
-    reader: <<E::Network as Network>::Connection as Connection>::Reader,
+    reader: channel::Reader<E>,
     mut peer: Peer,
     account: Arc<Account>,
     replies: mpsc::Sender<Box<Pending>>,
@@ -95,30 +91,21 @@ pub(super) async fn read_loop<E: Env>(
         reader,
         ahead: BytesMut::new(),
     };
-    if context
-        .config
-        .serves_nodes(&context.config.listeners[peer.listener])
-    {
-        let is_node = Box::pin(frames.is_from_node(&context));
-        let is_node = match must_be_node {
-            true => Box::pin(within(&context.env, NODE_MS, is_node)).await,
-            false => Some(is_node.await),
-        };
-        match is_node {
-            Some(Err(end)) => return end,
-            Some(Ok(true)) => {
-                peer.is_node = true;
-                peer.sessions = Sessions::new(context.node_session_slots.clone());
-                account.use_pool(&context.node_memory);
-            }
-            _ if must_be_node => {
-                let why = "too many connections (max.connections, max.connections.per.ip)";
-                return End::Closed(Closing::new(Reason::Connections, why));
-            }
-            _ => {}
-        }
+    let admitted = login::admit(
+        &context,
+        &mut frames,
+        &mut peer,
+        &account,
+        &replies,
+        must_be_node,
+    );
+    if let Err(end) = Box::pin(admitted).await {
+        return end;
     }
     loop {
+        if peer.is_refused {
+            return End::Refused;
+        }
         let size = match frames.size(&context).await {
             Ok(size) => size,
             Err(end) => return end,
@@ -148,7 +135,7 @@ pub(super) async fn read_loop<E: Env>(
         let pending = Box::new(Pending {
             reply,
             held,
-            _budgets: (request_budget, answer_budget),
+            _budgets: (Some(request_budget), answer_budget),
         });
         if replies.send(pending).await.is_err() {
             return End::Closed(Closing::internal("the answers cannot be written"));
@@ -166,16 +153,16 @@ pub(super) async fn read_loop<E: Env>(
 }
 
 /// Splits the bytes of a connection into requests.
-struct Frames<E: Env> {
+pub(super) struct Frames<E: Env> {
     clock: E::Clock,
-    reader: <<E::Network as Network>::Connection as Connection>::Reader,
+    reader: channel::Reader<E>,
     /// The read buffer. Begins with the size of a request, unless it is empty.
     ahead: BytesMut,
 }
 
 impl<E: Env> Frames<E> {
     /// Reads the head of the next request, and returns the request's size.
-    async fn size(&mut self, context: &Context<E>) -> Result<usize, End> {
+    pub async fn size(&mut self, context: &Context<E>) -> Result<usize, End> {
         let limits = &context.config.limits;
         self.begin(limits.connection_idle_ms_max).await?;
         let soon = self.clock.mono().after_ms(HEAD_MS);
@@ -196,8 +183,14 @@ impl<E: Env> Frames<E> {
         within(limit).ok_or_else(|| End::Closed(refused_size(size, limit, &self.ahead[..4])))
     }
 
+    /// The size of a frame that is not a request. It is not checked.
+    pub async fn raw_size(&mut self) -> Result<usize, End> {
+        self.fill(4, self.clock.mono().after_ms(HEAD_MS)).await?;
+        Ok((&self.ahead[..]).get_u32() as usize)
+    }
+
     /// Whether the next request has the client id of nodes.
-    async fn is_from_node(&mut self, context: &Context<E>) -> Result<bool, End> {
+    pub async fn is_from_node(&mut self, context: &Context<E>) -> Result<bool, End> {
         let end = HEAD_BYTES + CLIENT_ID.len();
         if 4 + self.size(context).await? < end
             || usize::from((&self.ahead[HEAD_BYTES - 2..]).get_u16()) != CLIENT_ID.len()
@@ -257,7 +250,11 @@ impl<E: Env> Frames<E> {
     }
 
     /// Reads the rest of a request, and returns the request without its size.
-    async fn body(&mut self, size: usize, account: &Arc<Account>) -> Result<(Bytes, Held), End> {
+    pub async fn body(
+        &mut self,
+        size: usize,
+        account: &Arc<Account>,
+    ) -> Result<(Bytes, Held), End> {
         self.ahead.advance(4);
         let mut held = Held::new(account);
         let mut pace = Pace::begin(self.clock.mono(), self.ahead.len());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::{Buf, Bytes};
-use env::{Clock, Connection, Either, Env, Network, race};
+use env::{Clock, Either, Env, race};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use types::Mono;
@@ -32,7 +32,7 @@ const GATHER_BYTES_MAX: usize = 1024 * 1024;
 
 pub(super) async fn write_loop<E: Env>(
     clock: E::Clock,
-    mut writer: <<E::Network as Network>::Connection as Connection>::Writer,
+    mut writer: channel::Writer<E>,
     mut queue: mpsc::Receiver<Box<Pending>>,
     account: Arc<Account>,
 ) -> End {

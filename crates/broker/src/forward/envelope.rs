@@ -1,17 +1,21 @@
 //! Puts the request of a client into an Envelope (key 58), and takes the answer out.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use protocol::frame::{SIZE_BYTES, decode_request_header, decode_response, encode_request};
 use protocol::{
-    DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse, Message, Reader, Request, Str, Writer,
+    DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse, Message, Reader, Request, Writer,
 };
+use security::Principal;
 use types::ErrorCode;
 
+use crate::guard::Identity;
 use crate::quorum::wire::check;
 
 /// Returns the envelope, and the version of the request in it. That is the latest one that loses
 /// nothing, because later versions lack some fields of earlier ones.
-pub(super) fn wrap<R: Request>(request: &R) -> Option<(EnvelopeRequest, i16)> {
+pub(super) fn wrap<R: Request>(sender: &Identity, request: &R) -> Option<(EnvelopeRequest, i16)> {
     let (request_data, version) = (R::VERSIONS.0..=R::VERSIONS.1).rev().find_map(|version| {
         let data = without_size(&encode_request(0, None, request, version).ok()?);
         let mut reader = Reader::new(data.clone());
@@ -20,8 +24,11 @@ pub(super) fn wrap<R: Request>(request: &R) -> Option<(EnvelopeRequest, i16)> {
     })?;
     let envelope = EnvelopeRequest {
         request_data,
-        request_principal: Some(anonymous()),
-        client_host_address: Bytes::from_static(&[0; 4]),
+        request_principal: Some(encode_principal(sender)?),
+        client_host_address: match sender.address {
+            IpAddr::V4(it) => Bytes::copy_from_slice(&it.octets()),
+            IpAddr::V6(it) => Bytes::copy_from_slice(&it.octets()),
+        },
     };
     Some((envelope, version))
 }
@@ -41,19 +48,24 @@ pub(crate) fn without_size(frame: &[Bytes]) -> Bytes {
     Bytes::from(frame.concat()).slice(SIZE_BYTES..)
 }
 
-/// The principal of every client, because listeners do not authenticate.
-fn anonymous() -> Bytes {
+fn encode_principal(sender: &Identity) -> Option<Bytes> {
     let principal = DefaultPrincipalData {
-        type_: Str::from_static("User"),
-        name: Str::from_static("ANONYMOUS"),
-        token_authenticated: false,
+        type_: sender.principal.kind().into(),
+        name: sender.principal.name().into(),
+        token_authenticated: sender.is_delegated,
     };
     let mut writer = Writer::with_capacity(32);
     writer.i16(0);
-    principal
-        .encode(&mut writer, 0)
-        .expect("both names are short");
-    writer.finish().concat().into()
+    principal.encode(&mut writer, 0).ok()?;
+    Some(writer.finish().concat().into())
+}
+
+/// Whose request is in the envelope.
+pub(crate) fn principal(envelope: &EnvelopeRequest) -> Option<Principal> {
+    let mut reader = Reader::new(envelope.request_principal.clone()?);
+    let version = reader.i16().ok()?;
+    let data = DefaultPrincipalData::decode(&mut reader, version).ok()?;
+    Some(Principal::new(&data.type_, &data.name))
 }
 
 #[cfg(test)]
@@ -63,8 +75,14 @@ mod tests {
     #[test]
     fn a_field_of_an_old_version_is_not_lost() {
         let mut request = DeleteTopicsRequest::default();
-        assert_eq!(super::wrap(&request).unwrap().1, 6);
+        assert_eq!(
+            super::wrap(&super::Identity::NOBODY, &request).unwrap().1,
+            6
+        );
         request.topic_names.push("orders".into());
-        assert_eq!(super::wrap(&request).unwrap().1, 5);
+        assert_eq!(
+            super::wrap(&super::Identity::NOBODY, &request).unwrap().1,
+            5
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Sends requests to the active controller, on whichever node it runs.
 //!
 //! A request is repeated only if it certainly had no effect. Requests of clients travel in an
-//! Envelope (KIP-590).
+//! Envelope (KIP-590). The broker has checked their rights before.
 
 pub(crate) mod envelope;
 mod requests;
@@ -12,9 +12,11 @@ use std::sync::Arc;
 use env::{Clock, Either, Env, race, watch};
 use metadata::Image;
 use protocol::Request;
+use security::Principal;
 use tokio::sync::Semaphore;
 use types::{BrokerId, ErrorCode};
 
+use crate::guard::Identity;
 use crate::peers::{Address, CallError, Peers};
 use crate::quorum::{Leader, QuorumHandle, Status};
 use crate::wait::{pause, within};
@@ -42,6 +44,7 @@ pub(crate) trait ToController:
     fn ask_here(
         self,
         quorum: &QuorumHandle,
+        sender: &Principal,
     ) -> impl Future<Output = Result<Self::Response, ErrorCode>> + Send;
 }
 
@@ -91,6 +94,15 @@ impl<E: Env> ControllerHandle<E> {
     /// the request may have had its effect.
     /// `KAFKA_STORAGE_ERROR` if the controller's disk is full.
     pub async fn ask<R: ToController>(&self, request: R) -> Result<R::Response, ErrorCode> {
+        self.ask_for(&Identity::NOBODY, request).await
+    }
+
+    /// The same for the request of a client.
+    pub async fn ask_for<R: ToController>(
+        &self,
+        sender: &Identity,
+        request: R,
+    ) -> Result<R::Response, ErrorCode> {
         let env = &self.peers.env;
         let deadline = env.clock().mono().after_ms(SEARCH_MS);
         let (mut status, mut retry_ms) = (self.quorum.status.clone(), RETRY_MS_MIN);
@@ -98,7 +110,10 @@ impl<E: Env> ControllerHandle<E> {
             let leader = status.borrow_and_update().leader.clone();
             let result = match leader {
                 Some(leader) if leader.id == self.me => {
-                    request.clone().ask_here(&self.quorum).await
+                    request
+                        .clone()
+                        .ask_here(&self.quorum, &sender.principal)
+                        .await
                 }
                 Some(Leader {
                     epoch,
@@ -111,7 +126,7 @@ impl<E: Env> ControllerHandle<E> {
                         let _ = status.wait_for(is_replaced).await;
                         pause(env, LAST_ANSWER_MS).await;
                     };
-                    match race(Box::pin(self.send(&address, &request)), replaced).await {
+                    match race(Box::pin(self.send(&address, sender, &request)), replaced).await {
                         Either::First(Ok(response)) if matches!(R::ROUTE, Route::Write) => {
                             let applied = within(env, DECISION_MS, Box::pin(self.catch_up())).await;
                             applied
@@ -148,6 +163,7 @@ impl<E: Env> ControllerHandle<E> {
     async fn send<R: ToController>(
         &self,
         to: &Address,
+        sender: &Identity,
         request: &R,
     ) -> Result<R::Response, ErrorCode> {
         let failed = |error| match error {
@@ -165,7 +181,8 @@ impl<E: Env> ControllerHandle<E> {
         }
         let turn = within(&self.peers.env, SEARCH_MS, self.envelopes.acquire()).await;
         let _turn = turn.ok_or(ErrorCode::NOT_CONTROLLER)?;
-        let (envelope, version) = envelope::wrap(request).ok_or(ErrorCode::INVALID_REQUEST)?;
+        let (envelope, version) =
+            envelope::wrap(sender, request).ok_or(ErrorCode::INVALID_REQUEST)?;
         let response = self
             .peers
             .call(to, &envelope, DECISION_MS)
@@ -179,7 +196,9 @@ impl<E: Env> ControllerHandle<E> {
         loop {
             let leader = self.quorum.status.borrow().leader.clone();
             if let Some(address) = leader.and_then(|leader| leader.address)
-                && let Ok(response) = self.send(&address, &describe_request()).await
+                && let Ok(response) = self
+                    .send(&address, &Identity::NOBODY, &describe_request())
+                    .await
                 && let Some(quorum) = partition_of(&response)
             {
                 let has_all = |image: &Arc<Image>| image.position().0.0 >= quorum.high_watermark;

@@ -1,5 +1,7 @@
 //! The requests that the controller decides, with their routes.
 
+use controller::SentBy;
+use security::Principal;
 use types::ErrorCode;
 
 use super::{Route, ToController};
@@ -10,7 +12,7 @@ macro_rules! routes {
         impl ToController for protocol::$request {
             const ROUTE: Route<Self::Response> = $route;
 
-            async fn ask_here(self, quorum: &QuorumHandle) -> Result<Self::Response, ErrorCode> {
+            async fn ask_here(self, quorum: &QuorumHandle, _: &Principal) -> Result<Self::Response, ErrorCode> {
                 quorum.decide(self).await
             }
         }
@@ -20,7 +22,8 @@ macro_rules! routes {
 routes! {
     CreateTopicsRequest, DeleteTopicsRequest, CreatePartitionsRequest, AlterConfigsRequest,
     IncrementalAlterConfigsRequest, UpdateFeaturesRequest, ElectLeadersRequest,
-    AlterPartitionReassignmentsRequest => Route::Write;
+    AlterPartitionReassignmentsRequest, CreateAclsRequest, DeleteAclsRequest,
+    AlterUserScramCredentialsRequest, AlterClientQuotasRequest => Route::Write;
 
     ListPartitionReassignmentsRequest => Route::Read;
 
@@ -28,3 +31,17 @@ routes! {
     AlterPartitionRequest, AllocateProducerIdsRequest, AssignReplicasToDirsRequest
         => Route::Direct(|response| response.error_code);
 }
+
+macro_rules! with_sender {
+    ($($request:ident)*) => {$(
+        impl ToController for protocol::$request {
+            const ROUTE: Route<Self::Response> = Route::Write;
+
+            async fn ask_here(self, quorum: &QuorumHandle, sender: &Principal) -> Result<Self::Response, ErrorCode> {
+                quorum.decide(SentBy(sender.clone(), self)).await
+            }
+        }
+    )*};
+}
+
+with_sender!(CreateDelegationTokenRequest RenewDelegationTokenRequest ExpireDelegationTokenRequest);

@@ -8,6 +8,7 @@ use protocol::{
     Str, UpdateRaftVoterRequest,
 };
 use raft::{ChangeRefusal, Endpoint, VoterChange};
+use security::Principal;
 use types::ErrorCode;
 
 use super::{Route, ToController};
@@ -35,7 +36,11 @@ pub(crate) fn partition_of(response: &DescribeQuorumResponse) -> Option<&Partiti
 impl ToController for DescribeQuorumRequest {
     const ROUTE: Route<Self::Response> = Route::Read;
 
-    async fn ask_here(self, quorum: &QuorumHandle) -> Result<Self::Response, ErrorCode> {
+    async fn ask_here(
+        self,
+        quorum: &QuorumHandle,
+        _: &Principal,
+    ) -> Result<Self::Response, ErrorCode> {
         if self != describe_request() {
             return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
@@ -46,7 +51,11 @@ impl ToController for DescribeQuorumRequest {
 impl ToController for AddRaftVoterRequest {
     const ROUTE: Route<Self::Response> = Route::Write;
 
-    async fn ask_here(self, quorum: &QuorumHandle) -> Result<Self::Response, ErrorCode> {
+    async fn ask_here(
+        self,
+        quorum: &QuorumHandle,
+        _: &Principal,
+    ) -> Result<Self::Response, ErrorCode> {
         let endpoints = reachable(
             self.listeners
                 .iter()
@@ -65,7 +74,11 @@ impl ToController for AddRaftVoterRequest {
 impl ToController for RemoveRaftVoterRequest {
     const ROUTE: Route<Self::Response> = Route::Write;
 
-    async fn ask_here(self, quorum: &QuorumHandle) -> Result<Self::Response, ErrorCode> {
+    async fn ask_here(
+        self,
+        quorum: &QuorumHandle,
+        _: &Principal,
+    ) -> Result<Self::Response, ErrorCode> {
         let remove = VoterChange::Remove(key(self.voter_id, self.voter_directory_id));
         let (error_code, error_message) = change(quorum, self.cluster_id, remove).await?;
         Ok(Self::Response {
@@ -79,7 +92,11 @@ impl ToController for RemoveRaftVoterRequest {
 impl ToController for UpdateRaftVoterRequest {
     const ROUTE: Route<Self::Response> = Route::Direct(|response| response.error_code);
 
-    async fn ask_here(self, quorum: &QuorumHandle) -> Result<Self::Response, ErrorCode> {
+    async fn ask_here(
+        self,
+        quorum: &QuorumHandle,
+        _: &Principal,
+    ) -> Result<Self::Response, ErrorCode> {
         let endpoints = reachable(
             self.listeners
                 .iter()
@@ -98,7 +115,11 @@ impl ToController for protocol::UnregisterBrokerRequest {
     const ROUTE: Route<Self::Response> = Route::Write;
 
     /// A node stops when it is unregistered. A running voter would take its vote along.
-    async fn ask_here(self, quorum: &QuorumHandle) -> Result<Self::Response, ErrorCode> {
+    async fn ask_here(
+        self,
+        quorum: &QuorumHandle,
+        _: &Principal,
+    ) -> Result<Self::Response, ErrorCode> {
         let described = quorum.describe().await?;
         let voters = partition_of(&described).map_or(&[][..], |it| &it.current_voters);
         let now = voters

@@ -70,7 +70,7 @@ impl<E: Env> Lifecycle<E> {
                     name: Str::from(&listener.name),
                     host: host.into(),
                     port,
-                    security_protocol: 0,
+                    security_protocol: config.security.listener(&listener.name).protocol().number(),
                 })
             })
             .collect();

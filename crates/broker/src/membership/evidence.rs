@@ -122,7 +122,14 @@ async fn probe<E: Env>(context: &Context<E>, broker: &BrokerRegistration) {
         .await
         .is_ok()
     {
-        match Link::connect(env, &endpoint.host, endpoint.port).await {
+        match Link::connect(
+            env,
+            &context.config.security.to_brokers,
+            &endpoint.host,
+            endpoint.port,
+        )
+        .await
+        {
             Ok(mut link) => {
                 // The request shows the broker that this is a node, and not a client.
                 let deadline = env.clock().mono().after_ms(GREETING_MS);

@@ -29,7 +29,10 @@ pub(crate) async fn cluster_id<E: Env>(
     {
         return Ok(config.cluster_id);
     }
-    let (peers, mut round) = (Peers::new(env.clone(), TIMEOUT_MS), 0);
+    let (peers, mut round) = (
+        Peers::new(env.clone(), &config.security.to_controllers, TIMEOUT_MS),
+        0,
+    );
     loop {
         for address in controllers(config) {
             match ask(&peers, address).await {
@@ -58,7 +61,7 @@ pub(crate) async fn check_cluster<E: Env>(
     config: &BrokerConfig,
     ours: ClusterId,
 ) -> Result<(), QuorumError> {
-    let peers = Peers::new(env.clone(), TIMEOUT_MS);
+    let peers = Peers::new(env.clone(), &config.security.to_controllers, TIMEOUT_MS);
     for address @ (host, port) in controllers(config) {
         let Ok((theirs, leader)) = ask(&peers, address).await else {
             continue;

@@ -221,7 +221,13 @@ impl<E: Env> Applicant<E> {
                 name: listener.into(),
                 host: host.into(),
                 port: *port,
-                security_protocol: 0,
+                security_protocol: self
+                    .context
+                    .config
+                    .security
+                    .listener(listener)
+                    .protocol()
+                    .number(),
             }],
             features: features.collect(),
         }

@@ -23,6 +23,7 @@ use crate::context::Context;
 use crate::disk_watch::DiskWatch;
 use crate::fetch_session::Slots;
 use crate::forward::ControllerHandle;
+use crate::guard::Guard;
 use crate::listener::{self, PerAddress};
 use crate::log_dirs::moves::{self, Moves};
 use crate::log_dirs::{self, assignments};
@@ -129,6 +130,7 @@ impl<E: Env> Node<E> {
         };
         let peers = Peers::new(
             env.clone(),
+            &config.security.to_controllers,
             empty.broker_config().controller_quorum_request_timeout_ms,
         );
         let (handle, mailbox) = QuorumHandle::new(&env, dir.cluster_id());
@@ -154,7 +156,9 @@ impl<E: Env> Node<E> {
         let connections = limits.open_files.connections.min(Semaphore::MAX_PERMITS);
         let bytes = limits.queued_request_bytes_max;
         let (session_bytes, ahead_bytes) = (bytes / SESSIONS_PART, bytes / READ_AHEAD_PART);
+        let rejections = Arc::new(Rejections::new());
         let context = Arc::new(Context {
+            guard: Arc::new(Guard::new(&config, dir.cluster_id(), rejections.clone())),
             env: env.clone(),
             shards: shards.queues.clone(),
             logs,
@@ -172,7 +176,7 @@ impl<E: Env> Node<E> {
             node_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),
             node_memory: Memory::new(bytes / NODES_PART),
             read_ahead: ReadAhead::new(ahead_bytes, limits.read_ahead_piece_bytes),
-            rejections: Arc::new(Rejections::new()),
+            rejections,
             surplus_reports: SurplusReports::default(),
             stopping: tasks.stopping.clone(),
             bound_ports,

@@ -46,6 +46,7 @@ impl<E: Env> Host<Controller> for Quorum<E> {
         let mut controller = Controller::new(image, seed);
         controller.set_voters(self.voter_ids());
         controller.set_features(self.features);
+        controller.set_secrets(self.secrets.clone());
         (controller, end.position())
     }
 

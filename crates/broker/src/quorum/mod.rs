@@ -165,6 +165,7 @@ struct Quorum<E: Env> {
     /// `None` while it is being opened again.
     log: Option<MetadataLog<E>>,
     must_reopen: bool,
+    secrets: ::controller::Secrets,
     /// Grows when records leave the end of the log. Reads from before are ignored.
     generation: u64,
     state_file: StateFile<E::Disk>,
@@ -206,6 +207,7 @@ impl<E: Env> QuorumTask<E> {
             next_reminder: Mono(0),
             settings: parts.empty.broker_config().clone(),
             empty: parts.empty,
+            secrets: config.security.secrets.clone(),
             state_file: StateFile::new(env.disk().clone(), parts.logs.path()),
             logs: parts.logs,
             log: None,

@@ -130,6 +130,7 @@ impl<E: Env> Fetchers<E> {
             let exchange = Exchange {
                 env: env.clone(),
                 link: fetcher.link.take(),
+                dialer: shared.dialer.clone(),
                 address: address(&image, leader, &shared.listener),
                 request: fetcher.next_request(env, &image),
                 timeout_ms: image.broker_config().replica_socket_timeout_ms,
@@ -265,6 +266,7 @@ fn address(image: &Image, broker: BrokerId, listener: &str) -> Option<(Str, u16)
 struct Exchange<E: Env> {
     env: E,
     link: Option<Link<E>>,
+    dialer: channel::Dialer,
     address: Option<(Str, u16)>,
     request: FetchRequest,
     timeout_ms: i64,
@@ -278,7 +280,7 @@ impl<E: Env> Exchange<E> {
         let (env, clock) = (&self.env, self.env.clock());
         let mut link = match (self.link, self.address) {
             (Some(link), _) => link,
-            (None, Some((host, port))) => Link::connect(env, &host, port).await?,
+            (None, Some((host, port))) => Link::connect(env, &self.dialer, &host, port).await?,
             (None, None) => {
                 return Err(failure(
                     "it has no listener of the name in inter.broker.listener.name",

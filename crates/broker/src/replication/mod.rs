@@ -18,6 +18,7 @@ mod throttle;
 
 use std::sync::Arc;
 
+use channel::Dialer;
 use env::watch;
 use metadata::Image;
 use types::Uuid;
@@ -35,6 +36,7 @@ use crate::config::BrokerConfig;
 pub(crate) struct Replication {
     /// The name of the listener for other brokers.
     listener: String,
+    dialer: Dialer,
     image: watch::Receiver<Arc<Image>>,
     pub isr_changes: IsrChanges,
     pub leader_throttle: Throttle,
@@ -45,6 +47,7 @@ impl Replication {
     pub fn new(config: &BrokerConfig, image: watch::Receiver<Arc<Image>>) -> Arc<Replication> {
         Arc::new(Replication {
             listener: config.inter_broker_listener().to_owned(),
+            dialer: config.security.to_brokers.clone(),
             image,
             isr_changes: IsrChanges::default(),
             leader_throttle: Throttle::default(),

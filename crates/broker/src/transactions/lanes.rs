@@ -50,7 +50,11 @@ impl<E: Env, R: Batched> Lanes<E, R> {
     pub fn new(context: &Arc<Context<E>>) -> Self {
         Lanes {
             context: context.clone(),
-            peers: Peers::new(context.env.clone(), NETWORK_MS),
+            peers: Peers::new(
+                context.env.clone(),
+                &context.config.security.to_brokers,
+                NETWORK_MS,
+            ),
             lanes: Mutex::default(),
         }
     }

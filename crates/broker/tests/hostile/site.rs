@@ -61,6 +61,7 @@ pub fn config(limits: Limits, settings: &[(&str, &str)]) -> BrokerConfig {
         features: broker::FEATURES,
         more_log_dirs: Vec::new(),
         shards: 2,
+        security: broker::SecurityConfig::default(),
         open_mode: OpenMode::Buffered,
         limits,
         static_configs: settings

@@ -12,6 +12,11 @@ pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAware
 pub struct BrokerConfig {
     pub auto_create_topics_enable: bool,
     pub delete_topic_enable: bool,
+    pub delegation_token_expiry_time_ms: i64,
+    pub delegation_token_max_lifetime_ms: i64,
+    /// A client that was idle may use at once what its quota allows in this time.
+    pub quota_burst_seconds: i64,
+    pub controller_quota_burst_seconds: i64,
     pub num_partitions: i32,
     pub default_replication_factor: i32,
     pub message_max_bytes: i32,
@@ -86,6 +91,11 @@ impl BrokerConfig {
         BrokerConfig {
             auto_create_topics_enable: layers.boolean("auto.create.topics.enable"),
             delete_topic_enable: layers.boolean("delete.topic.enable"),
+            delegation_token_expiry_time_ms: long("delegation.token.expiry.time.ms"),
+            delegation_token_max_lifetime_ms: long("delegation.token.max.lifetime.ms"),
+            quota_burst_seconds: (long("quota.window.num") - 1) * long("quota.window.size.seconds"),
+            controller_quota_burst_seconds: long("controller.quota.window.num")
+                * long("controller.quota.window.size.seconds"),
             num_partitions: int("num.partitions"),
             default_replication_factor: int("default.replication.factor"),
             message_max_bytes: int("message.max.bytes"),

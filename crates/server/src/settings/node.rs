@@ -73,6 +73,7 @@ pub(crate) fn broker_config(
         log_dir: log_dir(settings)?,
         features: broker::FEATURES,
         more_log_dirs: log_dirs(settings)?.split_off(1),
+        security: broker::SecurityConfig::default(),
         open_mode: match settings.get("ottla.disk.direct") {
             Some("false") => OpenMode::Buffered,
             _ => OpenMode::Direct,

@@ -15,6 +15,7 @@ use types::{ErrorCode, Mono, NextOffset, Offset, PartitionIndex, TopicPartition}
 use crate::api::epoch_if_known;
 use crate::context::Context;
 use crate::fetch_session::{Kind, Wanted};
+use crate::guard::{Access, ClusterAction, Read, Topic, with_partition};
 use crate::memory::Held;
 use crate::shard::{Budget, Fetch, FetchAnswer, FetchPartition, Reader, ShardMessage};
 use crate::wait::rare_pause;
@@ -29,6 +30,7 @@ const BYTES_MAX_WHEN_SHORT: usize = 1024 * 1024;
 /// A fetch that may wait.
 pub(super) struct Poll<E: Env> {
     pub(super) context: Arc<Context<E>>,
+    pub(super) access: Access,
     pub(super) version: i16,
     pub(super) listener: usize,
     pub(super) reader: Reader,
@@ -108,30 +110,29 @@ impl<E: Env> Poll<E> {
     /// Asks every shard concerned, one after another, so that the byte limit is kept over all of them.
     async fn ask(&self, waiter: &Arc<Notify>, is_claim: bool) -> Vec<FetchAnswer<E::Disk>> {
         let image = self.context.image();
+        // A fetch can wait for longer than a right lasts.
+        let access = self.access.renewed(&self.context);
+        let as_follower =
+            matches!(self.reader, Reader::Follower(_)).then(|| access.check_cluster(ClusterAction));
         let mut answers: Vec<FetchAnswer<E::Disk>> = Vec::with_capacity(self.wanted.len());
         let mut asked = Vec::with_capacity(self.wanted.len());
         let mut nowhere = BTreeSet::new();
         for (index, wanted) in self.wanted.iter().enumerate() {
-            let (topic, unknown) = if self.version >= 13 {
-                (
-                    image.topic_by_id(wanted.topic_id),
-                    ErrorCode::UNKNOWN_TOPIC_ID,
-                )
-            } else {
-                (
-                    image.topic(&wanted.topic),
-                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                )
+            let (id, name) = (wanted.topic_id, &wanted.topic);
+            let topic = match (as_follower, self.version >= 13) {
+                (None, true) => access.topic_by_id(Read, &image, id),
+                (None, false) => access.topic(Read, &image, name),
+                (Some(Ok(())), true) => image.topic_by_id(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID),
+                (Some(Ok(())), false) => image
+                    .topic(name)
+                    .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+                (Some(Err(_)), _) => Err(Topic.refusal()),
             };
-            let found = match topic {
-                None => Err(unknown),
-                Some(topic) if !topic.partitions.contains_key(&wanted.partition) => {
-                    Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-                }
-                Some(topic) if self.version < 10 && topic.config.is_zstd() => {
+            let found = match with_partition(topic, wanted.partition) {
+                Ok(topic) if self.version < 10 && topic.config.is_zstd() => {
                     Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE)
                 }
-                Some(topic) => Ok(topic.id),
+                found => found.map(|topic| topic.id),
             };
             match found {
                 Ok(topic_id) => asked.push(FetchPartition {

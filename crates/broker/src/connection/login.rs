@@ -1,0 +1,153 @@
+//! The beginning of a connection, until it is known who has opened it.
+//!
+//! A stranger gets little: a few small requests, within [`LOGIN_MS`]. It gets what is reserved for
+//! nodes only after it has shown that it may act as one.
+
+use std::sync::Arc;
+
+use env::Env;
+use security::sasl::Mechanism;
+use tokio::sync::mpsc;
+
+use super::read::Frames;
+use super::{End, NODE_LOGIN_MS, Peer, Pending};
+use crate::answer::{Outcome, Reply};
+use crate::api::sasl;
+use crate::context::Context;
+use crate::dispatch::dispatch;
+use crate::fetch_session::Sessions;
+use crate::guard::Access;
+use crate::memory::{Account, Held};
+use crate::rejections::{Closing, Reason};
+use crate::wait::within;
+
+const LOGIN_MS: i64 = 15_000;
+/// How long a connection beyond the limits has to claim that it comes from a node.
+const CLAIM_MS: i64 = 250;
+/// A login needs at most five.
+const REQUESTS_MAX: usize = 8;
+/// Only tokens of OAUTHBEARER may be larger. Frames of this size take no memory from other clients.
+const FRAME_BYTES_MAX: usize = 8 * 1024;
+
+pub(super) async fn admit<E: Env>(
+    context: &Arc<Context<E>>,
+    frames: &mut Frames<E>,
+    peer: &mut Peer,
+    account: &Arc<Account>,
+    replies: &mpsc::Sender<Box<Pending>>,
+    must_be_node: bool,
+) -> Result<(), End> {
+    if peer.is_logged_in() {
+        peer.claims_node = claims_node(context, frames, peer, must_be_node).await?;
+    } else {
+        let login = async {
+            peer.claims_node = claims_node(context, frames, peer, must_be_node).await?;
+            log_in(context, frames, peer, account, replies).await
+        };
+        let limit_ms = if must_be_node {
+            NODE_LOGIN_MS
+        } else {
+            LOGIN_MS
+        };
+        match Box::pin(within(&context.env, limit_ms, login)).await {
+            Some(result) => result?,
+            None => return Err(refuse(context, peer, "the login took too long").await),
+        }
+    }
+    if peer.claims_node {
+        if !Access::is_of_node(context, &peer.identity) {
+            let why = format!(
+                "{} may not act as a node; if it is one, add it to super.users",
+                peer.identity.principal
+            );
+            return Err(End::Closed(Closing::new(Reason::Unauthorized, why)));
+        }
+        peer.is_node = true;
+        peer.sessions = Sessions::new(context.node_session_slots.clone());
+        account.use_pool(&context.node_memory);
+    }
+    Ok(())
+}
+
+async fn claims_node<E: Env>(
+    context: &Context<E>,
+    frames: &mut Frames<E>,
+    peer: &Peer,
+    must_be_node: bool,
+) -> Result<bool, End> {
+    if !context
+        .config
+        .serves_nodes(&context.config.listeners[peer.listener])
+    {
+        return Ok(false);
+    }
+    let claim = frames.is_from_node(context);
+    if !must_be_node {
+        return claim.await;
+    }
+    if Box::pin(within(&context.env, CLAIM_MS, claim))
+        .await
+        .transpose()?
+        == Some(true)
+    {
+        return Ok(true);
+    }
+    let why =
+        "too many connections (max.connections, max.connections.per.ip, connection_creation_rate)";
+    Err(End::Closed(Closing::new(Reason::Connections, why)))
+}
+
+async fn log_in<E: Env>(
+    context: &Arc<Context<E>>,
+    frames: &mut Frames<E>,
+    peer: &mut Peer,
+    account: &Arc<Account>,
+    replies: &mpsc::Sender<Box<Pending>>,
+) -> Result<(), End> {
+    let configured = context.sasl_of(peer).map_or(0, |it| it.message_bytes_max);
+    for _ in 0..REQUESTS_MAX {
+        let Some(session) = peer.sasl.as_deref().filter(|it| !it.is_open()) else {
+            return Ok(());
+        };
+        let is_raw = session.expects_raw_message();
+        let bytes_max = match session.mechanism() {
+            Some(Mechanism::OAuthBearer) => configured,
+            _ => configured.min(FRAME_BYTES_MAX),
+        };
+        let size = if is_raw {
+            frames.raw_size().await?
+        } else {
+            frames.size(context).await?
+        };
+        if size > bytes_max {
+            return Err(refuse(context, peer, "a message is too large for a login").await);
+        }
+        let (frame, mut held) = frames.body(size, account).await?;
+        let reply = match is_raw {
+            true => sasl::raw_message(context, peer, frame).await,
+            false => Box::pin(dispatch(context, peer, frame, &mut held)).await,
+        };
+        if let Reply::Now(Outcome::Close(closing)) = reply {
+            return Err(End::Closed(closing));
+        }
+        // Nothing of the pool may stay in use, because a node goes on with another pool.
+        held = Held::new(account);
+        // If the answers cannot be written, the connection ends anyway.
+        let _ = replies
+            .send(Box::new(Pending {
+                reply,
+                held,
+                _budgets: (None, None),
+            }))
+            .await;
+        if peer.is_refused {
+            return Err(End::Refused);
+        }
+    }
+    Err(refuse(context, peer, "too many requests came before the login").await)
+}
+
+async fn refuse<E: Env>(context: &Context<E>, peer: &mut Peer, why: &'static str) -> End {
+    sasl::fail(context, peer, why.into()).await;
+    End::Refused
+}

@@ -1,0 +1,245 @@
+//! Counts what clients use, and makes them wait (KIP-219).
+//!
+//! The answer that exceeds a quota is sent at once, and tells how long to wait. The next request of
+//! that connection is not handled before then. Other nodes have no quotas.
+
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use env::{Clock, Env};
+use metadata::Image;
+use protocol::ApiKey;
+use security::quota::{Buckets, Entity, Kind, Rate};
+use types::{ErrorCode, Mono};
+
+use crate::connection::Peer;
+use crate::context::Context;
+
+/// An address with more failed logins than this has to wait before each further try.
+const FAILED_LOGINS: Rate = Rate::new(20.0).expect("it is above zero");
+const FAILED_LOGINS_BURST: Duration = Duration::from_secs(5);
+/// Client ids that differ only later share a bucket.
+const CLIENT_ID_CHARS_MAX: usize = 256;
+
+#[derive(Default)]
+pub(crate) struct Quotas {
+    used: Mutex<Buckets<(Kind, Entity)>>,
+    accepted: Mutex<Buckets<()>>,
+    failed_logins: Mutex<Buckets<IpAddr>>,
+}
+
+/// Each method counts something, and returns how many milliseconds to wait.
+impl Quotas {
+    pub fn count_failed_logins(&self, now: Mono, address: IpAddr, count: u8) -> i32 {
+        lock(&self.failed_logins).spend(
+            now,
+            address,
+            count.into(),
+            FAILED_LOGINS,
+            FAILED_LOGINS_BURST,
+        )
+    }
+
+    /// For `max.connection.creation.rate`.
+    pub fn count_accepted(&self, now: Mono, rate: Rate) -> i32 {
+        lock(&self.accepted).spend(now, (), 1.0, rate, Duration::from_secs(1))
+    }
+
+    /// A connection that has to wait is refused, so it is not counted.
+    pub fn count_connection(&self, now: Mono, image: &Image, address: IpAddr) -> i32 {
+        if image.security().quotas.is_empty() {
+            return 0;
+        }
+        self.try_spend(
+            now,
+            image,
+            &Entity::of_address(address),
+            Kind::Connections,
+            1.0,
+        )
+    }
+
+    /// Counts nothing if the quota is exceeded already. Only then does it return a wait.
+    fn try_spend(&self, now: Mono, image: &Image, entity: &Entity, kind: Kind, amount: f64) -> i32 {
+        let wait_ms = self.spend(now, image, entity, kind, 0.0);
+        if wait_ms == 0 {
+            self.spend(now, image, entity, kind, amount);
+        }
+        wait_ms
+    }
+
+    fn spend(&self, now: Mono, image: &Image, entity: &Entity, kind: Kind, amount: f64) -> i32 {
+        let Some((mut sharers, rate)) = resolve(image, entity, kind) else {
+            return 0;
+        };
+        if let Some(Some(id)) = &mut sharers.client_id {
+            *id = id
+                .chars()
+                .take(CLIENT_ID_CHARS_MAX)
+                .collect::<String>()
+                .into();
+        }
+        lock(&self.used).spend(now, (kind, sharers), amount, rate, burst(image, kind))
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no holder of this lock panics")
+}
+
+fn resolve(image: &Image, entity: &Entity, kind: Kind) -> Option<(Entity, Rate)> {
+    entity.resolve(|it| image.security().quotas.get(&(it.clone(), kind)).copied())
+}
+
+fn burst(image: &Image, kind: Kind) -> Duration {
+    let settings = image.broker_config();
+    let seconds = match kind {
+        Kind::Mutations => settings.controller_quota_burst_seconds,
+        _ => settings.quota_burst_seconds,
+    };
+    Duration::from_secs(seconds.unsigned_abs())
+}
+
+/// What a connection remembers about quotas.
+#[derive(Default)]
+pub(crate) struct Throttle {
+    muted_until: Option<Arc<AtomicU64>>,
+    has_produced: bool,
+    has_fetched: bool,
+}
+
+/// The quotas of the sender of one request. It is empty if the cluster has no quotas.
+#[derive(Clone)]
+pub(crate) struct Meter<E: Env>(Option<Arc<Metered<E>>>);
+
+struct Metered<E: Env> {
+    context: Arc<Context<E>>,
+    client: Entity,
+    muted_until: Arc<AtomicU64>,
+}
+
+impl<E: Env> Meter<E> {
+    pub fn new(
+        context: &Arc<Context<E>>,
+        peer: &mut Peer,
+        api: ApiKey,
+        client_id: &str,
+    ) -> Meter<E> {
+        if peer.is_node
+            || !peer.is_logged_in()
+            || context.image.borrow().security().quotas.is_empty()
+        {
+            return Meter(None);
+        }
+        let throttle = &mut peer.throttle;
+        let meter = Meter(Some(Arc::new(Metered {
+            context: context.clone(),
+            client: Entity::of_client(peer.identity.principal.name(), client_id),
+            muted_until: throttle.muted_until.get_or_insert_default().clone(),
+        })));
+        // A client must not escape its wait by connecting again.
+        if api == ApiKey::PRODUCE && !std::mem::replace(&mut throttle.has_produced, true) {
+            meter.spend(Kind::Produce, 0.0);
+        }
+        if api == ApiKey::FETCH && !std::mem::replace(&mut throttle.has_fetched, true) {
+            meter.spend(Kind::Fetch, 0.0);
+        }
+        meter
+    }
+
+    /// Waits until the connection is not muted.
+    pub async fn wait(&self) {
+        if let Some(it) = &self.0 {
+            let (clock, until) = (
+                it.context.env.clock(),
+                Mono(it.muted_until.load(Ordering::Relaxed)),
+            );
+            if until > clock.mono() {
+                Box::pin(clock.sleep_until(until)).await;
+            }
+        }
+    }
+
+    /// Counts `amount`, mutes the connection if that exceeds the quota, and returns `throttle_time_ms`.
+    pub fn spend(&self, kind: Kind, amount: f64) -> i32 {
+        let Some(Metered {
+            context,
+            client,
+            muted_until,
+        }) = self.0.as_deref()
+        else {
+            return 0;
+        };
+        let now = context.env.clock().mono();
+        let wait_ms = context
+            .guard
+            .quotas
+            .spend(now, &context.image(), client, kind, amount);
+        // A muted connection does not notice that its client is gone.
+        let until =
+            now.after_ms(i64::from(wait_ms).min(context.config.limits.connection_idle_ms_max));
+        let until = until.max(Mono(muted_until.fetch_max(until.0, Ordering::Relaxed)));
+        i32::try_from(until.since(now).as_millis()).unwrap_or(i32::MAX)
+    }
+
+    /// Counts partitions that are created or deleted (KIP-599). While the quota is exceeded, a client
+    /// that knows the error is refused, and another one is muted.
+    pub fn mutate(
+        &self,
+        partitions: usize,
+        knows_error: bool,
+        throttle_time_ms: &mut i32,
+    ) -> Result<(), ErrorCode> {
+        let Some(Metered {
+            context, client, ..
+        }) = self.0.as_deref().filter(|_| partitions > 0)
+        else {
+            return Ok(());
+        };
+        let (now, kind, amount) = (
+            context.env.clock().mono(),
+            Kind::Mutations,
+            partitions as f64,
+        );
+        *throttle_time_ms = match knows_error {
+            true => context
+                .guard
+                .quotas
+                .try_spend(now, &context.image(), client, kind, amount),
+            false => self.spend(kind, amount),
+        };
+        match knows_error && *throttle_time_ms > 0 {
+            true => Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED),
+            false => Ok(()),
+        }
+    }
+
+    /// What the quota allows in a second, so that waits stay short. The first batch may be larger.
+    pub fn fetch_bytes_max(&self) -> usize {
+        let quota = self
+            .0
+            .as_ref()
+            .and_then(|it| resolve(&it.context.image(), &it.client, Kind::Fetch));
+        quota.map_or(usize::MAX, |(_, rate)| rate.per_second() as usize)
+    }
+
+    /// Runs `work`, and counts the time for which it keeps a thread (KIP-124).
+    pub async fn timed<T>(&self, mut work: Pin<&mut impl Future<Output = T>>) -> T {
+        let Some(it) = &self.0 else {
+            return work.await;
+        };
+        let (clock, mut busy) = (it.context.env.clock(), Duration::ZERO);
+        let result = std::future::poll_fn(|cx| {
+            let began = clock.mono();
+            let polled = work.as_mut().poll(cx);
+            busy += clock.mono().since(began);
+            polled
+        })
+        .await;
+        self.spend(Kind::RequestTime, busy.as_secs_f64() * 100.0);
+        result
+    }
+}

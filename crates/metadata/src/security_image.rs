@@ -1,0 +1,107 @@
+//! The part of the image that says who gets in: ACLs, SCRAM users, delegation tokens and quotas.
+
+use std::sync::Arc;
+
+use protocol::client_quota_record::EntityData;
+use protocol::{ClientQuotaRecord, MetadataRecord, Str};
+use security::acl::Acl;
+use security::delegation::Token;
+use security::quota::{Entity, Kind, Rate};
+use security::sasl::scram::{Credential, Hash};
+
+use crate::{Acls, ImageError, SharedMap};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SecurityImage {
+    pub acls: Acls,
+    /// By user.
+    pub credentials: SharedMap<(Str, Hash), Arc<Credential>>,
+    /// By id.
+    pub tokens: SharedMap<Str, Arc<Token>>,
+    pub quotas: SharedMap<(Entity, Kind), Rate>,
+}
+
+impl SecurityImage {
+    pub(crate) fn apply(&mut self, record: &MetadataRecord) -> Result<(), ImageError> {
+        let record_type = record.api_key();
+        let what = || format!("the subject of a record of type {record_type}");
+        let invalid = |why| ImageError::Invalid { what: what(), why };
+        let removed = |was_there: bool| {
+            was_there
+                .then_some(())
+                .ok_or_else(|| ImageError::Missing { what: what() })
+        };
+        match record {
+            MetadataRecord::AccessControlEntryRecord(r) => {
+                if !self
+                    .acls
+                    .insert(r.id, Acl::from_record(r).map_err(invalid)?)
+                {
+                    return Err(ImageError::Exists { what: what() });
+                }
+            }
+            MetadataRecord::RemoveAccessControlEntryRecord(r) => removed(self.acls.remove(r.id))?,
+            MetadataRecord::UserScramCredentialRecord(r) => {
+                let new = Credential::from_record(r)
+                    .ok_or_else(|| invalid("its mechanism is unknown".into()))?;
+                self.credentials
+                    .insert((r.name.detached(), new.hash), Arc::new(new));
+            }
+            MetadataRecord::RemoveUserScramCredentialRecord(r) => {
+                let key = Hash::from_code(r.mechanism).map(|hash| (r.name.clone(), hash));
+                removed(key.and_then(|key| self.credentials.remove(&key)).is_some())?;
+            }
+            MetadataRecord::DelegationTokenRecord(r) => {
+                let token = Token::from_record(r).map_err(invalid)?;
+                self.tokens.insert(token.id.clone(), Arc::new(token));
+            }
+            MetadataRecord::RemoveDelegationTokenRecord(r) => {
+                removed(self.tokens.remove(&r.token_id).is_some())?
+            }
+            MetadataRecord::ClientQuotaRecord(r) => self.set_quota(r).map_err(invalid)?,
+            _ => return Err(ImageError::Unsupported { record_type }),
+        }
+        Ok(())
+    }
+
+    fn set_quota(&mut self, record: &ClientQuotaRecord) -> Result<(), String> {
+        let entity = Entity::from_parts(
+            record
+                .entity
+                .iter()
+                .map(|it| (&it.entity_type, &it.entity_name)),
+        )?;
+        let kind = Kind::of(&entity, &record.key)?;
+        if record.remove {
+            self.quotas.remove(&(entity, kind));
+        } else {
+            let rate = Rate::new(record.value).ok_or("a quota must be greater than 0")?;
+            self.quotas.insert((entity, kind), rate);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn records(&self) -> impl Iterator<Item = MetadataRecord> {
+        let acls = self.acls.iter().map(|(id, acl)| acl.to_record(id).into());
+        let users = (self.credentials.iter()).map(|((user, _), it)| it.to_record(user).into());
+        let tokens = self.tokens.values().map(|it| it.to_record().into());
+        let quotas = (self.quotas.iter())
+            .map(|((entity, kind), rate)| quota_record(entity, *kind, Some(*rate)));
+        acls.chain(users).chain(tokens).chain(quotas)
+    }
+}
+
+/// `None` removes the quota.
+#[must_use]
+pub fn quota_record(entity: &Entity, kind: Kind, rate: Option<Rate>) -> MetadataRecord {
+    let part = |(entity_type, entity_name)| EntityData {
+        entity_type,
+        entity_name,
+    };
+    MetadataRecord::from(ClientQuotaRecord {
+        entity: entity.parts().map(part).collect(),
+        key: Str::from_static(kind.key()),
+        value: rate.map_or(0.0, Rate::per_second),
+        remove: rate.is_none(),
+    })
+}
