@@ -11,7 +11,8 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    cluster, config, consume, explain, format, group, log, produce, serve, shell, topic, version,
+    check, cluster, config, consume, explain, format, group, log, produce, serve, shell, topic,
+    version,
 };
 use crate::completion;
 use crate::exit::{self, Exit};
@@ -85,6 +86,7 @@ enum Command {
     Config(config::Config),
     Explain(explain::Explain),
     Log(log::LogArgs),
+    Check(check::Check),
     #[cfg(feature = "simulator")]
     Sim(simulator::SimArgs),
     Completions(shell::Completions),
@@ -278,6 +280,7 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Config(args) => config::run(args, output),
         Command::Explain(args) => explain::run(args, output),
         Command::Log(args) => log::run(args, output),
+        Command::Check(args) => check::run(args, output),
         #[cfg(feature = "simulator")]
         Command::Sim(args) => simulator::run(args, cli.log.as_deref(), output),
         Command::Completions(args) => shell::completions(args),

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    cluster, config, explain, format, group, log, produce, serve, topic, version,
+    check, cluster, config, explain, format, group, log, produce, serve, topic, version,
 };
 use crate::formats::json::JsonRecord;
 use crate::output::Shape;
@@ -50,6 +50,7 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
                 explain::InvariantExplained::shape(),
             ]
         }),
+        ["check"] => check::Verdict::shape(),
         ["log", "dump"] => Vec::<log::DumpEntry>::shape(),
         ["log", "verify"] => Vec::<log::VerifiedLog>::shape(),
         ["log", "repair"] => Vec::<log::RepairedLog>::shape(),

@@ -34,6 +34,7 @@ const FILES: &str = "
 printf 'num.partitions=3\\n' > server.properties
 printf 'k\\tv\\n' > orders.tsv
 printf 'an order\\n' > order.txt
+echo '{\"process\": \"a\", \"type\": \"ok\"}' > history.jsonl
 mkdir -p target failures
 ottla sim draw --seed 0x1eb > failures/1eb.toml";
 

@@ -1,5 +1,6 @@
 //! A file or folder for each command.
 
+pub(crate) mod check;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod consume;
