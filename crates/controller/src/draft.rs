@@ -62,14 +62,11 @@ impl Draft {
         let (topic, before) = self.find(topic_id, index)?;
         let mut change = Change::new(before, Rules::of(&topic.config), &brokers);
         event(&mut change)?;
-        if let Some(Outcome {
-            mut record,
-            is_unclean,
-        }) = change.finish()
-        {
-            if is_unclean {
-                log_unclean_election(topic, index, before, record.leader);
+        if let Some(outcome) = change.finish() {
+            if outcome.is_unclean {
+                log_unclean_election(topic, index, before, &outcome);
             }
+            let mut record = outcome.record;
             (record.topic_id, record.partition_id) = (topic_id, index);
             self.push(record.into());
         }
@@ -135,13 +132,21 @@ fn log_unclean_election(
     topic: &TopicImage,
     partition: i32,
     before: &PartitionRegistration,
-    leader: i32,
+    outcome: &Outcome,
 ) {
+    let leader = outcome.record.leader;
+    let of_leader = outcome
+        .reports
+        .get(&BrokerId(leader))
+        .and_then(|it| it.extent);
+    let logs = outcome.reports.values().filter_map(|it| it.extent);
     let last_in_sync = [&before.isr[..], &before.elr, &before.last_known_elr].concat();
     tracing::warn!(
         topic = %topic.name,
         partition,
         leader,
+        log_end = of_leader.map(|it| it.log_end.0),
+        committed_at_least = logs.map(|it| it.high_watermark.0).max(),
         last_leader_epoch = before.leader_epoch.0,
         last_in_sync = ?numbers(&last_in_sync),
         "unclean election: no replica that surely has all committed records is available. \

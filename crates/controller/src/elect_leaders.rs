@@ -7,6 +7,7 @@ use types::{ErrorCode, Mono};
 use crate::Controller;
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
+use crate::reports::Reports;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -21,6 +22,8 @@ impl Controller {
         &self,
         request: &ElectLeadersRequest,
         draft: &mut Draft,
+        reports: &Reports,
+        _: Mono,
     ) -> ElectLeadersResponse {
         let mut response = ElectLeadersResponse::default();
         if ![PREFERRED, UNCLEAN].contains(&request.election_type) {
@@ -29,7 +32,7 @@ impl Controller {
         }
         let mut elect = |topic: &Str, partition_id: i32| {
             let (error_code, error_message) =
-                fields(self.elect(draft, topic, partition_id, request.election_type));
+                fields(self.elect(draft, reports, topic, partition_id, request.election_type));
             PartitionResult {
                 partition_id,
                 error_code,
@@ -62,6 +65,7 @@ impl Controller {
     fn elect(
         &self,
         draft: &mut Draft,
+        reports: &Reports,
         name: &str,
         index: i32,
         election_type: i8,
@@ -70,7 +74,10 @@ impl Controller {
         let topic = self.image.topic(name);
         let topic = topic.ok_or(Refused::bare(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
         let elected = draft.change(topic.id, index, |change| match election_type {
-            UNCLEAN => change.elect_unclean(),
+            UNCLEAN => {
+                change.recall(reports.of((topic.id, index), &self.image));
+                change.elect_unclean()
+            }
             _ => change.elect_preferred(),
         });
         elected.map(|_| ()).map_err(Refused::bare)

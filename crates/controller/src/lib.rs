@@ -50,6 +50,7 @@ mod error;
 mod ids;
 mod placement;
 mod reassignments;
+mod reports;
 mod scram_credentials;
 mod sessions;
 mod settings;
@@ -81,6 +82,7 @@ use state_machine::{Ask, Decision, ReplyTo, StateMachine, Ticket, With};
 use types::{BrokerId, Mono, Now};
 
 use draft::Draft;
+use reports::Reports;
 use sessions::Sessions;
 
 pub use delegation_tokens::SentBy;
@@ -88,7 +90,7 @@ pub use record::Record;
 pub use sessions::BrokerGone;
 
 /// Defines the requests: a name, Kafka's request and response, and the method that decides it.
-/// A method `with sessions` also gets the sessions and the time. One `, at wall` gets the date.
+/// A method `with` a field of [`Soft`] also gets it and the time. One `, at wall` gets the date.
 macro_rules! apis {
     ($($name:ident($request:ty) -> $response:ty: $decide:ident $(with $soft:ident)? $(, at $clock:ident)?;)*) => {
         state_machine::requests! {
@@ -124,8 +126,8 @@ apis! {
     BrokerGone(BrokerGone) -> (): broker_gone with sessions;
     AllocateProducerIds(AllocateProducerIdsRequest) -> AllocateProducerIdsResponse:
         allocate_producer_ids;
-    AlterPartition(AlterPartitionRequest) -> AlterPartitionResponse: alter_partition;
-    ElectLeaders(ElectLeadersRequest) -> ElectLeadersResponse: elect_leaders;
+    AlterPartition(AlterPartitionRequest) -> AlterPartitionResponse: alter_partition with reports;
+    ElectLeaders(ElectLeadersRequest) -> ElectLeadersResponse: elect_leaders with reports;
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse:
         alter_reassignments;
     ListPartitionReassignments(ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse:
@@ -152,6 +154,7 @@ apis! {
 #[derive(Clone, Debug, Default)]
 pub struct Soft {
     sessions: Sessions,
+    reports: Reports,
     rebalance_at: Option<Mono>,
 }
 

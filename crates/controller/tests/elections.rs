@@ -6,6 +6,7 @@ mod common;
 use common::Host;
 use common::cluster::{BROKER, TOPIC};
 use metadata::topic::numbers;
+use partition::Health::{Damaged, Lost, Sound, Unusable};
 use protocol::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use protocol::{
     AssignReplicasToDirsRequest, ListPartitionReassignmentsRequest, UnregisterBrokerRequest,
@@ -15,6 +16,8 @@ use types::{ErrorCode, Uuid};
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 const NEW_DISK: Uuid = Uuid([99; 16]);
+const CLOSED: (i32, i64, i64) = (-1, -1, -1);
+const EMPTY: (i32, i64, i64) = (-1, 0, 0);
 
 #[test]
 fn a_silent_leader_is_replaced_and_gets_its_partition_back_later() {
@@ -84,7 +87,44 @@ fn without_syncs_a_crashed_replica_is_the_last_resort() {
     host.start_with(2, |it| it.previous_broker_epoch = epoch);
     assert_eq!(host.state(), "leader 2 isr [2] last known [3]");
     host.start(2);
+    host.report(2, Sound, (0, 9, 0));
+    // The report of an earlier process does not count.
+    host.start(2);
+    host.report(3, Sound, (0, 8, 0));
+    assert_eq!(host.state(), "leader -1 last known [3, 2]");
+    host.report(2, Sound, (0, 7, 0));
     assert_eq!(host.state(), "leader 3 isr [3]");
+}
+
+#[test]
+fn a_replica_that_was_out_of_sync_wins_only_with_proof() {
+    for (outsider, winner) in [
+        ((1, 7, 0), 2),
+        ((1, 9, 0), 1),
+        ((2, 9, 8), 2),
+        ((2, 9, 9), 1),
+    ] {
+        let mut host = Host::cluster(&[("ottla.durability", "replicated")]);
+        host.kill(&[1, 2, 3]);
+        (1..=3).for_each(|id| host.start(id));
+        host.report(1, Sound, outsider);
+        host.report(2, Sound, (1, 8, 0));
+        host.report(3, Sound, EMPTY);
+        assert_eq!(host.partition().leader.0, winner, "{outsider:?}");
+    }
+}
+
+#[test]
+fn a_replica_that_could_not_write_is_eligible_again_when_it_can() {
+    let mut host = Host::cluster(&[]);
+    host.kill(&[3]);
+    host.report(2, Unusable, CLOSED);
+    assert_eq!(host.state(), "leader 1 isr [1] last known [2]");
+    host.kill(&[1]);
+    host.start(2);
+    assert_eq!(host.state(), "leader -1 elr [1] last known [2]");
+    host.report(2, Sound, (0, 5, 0));
+    assert_eq!(host.state(), "leader 2 isr [2] elr [1]");
 }
 
 #[test]
@@ -97,10 +137,17 @@ fn an_empty_disk_does_not_lead() {
     host.wait(9, &[2, 3]);
     assert_eq!(replace(&mut host), ErrorCode::NONE);
     assert_eq!(host.state(), "leader -1 last known [1]");
-    // Even an unclean election prefers a replica that has its disk.
+    host.report(1, Sound, EMPTY);
+    host.report(2, Sound, (0, 4, 0));
+    assert_eq!(
+        host.elect(UNCLEAN),
+        ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE
+    );
+    host.report(3, Sound, (0, 5, 0));
+    assert_eq!(host.state(), "leader -1 last known [1]");
     assert_eq!(host.elect(UNCLEAN), ErrorCode::NONE);
-    assert_eq!(host.state(), "leader 2 isr [2]");
-    host.alter_isr(2, &[1, 2]);
+    assert_eq!(host.state(), "leader 3 isr [3]");
+    host.alter_isr(3, &[1, 3]);
     assert_eq!(host.partition().directories[0], NEW_DISK);
 }
 
@@ -150,7 +197,13 @@ fn allowing_unclean_elections_holds_one() {
 #[test]
 fn stale_and_invalid_changes_of_the_isr_are_refused() {
     let mut host = Host::cluster(&[]);
-    for (sender, isr) in [(2, [1, 2]), (1, [1, 1]), (1, [1, 4]), (4, [1, 2])] {
+    for (sender, isr) in [
+        (2, [1, 2]),
+        (1, [1, 1]),
+        (1, [1, 4]),
+        (1, [2, 3]),
+        (4, [1, 2]),
+    ] {
         assert_eq!(host.alter_isr(sender, &isr), ErrorCode::INVALID_REQUEST);
     }
     let old = host.isr_request(1, &[1, 3]);
@@ -169,9 +222,9 @@ fn stale_and_invalid_changes_of_the_isr_are_refused() {
 #[test]
 fn damaged_replicas_resign_except_the_last() {
     let mut host = Host::cluster(&[]);
-    assert_eq!(host.alter_isr(3, &[1, 2]), ErrorCode::NONE);
-    assert_eq!(host.alter_isr(1, &[2]), ErrorCode::NONE);
-    assert_eq!(host.alter_isr(2, &[]), ErrorCode::NONE);
+    for id in [3, 1, 2] {
+        host.report(id, Damaged, (0, 5, 5));
+    }
     assert_eq!(host.state(), "leader 2 isr [2]");
     assert_eq!(host.partition().leader_epoch.0, 3);
 }
@@ -265,28 +318,24 @@ fn an_unregistered_broker_is_not_eligible() {
 fn only_a_lost_log_makes_way_for_a_fenced_replica() {
     let mut host = Host::cluster(&[]);
     host.kill(&[3, 2]);
-    host.alter_isr(1, &[]);
+    host.report(1, Damaged, CLOSED);
     assert_eq!(host.state(), "leader 1 isr [1] elr [2]");
-    let mut lost = host.isr_request(1, &[]);
-    lost.topics[0].partitions[0].leader_recovery_state = 1;
-    assert_eq!(host.send(lost), ErrorCode::NONE);
+    host.report(1, Lost, CLOSED);
     assert_eq!(host.state(), "leader -1 elr [2]");
 }
 
 #[test]
-fn the_last_candidate_without_its_log_makes_way_for_any_copy() {
+fn the_last_candidate_without_its_log_makes_way_for_the_best_of_all_copies() {
     let mut host = Host::cluster(&[("min.insync.replicas", "1")]);
     host.alter_isr(1, &[1]);
-    for (sender, then) in [
-        (1, "leader 2 isr [2]"),
-        (2, "leader 3 isr [3]"),
-        (3, "leader 3 isr [3]"),
-    ] {
-        let mut lost = host.isr_request(sender, &[]);
-        lost.topics[0].partitions[0].leader_recovery_state = 1;
-        host.send(lost);
-        assert_eq!(host.state(), then);
-    }
+    host.kill(&[3]);
+    host.report(1, Lost, CLOSED);
+    host.report(1, Sound, EMPTY);
+    host.report(2, Sound, (0, 4, 0));
+    assert_eq!(host.state(), "leader -1");
+    host.start(3);
+    host.report(3, Sound, (0, 5, 0));
+    assert_eq!(host.state(), "leader 3 isr [3]");
 }
 
 #[test]

@@ -87,10 +87,19 @@ fn offsets_are_replicated() -> bool {
     topic.replication_factor() == 3
 }
 
+fn a_resignation_can_end() -> bool {
+    let mut host = Host::cluster(&[]);
+    host.kill(&[3]);
+    host.report(2, partition::Health::Unusable, (-1, -1, -1));
+    host.report(2, partition::Health::Sound, (0, 5, 0));
+    host.partition().elr == [BrokerId(2)]
+}
+
 /// One test, because only one bug can be switched on in a process.
 #[test]
 fn each_bug_breaks_its_promise() {
-    let promises: [(&str, fn() -> bool); 5] = [
+    let promises: [(&str, fn() -> bool); 6] = [
+        ("OTT-forgotten", a_resignation_can_end),
         ("CTL-01", a_retry_keeps_the_epoch),
         ("CTL-12", an_unknown_record_is_refused),
         ("OTT-k", offsets_are_replicated),

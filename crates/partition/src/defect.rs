@@ -1,22 +1,34 @@
 //! What a replica does when its own log has a defect.
 //!
-//! It *resigns*: it asks the controller to take it out of the ISR and the ELR. The controller also
-//! starts a new leader epoch, so no earlier fetch of this replica can bring it back into the ISR.
-//! Only then may the replica cut off the damage and fetch the records again.
+//! It *resigns*: it reports the defect, and the controller takes it out of the ISR and the ELR. The
+//! controller also starts a new leader epoch, so no earlier fetch of this replica can bring it back
+//! into the ISR. Only then may the replica cut off damage and fetch the records again.
 
-use types::{BrokerId, LeaderEpoch, mutant};
+use types::{BrokerId, LeaderEpoch, PartitionEpoch, mutant};
+
+use crate::report::{Extent, Health, Report};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
-    /// The leader of this epoch dropped appends, because its disk was full. Followers may have them,
+    /// The leader dropped appends in this epoch, because its disk was full. Followers may have them,
     /// so it must not give their offsets to other records in the same epoch.
-    DroppedAppends(LeaderEpoch),
+    DroppedAppends,
     /// Records cannot be read. The replica has not fetched after this epoch.
     Damaged(LeaderEpoch),
-    /// The log cannot be used at all.
+    /// The log cannot be used now.
     Unusable,
     /// The log was missing at the start. With an empty one, it would make the others cut theirs.
     Lost,
+}
+
+/// How far the controller relies on a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// In the ISR or the ELR.
+    Eligible,
+    /// In the last known ELR.
+    LastKnown,
+    Outside,
 }
 
 /// What the metadata says about a replica.
@@ -24,12 +36,23 @@ pub enum Defect {
 pub struct Membership {
     pub leader: BrokerId,
     pub leader_epoch: LeaderEpoch,
-    /// Whether the replica is in the ISR, the ELR or the last known ELR.
-    pub is_electable: bool,
+    pub partition_epoch: PartitionEpoch,
+    pub standing: Standing,
     /// Whether another replica may still have its log.
     pub has_other_copy: bool,
     /// Whether another replica in the ISR or the ELR is running.
     pub has_successor: bool,
+}
+
+impl Membership {
+    pub(crate) fn report(self, health: Health, extent: Option<Extent>) -> Report {
+        Report {
+            leader_epoch: self.leader_epoch,
+            partition_epoch: self.partition_epoch,
+            health,
+            extent,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,31 +67,46 @@ pub enum Remedy {
 impl Defect {
     #[must_use]
     pub fn remedy(self, now: Membership) -> Remedy {
+        let is_relied_on = now.standing != Standing::Outside;
         match self {
-            Defect::DroppedAppends(epoch) if now.leader_epoch == epoch => Remedy::Resign,
-            Defect::DroppedAppends(_) => Remedy::Wait,
-            Defect::Lost if now.is_electable && now.has_other_copy => Remedy::Resign,
+            Defect::DroppedAppends => Remedy::Resign,
+            Defect::Lost if is_relied_on && now.has_other_copy => Remedy::Resign,
             Defect::Lost => Remedy::Repair,
             _ if !now.has_successor => Remedy::Wait,
+            Defect::Unusable if now.standing == Standing::Eligible => Remedy::Resign,
+            Defect::Unusable => Remedy::Wait,
             Defect::Damaged(_) if mutant!("OTT-repair") => Remedy::Repair,
-            _ if now.is_electable => Remedy::Resign,
+            Defect::Damaged(_) if is_relied_on => Remedy::Resign,
             Defect::Damaged(_) if now.leader == BrokerId::NONE => Remedy::Wait,
             Defect::Damaged(epoch) if now.leader_epoch == epoch => Remedy::Resign,
             Defect::Damaged(_) => Remedy::Repair,
-            Defect::Unusable => Remedy::Wait,
         }
+    }
+
+    /// What the controller must hear of this defect now.
+    #[must_use]
+    pub fn report(self, now: Membership, extent: Option<Extent>) -> Option<Report> {
+        let health = match self {
+            Defect::DroppedAppends | Defect::Unusable => Health::Unusable,
+            Defect::Damaged(_) => Health::Damaged,
+            Defect::Lost => Health::Lost,
+        };
+        let is_due = self.remedy(now) == Remedy::Resign || now.leader == BrokerId::NONE;
+        is_due.then(|| now.report(health, extent))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Standing::{Eligible, LastKnown, Outside};
     use super::*;
 
-    fn remedy(defect: Defect, epoch: i32, is_electable: bool, has_successor: bool) -> Remedy {
+    fn remedy(defect: Defect, epoch: i32, standing: Standing, has_successor: bool) -> Remedy {
         defect.remedy(Membership {
             leader: BrokerId(1),
             leader_epoch: LeaderEpoch(epoch),
-            is_electable,
+            partition_epoch: PartitionEpoch(epoch),
+            standing,
             has_other_copy: true,
             has_successor,
         })
@@ -77,17 +115,25 @@ mod tests {
     #[test]
     fn a_damaged_log_is_cut_only_outside_the_isr_and_in_a_later_epoch() {
         let damaged = Defect::Damaged(LeaderEpoch(3));
-        assert_eq!(remedy(damaged, 4, true, true), Remedy::Resign);
-        assert_eq!(remedy(damaged, 3, false, true), Remedy::Resign);
-        assert_eq!(remedy(damaged, 4, false, true), Remedy::Repair);
-        assert_eq!(remedy(damaged, 4, false, false), Remedy::Wait);
+        assert_eq!(remedy(damaged, 4, Eligible, true), Remedy::Resign);
+        assert_eq!(remedy(damaged, 4, LastKnown, true), Remedy::Resign);
+        assert_eq!(remedy(damaged, 3, Outside, true), Remedy::Resign);
+        assert_eq!(remedy(damaged, 4, Outside, true), Remedy::Repair);
+        assert_eq!(remedy(damaged, 4, Outside, false), Remedy::Wait);
     }
 
     #[test]
     fn the_last_replica_resigns_only_to_get_a_new_epoch() {
-        let dropped = Defect::DroppedAppends(LeaderEpoch(3));
-        assert_eq!(remedy(dropped, 3, true, false), Remedy::Resign);
-        assert_eq!(remedy(dropped, 4, true, false), Remedy::Wait);
-        assert_eq!(remedy(Defect::Unusable, 3, true, false), Remedy::Wait);
+        assert_eq!(
+            remedy(Defect::DroppedAppends, 3, Eligible, false),
+            Remedy::Resign
+        );
+        assert_eq!(remedy(Defect::Unusable, 3, Eligible, false), Remedy::Wait);
+    }
+
+    #[test]
+    fn an_unusable_replica_resigns_once() {
+        assert_eq!(remedy(Defect::Unusable, 3, Eligible, true), Remedy::Resign);
+        assert_eq!(remedy(Defect::Unusable, 4, LastKnown, true), Remedy::Wait);
     }
 }

@@ -83,7 +83,7 @@ impl Replica {
         })
     }
 
-    fn last_epoch(&self) -> Option<LeaderEpoch> {
+    pub(crate) fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.log.epochs.epoch_at(Offset(self.log_end.0 - 1))
     }
 

@@ -32,8 +32,6 @@ pub struct IsrChange {
     pub staying: Vec<BrokerId>,
     /// A new member, with the broker epoch in which it has caught up (KIP-903).
     pub joining: Option<(BrokerId, i64)>,
-    /// The sender resigns because of [`Defect::Lost`](crate::Defect::Lost).
-    pub log_is_lost: bool,
 }
 
 /// What the last fetch of a follower showed.
@@ -194,7 +192,6 @@ impl Replica {
             partition_epoch: self.partition_epoch,
             staying: self.staying().collect(),
             joining,
-            log_is_lost: false,
         }));
     }
 }

@@ -20,6 +20,7 @@
 //!   (`acks=1`).
 
 mod batch;
+mod condition;
 mod defect;
 mod effect;
 mod epoch_cache;
@@ -33,10 +34,12 @@ mod producer_entry;
 mod producer_state;
 mod read;
 mod replica;
+mod report;
 mod waiting;
 
 pub use batch::{Acks, BatchMeta, Control, Marker, Origin};
-pub use defect::{Defect, Membership, Remedy};
+pub use condition::Condition;
+pub use defect::{Defect, Membership, Remedy, Standing};
 pub use effect::{Appended, Cut, Effect, OfflineReason};
 pub use epoch_cache::{EpochCache, EpochEnd, EpochEntry};
 pub use follower::{FetchPosition, LeaderAnswer, LeaderOffsets};
@@ -50,3 +53,4 @@ pub use producer_state::{
 };
 pub use read::{Isolation, Readable};
 pub use replica::{Durability, Recovered, Replica, ReplicaConfig, Role};
+pub use report::{Extent, Health, Report};

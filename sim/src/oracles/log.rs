@@ -348,7 +348,9 @@ impl LogOracle {
                     )
                 });
                 // The cut takes the whole batch around `to`, and damage hides where that begins.
-                let kept = if expected.harmed.any {
+                // After an unclean election `to` can be in a gap, and the log ends before the gap.
+                let may_be_in_gap = expected.has_gaps && to < log.committed;
+                let kept = if expected.harmed.any || may_be_in_gap {
                     NextOffset(0)
                 } else {
                     to

@@ -2,11 +2,34 @@
 
 use controller::partition::{Broker, Brokers, Change, IsrRequest, Rules, Status};
 use metadata::{Durability, PartitionRegistration};
-use partition::IsrChange;
+use partition::{IsrChange, Membership, Report, Standing};
 use types::{BrokerId, ErrorCode, Uuid};
 
 use super::{NODES, Replication};
 use crate::parts::{Shared, id};
+
+/// One partition of AlterPartition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Request {
+    Isr(IsrRequest),
+    Report(BrokerId, Report),
+}
+
+impl Request {
+    pub fn sender(&self) -> BrokerId {
+        match self {
+            Request::Isr(request) => request.sender,
+            Request::Report(sender, _) => *sender,
+        }
+    }
+
+    fn apply(&self, change: &mut Change<'_>) -> Result<(), ErrorCode> {
+        match self {
+            Request::Isr(request) => change.alter_isr(request),
+            Request::Report(sender, report) => change.hear(*sender, *report),
+        }
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct Metadata {
@@ -24,6 +47,24 @@ impl Metadata {
         self.brokers.0[&id(n)].epoch
     }
 
+    pub fn membership(&self, n: usize) -> Membership {
+        let it = &self.partition;
+        let eligible = || it.isr.iter().chain(&it.elr).map(|id| id.0 as usize);
+        Membership {
+            leader: it.leader,
+            leader_epoch: it.leader_epoch,
+            partition_epoch: it.partition_epoch,
+            standing: match eligible().any(|other| other == n) {
+                true => Standing::Eligible,
+                false if it.last_known_elr.contains(&id(n)) => Standing::LastKnown,
+                false => Standing::Outside,
+            },
+            // Only a lost log depends on this, and the model loses whole disks.
+            has_other_copy: true,
+            has_successor: eligible().any(|other| other != n && !self.is_fenced(other)),
+        }
+    }
+
     fn broker(&mut self, n: usize) -> &mut Broker {
         self.brokers.0.get_mut(&id(n)).expect("all are registered")
     }
@@ -33,8 +74,8 @@ impl Metadata {
     }
 
     /// Whether the controller will refuse this request for ever.
-    fn has_outdated(&self, request: &IsrRequest) -> bool {
-        let result = self.change().alter_isr(request);
+    fn has_outdated(&self, request: &Request) -> bool {
+        let result = request.apply(&mut self.change());
         matches!(
             result,
             Err(ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::INVALID_UPDATE_VERSION)
@@ -45,8 +86,8 @@ impl Metadata {
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct Control {
     pub metadata: Shared<Metadata>,
-    /// ISR changes on their way, sorted.
-    pub requests: Vec<IsrRequest>,
+    /// Requests on their way, sorted.
+    pub requests: Vec<Request>,
     pub was_unclean: bool,
     /// How often a replica may have lost committed records.
     pub lost_copies: usize,
@@ -91,11 +132,14 @@ impl Control {
         let staying = change.staying.into_iter().map(|id| (id, -1));
         let request = IsrRequest {
             sender: id(n),
-            log_is_lost: change.log_is_lost,
             leader_epoch: change.leader_epoch,
             partition_epoch: change.partition_epoch,
             isr: staying.chain(change.joining).collect(),
         };
+        self.post(Request::Isr(request));
+    }
+
+    pub fn post(&mut self, request: Request) {
         if let Err(place) = self.requests.binary_search(&request)
             && !self.metadata.has_outdated(&request)
         {
@@ -106,10 +150,21 @@ impl Control {
     /// A request that is refused stays on its way: it could arrive twice.
     pub fn decide(&mut self, index: usize) {
         let request = self.requests[index].clone();
-        if self.metadata.change().alter_isr(&request).is_ok() {
+        if request.apply(&mut self.metadata.change()).is_ok() {
             self.requests.remove(index);
-            self.change(|it| it.alter_isr(&request).expect("it was just tried"));
+            self.change(|it| request.apply(it).expect("it was just tried"));
         }
+    }
+
+    /// The last of `reports` has just arrived.
+    pub fn hear(&mut self, reports: &[(BrokerId, Report)]) {
+        self.change(|change| {
+            change.recall(reports.iter().copied());
+            if let Some((sender, report)) = reports.last() {
+                // A stale report changes nothing.
+                let _ = change.hear(*sender, *report);
+            }
+        });
     }
 
     pub fn set_fenced(&mut self, n: usize, is_fenced: bool) {
@@ -130,7 +185,7 @@ impl Control {
         let is_synced = self.metadata.rules.durability == Durability::Synced;
         self.lost_copies += usize::from(!has_its_disk || !is_synced);
         // They have a stale broker epoch now.
-        self.requests.retain(|it| it.sender != id(n));
+        self.requests.retain(|it| it.sender() != id(n));
         self.change(|change| {
             change.restarted(id(n), false);
             if !has_its_disk {

@@ -28,6 +28,7 @@ const COMMITTED_STAYS: &str = "R9: replicas agree below their high watermarks";
 const ANSWERS_TRUE: &str = "R10: acknowledged is committed, refused is not in the log";
 const AGREEMENT_TRUE: &str = "R14: a follower goes on only where the logs agree";
 const UNCLEAN_IS_LAST: &str = "R16: an unclean election takes min ISR lost copies";
+const BEST_LOG_LEADS: &str = "R2: an unclean election finds a complete last known replica";
 const FENCED_OUTSIDE: &str = "C3: no fenced broker is in the ISR";
 const EPOCHS_GROW: &str = "C7: a replica never goes back to older metadata";
 
@@ -50,6 +51,8 @@ pub(crate) enum Event {
     DiskLoss,
     /// The replica finds that it cannot read its log.
     Damage,
+    /// The replica cannot write for a moment, and resigns.
+    WriteError,
     /// Syncs wait until [`Action::Sync`].
     SlowDisk,
     /// A fetch waits until [`Action::Deliver`]. The follower can send others.
@@ -72,6 +75,8 @@ pub(crate) enum Action {
     /// The broker gets the newest metadata.
     Learn(usize),
     Unfence(usize),
+    /// The controller hears how the log of this replica is.
+    Report(usize),
     /// The controller gets the ISR change with this index.
     Decide(usize),
     /// The late message with this index arrives.
@@ -174,6 +179,7 @@ impl Model for Replication {
                 .filter(|it| state.can_happen(n, *it));
             actions.extend(possible.map(|event| Action::On(n, event)));
             actions.extend(state.fetch_of(n).map(|_| Action::Fetch(n)));
+            actions.extend(node.review(n).1.map(|_| Action::Report(n)));
             actions.extend(node.waits_for_disk().then_some(Action::Sync(n)));
             actions.extend((node.metadata != state.control.metadata).then_some(Action::Learn(n)));
             actions.extend(
@@ -214,6 +220,7 @@ impl Model for Replication {
             ANSWERS_TRUE,
             AGREEMENT_TRUE,
             UNCLEAN_IS_LAST,
+            BEST_LOG_LEADS,
             FENCED_OUTSIDE,
             EPOCHS_GROW
         ];
@@ -237,11 +244,11 @@ impl State {
         let partition = &metadata.partition;
         match event {
             Event::Produce | Event::Lag => node.replica.is_leader(),
-            Event::Timeout => self.control.requests.iter().any(|it| it.sender == id(n)),
+            Event::Timeout => self.control.requests.iter().any(|it| it.sender() == id(n)),
             Event::Elect => partition.leader != id(n) && partition.isr.contains(&id(n)),
             Event::Fence => !metadata.is_fenced(n),
-            Event::PowerLoss | Event::DiskLoss | Event::LateMetadata => true,
-            Event::Damage => node.damaged_in.is_none() && !node.log.is_empty(),
+            Event::PowerLoss | Event::DiskLoss | Event::WriteError | Event::LateMetadata => true,
+            Event::Damage => !node.is_damaged && !node.log.is_empty(),
             Event::SlowDisk => !node.is_slow,
             Event::LateFetch | Event::LateAnswer => self.fetch_of(n).is_some(),
             Event::MinIsr => n == 0,
@@ -259,6 +266,7 @@ impl State {
             }
             Action::Learn(n) => self.learn(n),
             Action::Unfence(n) => self.control.set_fenced(n, false),
+            Action::Report(n) => self.report(n),
             Action::Decide(index) => self.control.decide(index),
             Action::Deliver(index) => {
                 let message = self.late.remove(index);
@@ -286,6 +294,7 @@ impl State {
             ),
             Event::Fence => self.control.set_fenced(n, true),
             Event::PowerLoss | Event::DiskLoss => self.restart(n, event == Event::PowerLoss),
+            Event::WriteError => self.fail_to_write(n),
             Event::Damage => self.damage(n),
             Event::SlowDisk => self.nodes[n].is_slow = true,
             Event::LateFetch => self.late.extend(self.fetch_of(n)),
@@ -310,7 +319,7 @@ impl State {
             let (node, newest) = (&self.nodes[n], &self.control.metadata);
             let follows = node.replica.is_follower()
                 && node.replica.leader_epoch() == newest.partition.leader_epoch;
-            if follows && node.damaged_in.is_none() && node.metadata != *newest {
+            if follows && !node.is_damaged && node.metadata != *newest {
                 self.learn(n);
             }
         }

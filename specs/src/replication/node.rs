@@ -1,17 +1,20 @@
 //! A broker's side: it keeps the log and carries out the effects of its replica, as a shard does.
 
 use partition::{
-    Acks, BatchMeta, Cut, Defect, Durability, Effect, Fence, FetchPosition, Follower, Input,
-    Isolation, IsrChange, LeaderAnswer, LeaderOffsets, LogState, Membership, Origin, Readable,
-    Recovered, Remedy, Replica, ReplicaConfig,
+    Acks, BatchMeta, Condition, Cut, Defect, Durability, Effect, Fence, FetchPosition, Follower,
+    Health, Input, Isolation, LeaderAnswer, LeaderOffsets, LogState, Origin, Readable, Recovered,
+    Replica, ReplicaConfig, Report,
 };
 use types::{
     ErrorCode, LeaderEpoch, LogPosition, Mono, Offset, PartitionIndex, ProducerEpoch, ProducerId,
     Sequence, TimestampMs, TopicPartition, Uuid,
 };
 
-use super::control::Metadata;
-use super::{AGREEMENT_TRUE, ANSWERS_TRUE, COMMITTED_STAYS, EPOCHS_GROW, Message, State};
+use super::control::{Metadata, Request};
+use super::{
+    AGREEMENT_TRUE, ANSWERS_TRUE, BEST_LOG_LEADS, COMMITTED_STAYS, EPOCHS_GROW, Message, NODES,
+    State,
+};
 use crate::parts::{Shared, agree, end, id};
 
 /// No completion outlives its replica here. The model `single` covers those that do.
@@ -29,7 +32,8 @@ pub(super) struct Node {
     pub log: Vec<Record>,
     synced: usize,
     pub is_slow: bool,
-    pub damaged_in: Option<LeaderEpoch>,
+    pub is_damaged: bool,
+    condition: Condition,
     /// What this broker knows.
     pub metadata: Shared<Metadata>,
     pub replica: Replica,
@@ -41,7 +45,8 @@ impl Node {
             log: Vec::new(),
             synced: 0,
             is_slow: false,
-            damaged_in: None,
+            is_damaged: false,
+            condition: Condition::default(),
             metadata: metadata.clone(),
             replica: open(n, metadata, &[]),
         }
@@ -53,6 +58,12 @@ impl Node {
             Durability::Synced => &self.log[..self.synced],
             Durability::Replicated => &self.log,
         }
+    }
+
+    pub fn review(&self, n: usize) -> (Condition, Option<Report>) {
+        let (mut condition, faulty) = (self.condition, self.is_damaged.then_some(Offset(0)));
+        let report = condition.review(&self.replica, faulty, self.metadata.membership(n));
+        (condition, report)
     }
 
     pub fn waits_for_disk(&self) -> bool {
@@ -147,7 +158,8 @@ impl State {
         let node = &mut *self.nodes[n];
         node.log.truncate(kept);
         node.synced = kept;
-        node.damaged_in = node.damaged_in.filter(|_| kept > 0);
+        node.is_damaged &= kept > 0;
+        node.condition = Condition::default();
         node.replica = open(n, &node.metadata, &node.log);
         let metadata = node.metadata.clone();
         self.take_role(n, &metadata);
@@ -155,36 +167,45 @@ impl State {
 
     pub(super) fn damage(&mut self, n: usize) {
         self.control.lost_copies += 1;
-        self.nodes[n].damaged_in = Some(self.nodes[n].replica.leader_epoch());
+        self.nodes[n].is_damaged = true;
         self.treat_damage(n);
     }
 
     fn treat_damage(&mut self, n: usize) {
-        let node = &self.nodes[n];
-        let Some(found_in) = node.damaged_in else {
-            return;
-        };
-        let it = &node.metadata.partition;
-        let electable = || it.isr.iter().chain(&it.elr).map(|id| id.0 as usize);
-        let membership = Membership {
-            // Only a lost log depends on this, and the model loses whole disks.
-            has_other_copy: true,
-            leader: it.leader,
-            leader_epoch: it.leader_epoch,
-            is_electable: it.candidates().any(|other| other == id(n)),
-            has_successor: electable().any(|other| other != n && !node.metadata.is_fenced(other)),
-        };
-        let resignation = IsrChange {
-            log_is_lost: false,
-            leader_epoch: it.leader_epoch,
-            partition_epoch: it.partition_epoch,
-            staying: Vec::new(),
-            joining: None,
-        };
-        match Defect::Damaged(found_in).remedy(membership) {
-            Remedy::Resign => self.control.send(n, resignation),
-            Remedy::Repair => self.reopen(n, 0),
-            Remedy::Wait => {}
+        let (condition, report) = self.nodes[n].review(n);
+        self.nodes[n].condition = condition;
+        if let Some(report) = report.filter(|it| it.health != Health::Sound) {
+            self.control.post(Request::Report(id(n), report));
+        }
+        if condition.trial().is_some() {
+            self.reopen(n, 0);
+        }
+    }
+
+    pub(super) fn fail_to_write(&mut self, n: usize) {
+        let membership = self.nodes[n].metadata.membership(n);
+        if let Some(report) = Defect::Unusable.report(membership, None) {
+            let is_synced = self.nodes[n].replica.config().durability == Durability::Synced;
+            self.control.lost_copies += usize::from(!is_synced);
+            self.control.post(Request::Report(id(n), report));
+        }
+    }
+
+    /// The report of `n` arrives after those of the others.
+    pub(super) fn report(&mut self, n: usize) {
+        let order = (1..=NODES).map(|step| (n + step) % NODES);
+        let reports = order.filter_map(|n| Some((id(n), self.nodes[n].review(n).1?)));
+        let reports: Vec<_> = reports.collect();
+        let last_known = self.control.metadata.partition.last_known_elr.clone();
+        self.control.hear(&reports);
+        if self.control.was_unclean {
+            let metadata = &self.control.metadata;
+            let is_complete = |n: usize| self.nodes[n].log.starts_with(&self.committed);
+            let mut last_known = last_known.iter().map(|id| id.0 as usize);
+            let is_avoidable = last_known.any(|n| is_complete(n) && !metadata.is_fenced(n));
+            let is_avoided = is_complete(metadata.partition.leader.0 as usize);
+            self.broken
+                .unless(is_avoided || !is_avoidable, BEST_LOG_LEADS);
         }
     }
 
@@ -192,10 +213,7 @@ impl State {
         let node = &self.nodes[n];
         Some(Message::Fetch {
             from: n,
-            at: node
-                .replica
-                .fetch_position()
-                .filter(|_| node.damaged_in.is_none())?,
+            at: node.replica.fetch_position().filter(|_| !node.is_damaged)?,
             to: usize::try_from(node.metadata.partition.leader.0).ok()?,
             broker_epoch: node.metadata.epoch(n),
         })

@@ -10,7 +10,7 @@ use crate::parts::Bounds;
 #[rustfmt::skip]
 const EVERYTHING: Bounds<Event> = &[
     (8, Produce), (4, Elect), (3, Lag), (1, Timeout), (2, Fence), (2, PowerLoss), (1, DiskLoss),
-    (1, Damage), (2, SlowDisk), (3, LateFetch), (3, LateAnswer), (2, MinIsr), (2, Reassign),
+    (1, Damage), (2, WriteError), (2, SlowDisk), (3, LateFetch), (3, LateAnswer), (2, MinIsr), (2, Reassign),
 ];
 
 fn model(durability: Durability, isr: usize, min_isr: usize, bounds: Bounds<Event>) -> Replication {
@@ -50,7 +50,10 @@ pub(crate) fn all() -> Vec<Scenario> {
         Scenario::new("m2-lossy", model(Replicated, 2, 2, &[(1, Produce), (1, Fence), (1, PowerLoss)]))
             .kills(&["REP-23", "REP-23/b"]),
         Scenario::new("m2-empty-disk", model(Synced, 3, 2, &[(1, Produce), (1, Lag), (2, DiskLoss)]))
-            .kills(&["OTT-d"]),
+            .kills(&["OTT-d", "OTT-d/c"]),
+        Scenario::new("m2-write-error", model(Synced, 2, 2, &[(1, Produce), (1, WriteError), (1, DiskLoss)])),
+        Scenario::new("m2-best-log", model(Replicated, 2, 2, &[(1, Produce), (1, WriteError), (1, PowerLoss)]))
+            .kills(&["OTT-shorter"]),
         Scenario::new("m2-min-isr", model(Synced, 3, 1, &[(2, Produce), (1, Lag), (2, MinIsr)])),
         Scenario::new("m2-walks-synced", model(Synced, 3, 2, EVERYTHING)).by_walks(10_000),
         Scenario::new("m2-walks-replicated", model(Replicated, 3, 2, EVERYTHING)).by_walks(10_000),

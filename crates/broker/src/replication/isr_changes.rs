@@ -1,4 +1,4 @@
-//! Sends ISR changes to the controller (AlterPartition), many partitions in one request.
+//! Sends ISR changes and reports of logs to the controller (AlterPartition), many in one request.
 //!
 //! A change that the controller accepts reaches its replica with the metadata. Only failures are
 //! reported from here.
@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use env::{Clock, Env};
-use partition::IsrChange;
+use partition::{Health, IsrChange, Report};
 use protocol::AlterPartitionRequest;
-use protocol::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use protocol::alter_partition_request::{BrokerState, OttlaLogReport, PartitionData, TopicData};
 use tokio::sync::Notify;
-use types::{BrokerId, PartitionIndex, TopicPartition};
+use types::{BrokerId, PartitionEpoch, PartitionIndex, TopicPartition};
 
 use super::{Replication, broker_epoch};
 use crate::context::Context;
@@ -23,7 +23,7 @@ const RETRY_MS: i64 = 100;
 /// The controller does not check this broker epoch.
 const ANY_EPOCH: i64 = -1;
 
-type Changes = BTreeMap<TopicPartition, IsrChange>;
+type Changes = BTreeMap<TopicPartition, PartitionData>;
 
 /// The newest change of each partition that is not sent yet.
 #[derive(Default)]
@@ -34,7 +34,39 @@ pub(crate) struct IsrChanges {
 
 impl IsrChanges {
     pub fn add(&self, partition: TopicPartition, change: IsrChange) {
-        self.unsent().insert(partition, change);
+        let member = |(BrokerId(broker_id), broker_epoch)| BrokerState {
+            broker_id,
+            broker_epoch,
+        };
+        let staying = change.staying.iter().map(|id| (*id, ANY_EPOCH));
+        let data = PartitionData {
+            leader_epoch: change.leader_epoch.0,
+            partition_epoch: change.partition_epoch.0,
+            new_isr_with_epochs: staying.chain(change.joining).map(member).collect(),
+            ..Default::default()
+        };
+        self.push(partition, data);
+    }
+
+    pub fn report(&self, partition: TopicPartition, report: Report) {
+        let extent = report.extent;
+        let data = PartitionData {
+            leader_epoch: report.leader_epoch.0,
+            partition_epoch: report.partition_epoch.0,
+            ottla_log_report: OttlaLogReport {
+                health: report.health as i8,
+                last_epoch: extent.map_or(-1, |it| it.last_epoch.0),
+                log_end: extent.map_or(-1, |it| it.log_end.0),
+                high_watermark: extent.map_or(-1, |it| it.high_watermark.0),
+            },
+            ..Default::default()
+        };
+        self.push(partition, data);
+    }
+
+    fn push(&self, partition: TopicPartition, mut data: PartitionData) {
+        data.partition_index = partition.partition.0;
+        self.unsent().insert(partition, data);
         self.added.notify_one();
     }
 
@@ -82,11 +114,14 @@ pub(crate) async fn send_isr_changes<E: Env>(
                 });
             }
         }
+        // An election outdates such reports, and the new leader's changes must not wait for that.
+        changes.retain(|_, it| it.ottla_log_report.health != Health::Sound as i8);
         if !changes.is_empty() {
             clock.sleep_until(clock.mono().after_ms(RETRY_MS)).await;
         }
         for (partition, change) in changes {
-            let failed = ShardMessage::IsrChangeFailed(partition, change.partition_epoch);
+            let failed =
+                ShardMessage::IsrChangeFailed(partition, PartitionEpoch(change.partition_epoch));
             // A shard stops only when the node stops.
             let _ = context.shards[context.shard_of(&partition)]
                 .send(failed)
@@ -96,22 +131,7 @@ pub(crate) async fn send_isr_changes<E: Env>(
 }
 
 fn topics(changes: &Changes) -> Vec<TopicData> {
-    let member = |(BrokerId(broker_id), broker_epoch)| BrokerState {
-        broker_id,
-        broker_epoch,
-    };
-    let partitions = changes.iter().map(|(partition, change)| {
-        let staying = change.staying.iter().map(|id| (*id, ANY_EPOCH));
-        let data = PartitionData {
-            partition_index: partition.partition.0,
-            leader_epoch: change.leader_epoch.0,
-            partition_epoch: change.partition_epoch.0,
-            leader_recovery_state: change.log_is_lost.into(),
-            new_isr_with_epochs: staying.chain(change.joining).map(member).collect(),
-            ..Default::default()
-        };
-        (partition.topic_id, data)
-    });
+    let partitions = changes.iter().map(|(at, data)| (at.topic_id, data.clone()));
     super::by_topic(partitions, |topic_id, partitions| TopicData {
         topic_id,
         partitions,

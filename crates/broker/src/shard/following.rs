@@ -55,11 +55,13 @@ impl<E: Env> Partition<E> {
         }
         if self.following.paused_until.is_some() {
             Demand::Paused
-        } else if self.damage.is_some() {
+        } else if self.condition.is_damaged() {
             // A trial needs an answer even if there are no records, so it names no high watermark.
             let high_watermark = NextOffset(-1);
-            let trial = self.trial_position().map(|at| Ask { at, high_watermark });
-            trial.map_or(Demand::Paused, Demand::Fetch)
+            let trial = self.condition.trial().filter(|_| self.cut.is_none());
+            trial.map_or(Demand::Paused, |at| {
+                Demand::Fetch(Ask { at, high_watermark })
+            })
         } else if let Some(at) = self.replica.fetch_position() {
             let high_watermark = self.replica.high_watermark();
             Demand::Fetch(Ask { at, high_watermark })
@@ -97,9 +99,9 @@ impl<E: Env> Partition<E> {
             let throttle = &work.config.replication.follower_throttle;
             throttle.charge(work.now().mono, records.len(), rate);
         }
-        let result = leader_answer(&data).and_then(|answer| match self.damage {
-            Some(_) => self.trial_answered(asked, answer, records),
-            None => self.copy(work, asked, answer, records),
+        let result = leader_answer(&data).and_then(|answer| match self.condition.is_damaged() {
+            true => self.trial_answered(asked, answer, records),
+            false => self.copy(work, asked, answer, records),
         });
         let following = &mut self.following;
         match result {
@@ -114,7 +116,8 @@ impl<E: Env> Partition<E> {
                 following.failures = following.failures.saturating_add(1);
                 if following.failures == FAILURES_TO_REPORT {
                     tracing::warn!(topic = &*self.topic, partition = self.id.partition.0,
-                        offset = asked.log_end.0, %error, "cannot copy the leader's log: trying again");
+                        offset = asked.log_end.0, %error, "cannot copy the leader's log: trying again. If it is damaged there, see \
+                        \"The only copy is damaged\" in docs/operating/cluster.md");
                 }
             }
         }

@@ -290,7 +290,7 @@ impl<E: Env> Shard<E> {
             let registration = match slot {
                 Slot::Open(hosted) => {
                     hosted.partition.check_followers(work, lag_ms_max);
-                    hosted.partition.treat_defects(work);
+                    hosted.partition.review_condition(work);
                     &hosted.partition.registration
                 }
                 Slot::Opening(opening) => {

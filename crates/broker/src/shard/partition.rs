@@ -8,17 +8,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::{Env, Seen, watch};
 use metadata::{PartitionRegistration, TopicConfig};
-use partition::{Acks, Cut, Effect, Gate, Input, Replica, ReplicaConfig};
+use partition::{Acks, Condition, Cut, Effect, Gate, Input, Replica, ReplicaConfig};
 use protocol::Str;
 use records::BatchHeader;
-use types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use types::{ErrorCode, TopicPartition};
 
 use super::appends::append_error;
 use super::following::Following;
 use super::leading::PastEnds;
 use super::message::Install;
 use super::open::{OpenLog, log_config};
-use super::repair::Damage;
 use super::timers::{Alarm, Timer};
 use super::transactions::Write;
 use super::waiting::{Fetches, Requests};
@@ -53,11 +52,7 @@ pub(crate) struct Partition<E: Env> {
     pub following: Following,
     /// The log is cut as soon as none of its operations is running.
     pub cut: Option<Cut>,
-    pub damage: Option<Damage>,
-    /// The offset of the last read that the disk refused, and how often it did.
-    pub unreadable: Option<(Offset, u32)>,
-    /// See [`partition::Defect::DroppedAppends`].
-    pub dropped_appends_in: Option<LeaderEpoch>,
+    pub condition: Condition,
 }
 
 impl<E: Env> Partition<E> {
@@ -93,9 +88,7 @@ impl<E: Env> Partition<E> {
             past_ends: PastEnds::default(),
             following: Following::default(),
             cut: None,
-            damage: None,
-            unreadable: None,
-            dropped_appends_in: None,
+            condition: Condition::default(),
         }
     }
 
@@ -109,7 +102,7 @@ impl<E: Env> Partition<E> {
         self.registration = install.registration;
         self.take_role(work);
         self.configure(work, install.config);
-        self.treat_defects(work);
+        self.review_condition(work);
     }
 
     fn take_role(&mut self, work: &mut Work<E>) {
@@ -119,9 +112,7 @@ impl<E: Env> Partition<E> {
             partition_epoch,
             ..
         } = *self.registration;
-        self.dropped_appends_in
-            .take_if(|epoch| *epoch < leader_epoch);
-        if self.dropped_appends_in.is_some() || self.cut.is_some() {
+        if !self.condition.allows_role_in(leader_epoch) || self.cut.is_some() {
             return;
         }
         let is_new_epoch = leader_epoch > self.replica.leader_epoch();
@@ -296,7 +287,7 @@ impl<E: Env> Partition<E> {
                     %reason, "a partition went offline");
                 work.env.observe(Seen::WentOffline { partition });
                 self.wake_fetches();
-                self.treat_defects(work);
+                self.review_condition(work);
             }
         }
     }

@@ -1,61 +1,63 @@
 //! Replicas with a defect: they resign, and repair themselves from the leader.
 //!
-//! `partition::Defect` decides when. A repair cuts the log at the damage, and with it good records
-//! that may be damaged at the leader. So a *trial* comes first: the replica fetches all that it
-//! would cut, and throws it away. If the leader cannot read it, nothing is cut.
+//! `partition::Condition` decides for an open log, and `partition::Defect` for one that is not open.
 
 use bytes::Bytes;
 use env::{Env, Seen};
 use metadata::PartitionRegistration;
-use partition::{Cut, Defect, FetchPosition, IsrChange, LeaderAnswer, Membership, Remedy};
+use partition::{Defect, FetchPosition, LeaderAnswer, Membership, Remedy, Report, Standing};
 use records::Batches;
 use storage::error::ReadError;
-use types::{BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition};
+use types::{ErrorCode, NextOffset, TopicPartition};
 
 use super::partition::Partition;
 use super::work::Work;
 
-/// After so many disk errors at one offset, the records there count as damaged.
-const READ_FAILURES_MAX: u32 = 3;
-
-#[derive(Clone, Copy)]
-pub(crate) struct Damage {
-    from: Offset,
-    found_in: LeaderEpoch,
-    /// The epoch of the leader on trial, and how far it has sent the log.
-    trial: Option<(LeaderEpoch, NextOffset)>,
-}
-
 impl<E: Env> Work<E> {
-    /// Resigns if that is the remedy for `defect`. The periodic check repeats it if it gets lost.
+    /// Reports `defect` if that is due. The periodic check repeats a report that gets lost.
     pub fn treat(
         &self,
         partition: TopicPartition,
         registration: &PartitionRegistration,
         defect: Defect,
     ) -> Remedy {
+        let now = self.membership(registration);
+        self.report(partition, registration, defect.report(now, None));
+        defect.remedy(now)
+    }
+
+    fn report(
+        &self,
+        partition: TopicPartition,
+        registration: &PartitionRegistration,
+        report: Option<Report>,
+    ) {
+        // The controller elects an only replica without looking at its log.
+        let is_needed = registration.replicas.len() > 1 || registration.has_leader();
+        if let Some(report) = report.filter(|_| is_needed) {
+            (self.config.replication.isr_changes).report(partition, report);
+        }
+    }
+
+    fn membership(&self, registration: &PartitionRegistration) -> Membership {
         let (me, image) = (self.config.me, self.config.replication.image());
-        let electable = || registration.isr.iter().chain(&registration.elr);
-        let is_other = |id: &BrokerId| *id != me;
-        let remedy = defect.remedy(Membership {
+        let eligible = || registration.isr.iter().chain(&registration.elr).copied();
+        let standing = if eligible().any(|id| id == me) {
+            Standing::Eligible
+        } else if registration.last_known_elr.contains(&me) {
+            Standing::LastKnown
+        } else {
+            Standing::Outside
+        };
+        Membership {
             leader: registration.leader,
             leader_epoch: registration.leader_epoch,
-            is_electable: registration.candidates().any(|id| id == me),
+            partition_epoch: registration.partition_epoch,
+            standing,
             has_other_copy: (registration.replicas.iter())
-                .any(|id| is_other(id) && !image.lacks_directory(registration, *id)),
-            has_successor: electable().any(|id| is_other(id) && image.is_active(*id)),
-        });
-        if remedy == Remedy::Resign {
-            let change = IsrChange {
-                leader_epoch: registration.leader_epoch,
-                partition_epoch: registration.partition_epoch,
-                staying: registration.isr.iter().copied().filter(is_other).collect(),
-                joining: None,
-                log_is_lost: defect == Defect::Lost,
-            };
-            self.config.replication.isr_changes.add(partition, change);
+                .any(|id| *id != me && !image.lacks_directory(registration, *id)),
+            has_successor: eligible().any(|id| id != me && image.is_active(id)),
         }
-        remedy
     }
 }
 
@@ -72,38 +74,21 @@ impl<E: Env> Partition<E> {
                 });
                 work.dirty.push(self.id);
             }
-            ReadError::Io { from, .. } if self.damage.is_none() => {
-                let before = self.unreadable.filter(|(at, _)| *at == from);
-                self.unreadable = Some((from, before.map_or(1, |(_, failures)| failures + 1)));
-            }
+            ReadError::Io { from, .. } => self.condition.read_failed(from),
             _ => return,
         }
-        self.treat_defects(work);
+        self.review_condition(work);
     }
 
-    pub fn treat_defects(&mut self, work: &mut Work<E>) {
-        if self.replica.is_offline() {
-            work.treat(self.id, &self.registration, Defect::Unusable);
+    pub fn review_condition(&mut self, work: &mut Work<E>) {
+        if self.cut.is_some() {
             return;
         }
-        if let Some(epoch) = self.dropped_appends_in {
-            work.treat(self.id, &self.registration, Defect::DroppedAppends(epoch));
-        }
-        let epoch = self.registration.leader_epoch;
-        let before = self.damage.take();
-        self.damage = self.first_damaged().map(|from| {
-            let found_in = before.map_or(epoch, |before| before.found_in);
-            let remedy = work.treat(self.id, &self.registration, Defect::Damaged(found_in));
-            let running = before.filter(|it| it.from == from).and_then(|it| it.trial);
-            let running = running.filter(|(of, _)| *of == epoch);
-            let trial = running.unwrap_or((epoch, from.end_before()));
-            Damage {
-                from,
-                found_in,
-                trial: (remedy == Remedy::Repair).then_some(trial),
-            }
-        });
-        if before.or(self.damage).is_some() {
+        let (before, now) = (self.condition, work.membership(&self.registration));
+        let faulty = self.driver.log.faulty().first().map(|range| range.from);
+        let report = self.condition.review(&self.replica, faulty, now);
+        work.report(self.id, &self.registration, report);
+        if self.condition != before {
             work.dirty.push(self.id);
         }
     }
@@ -115,51 +100,22 @@ impl<E: Env> Partition<E> {
             && !types::mutant!("OTT-hidden-epoch")
     }
 
-    fn first_damaged(&self) -> Option<Offset> {
-        let start = self.replica.log_start();
-        let unreadable = (self.unreadable)
-            .filter(|(at, failures)| *failures >= READ_FAILURES_MAX && *at >= start);
-        let faulty = self
-            .driver
-            .log
-            .faulty()
-            .first()
-            .map(|it| it.from.max(start));
-        faulty.into_iter().chain(unreadable.map(|(at, _)| at)).min()
-    }
-
-    pub fn trial_position(&self) -> Option<FetchPosition> {
-        let (leader_epoch, log_end) = self.damage?.trial.filter(|_| self.cut.is_none())?;
-        Some(FetchPosition::without_claim(leader_epoch, log_end))
-    }
-
     pub fn trial_answered(
         &mut self,
         asked: FetchPosition,
         answer: LeaderAnswer,
         records: Bytes,
     ) -> Result<(), ErrorCode> {
-        let is_current = self.trial_position() == Some(asked);
-        let Some(damage) = self.damage.as_mut().filter(|_| is_current) else {
-            return Ok(());
-        };
         let last = Batches::new(records).last().transpose();
         let last = last.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
-        let reached = (last.as_ref()).map_or(asked.log_end, |last| last.header().next_offset());
-        damage.trial = Some((asked.leader_epoch, reached));
-        let leader_has_more = match answer {
-            LeaderAnswer::Agreed(leader) => last.is_some() || reached < leader.high_watermark,
-            LeaderAnswer::Diverging(_) | LeaderAnswer::OutOfRange { .. } => false,
-        };
-        if !leader_has_more || reached >= self.replica.log_end() {
+        let sent = last.map(|last| last.header().next_offset());
+        if let Some(cut) = (self.condition).trial_answered(&self.replica, asked, answer, sent) {
             tracing::warn!(
                 topic = &*self.topic,
                 partition = self.id.partition.0,
-                from = damage.from.0,
-                "repairing a damaged log: the records from this offset on are copied from the leader again"
+                "repairing a damaged log: the records from the damage on are copied from the leader again"
             );
-            let to = damage.from.end_before();
-            self.cut = Some(Cut::Truncate { to });
+            self.cut.get_or_insert(cut);
         }
         Ok(())
     }

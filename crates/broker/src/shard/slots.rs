@@ -11,9 +11,9 @@
 //! Only one operation at a time opens, cuts or deletes the log of a partition.
 
 use env::{BrokerSet, Env, Seen};
-use partition::{Cut, Defect};
+use partition::{Condition, Cut, Defect};
 use storage::error::StorageError;
-use types::{ErrorCode, LeaderEpoch, Mono, TopicPartition, mutant};
+use types::{ErrorCode, Mono, TopicPartition, mutant};
 
 use super::Shard;
 use super::coordinator::{self, Coordinator, Event};
@@ -49,7 +49,7 @@ pub(super) struct Opening {
     is_first: bool,
     mode: Mode,
     is_removed: bool,
-    dropped_appends_in: Option<LeaderEpoch>,
+    condition: Condition,
 }
 
 impl Opening {
@@ -62,7 +62,7 @@ impl Opening {
             is_first: false,
             mode,
             is_removed: false,
-            dropped_appends_in: None,
+            condition: Condition::default(),
         })
     }
 
@@ -218,7 +218,7 @@ impl<E: Env> Shard<E> {
             ),
             partition: Partition::new(work, &install, log),
         });
-        hosted.partition.dropped_appends_in = opening.dropped_appends_in;
+        hosted.partition.condition = opening.condition;
         hosted.install(work, install);
         for (produce, _) in opening.batches {
             hosted.produce(work, produce);
@@ -278,8 +278,9 @@ impl<E: Env> Shard<E> {
             let registration = &partition.registration;
             let has_followers =
                 registration.leader == work.config.me && registration.replicas.len() > 1;
-            opening.dropped_appends_in =
-                (has_followers && !mutant!("OTT-c")).then_some(registration.leader_epoch);
+            if has_followers && !mutant!("OTT-c") {
+                opening.condition = Condition::after_dropped_appends(registration.leader_epoch);
+            }
             work.open_in(id, RETRY_MS);
         } else if let Some(cut) = partition.cut {
             let to = match cut {

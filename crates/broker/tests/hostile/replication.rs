@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use env::{Disk, Env};
 use metadata::configs::broker::RACK_AWARE_SELECTOR;
+use protocol::ElectLeadersRequest;
 use protocol::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::{AlterPartitionReassignmentsRequest, FindCoordinatorRequest, Str};
@@ -305,6 +306,35 @@ fn the_last_eligible_replica_without_its_log_does_not_lead() {
 }
 
 /// The answer to ListGroups of a broker that coordinates only some groups.
+/// The way out that `docs/operating/cluster.md` describes.
+#[test]
+fn an_unclean_election_chooses_the_longest_log_and_replaces_a_damaged_one() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
+    cluster.set(Some(&topic), "min.insync.replicas", "1");
+    for broker in [2, 3] {
+        cluster.world.kill(cluster.nodes[broker]);
+        cluster.wait(15_000);
+        cluster.fill(&topic, 2);
+    }
+    cluster.wait(2_000);
+    cluster.damage(1, &topic, 12);
+    cluster.world.kill(cluster.nodes[1]);
+    cluster.world.start(cluster.nodes[2]);
+    cluster.world.start(cluster.nodes[3]);
+    cluster.wait(15_000);
+    assert_eq!(cluster.leader_and_isr(&topic).0, -1);
+    let unclean = ElectLeadersRequest {
+        election_type: 1,
+        topic_partitions: None,
+        timeout_ms: 5_000,
+    };
+    cluster.ask(3, unclean, 2);
+    cluster.world.start(cluster.nodes[1]);
+    cluster.wait(10_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (3, vec![1, 2, 3]));
+    assert!(has_records(&cluster.fetch(3, &topic, 11, "")));
+}
+
 pub fn answer_to_list_groups() -> ErrorCode {
     let mut cluster = Cluster::new(&[("offsets.topic.num.partitions", "3")]);
     cluster.ask(1, FindCoordinatorRequest::default(), 3);

@@ -25,14 +25,14 @@ impl Change<'_> {
     /// Allows one unclean election.
     ///
     /// # Errors
-    /// The partition has a leader, or all its brokers are fenced.
+    /// The partition has a leader, all its brokers are fenced, or one has not reported its log yet.
     pub fn elect_unclean(&mut self) -> Result<(), ErrorCode> {
         if self.after.has_leader() {
             return Err(ErrorCode::ELECTION_NOT_NEEDED);
         }
-        self.best(|_| true)
-            .ok_or(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE)?;
         self.rules.allows_unclean_election = true;
+        self.unclean_leader()
+            .ok_or(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE)?;
         Ok(())
     }
 
@@ -45,17 +45,7 @@ impl Change<'_> {
         if let Some(eligible) = self.best(|id| after.elr.contains(&id)) {
             return self.set_isr(vec![eligible]);
         }
-        let last_known =
-            self.best(|id| after.last_known_elr.contains(&id) && !self.lacks_directory(id));
-        let chosen = if self.rules.allows_unclean_election {
-            last_known
-                .or_else(|| self.best(|id| !self.lacks_directory(id)))
-                .or_else(|| self.best(|_| true))
-        } else {
-            // A fenced member of the ELR is worth waiting for.
-            last_known.filter(|_| after.elr.is_empty() || types::mutant!("REP-23/b"))
-        };
-        if let Some(chosen) = chosen {
+        if let Some(chosen) = self.unclean_leader() {
             self.set_isr(vec![chosen]);
             // From now on, the log of this replica says what is committed.
             self.after.elr.clear();

@@ -7,15 +7,19 @@
 //! |---|---|---|
 //! | ISR | have every committed record, and are not fenced | first |
 //! | ELR (KIP-966) | left an ISR that is now below its minimum. The high watermark has not moved since, so they have every committed record | if the ISR is empty |
-//! | last known ELR | would be in the ELR, but lost their directory, or crashed with `ottla.durability=replicated` | if the ELR is empty too, and they have their directory |
+//! | last known ELR | would be in the ELR, but lost their directory, could not write, or crashed with `ottla.durability=replicated` | with `synced`: they return to the ELR when their log works again. Otherwise the best log leads, when the ELR is empty and all of them are back |
 //! | other replicas | may lack committed records | only in an unclean election |
 
 mod election;
 mod isr;
 mod reassignment;
+mod recovery;
+
+use std::collections::BTreeMap;
 
 use metadata::topic::{DIRECTORY_LOST, NO_LEADER_CHANGE, numbers};
 use metadata::{Durability, PartitionRegistration, TopicConfig};
+use partition::Report;
 use protocol::PartitionChangeRecord;
 use types::{BrokerId, Uuid, mutant};
 
@@ -53,6 +57,8 @@ pub struct Change<'a> {
     after: PartitionRegistration,
     rules: Rules,
     brokers: &'a Brokers,
+    /// What the replicas have said since the partition lost its leader.
+    reports: BTreeMap<BrokerId, Report>,
     /// In a new leader epoch, the leader forgets what its followers have claimed.
     needs_leader_epoch: bool,
     /// In a new partition epoch, the leader cannot change the ISR until it has the new metadata.
@@ -66,6 +72,8 @@ pub struct Outcome {
     pub record: PartitionChangeRecord,
     /// The new leader may lack committed records.
     pub is_unclean: bool,
+    /// What the decision knew of the logs.
+    pub reports: BTreeMap<BrokerId, Report>,
 }
 
 impl<'a> Change<'a> {
@@ -81,6 +89,7 @@ impl<'a> Change<'a> {
             after: before.clone(),
             rules,
             brokers,
+            reports: BTreeMap::new(),
             needs_leader_epoch: false,
             needs_partition_epoch: false,
             is_unclean: false,
@@ -139,10 +148,9 @@ impl<'a> Change<'a> {
         let replicas = self.after.replicas.len();
         self.needs_partition_epoch |= self.rules.min_isr(replicas) > old.min_isr(replicas);
         if (old.durability, self.rules.durability) == (Durability::Replicated, Durability::Synced) {
-            // These may have crashed already. Their next registration would not count as a loss.
-            for id in &self.before.elr {
-                self.doubt(*id);
-            }
+            // These may have crashed already. From now on that would not count as a loss.
+            self.after.elr.clear();
+            self.after.last_known_elr.clear();
         }
     }
 
@@ -167,7 +175,7 @@ impl<'a> Change<'a> {
         self.outcome()
     }
 
-    fn outcome(&self) -> Option<Outcome> {
+    fn outcome(self) -> Option<Outcome> {
         let (before, after) = (self.before, &self.after);
         let is_renewed = self.needs_leader_epoch && after.has_leader() && !mutant!("CTL-04");
         if before == after && !is_renewed && !self.needs_partition_epoch {
@@ -194,6 +202,7 @@ impl<'a> Change<'a> {
         Some(Outcome {
             record,
             is_unclean: self.is_unclean,
+            reports: self.reports,
         })
     }
 

@@ -3,8 +3,9 @@
 use metadata::PartitionRegistration;
 use metadata::topic::numbers;
 use ottla_controller::{BrokerGone, Request, Response};
+use partition::Health;
 use protocol::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use protocol::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use protocol::alter_partition_request::{BrokerState, OttlaLogReport, PartitionData, TopicData};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::elect_leaders_request::TopicPartitions;
 use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -180,6 +181,19 @@ impl Host {
 
     pub fn alter_isr(&mut self, sender: i32, isr: &[i32]) -> ErrorCode {
         self.send(self.isr_request(sender, isr))
+    }
+
+    /// A replica reports its last epoch, its log end and its high watermark.
+    pub fn report(&mut self, sender: i32, health: Health, log: (i32, i64, i64)) {
+        let (last_epoch, log_end, high_watermark) = log;
+        let mut request = self.isr_request(sender, &[]);
+        request.topics[0].partitions[0].ottla_log_report = OttlaLogReport {
+            health: health as i8,
+            last_epoch,
+            log_end,
+            high_watermark,
+        };
+        assert_eq!(self.send(request), ErrorCode::NONE);
     }
 
     pub fn elect(&mut self, election_type: i8) -> ErrorCode {

@@ -1,0 +1,132 @@
+//! Replicas whose logs are in doubt: resignations, and elections that compare logs.
+//!
+//! **Source** The unclean recovery of KIP-966. There the controller asks; here the replicas report.
+
+use std::cmp::Reverse;
+
+use metadata::Durability;
+use metadata::topic::DIRECTORY_LOST;
+use partition::{Extent, Health, Report};
+use types::{BrokerId, ErrorCode, LeaderEpoch, mutant};
+
+use super::Change;
+
+impl Change<'_> {
+    /// A replica says how its log is.
+    ///
+    /// # Errors
+    /// The report is stale, or its sender is no replica.
+    pub fn hear(&mut self, sender: BrokerId, report: Report) -> Result<(), ErrorCode> {
+        self.check_epochs(report.leader_epoch, report.partition_epoch)?;
+        if !self.before.replicas.contains(&sender) {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        let can_succeed = |id| id != sender && !self.brokers.is_fenced(id);
+        let has_successor = self.complete_replicas().any(can_succeed);
+        match report.health {
+            Health::Sound => self.reinstate(sender),
+            Health::Lost => self.lose_log(sender),
+            // It serves what it can.
+            _ if !has_successor => {}
+            Health::Unusable if !mutant!("OTT-forgotten") => self.doubt(sender),
+            Health::Unusable | Health::Damaged => self.disqualify(sender),
+        }
+        // The replica may cut its log, so what it has fetched must not bring it back into the ISR.
+        self.needs_leader_epoch |= report.health != Health::Sound;
+        self.recall([(sender, report)]);
+        Ok(())
+    }
+
+    /// Takes earlier reports of running processes into account. Logs do not grow without a leader,
+    /// so those of this leader epoch are still true.
+    pub fn recall(&mut self, reports: impl IntoIterator<Item = (BrokerId, Report)>) {
+        let before = self.before;
+        let is_true = |it: &Report| !before.has_leader() && it.leader_epoch == before.leader_epoch;
+        (self.reports).extend(reports.into_iter().filter(|(_, it)| is_true(it)));
+    }
+
+    /// The replica had synced every committed record, and nothing was committed since.
+    fn reinstate(&mut self, id: BrokerId) {
+        let is_complete = self.after.last_known_elr.contains(&id)
+            && self.rules.durability == Durability::Synced
+            && (!self.lacks_directory(id) || mutant!("OTT-d/c"));
+        if is_complete {
+            self.after.last_known_elr.retain(|it| *it != id);
+            self.after.elr.push(id);
+        }
+    }
+
+    /// A replica without its log makes way for any replica that may have one.
+    fn lose_log(&mut self, id: BrokerId) {
+        let mut replicas = self.after.replicas.iter();
+        if replicas.any(|other| *other != id && !self.lacks_directory(*other)) {
+            self.disqualify(id);
+            self.set_directory(id, DIRECTORY_LOST);
+        }
+    }
+
+    /// The winner of an unclean election, if one is due and all running replicas have reported.
+    pub(super) fn unclean_leader(&self) -> Option<BrokerId> {
+        let (after, is_allowed) = (&self.after, self.rules.allows_unclean_election);
+        let mut running = after.replicas.clone();
+        running.retain(|id| !self.brokers.is_fenced(*id));
+        if let [only] = running[..]
+            && (is_allowed || after.replicas.len() == 1 && !self.lacks_directory(only))
+        {
+            return Some(only);
+        }
+        let has_reported = |id: &BrokerId| self.reports.contains_key(id);
+        let is_due = running.iter().all(has_reported) && (is_allowed || self.is_waiting_useless());
+        self.best_log(&running).filter(|_| is_due)
+    }
+
+    /// Whether every replica that may have more committed records than the others shows its log.
+    fn is_waiting_useless(&self) -> bool {
+        let after = &self.after;
+        let mut awaited = match after.last_known_elr.is_empty() {
+            true => after.replicas.clone(),
+            false => after.last_known_elr.clone(),
+        };
+        awaited.retain(|id| !self.lacks_directory(*id));
+        let is_back = |id: &BrokerId| {
+            let health = self.reports.get(id).map(|it| it.health);
+            !self.brokers.is_fenced(*id) && health != Some(Health::Unusable)
+        };
+        (after.elr.is_empty() || mutant!("REP-23/b"))
+            && awaited.iter().all(is_back)
+            && awaited.iter().any(|id| self.extent(*id).is_some())
+    }
+
+    fn best_log(&self, running: &[BrokerId]) -> Option<BrokerId> {
+        let logs = || {
+            running
+                .iter()
+                .filter_map(|id| Some((*id, self.extent(*id)?)))
+        };
+        let committed = logs().map(|(_, it)| it.high_watermark).max()?;
+        let may_be_complete = |it: &Extent| it.log_end >= committed;
+        // A later epoch outside the last known ELR can consist of records that a deposed leader wrote
+        // in the place of committed ones (figure 8 of the Raft paper).
+        let last_trusted = logs()
+            .filter(|(id, it)| self.after.last_known_elr.contains(id) && may_be_complete(it))
+            .map(|(_, it)| it.last_epoch)
+            .filter(|epoch| *epoch != LeaderEpoch::NONE)
+            .max();
+        let best = logs().min_by_key(|(id, it)| {
+            let is_trusted = last_trusted.is_none_or(|epoch| it.last_epoch <= epoch);
+            let reach = (may_be_complete(it), is_trusted, it.last_epoch, it.log_end);
+            let reach = Reverse((!mutant!("OTT-shorter")).then_some(reach));
+            (
+                reach,
+                self.lacks_directory(*id),
+                self.reports[id].health,
+                self.brokers.status(*id),
+            )
+        });
+        best.map(|(id, _)| id)
+    }
+
+    fn extent(&self, id: BrokerId) -> Option<Extent> {
+        self.reports.get(&id)?.extent
+    }
+}

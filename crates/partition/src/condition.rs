@@ -1,0 +1,148 @@
+//! Whether the open log of a replica can be trusted, and how it gets there again.
+//!
+//! ```text
+//! sound --> damaged --> resigned --> on trial --> cut at the damage --> a new replica, sound
+//! ```
+//!
+//! A repair cuts off the damage, and with it good records that may be damaged at the leader. So a
+//! *trial* comes first: the replica fetches all that it would cut, and throws it away. If the leader
+//! cannot read it, nothing is cut.
+
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset};
+
+use crate::defect::{Defect, Membership, Remedy, Standing};
+use crate::effect::Cut;
+use crate::follower::{FetchPosition, LeaderAnswer};
+use crate::replica::{Durability, Replica};
+use crate::report::{Extent, Health, Report};
+
+/// After so many disk errors at one offset, the records there count as damaged.
+const READ_FAILURES_MAX: u32 = 3;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Condition {
+    /// See [`Defect::DroppedAppends`].
+    dropped_appends_in: Option<LeaderEpoch>,
+    /// The offset of the last read that the disk refused, and how often it did.
+    unreadable: Option<(Offset, u32)>,
+    damage: Option<Damage>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Damage {
+    from: Offset,
+    found_in: LeaderEpoch,
+    /// The next fetch of the trial.
+    trial: Option<FetchPosition>,
+}
+
+impl Condition {
+    /// The leader of `epoch` has dropped appends that followers may have.
+    #[must_use]
+    pub fn after_dropped_appends(epoch: LeaderEpoch) -> Condition {
+        Condition {
+            dropped_appends_in: Some(epoch),
+            ..Condition::default()
+        }
+    }
+
+    /// Whether the replica may lead or follow in `epoch`.
+    #[must_use]
+    pub fn allows_role_in(&self, epoch: LeaderEpoch) -> bool {
+        self.dropped_appends_in.is_none_or(|it| it < epoch)
+    }
+
+    /// A damaged follower fetches only for its trial.
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.damage.is_some()
+    }
+
+    /// The disk has refused a read.
+    pub fn read_failed(&mut self, from: Offset) {
+        if !self.is_damaged() {
+            let before = self.unreadable.filter(|(at, _)| *at == from);
+            self.unreadable = Some((from, before.map_or(1, |(_, failures)| failures + 1)));
+        }
+    }
+
+    /// Returns what the controller must hear. `faulty` is the first offset that storage knows to be
+    /// damaged. Call this after each change, and now and then, because a report can get lost.
+    pub fn review(
+        &mut self,
+        replica: &Replica,
+        faulty: Option<Offset>,
+        now: Membership,
+    ) -> Option<Report> {
+        if replica.is_offline() {
+            return Defect::Unusable.report(now, None);
+        }
+        if !self.allows_role_in(now.leader_epoch) {
+            return Defect::DroppedAppends.report(now, None);
+        }
+        let first = self.first_damaged(faulty, replica.log_start());
+        self.damage = first.map(|from| self.damage_at(from, now));
+        let extent = Some(Extent {
+            last_epoch: replica.last_epoch().unwrap_or(LeaderEpoch::NONE),
+            log_end: replica.log_end(),
+            high_watermark: replica.high_watermark(),
+        });
+        if let Some(damage) = self.damage {
+            return Defect::Damaged(damage.found_in).report(now, extent);
+        }
+        let can_return = now.standing == Standing::LastKnown
+            && replica.config().durability == Durability::Synced;
+        (can_return || now.leader == BrokerId::NONE).then(|| now.report(Health::Sound, extent))
+    }
+
+    fn first_damaged(&self, faulty: Option<Offset>, log_start: Offset) -> Option<Offset> {
+        let unreadable = (self.unreadable)
+            .filter(|(at, failures)| *failures >= READ_FAILURES_MAX && *at >= log_start);
+        let faulty = faulty.map(|from| from.max(log_start));
+        faulty.into_iter().chain(unreadable.map(|(at, _)| at)).min()
+    }
+
+    /// A new leader or an earlier damage starts the trial again.
+    fn damage_at(&self, from: Offset, now: Membership) -> Damage {
+        let found_in = self.damage.map_or(now.leader_epoch, |it| it.found_in);
+        let running = self.damage.filter(|it| it.from == from);
+        let trial = (running.and_then(|it| it.trial))
+            .filter(|trial| trial.leader_epoch == now.leader_epoch)
+            .unwrap_or(FetchPosition::without_claim(
+                now.leader_epoch,
+                from.end_before(),
+            ));
+        let may_repair = Defect::Damaged(found_in).remedy(now) == Remedy::Repair;
+        Damage {
+            from,
+            found_in,
+            trial: may_repair.then_some(trial),
+        }
+    }
+
+    /// What to fetch next for the trial.
+    #[must_use]
+    pub fn trial(&self) -> Option<FetchPosition> {
+        self.damage?.trial
+    }
+
+    /// The leader has answered with records that end at `sent`, if any. Returns the cut when the
+    /// trial is passed.
+    pub fn trial_answered(
+        &mut self,
+        replica: &Replica,
+        asked: FetchPosition,
+        answer: LeaderAnswer,
+        sent: Option<NextOffset>,
+    ) -> Option<Cut> {
+        let damage = self.damage.as_mut().filter(|it| it.trial == Some(asked))?;
+        let log_end = sent.unwrap_or(asked.log_end);
+        damage.trial = Some(FetchPosition { log_end, ..asked });
+        let leader_has_more = match answer {
+            LeaderAnswer::Agreed(leader) => sent.is_some() || log_end < leader.high_watermark,
+            LeaderAnswer::Diverging(_) | LeaderAnswer::OutOfRange { .. } => false,
+        };
+        let to = damage.from.end_before();
+        (!leader_has_more || log_end >= replica.log_end()).then_some(Cut::Truncate { to })
+    }
+}
