@@ -4,9 +4,10 @@
 //! Kafka calls this the log cleaner, and so do its settings. `storage::compaction` runs a pass, and
 //! `shard::compaction` chooses the logs.
 
+use std::collections::VecDeque;
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use env::{Clock, Env, Spawner, race, watch};
 use metadata::{CleanerConfig, Image};
@@ -17,6 +18,8 @@ use types::Mono;
 pub(crate) struct Cleaner {
     image: watch::Receiver<Arc<Image>>,
     passes: AtomicUsize,
+    /// The shards that wait for a place. They take turns, so a busy one cannot keep it.
+    queue: Mutex<VecDeque<Weak<()>>>,
     /// When all allowed I/O will be done at the configured rate, in nanoseconds.
     busy_until: AtomicU64,
 }
@@ -26,6 +29,7 @@ impl Cleaner {
         Arc::new(Cleaner {
             image,
             passes: AtomicUsize::new(0),
+            queue: Mutex::default(),
             busy_until: AtomicU64::new(0),
         })
     }
@@ -35,10 +39,30 @@ impl Cleaner {
         self.image.borrow().broker_config().log_cleaner
     }
 
-    /// Allows another pass, if not too many are running.
-    pub fn take_place(self: &Arc<Cleaner>) -> Option<Place> {
+    fn places(&self) -> usize {
         let config = self.config();
-        let places = if config.enable { config.threads } else { 0 };
+        if config.enable { config.threads } else { 0 }
+    }
+
+    fn queue(&self) -> MutexGuard<'_, VecDeque<Weak<()>>> {
+        let mut queue = self.queue.lock().expect("no holder of this lock panics");
+        queue.retain(|ticket| ticket.strong_count() > 0);
+        queue
+    }
+
+    /// Joins the queue for a place, unless compaction is off.
+    pub fn line_up(&self) -> Option<Ticket> {
+        let ticket = (self.places() > 0).then(|| Arc::new(()))?;
+        self.queue().push_back(Arc::downgrade(&ticket));
+        Some(Ticket(ticket))
+    }
+
+    /// Allows another pass, if `ticket` is next and not too many are running.
+    pub fn take_place(self: &Arc<Cleaner>, ticket: &Ticket) -> Option<Place> {
+        if !self.queue().front()?.ptr_eq(&Arc::downgrade(&ticket.0)) {
+            return None;
+        }
+        let places = self.places();
         let more = |passes| (passes < places).then_some(passes + 1);
         let taken = self
             .passes
@@ -60,6 +84,9 @@ impl Cleaner {
         (bytes, Mono(busy_until.unwrap_or_default().max(now.0)))
     }
 }
+
+/// A position in the queue, until it is dropped.
+pub(crate) struct Ticket(Arc<()>);
 
 /// The permission to run a pass, until it is dropped.
 pub(crate) struct Place(Arc<Cleaner>);

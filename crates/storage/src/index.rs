@@ -185,6 +185,13 @@ impl SegmentIndex {
         }
     }
 
+    /// The relative offset of the last time entry before `end`. No earlier batch has a later time.
+    #[must_use]
+    pub fn latest_before(&self, end: i64) -> i64 {
+        let mut offsets = self.times.iter().map(|it| i64::from(it.relative_offset));
+        offsets.rfind(|offset| *offset < end).unwrap_or(0)
+    }
+
     /// The content of `.index`.
     #[must_use]
     pub fn encode_offsets(&self) -> Bytes {

@@ -2,6 +2,7 @@
 //! record with the largest timestamp. The indexes give the place to start, then the headers are
 //! read, and only the records of the right batch are decompressed.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -30,6 +31,8 @@ pub struct TimePlan<D: Disk> {
     files: Vec<FilePlan<D>>,
     memory: Vec<Bytes>,
     decompressed_max: usize,
+    /// The search for the largest timestamp can start at the last entry of the time index.
+    wants_latest: bool,
 }
 
 /// Searches the record with the largest timestamp.
@@ -39,6 +42,10 @@ pub struct MaxTimePlan<D: Disk> {
     /// The segment that contains the start of the log. Its largest timestamp can be of a deleted
     /// record, so it is read.
     cut: Option<TimePlan<D>>,
+    /// The segments whose largest timestamp is at `max` or later.
+    unfinished: TimePlan<D>,
+    /// The whole log, in case compaction has emptied the batch of `read`.
+    compacted: Option<TimePlan<D>>,
     max: NextOffset,
     decompressed_max: usize,
 }
@@ -51,7 +58,6 @@ impl<D: Disk> Log<D> {
     /// `decompressed_max` bytes are decompressed at once.
     ///
     /// # Errors
-    /// [`ReadError::Offline`].
     /// [`ReadError::Offline`].
     pub fn offset_for_timestamp(
         &self,
@@ -126,6 +132,7 @@ impl<D: Disk> Log<D> {
             max,
             files,
             memory,
+            wants_latest: false,
             decompressed_max,
         }
     }
@@ -148,23 +155,26 @@ impl<D: Disk> Log<D> {
         let (whole, cut): (Vec<_>, Vec<_>) = all
             .filter(|(_, timestamp, _)| *timestamp >= 0)
             .partition(|(base, _, _)| *base >= self.start.offset().0);
+        let (whole, unfinished): (Vec<_>, Vec<_>) = whole
+            .into_iter()
+            .partition(|(_, _, last)| Offset(*last).is_before(max));
         // The first one with the largest timestamp.
         let best = whole
             .into_iter()
             .reduce(|best, next| if next.1 > best.1 { next } else { best });
-        let read = match best {
-            Some((_, _, last)) if Offset(last).is_before(max) => {
-                Some(self.read(Offset(last), self.log_end_offset(), 1, true)?)
-            }
-            _ => None,
-        };
-        let cut = cut.first().map(|(base, _, _)| {
-            let wanted = |segment: i64| segment == *base;
+        let read = best.map(|(_, _, last)| self.read(Offset(last), self.log_end_offset(), 1, true));
+        let scan = |wanted: &dyn Fn(i64) -> bool| {
             self.time_plan(TimestampMs(0), max, decompressed_max, wanted)
-        });
+        };
+        let may_be_empty = best.is_some_and(|(_, _, last)| last < self.compacted.gaps_to().0);
         Ok(MaxTimePlan {
-            read,
-            cut,
+            read: read.transpose()?,
+            cut: cut.first().map(|(base, ..)| scan(&|it| it == *base)),
+            unfinished: TimePlan {
+                wants_latest: true,
+                ..scan(&|it| unfinished.iter().any(|(base, ..)| *base == it))
+            },
+            compacted: may_be_empty.then(|| scan(&|_| true)),
             max,
             decompressed_max,
         })
@@ -172,7 +182,8 @@ impl<D: Disk> Log<D> {
 }
 
 impl<D: Disk> TimePlan<D> {
-    /// Runs the search. Skips damaged ranges.
+    /// Runs the search. It ends at a damaged range, which may contain the record. The fetch that
+    /// follows reports the damage.
     ///
     /// # Errors
     /// As for [`ReadPlan::run`], except damage.
@@ -180,14 +191,25 @@ impl<D: Disk> TimePlan<D> {
         let (target, from, max) = (self.target, self.from, self.max);
         let decompressed_max = self.decompressed_max;
         let mut found = None;
-        self.each_batch(|batch| {
-            let first = search::first_at_or_after(batch, target, from, decompressed_max);
-            found = first
-                .map_err(|_| undecodable(batch))?
-                .map(|found| place(batch, found));
-            Ok(found.is_some())
-        })
-        .await?;
+        let searched = self
+            .each_batch(|batch| {
+                let first = search::first_at_or_after(batch, target, from, decompressed_max);
+                found = first
+                    .map_err(|_| undecodable(batch))?
+                    .map(|found| place(batch, found));
+                Ok(found.is_some())
+            })
+            .await;
+        match searched {
+            Err(ReadError::Faulty { from: damaged, .. }) => {
+                found = Some(TimestampOffset {
+                    timestamp: target,
+                    offset: damaged.max(from),
+                    leader_epoch: LeaderEpoch::NONE,
+                });
+            }
+            other => other?,
+        }
         Ok(found.filter(|found| found.offset.is_before(max)))
     }
 
@@ -217,18 +239,15 @@ impl<D: Disk> TimePlan<D> {
         mut visit: impl FnMut(&Batch) -> Result<bool, ReadError>,
     ) -> Result<(), ReadError> {
         for mut plan in self.files {
-            let skip = plan.index().await?.before_time(self.target.0);
+            let index = plan.index().await?;
+            let skip = match self.wants_latest {
+                true => index.latest_before(self.max.0 - plan.row.base),
+                false => index.before_time(self.target.0),
+            };
             plan.from = plan.from.max(Offset(plan.row.base + skip));
             let end = plan.row.next.min(self.max.0);
             while plan.from.0 < end {
-                let bytes = match plan.run().await {
-                    Ok(read) => read.bytes,
-                    Err(ReadError::Faulty { to, .. }) if to.0 > plan.from.0 => {
-                        plan.from = to.position();
-                        continue;
-                    }
-                    Err(error) => return Err(error),
-                };
+                let bytes = plan.run().await?.bytes;
                 let before = plan.from;
                 for batch in Batches::new(bytes).filter_map(Result::ok) {
                     if visit(&batch)? {
@@ -262,23 +281,24 @@ impl<D: Disk> MaxTimePlan<D> {
             Some(plan) => plan.run_max().await?,
             None => None,
         };
-        let Some(read) = self.read else {
-            return Ok(cut);
-        };
-        let bytes = join(read.run().await?);
-        let Ok(batch) = Batch::parse(&bytes) else {
-            return Ok(cut);
-        };
-        // Its segment is completely after the start of the log.
-        let found = search::max_timestamp(&batch, Offset(0), self.max, self.decompressed_max);
-        let found = found
-            .map_err(|_| undecodable(&batch))?
-            .map(|found| place(&batch, found));
-        Ok(match (cut, found) {
-            (Some(cut), Some(found)) if found.timestamp > cut.timestamp => Some(found),
-            (Some(cut), _) => Some(cut),
-            (None, found) => found,
-        })
+        let mut whole = None;
+        if let Some(read) = self.read
+            && let Ok(batch) = Batch::parse(&join(read.run().await?))
+        {
+            // Its segment is completely after the start of the log.
+            let found = search::max_timestamp(&batch, Offset(0), self.max, self.decompressed_max);
+            whole = found
+                .map_err(|_| undecodable(&batch))?
+                .map(|found| place(&batch, found));
+        }
+        if let Some(plan) = self.compacted.filter(|_| whole.is_none()) {
+            return plan.run_max().await;
+        }
+        let all = [cut, whole, self.unfinished.run_max().await?];
+        Ok(all
+            .into_iter()
+            .flatten()
+            .min_by_key(|it| (Reverse(it.timestamp), it.offset)))
     }
 }
 

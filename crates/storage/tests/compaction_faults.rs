@@ -6,11 +6,11 @@ mod common;
 
 use common::compaction::{Alone, Model, SETTINGS, small};
 use common::ten::segment;
-use common::{Fail, TOO_MANY_FILES, flush, now, read_all};
+use common::{Fail, TOO_MANY_FILES, dir, flush, now, read_all};
 use env::Wall;
 use ottla_storage::{Health, ReadError};
 use records::{Batches, Codec};
-use types::{LeaderEpoch, NextOffset, Offset};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};
 
 /// Writes a segment with one record.
 fn write(model: &mut Model, key: u8, value: Option<u8>) {
@@ -51,14 +51,15 @@ fn a_deleted_key_stays_deleted_if_a_segment_was_skipped() {
     for base in [0, 1] {
         let mut model = value_and_tombstone();
         model.disk.unreadable(&segment(base), Some(0..1));
-        let mut pass = model.start(1 << 20).unwrap();
-        model.step(&mut pass).unwrap_err();
+        for _ in 0..2 {
+            let mut pass = model.start(1 << 20).unwrap();
+            model.step(&mut pass).unwrap_err();
+        }
         model.disk.unreadable(&segment(base), None);
         let_tombstones_expire(&mut model);
         model.restart(true);
         let_tombstones_expire(&mut model);
-        let all = read_all(&model.log, Offset(0), 1 << 20).unwrap();
-        assert_eq!(Batches::new(all.into()).count(), 1, "segment {base}");
+        assert_eq!(batches(&model), 1, "segment {base}");
     }
 }
 
@@ -118,4 +119,86 @@ fn a_read_tells_a_lost_file_from_a_deleted_one_and_from_a_lack_of_descriptors() 
     assert_eq!(now(deleted.run()), Err(ReadError::Gone));
     model.disk.remove(&segment(1));
     assert!(matches!(now(lost.run()), Err(ReadError::Io { .. })));
+}
+
+fn batches(model: &Model) -> usize {
+    Batches::new(read_all(&model.log, Offset(0), 1 << 20).unwrap().into()).count()
+}
+
+#[test]
+fn a_pass_that_fails_once_leaves_no_file_and_no_skipped_segment() {
+    for call in 1.. {
+        let mut model = value_and_tombstone();
+        let mut pass = model.start(1 << 20).unwrap();
+        let from = model.disk.calls() + call;
+        model.disk.fail(Some(Fail {
+            from,
+            count: 1,
+            kind: std::io::ErrorKind::Other,
+            partial: false,
+            only: None,
+        }));
+        match now(pass.next(&Alone)) {
+            Err(error) => model.log.finish_compaction(Err(&error)),
+            Ok(_) if model.disk.calls() < from => break,
+            Ok(_) => continue,
+        }
+        let names = model.disk.names(&dir());
+        assert!(names.iter().all(|it| !it.ends_with(".tmp")), "{names:?}");
+        let_tombstones_expire(&mut model);
+        assert_eq!(batches(&model), 1, "call {call}");
+    }
+}
+
+#[test]
+fn a_tombstone_waits_for_a_replica_that_is_out_of_sync() {
+    let mut model = value_and_tombstone();
+    for (is_fully_replicated, left) in [(false, 2), (true, 1)] {
+        model.is_fully_replicated = is_fully_replicated;
+        let_tombstones_expire(&mut model);
+        assert_eq!(batches(&model), left);
+    }
+}
+
+#[test]
+fn a_merge_keeps_no_record_from_retention() {
+    let mut config = small();
+    (config.retention_ms, config.segment_ms) = (3_000, 300);
+    let mut model = Model::new(config, SETTINGS);
+    for key in [1, 2, 2, 2, 2] {
+        write(&mut model, key, Some(1));
+        model.compact(1 << 20).unwrap();
+        model.time += 1_000;
+    }
+    let retained = model.log.apply_retention(Wall(model.time), NextOffset(5));
+    assert_eq!(retained.log_start, Offset(1));
+}
+
+#[test]
+fn a_search_by_time_does_not_skip_damage() {
+    let model = value_and_tombstone();
+    model.disk.damage(&segment(0), |bytes| bytes[70] ^= 1);
+    let plan = model
+        .log
+        .offset_for_timestamp(TimestampMs(0), NextOffset(2), 1 << 20);
+    assert_eq!(now(plan.unwrap().run()).unwrap().unwrap().offset, Offset(0));
+}
+
+#[test]
+fn the_largest_time_is_that_of_a_readable_record() {
+    let latest = |model: &Model, end| {
+        let plan = model.log.offset_of_max_timestamp(NextOffset(end), 1 << 20);
+        now(plan.unwrap().run()).unwrap().map(|it| it.offset.0)
+    };
+    let mut model = Model::new(small(), SETTINGS);
+    (0..12).for_each(|key| model.write(1, Codec::None, &[(key, Some(10))]));
+    for _ in 0..2 {
+        (1..=12).for_each(|end| assert_eq!(latest(&model, end), Some(end - 1)));
+        flush(&mut model.log, true);
+    }
+    // Compaction empties the batch with the largest timestamp.
+    model.time -= 100;
+    write(&mut model, 11, Some(10));
+    model.compact(1 << 20).unwrap();
+    assert_eq!(latest(&model, 13), Some(10));
 }

@@ -15,14 +15,14 @@ use storage::compaction::{
 use types::{Mono, Now, Offset, TopicPartition};
 
 use super::partition::Partition;
-use super::timers::Timer;
+use super::timers::{Alarm, Timer};
 use super::work::{Job, JobFuture, Work};
 use super::{Shard, Slot};
-use crate::cleaner::{PassPace, Place};
+use crate::cleaner::{PassPace, Place, Ticket};
 
 /// The smallest size of a read, even if `log.cleaner.io.buffer.size` is lower.
 const PIECE_BYTES_MIN: usize = 4096;
-/// The shortest time between two checks.
+/// The shortest time between two checks, and the time between those for a free place.
 const BACKOFF_MS_MIN: i64 = 100;
 /// How long to wait after a failed pass.
 const REST_MS: i64 = 60_000;
@@ -33,6 +33,9 @@ pub(crate) struct Compactions {
     running: BTreeSet<TopicPartition>,
     /// Logs with a failed pass, and when to try them again.
     resting: BTreeMap<TopicPartition, Mono>,
+    /// A log is due, and the shard waits for a place.
+    ticket: Option<Ticket>,
+    alarm: Alarm,
 }
 
 /// A result of a pass that the log must process.
@@ -44,10 +47,16 @@ pub(crate) struct Step<E: Env> {
 }
 
 impl<E: Env> Shard<E> {
+    /// The timer for the next check has fired.
+    pub(super) fn check_compaction(&mut self) {
+        self.compactions.alarm.rang(self.work.now().mono);
+        self.look_for_dirt();
+    }
+
     /// Starts passes for the dirtiest logs that are due, as long as the node allows more.
-    pub(super) fn look_for_dirt(&mut self) {
+    fn look_for_dirt(&mut self) {
         while self.stopped.is_none()
-            && let Some(place) = self.work.config.cleaner.take_place()
+            && let Some(place) = self.take_place()
         {
             let Some(partition) = self.dirtiest() else {
                 break;
@@ -61,22 +70,49 @@ impl<E: Env> Shard<E> {
             self.compactions.running.insert(partition);
             self.work.jobs.push(pass);
         }
+        self.look_for_dirt_later();
+    }
+
+    /// A place for a pass, if a log is due and it is this shard's turn.
+    fn take_place(&mut self) -> Option<Place> {
+        if self.compactions.ticket.is_none() {
+            for slot in self.slots.values_mut() {
+                if let Slot::Open(hosted) = slot {
+                    hosted.partition.roll_if_overdue(&mut self.work);
+                }
+            }
+            self.compactions.ticket = self
+                .dirtiest()
+                .and_then(|_| self.work.config.cleaner.line_up());
+        }
+        let place = self
+            .work
+            .config
+            .cleaner
+            .take_place(self.compactions.ticket.as_ref()?)?;
+        self.compactions.ticket = None;
+        Some(place)
     }
 
     /// Sets the timer for the next check.
     pub(super) fn look_for_dirt_later(&mut self) {
-        let backoff_ms = self.work.config.cleaner.config().backoff_ms;
+        let backoff_ms = match self.compactions.ticket {
+            Some(_) => 0,
+            None => self.work.config.cleaner.config().backoff_ms,
+        };
         let at = self
             .work
             .now()
             .mono
             .after_ms(backoff_ms.max(BACKOFF_MS_MIN));
-        self.work.timers.add(at, Timer::Compaction);
+        (self.work.timers).set(&mut self.compactions.alarm, Some(at), Timer::Compaction);
     }
 
     fn dirtiest(&self) -> Option<TopicPartition> {
         let now = self.work.now();
-        let Compactions { running, resting } = &self.compactions;
+        let Compactions {
+            running, resting, ..
+        } = &self.compactions;
         let mut best: Option<(f64, TopicPartition)> = None;
         for (partition, slot) in &self.slots {
             let Slot::Open(hosted) = slot else { continue };
@@ -125,6 +161,14 @@ enum Next<E: Env> {
 }
 
 impl<E: Env> Partition<E> {
+    fn roll_if_overdue(&mut self, work: &mut Work<E>) {
+        let (log, now) = (&mut self.driver.log, work.now().wall);
+        if settings(&self.config).is_some_and(|settings| log.is_overdue(now, &settings)) {
+            log.roll(self.replica.log_state(), now);
+            work.dirty.push(self.id);
+        }
+    }
+
     /// What a pass would compact, if one is due.
     fn dirt(&self, now: Now) -> Option<Dirt> {
         let settings = settings(&self.config).filter(|_| self.driver.is_sound())?;
@@ -153,6 +197,7 @@ impl<E: Env> Partition<E> {
             config: settings(&self.config)?,
             now: work.now().wall,
             stable: self.replica.last_stable_offset(),
+            is_fully_replicated: self.registration.isr.len() == self.registration.replicas.len(),
             producers: self.replica.producers().newest_rows().collect(),
             key_bytes_max,
             key_load: cleaner.io_buffer_load_factor.get(),

@@ -193,7 +193,9 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
             Event::Read(read) if read.life != life => {}
             Event::Read(ReadLog { load, batches, .. }) => match batches {
                 // The segment was compacted meanwhile.
-                Err(ReadError::Replaced) => runtime.read_again(now, load, &mut host),
+                Err(ReadError::Replaced | ReadError::Gone) => {
+                    runtime.read_again(now, load, &mut host)
+                }
                 batches => {
                     if let Err(error) = &batches {
                         host.partition.read_failed(host.work, error);

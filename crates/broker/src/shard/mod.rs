@@ -274,10 +274,7 @@ impl<E: Env> Shard<E> {
                     let next = now.mono.after_ms(self.work.config.retention_check_ms);
                     self.work.timers.add(next, Timer::Housekeeping);
                 }
-                Timer::Compaction => {
-                    self.look_for_dirt();
-                    self.look_for_dirt_later();
-                }
+                Timer::Compaction => self.check_compaction(),
             }
         }
     }

@@ -198,10 +198,8 @@ pub(crate) fn read_error(error: &ReadError) -> ErrorCode {
     match error {
         ReadError::OutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
         ReadError::Faulty { .. } => ErrorCode::CORRUPT_MESSAGE,
-        // Retention has deleted the segment meanwhile. The next request finds the new start.
-        ReadError::Gone => ErrorCode::OFFSET_OUT_OF_RANGE,
-        // The client tries again.
-        ReadError::Replaced => ErrorCode::OFFSET_NOT_AVAILABLE,
+        // Retention or compaction has removed the segment meanwhile. The client tries again.
+        ReadError::Gone | ReadError::Replaced => ErrorCode::OFFSET_NOT_AVAILABLE,
         ReadError::Io { .. } | ReadError::Starved | ReadError::Offline => {
             ErrorCode::KAFKA_STORAGE_ERROR
         }

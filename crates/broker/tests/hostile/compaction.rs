@@ -113,3 +113,16 @@ fn settings_take_effect_at_runtime_or_are_refused() {
     // One segment with the remaining records, and the active one.
     assert_eq!(segments(&site), 2);
 }
+
+#[test]
+fn the_largest_lag_holds_without_further_records() {
+    let mut site = Site::new(limits(), &[("log.cleaner.max.compaction.lag.ms", "5000")]);
+    site.client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        fill(&mut wire).await;
+        wire.pause(60_000).await;
+    });
+    // A roll writes the producers at the end of the closed segment.
+    let snapshot = format!("/data/table-0/{UPDATES:020}.snapshot");
+    assert!(site.files().contains(&snapshot), "{:?}", site.files());
+}

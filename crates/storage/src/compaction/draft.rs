@@ -16,6 +16,8 @@ pub(crate) struct Draft {
     size: u32,
     builder: IndexBuilder,
     unstable: i64,
+    /// The timestamp of the first batch with records.
+    oldest: Option<i64>,
 }
 
 /// The limits of a segment.
@@ -24,6 +26,8 @@ pub(crate) struct Limits {
     pub(crate) segment_bytes: u32,
     pub(crate) index_bytes: u32,
     pub(crate) index_interval_bytes: u32,
+    /// Retention goes by the newest record of a segment, so a merge must not keep old ones alive.
+    pub(crate) span_ms: i64,
 }
 
 impl Draft {
@@ -35,6 +39,7 @@ impl Draft {
             size: 0,
             builder: IndexBuilder::new(base, seed, limits.index_interval_bytes),
             unstable: unstable(before, base),
+            oldest: None,
         }
     }
 
@@ -45,6 +50,9 @@ impl Draft {
         let index_bytes = self.builder.index_bytes() as u64 + entries * 8;
         size <= u64::from(limits.segment_bytes)
             && index_bytes <= u64::from(limits.index_bytes)
+            && self
+                .oldest
+                .is_none_or(|oldest| next.latest().saturating_sub(oldest) <= limits.span_ms)
             && next.next - self.base <= i64::from(i32::MAX)
     }
 
@@ -54,6 +62,9 @@ impl Draft {
         meta: &BatchMeta,
         transactions: &mut ProducerState,
     ) {
+        if header.records_count > 0 {
+            self.oldest.get_or_insert(header.max_timestamp.0);
+        }
         self.builder.note(header, self.size);
         if let Some(aborted) = transactions.apply_transaction(meta, header.base_offset) {
             self.builder.note_aborted(aborted.into());

@@ -8,7 +8,8 @@
 //!
 //! The *delete horizon* (KIP-534) is `delete.retention.ms` after the first pass that left a
 //! tombstone in the batch, or found a marker without its transaction. It is written into the batch.
-//! A consumer that reads the whole log within this time sees all deletions.
+//! A consumer that reads the whole log within this time sees all deletions. While a replica is out
+//! of sync nothing expires, because it would keep the deleted value, or the open transaction, for ever.
 //!
 //! Batches without records are deleted, with three exceptions. The last batch of a producer stays,
 //! because a restart reads the producer's sequence number from it. The last batch of the pass
@@ -44,6 +45,7 @@ pub(crate) struct Filter {
     pub(crate) epoch: LeaderEpoch,
     /// The pass has left records that it could not read.
     pub(crate) has_skipped: bool,
+    pub(crate) is_fully_replicated: bool,
     pub(crate) now: TimestampMs,
     pub(crate) delete_retention_ms: i64,
     /// The largest decompressed size of a batch.
@@ -132,6 +134,9 @@ impl Filter {
     }
 
     fn is_past_horizon(&self, header: &BatchHeader) -> bool {
+        if !self.is_fully_replicated {
+            return false;
+        }
         if mutant!("CMP-04") {
             return header.max_timestamp.0 + self.delete_retention_ms <= self.now.0;
         }
@@ -147,7 +152,9 @@ impl Filter {
         keep: impl FnMut(Offset, &RecordView<'_>) -> bool,
     ) -> Option<Filtered> {
         let horizon = TimestampMs(self.now.0.saturating_add(self.delete_retention_ms));
-        let kept = retain(batch, Some(horizon), self.unpacked_max, keep);
+        // A tombstone whose key is not mapped has deleted nothing yet.
+        let is_mapped = batch.header().last_offset() < self.mapped;
+        let kept = retain(batch, is_mapped.then_some(horizon), self.unpacked_max, keep);
         kept.inspect_err(|error| {
             let offset = batch.header().base_offset.0;
             tracing::warn!(offset, %error, "a batch cannot be unpacked: it stays as it is");

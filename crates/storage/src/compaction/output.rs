@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use crc_fast::{CrcAlgorithm, Digest};
 use env::{Disk, File, OpenOptions, SyncKind};
 
 use super::{CompactionError, Pace};
@@ -30,6 +31,8 @@ pub(crate) struct Output<D: Disk> {
     file: Option<D::File>,
     /// The size of the new content so far.
     size: u64,
+    /// Of the skipped bytes. The pass has checked them, but their copy is read again.
+    skipped: Digest,
     unsynced: u64,
     written: u64,
 }
@@ -41,6 +44,7 @@ impl<D: Disk> Output<D> {
             base,
             file: None,
             size: 0,
+            skipped: Digest::new(CrcAlgorithm::Crc32Iscsi),
             unsynced: 0,
             written: 0,
         }
@@ -51,6 +55,7 @@ impl<D: Disk> Output<D> {
     pub(crate) fn skip(&mut self, bytes: &[Bytes]) -> bool {
         if self.file.is_none() {
             self.size += bytes.iter().map(Bytes::len).sum::<usize>() as u64;
+            bytes.iter().for_each(|it| self.skipped.update(it));
         }
         self.file.is_none()
     }
@@ -74,11 +79,9 @@ impl<D: Disk> Output<D> {
             return Ok(());
         }
         let disk = self.dir.disk();
-        if disk.free_bytes(self.dir.path()).await? < SPARE_BYTES {
-            return Err(io::Error::from(io::ErrorKind::StorageFull).into());
-        }
         // An earlier pass may have left a file, and may still write to it. So create a new one.
         files::remove(disk, &self.path()).await?;
+        self.check_space().await?;
         self.file = Some(disk.open(&self.path(), OpenOptions::CREATE_NEW).await?);
         let end = std::mem::take(&mut self.size);
         let path = self.dir.segment_file(self.base, names::LOG);
@@ -86,14 +89,34 @@ impl<D: Disk> Output<D> {
             0 => Source::<D>::new(None, 0),
             _ => Source::new(Some(disk.open(&path, OpenOptions::READ).await?), end),
         };
+        let mut copied = Digest::new(CrcAlgorithm::Crc32Iscsi);
         while self.size < end {
             let bytes = source.bytes(self.size, piece_bytes).await?;
             if bytes.is_empty() {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
             }
+            copied.update(&bytes);
             self.write(vec![bytes], pace).await?;
         }
+        if copied.finalize() != self.skipped.finalize() {
+            return Err(io::Error::other("two reads of a segment gave different bytes").into());
+        }
         Ok(())
+    }
+
+    async fn check_space(&self) -> io::Result<()> {
+        match self.dir.disk().free_bytes(self.dir.path()).await? {
+            ..SPARE_BYTES => Err(io::ErrorKind::StorageFull.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Gives the space of an unfinished file back.
+    pub(crate) async fn discard(self) {
+        if self.file.is_some() {
+            // Otherwise the next start removes it.
+            let _ = files::remove(self.dir.disk(), &self.path()).await;
+        }
     }
 
     pub(crate) async fn write(
@@ -119,12 +142,13 @@ impl<D: Disk> Output<D> {
         if self.unsynced >= SYNC_BYTES {
             file.sync(SyncKind::Data).await?;
             self.unsynced = 0;
+            self.check_space().await?;
         }
         Ok(())
     }
 
     /// Syncs the file and gives it the name for `row`.
-    pub(crate) async fn finish(self, row: &SegmentRow) -> Result<Finished<D>, CompactionError> {
+    pub(crate) async fn finish(&self, row: &SegmentRow) -> Result<Finished<D>, CompactionError> {
         let Some(file) = &self.file else {
             return Ok(Finished::Unchanged);
         };

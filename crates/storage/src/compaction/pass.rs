@@ -108,8 +108,16 @@ impl<D: Disk> Pass<D> {
         while let Some(first) = self.next_source() {
             if first.is_damaged {
                 self.skip(&first.row).await?;
-            } else if let Some(replacement) = self.rewrite(first.row, pace).await? {
-                return Ok(Some(replacement));
+                continue;
+            }
+            let mut output = Output::new(&self.dir, first.row.base);
+            match self.rewrite(first.row, &mut output, pace).await {
+                Ok(None) => {}
+                Ok(replacement) => return Ok(replacement),
+                Err(error) => {
+                    output.discard().await;
+                    return Err(error);
+                }
             }
         }
         Ok(None)
@@ -186,10 +194,10 @@ impl<D: Disk> Pass<D> {
     async fn rewrite(
         &mut self,
         first: SegmentRow,
+        output: &mut Output<D>,
         pace: &impl Pace,
     ) -> Result<Option<Replacement<D>>, CompactionError> {
         let (piece_bytes, limits, seed) = (self.piece_bytes, self.limits, self.dir.seed());
-        let mut output = Output::new(&self.dir, first.base);
         self.rewriter().begin(first.base, seed, &limits);
         let mut sources = vec![first];
         let mut next = Some(first);

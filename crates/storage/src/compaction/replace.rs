@@ -44,6 +44,8 @@ pub struct CompactionOrder {
     pub now: Wall,
     /// All records before this offset are committed, and their transactions have ended.
     pub stable: NextOffset,
+    /// Whether all replicas are in sync. Otherwise tombstones and markers stay.
+    pub is_fully_replicated: bool,
     /// The producers. The last batch of each is kept.
     pub producers: Vec<ProducerRow>,
     /// The memory limit for keys.
@@ -65,7 +67,9 @@ pub(crate) struct Compacted {
     to: Offset,
     /// There can be gaps before this offset.
     gaps_to: NextOffset,
-    /// Segments that a pass found damaged. They are not changed.
+    /// The segment at which the last pass failed. A read error can pass.
+    suspect: Option<i64>,
+    /// Segments that two passes in a row found damaged. They are not changed.
     damaged: BTreeSet<i64>,
 }
 
@@ -74,7 +78,7 @@ impl Compacted {
         Compacted {
             to,
             gaps_to,
-            damaged: BTreeSet::new(),
+            ..Compacted::default()
         }
     }
 
@@ -117,6 +121,14 @@ impl<D: Disk> Log<D> {
         Dirt::find(on_disk.map(Segment::row), from, stable, now, config)
     }
 
+    /// Whether the active segment must be closed, so that `max.compaction.lag.ms` holds without
+    /// further appends.
+    #[must_use]
+    pub fn is_overdue(&self, now: Wall, config: &CompactionConfig) -> bool {
+        let first = self.segments.active().first_timestamp();
+        self.can_roll() && first >= 0 && now.0.saturating_sub(first) > config.lag_ms_max
+    }
+
     /// Starts a pass if there is something to compact. Only one pass can run at a time.
     #[must_use]
     pub fn start_compaction(&self, order: CompactionOrder) -> Option<Pass<D>> {
@@ -143,6 +155,7 @@ impl<D: Disk> Log<D> {
             end: dirt.end,
             epoch: LeaderEpoch(0),
             has_skipped: false,
+            is_fully_replicated: order.is_fully_replicated,
             now: TimestampMs(order.now.0),
             delete_retention_ms: order.config.delete_retention_ms,
             unpacked_max: order.unpacked_max,
@@ -154,6 +167,10 @@ impl<D: Disk> Log<D> {
                 segment_bytes: self.config.segment_bytes,
                 index_bytes: self.config.index_max_bytes,
                 index_interval_bytes: self.config.index_interval_bytes,
+                span_ms: match self.config.retention_ms {
+                    ..0 => i64::MAX,
+                    _ => self.config.segment_ms,
+                },
             },
             piece_bytes: order.piece_bytes,
             sources: sources.collect(),
@@ -201,13 +218,17 @@ impl<D: Disk> Log<D> {
 
     /// A pass has ended. All records before the offset are compacted.
     pub fn finish_compaction(&mut self, ended: Result<Offset, &CompactionError>) {
+        let suspect = self.compacted.suspect.take();
         match ended {
             Ok(upto) => {
                 self.compacted.to = self.compacted.to.max(upto);
                 self.housekeeping.state_changed();
             }
-            Err(CompactionError::Damaged { segment, .. }) => {
+            Err(CompactionError::Damaged { segment, .. }) if suspect == Some(*segment) => {
                 self.compacted.damaged.insert(*segment);
+            }
+            Err(CompactionError::Damaged { segment, .. }) => {
+                self.compacted.suspect = Some(*segment)
             }
             Err(CompactionError::Stopped | CompactionError::Disk(_)) => {}
         }

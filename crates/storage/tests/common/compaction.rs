@@ -96,6 +96,7 @@ pub struct Model {
     pub time: i64,
     pub epoch: LeaderEpoch,
     /// The size of a read of the pass.
+    pub is_fully_replicated: bool,
     pub piece_bytes: usize,
     pub records: BTreeMap<i64, Written>,
     producers: BTreeMap<i64, Producer>,
@@ -132,6 +133,7 @@ impl Model {
             settings,
             time: 1_000_000,
             epoch: LeaderEpoch(0),
+            is_fully_replicated: true,
             piece_bytes: 300,
             records: BTreeMap::new(),
             producers: BTreeMap::new(),
@@ -237,6 +239,7 @@ impl Model {
             config: self.settings,
             now: Wall(self.time),
             stable: self.stable(),
+            is_fully_replicated: self.is_fully_replicated,
             producers: producers.map(entry).collect(),
             key_bytes_max,
             key_load: 0.9,
