@@ -19,7 +19,7 @@ from nodes import Cluster, KafkaNode, Node  # noqa: E402
 from support.broker import Results  # noqa: E402
 from tools import Wrong  # noqa: E402
 
-NAMES = ("failover", "restart", "destroy", "recover", "grow", "strangers", "partition")
+NAMES = ("failover", "restart", "destroy", "recover", "grow", "strangers", "emptied", "partition")
 STORIES = {name: getattr(stories, name) for name in NAMES} | {"tools": kafka_tools.tools}
 PRODUCERS = {
     "librdkafka": lambda: clients.python(HERE / "producer.py"),
@@ -32,7 +32,7 @@ def run(name, producers, options, results):
     notes = ledger.Ledger(cluster, producers)
     problems, lines = [], []
     try:
-        figures = STORIES[name](cluster, notes, options)
+        figures = (STORIES | {"upgrade": stories.upgrade})[name](cluster, notes, options)
         notes.flows()
         lines = [notes.audit(), *(figures or [])]
     except (Wrong, OSError, RuntimeError, subprocess.SubprocessError) as error:
@@ -47,6 +47,8 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("stories", nargs="*", default=list(STORIES), help=", ".join(STORIES))
     parser.add_argument("--kills", type=int, default=10, help="how often failover kills the leader")
+    parser.add_argument("--rest", type=float, default=0, help="seconds before each kill, for the back-off of clients to end")
+    parser.add_argument("--upgrade-from", metavar="PROGRAM", help="run only a rolling upgrade from this older program")
     parser.add_argument("--kafka", action="store_true", help="run failover with three nodes of Apache Kafka")
     parser.add_argument("--producers", default=",".join(PRODUCERS))
     parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
@@ -61,7 +63,7 @@ def main():
             producers[name], _ = PRODUCERS[name]()
         except clients.Missing as missing:
             results.skip(name, str(missing))
-    for name in ["failover"] if options.kafka else options.stories:
+    for name in ["failover"] if options.kafka else ["upgrade"] if options.upgrade_from else options.stories:
         if not producers or (name == "tools" and "java" in results.skips):
             results.skip(name, "its clients are not installed")
         elif name != "partition" or options.in_namespace:

@@ -56,6 +56,7 @@ class Node(Broker):
         self.controller = f"{host}:{free_port()}"
         self.is_broker = True
         self.prefix = []
+        self.program = binary()
         self.options = ["--node-id", number, "--listen", self.address, "--data", self.data]
         self.file = self.folder / "server.properties"
 
@@ -80,7 +81,7 @@ class Node(Broker):
         ottla("format", "--cluster-id", CLUSTER_ID, "--config", self.file)
 
     def command(self):
-        return [*self.prefix, binary(), "serve", "--output", "json", *map(str, self.options)]
+        return [*self.prefix, self.program, "serve", "--output", "json", *map(str, self.options)]
 
     def destroy(self):
         self.kill()
@@ -152,7 +153,7 @@ class Cluster:
         """Waits until every running broker says that nothing is wrong."""
         for node in self.nodes.values():
             if node.is_broker and node.alive():
-                ottla("cluster", "health", "--wait", "--bootstrap", node.address, "--timeout", f"{LIMIT}s")
+                ottla("cluster", "health", "--wait", f"{LIMIT}s", "--bootstrap", node.address, "--timeout", f"{LIMIT}s")
 
     def close(self):
         """Kills all nodes. Returns the panics in their logs."""

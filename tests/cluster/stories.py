@@ -2,11 +2,13 @@
 
 import json
 import math
+import time
 from collections import defaultdict
 
 from ledger import TOPIC
 from network import Network
 from nodes import CLUSTER_ID, LIMIT, expect, ottla, until
+from support.broker import binary
 from tools import want
 
 
@@ -21,6 +23,7 @@ def failover(cluster, ledger, options):
         order = sorted(cluster.nodes, key=lambda node: node == controller.id, reverse=kill % 2 == 1)
         cluster.ask(f"cluster partitions move {TOPIC} --to {','.join(map(str, order))} --yes")
         cluster.ask("cluster partitions elect")
+        time.sleep(options.rest)
         ledger.flows()
         leader = cluster.leader(TOPIC)
         case = "leader and active controller" if leader is controller else "leader"
@@ -57,6 +60,7 @@ def restart(cluster, ledger, _):
         for client, gap in ledger.gaps(node.stop).items():
             gaps[f"node stopped, {client}"].append(gap)
         until("health forbids a second restart", lambda: not cluster.ask("cluster health")["may_restart"])
+        cluster.run("cluster", "health", "--wait", "1ms", code=1)
         node.start()
     expect("partitions led after undrain", cluster.ask("cluster undrain 1")["leads"], 1)
     for node in nodes:
@@ -65,14 +69,42 @@ def restart(cluster, ledger, _):
     return figures(gaps)
 
 
+def upgrade(cluster, ledger, options):
+    """Each node changes from an older program to this one, and the first goes back once. Then the features are raised."""
+    first, second, third = nodes = [cluster.add() for _ in range(3)]
+    old, new = options.upgrade_from, binary()
+    for node in nodes:
+        node.program = old
+    cluster.found()
+    ledger.open(3)
+    commit(cluster)
+    before = cluster.ask("cluster info")["features"]
+    gaps = defaultdict(list)
+    for node, program in ((first, new), (second, new), (first, old), (third, new), (first, new)):
+        cluster.heal()
+        want(cluster.run("cluster", "upgrade", "--yes", code=7), "not all nodes run this version")
+        for client, gap in ledger.gaps(node.stop).items():
+            gaps[f"node stopped, {client}"].append(gap)
+        node.program = program
+        node.start()
+        expect_committed(cluster)
+        commit(cluster, to=7)
+    cluster.heal()
+    raised = {row["feature"]: row["to"] for row in cluster.ask("cluster upgrade --yes")}
+    until("the new levels", lambda: cluster.ask("cluster info")["features"] == before | raised)
+    ledger.flows()
+    expect_committed(cluster)
+    return [f"features before: {before}, raised: {raised}", *figures(gaps)]
+
+
 def expect_safe(cluster, topic):
     until(f"{topic} has three replicas in sync", lambda: all(len(row["in_sync"]) == 3 for row in cluster.partitions(topic)))
     setting = f"config get --topic {topic} min.insync.replicas"
     until(f"{topic} needs two of them", lambda: cluster.ask(setting)[0]["value"] == "2")
 
 
-def commit(cluster):
-    cluster.ask(f"group seek readers --to +7 --topic {TOPIC} --yes")
+def commit(cluster, to="+7"):
+    cluster.ask(f"group seek readers --to {to} --topic {TOPIC} --yes")
 
 
 def expect_committed(cluster):
@@ -138,6 +170,11 @@ def grow(cluster, ledger, _):
     fourth.start()
     until("four voters", lambda: cluster.voters() == [1, 2, 3, 4])
     cluster.heal()
+    cluster.ask("cluster partitions reassign --balance --throttle 10 --yes")
+    spread = lambda counts: max(counts) - min(counts)
+    until("even replicas", lambda: spread([row["replicas"] for row in cluster.ask("cluster nodes")]) <= 1)
+    throttled = f"config get --topic {TOPIC} follower.replication.throttled.replicas"
+    until("no throttle", lambda: not cluster.ask(throttled)[0]["value"])
     cluster.ask("cluster remove 1 --yes")
     first.process.wait(LIMIT)
     expect("voters", cluster.voters(), [2, 3, 4])
@@ -159,6 +196,24 @@ def strangers(cluster, ledger, _):
     foreign.start().stop()
     want(ottla("serve", *foreign.options, *join, code=1), r"(?i)another cluster|cluster.id")
     expect("nodes", [row["address"] for row in cluster.ask("cluster nodes")], [first.address, second.address])
+
+
+def emptied(cluster, ledger, _):
+    """The first node of a grown cluster starts with an empty disk and without --join. The others make it stop."""
+    first, *others = [cluster.add() for _ in range(3)]
+    first.start()
+    for node in others:
+        node.options += ["--join", first.address]
+    cluster.start(others)
+    until("three voters", lambda: cluster.voters() == [1, 2, 3])
+    cluster.heal()
+    first.destroy()
+    until("another controller", lambda: cluster.active_controller() in others)
+    want(ottla("serve", *first.options, code=1), "has lost its disk")
+    first.destroy()
+    first.options += ["--join", others[0].address]
+    first.start()
+    ledger.open(3)
 
 
 def partition(cluster, ledger, _):

@@ -39,6 +39,7 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["cluster", "partitions", "elect"] => Vec::<cluster::Elected>::shape(),
         ["cluster", "drain" | "undrain"] => cluster::Drained::shape(),
         ["cluster", "quorum", "recover"] => cluster::Survivor::shape(),
+        ["cluster", "upgrade"] => Vec::<cluster::Raised>::shape(),
         ["cluster", "remove"] => Vec::<cluster::Removed>::shape(),
         ["config", "get"] => Vec::<config::Setting>::shape(),
         ["config", "set" | "unset"] => Vec::<config::Changed>::shape(),

@@ -10,11 +10,14 @@ impl<E: Env> Call<'_, E> {
     /// The host and port of a broker for this client. `None` if the broker has no such listener.
     pub fn address_of(&self, broker: &BrokerRegistration) -> Option<(Str, i32)> {
         let config = &self.context.config;
-        if broker.id == config.node_id {
+        // All brokers must name the same address, or clients connect again at each change.
+        let endpoint = broker.endpoint(&config.listeners[self.peer.listener].name);
+        if broker.id == config.node_id
+            && (endpoint.is_none() || !self.context.image().has_several_brokers())
+        {
             return Some(self.endpoint());
         }
-        let endpoint = broker.endpoint(&config.listeners[self.peer.listener].name)?;
-        Some((endpoint.host.clone(), i32::from(endpoint.port)))
+        endpoint.map(|it| (it.host.clone(), i32::from(it.port)))
     }
 
     /// The brokers that this client can reach, with their addresses.

@@ -6,9 +6,11 @@ use env::Env;
 use protocol::add_raft_voter_request::Listener;
 use protocol::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::describe_quorum_request::{PartitionData, TopicData};
+use protocol::update_features_request::FeatureUpdateKey;
 use protocol::{
     AddRaftVoterRequest, AlterPartitionReassignmentsRequest, DescribeQuorumRequest,
     ListPartitionReassignmentsRequest, RemoveRaftVoterRequest, Str, UnregisterBrokerRequest,
+    UpdateFeaturesRequest,
 };
 
 use super::Admin;
@@ -220,6 +222,38 @@ impl<E: Env> Admin<E> {
             }
         }
         Ok(moves)
+    }
+
+    /// Raises the levels of features: all of them, or none.
+    ///
+    /// # Errors
+    /// No broker answers, or a node does not support a level.
+    pub async fn raise_features(
+        &mut self,
+        levels: &[(&str, i16)],
+        validate_only: bool,
+    ) -> Result<()> {
+        let (deadline, timeout_ms) = (self.deadline(), self.timeout_ms());
+        let update = |(name, level): &(&str, i16)| FeatureUpdateKey {
+            feature: Str::from(*name),
+            max_version_level: *level,
+            ..Default::default()
+        };
+        let build = |_| UpdateFeaturesRequest {
+            timeout_ms,
+            feature_updates: levels.iter().map(update).collect(),
+            validate_only,
+        };
+        let check = |r: &protocol::UpdateFeaturesResponse| {
+            Error::check(r.error_code, r.error_message.as_deref())?;
+            r.results
+                .iter()
+                .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
+        };
+        let call = self
+            .cluster
+            .call_any(Repeat::Always, deadline, build, check);
+        call.await.map(|_| ())
     }
 
     /// Ends the registration of a broker that is gone for good.

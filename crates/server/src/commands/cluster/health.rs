@@ -11,8 +11,8 @@ use env::{Clock, Env as _};
 use env_tokio::TokioEnv;
 use protocol::Str;
 
-use super::{MIN_ISR, STALE, START_VOTERS, Waiting, if_answered};
-use crate::connect::Connect;
+use super::{MIN_ISR, STALE, START_VOTERS, Waiting, if_answered, nodes};
+use crate::connect::{self, Connect};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, counted, rows, tell};
 
@@ -33,14 +33,15 @@ const OK: &str = "ok";
 Examples:
   ottla cluster health
   ottla cluster health --watch
+  ottla cluster health --wait 2m
   ottla cluster health --output json | jq .may_restart")]
 pub(super) struct ShowHealth {
     /// Look again every 2 seconds, and print what has changed.
     #[arg(long)]
     watch: bool,
-    /// Wait until the status is ok, however long that takes. Use it between the steps of a rolling restart.
-    #[arg(long, conflicts_with = "watch")]
-    wait: bool,
+    /// Wait until the status is ok, and fail if it is not after this time [default: 10m].
+    #[arg(long, conflicts_with = "watch", value_name = "DURATION", num_args = 0..=1, default_missing_value = "10m", value_parser = connect::timeout)]
+    wait: Option<Duration>,
 }
 
 rows! {
@@ -55,7 +56,7 @@ rows! {
     }
     /// Something that is wrong.
     struct Finding {
-        /// `degraded`, `broken`, or `risk`: nothing has failed, but one failure would interrupt clients.
+        /// `degraded`, `broken`, or `risk`: nothing has failed, but one failure would do more harm than it must.
         severity: String,
         /// What is wrong.
         what: String,
@@ -70,16 +71,14 @@ pub(super) fn run(connect: &Connect, args: &ShowHealth, output: Output) -> Resul
     }
     connect.ask(async |admin, deadline| {
         let mut health = look(admin).await?;
-        if args.wait && health.status != OK {
+        let clock = *admin.cluster().env().clock();
+        let until = args.wait.map(|limit| clock.mono().after(limit));
+        if until.is_some() && health.status != OK {
             tell!("waiting, because {}", health.findings[0].what);
         }
         let mut waiting = Waiting::new(deadline);
-        while let Some(finding) = health
-            .findings
-            .first()
-            .filter(|_| args.wait && health.status != OK)
-        {
-            waiting.pause(finding.what.clone()).await;
+        while health.status != OK && until.is_some_and(|until| clock.mono() < until) {
+            waiting.pause(health.findings[0].what.clone()).await;
             admin.cluster().change_broker();
             health = look(admin).await?;
         }
@@ -87,6 +86,7 @@ pub(super) fn run(connect: &Connect, args: &ShowHealth, output: Output) -> Resul
         output::value(output, &health, &text(&health))?;
         Ok(match health.status.as_str() {
             BROKEN => Exit::Failed,
+            DEGRADED if until.is_some() => Exit::Failed,
             _ => Exit::Ok,
         })
     })
@@ -137,7 +137,16 @@ async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
             .and_then(|entries| entries.first()?.value.as_ref()?.parse().ok());
         min_isr.insert(resource.name, value.unwrap_or(1));
     }
-    Ok(judge(&described, &topics, &min_isr, quorum.as_ref()))
+    let mut health = judge(&described, &topics, &min_isr, quorum.as_ref());
+    if health.status == OK {
+        let drained = nodes::drained(admin).await?.into_iter();
+        health.findings.extend(drained.map(|node| Finding {
+            severity: RISK.to_owned(),
+            what: format!("node {node} is drained, so the others do its work"),
+            next: format!("when it is ready, run `ottla cluster undrain {node}`"),
+        }));
+    }
+    Ok(health)
 }
 
 /// Names up to three of `all`.

@@ -1,5 +1,6 @@
 //! `ottla cluster`
 
+mod balance;
 mod drain;
 mod health;
 mod info;
@@ -10,6 +11,8 @@ mod placement;
 mod quorum;
 mod recover;
 mod remove;
+mod throttle;
+mod upgrade;
 
 use std::time::Duration;
 
@@ -28,6 +31,7 @@ pub(crate) use partitions::{Elected, PartitionRow};
 pub(crate) use quorum::QuorumInfo;
 pub(crate) use recover::Survivor;
 pub(crate) use remove::Removed;
+pub(crate) use upgrade::Raised;
 
 use crate::connect::{Connect, Deadline};
 use crate::exit::{Exit, Failure};
@@ -60,6 +64,7 @@ enum Command {
     Drain(drain::Drain),
     Undrain(drain::Undrain),
     Remove(remove::Remove),
+    Upgrade(upgrade::Upgrade),
 }
 
 pub(crate) fn run(args: &ClusterArgs, output: Output) -> Result<Exit> {
@@ -81,6 +86,7 @@ pub(crate) fn run(args: &ClusterArgs, output: Output) -> Result<Exit> {
             Command::Undrain(args) => drain::undrain(admin, args, output, deadline).await,
             Command::Partitions(args) => partitions::run(admin, args, output, deadline).await,
             Command::Remove(args) => remove::run(admin, args, output, deadline).await,
+            Command::Upgrade(args) => upgrade::run(admin, args, output, deadline).await,
         })
 }
 

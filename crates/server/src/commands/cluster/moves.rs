@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use clap::Args;
 use client::admin::{ConfigChange, Resource};
-use client::{Admin, Topic, TopicPartition};
+use client::{Admin, Partition, Topic, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::Str;
 
+use super::balance::balance;
 use super::partitions::{each, elect_preferred, find};
 use super::placement::{Broker, Wish, place};
+use super::throttle::{self, Throttle};
 use super::{MIN_ISR, Waiting, no_such_node};
 use crate::completion;
 use crate::confirm::Consent;
@@ -21,7 +23,7 @@ use crate::output::{self, Output, counted, rows, table, tell};
 /// DescribeConfigs reports this source for a setting that nobody has set.
 const SOURCE_DEFAULT: i8 = 5;
 
-/// Change the number of replicas, or move them away from a node. The command chooses the new nodes.
+/// Change the number of replicas, spread them evenly, or move them away from a node. The command chooses the new nodes.
 ///
 /// Clients go on: new replicas copy all records before old ones are removed. The command waits for that. If you
 /// interrupt it, the moves go on; run it again to finish.
@@ -29,11 +31,12 @@ const SOURCE_DEFAULT: i8 = 5;
 #[command(after_help = "\
 Examples:
   ottla cluster partitions reassign --replicas 3
+  ottla cluster partitions reassign --balance --throttle 50
   ottla cluster partitions reassign --from 3 --dry-run
   ottla cluster partitions reassign orders --cancel --yes
 
 Replaces: kafka-reassign-partitions.sh --generate, --execute, --verify, --cancel")]
-#[command(group = clap::ArgGroup::new("wish").required(true).args(["from", "replicas", "cancel"]))]
+#[command(group = clap::ArgGroup::new("wish").required(true).args(["from", "replicas", "balance", "cancel"]))]
 pub(super) struct Reassign {
     /// Topics [default: all, including internal ones].
     #[arg(value_name = "TOPIC", add = completion::topics())]
@@ -44,9 +47,15 @@ pub(super) struct Reassign {
     /// Move all replicas away from this node.
     #[arg(long, value_name = "NODE")]
     from: Option<i32>,
-    /// Cancel moves that are not done.
+    /// Spread the replicas and leaders of each topic evenly over the running nodes. Sizes do not count.
     #[arg(long)]
+    balance: bool,
+    /// Cancel moves that are not done, and remove their throttle.
+    #[arg(long, conflicts_with = "throttle")]
     cancel: bool,
+    #[command(flatten)]
+    throttle: Throttle,
+
     #[command(flatten)]
     consent: Consent,
 }
@@ -69,6 +78,9 @@ pub(super) struct Move {
     /// The nodes. The first leads the first partition, the second the next, and so on.
     #[arg(long, required = true, value_name = "NODE,...", value_delimiter = ',')]
     to: Vec<i32>,
+    #[command(flatten)]
+    throttle: Throttle,
+
     #[command(flatten)]
     consent: Consent,
 }
@@ -119,9 +131,19 @@ pub(super) async fn reassign(
             Wish::Leave(node)
         }
         (None, Some(count)) => Wish::Count(count.into()),
+        (None, None) if args.balance => Wish::Balance,
         (None, None) => return cancel(admin, &topics, &args.consent, output, deadline).await,
     };
-    let exit = fulfil(admin, &topics, &wish, &args.consent, output, deadline).await?;
+    let exit = fulfil(
+        admin,
+        &topics,
+        &wish,
+        &args.throttle,
+        &args.consent,
+        output,
+        deadline,
+    )
+    .await?;
     if exit == Exit::Ok && args.replicas >= Some(3) && !args.consent.dry_run {
         return raise_min_isr(admin, &topics).await;
     }
@@ -146,7 +168,16 @@ pub(super) async fn move_topic(
     }
     check_nodes(admin, &args.to).await?;
     let wish = Wish::Exactly(args.to.clone());
-    fulfil(admin, &topics, &wish, &args.consent, output, deadline).await
+    fulfil(
+        admin,
+        &topics,
+        &wish,
+        &args.throttle,
+        &args.consent,
+        output,
+        deadline,
+    )
+    .await
 }
 
 async fn check_nodes(admin: &mut Admin<TokioEnv>, nodes: &[i32]) -> Result<(), Failure> {
@@ -166,15 +197,21 @@ async fn fulfil(
     admin: &mut Admin<TokioEnv>,
     topics: &[Topic],
     wish: &Wish,
+    throttle: &Throttle,
     consent: &Consent,
     output: Output,
     deadline: &Deadline,
 ) -> Result<Exit> {
     let mut rows = plan(admin, topics, wish).await?;
+    if rows.is_empty() && !consent.dry_run {
+        throttle.unset(admin, topics).await?;
+    }
     if !is_confirmed(&rows, consent, output, deadline).await? {
         return Ok(Exit::Ok);
     }
+    throttle.set(admin, &rows).await?;
     let tally = carry_out(admin, &mut rows, deadline).await?;
+    throttle.unset(admin, topics).await?;
     consent.report(output, &rows, &tally)?;
     Ok(tally.exit())
 }
@@ -200,6 +237,7 @@ async fn cancel(
         return Ok(Exit::Ok);
     }
     let tally = submit(admin, &mut rows, |_| None).await?;
+    throttle::clear(admin, topics).await?;
     consent.report(output, &rows, &tally)?;
     Ok(tally.exit())
 }
@@ -240,36 +278,48 @@ pub(super) async fn plan(
 ) -> Result<Vec<Moved>> {
     let described = admin.describe_cluster(true).await.map_err(failed)?;
     let all = admin.list_topics().await.map_err(failed)?;
+    let moving = admin.list_reassignments().await.map_err(failed)?;
+    let moving: BTreeMap<_, _> = moving.iter().map(|it| (&it.partition, it)).collect();
+    let under_way = |(at, partition): (TopicPartition, &Partition)| match moving.get(&at) {
+        Some(it) => Moved::new(
+            &at,
+            without(&it.replicas, &it.adding),
+            without(&it.replicas, &it.removing),
+        ),
+        None => Moved::new(&at, partition.replicas.clone(), partition.replicas.clone()),
+    };
+    let all: Vec<Moved> = each(&all).map(under_way).collect();
     let broker = |(node, is_fenced): (client::Node, bool)| Broker {
         id: node.id,
         rack: node.rack,
         is_able: !is_fenced,
-        replicas: each(&all)
-            .filter(|(_, it)| it.replicas.contains(&node.id))
-            .count(),
+        replicas: all.iter().filter(|it| it.to.contains(&node.id)).count(),
     };
     let mut brokers: Vec<Broker> = described.brokers.into_iter().map(broker).collect();
-    let moving = admin.list_reassignments().await.map_err(failed)?;
-    let moving: BTreeMap<_, _> = moving.iter().map(|it| (&it.partition, it)).collect();
-    let mut rows = Vec::new();
-    for (turn, (at, partition)) in each(topics).enumerate() {
-        let (from, target) = match moving.get(&at) {
-            Some(it) => (
-                without(&it.replicas, &it.adding),
-                without(&it.replicas, &it.removing),
-            ),
-            None => (partition.replicas.clone(), partition.replicas.clone()),
-        };
-        let to = place(&target, wish, turn, &mut brokers).map_err(|reason| {
-            Failure::new(Exit::Precondition, format!("{at}: {reason}")).next(
-                "add a node (`ottla serve --join`), or keep fewer replicas (`ottla cluster partitions reassign --replicas N`)",
-            )
-        })?;
-        if to != from || to != target {
-            rows.push(Moved::new(&at, from, to));
+    let (mut rows, mut turns) = (Vec::new(), 0..);
+    for topic in topics.chunks(1) {
+        let now: Vec<Moved> = each(topic).map(under_way).collect();
+        let mut placed = Vec::new();
+        for (it, turn) in now.iter().zip(&mut turns) {
+            let to = place(&it.to, wish, turn, &mut brokers);
+            placed.push(to.map_err(|reason| too_few_nodes(&it.at(), &reason))?);
         }
+        if *wish == Wish::Balance {
+            balance(&mut placed, &mut brokers);
+        }
+        let changes = now
+            .into_iter()
+            .zip(placed)
+            .filter(|(it, to)| *to != it.from || *to != it.to);
+        rows.extend(changes.map(|(it, to)| Moved { to, ..it }));
     }
     Ok(rows)
+}
+
+fn too_few_nodes(at: &TopicPartition, reason: &str) -> Failure {
+    Failure::new(Exit::Precondition, format!("{at}: {reason}")).next(
+        "add a node (`ottla serve --join`), or keep fewer replicas (`ottla cluster partitions reassign --replicas N`)",
+    )
 }
 
 /// Starts the moves and waits for their end. Removes those that were refused from `rows`.

@@ -19,6 +19,8 @@ pub(super) enum Wish {
     Count(usize),
     /// A replica on each of these nodes.
     Exactly(Vec<i32>),
+    /// As many replicas on each node as on the others. [`super::balance`] does that for a whole topic.
+    Balance,
 }
 
 /// The nodes for the replicas of a partition. Replicas stay where they are if the wish allows it. New ones go to racks
@@ -40,6 +42,7 @@ pub(super) fn place(
             nodes.rotate_left(first);
             return Ok(nodes);
         }
+        Wish::Balance => return Ok(now.to_vec()),
         Wish::Leave(node) => (
             now.iter().copied().filter(|id| id != node).collect(),
             now.len(),

@@ -15,6 +15,7 @@ use crate::output::{self, Output, counted, rows, tell};
 /// Take a node out of the cluster for good.
 ///
 /// Moves its replicas to other nodes, takes away its vote, and ends its registration. The node may be running or lost.
+/// To limit the rate of copying, first run `ottla cluster partitions reassign --from NODE --throttle MB`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
