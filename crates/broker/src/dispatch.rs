@@ -91,6 +91,7 @@ apis! {
     AddOffsetsToTxnRequest 0..=4, 128 * KIB => add_offsets_to_txn::handle;
     EndTxnRequest 0..=5, 128 * KIB => end_txn::handle;
     WriteTxnMarkersRequest 1..=2, 16 * MIB => write_txn_markers::handle;
+    TxnOffsetCommitRequest 0..=5, 16 * MIB => txn_offset_commit::handle;
     DescribeAclsRequest 1..=3, 64 * KIB => acls::describe;
     CreateAclsRequest 1..=3, MIB => acls::create;
     DeleteAclsRequest 1..=3, MIB => acls::delete;
@@ -130,6 +131,8 @@ apis! {
     DescribeTransactionsRequest 0..=0, MIB => describe_transactions::handle;
     ListTransactionsRequest 0..=2, 64 * KIB => list_transactions::handle;
     AllocateProducerIdsRequest 0..=0, 4 * KIB => quorum::controller;
+    ConsumerGroupHeartbeatRequest 0..=1, MIB => consumer_groups::heartbeat;
+    ConsumerGroupDescribeRequest 0..=1, MIB => consumer_groups::describe;
     ControllerRegistrationRequest 0..=0, 64 * KIB => quorum::controller;
     AssignReplicasToDirsRequest 0..=0, 8 * MIB => quorum::controller;
     ListConfigResourcesRequest 0..=1, 64 * KIB => list_config_resources::handle;
@@ -137,6 +140,8 @@ apis! {
     AddRaftVoterRequest 0..=1, 4 * KIB => quorum::controller;
     RemoveRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
     UpdateRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
+    StreamsGroupHeartbeatRequest 0..=0, MIB => streams_groups::heartbeat;
+    StreamsGroupDescribeRequest 0..=0, MIB => streams_groups::describe;
 }
 
 /// How long the request of a client waits for a node that is starting. Then the client should try another.

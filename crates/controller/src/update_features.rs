@@ -18,7 +18,6 @@ const NOT_YET: &[&str] = &[
     "eligible.leader.replicas.version",
     "kraft.version",
     "share.version",
-    "streams.version",
 ];
 
 impl Controller {

@@ -4,8 +4,10 @@
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupConfig {
     /// `group.initial.rebalance.delay.ms`: how long an empty group waits for more members after the
-    /// first one has joined. Each further member prolongs the wait, up to the rebalance timeout.
+    /// first one has joined, at most.
     pub initial_rebalance_delay_ms: i32,
+    /// The wait ends when no member has come for so long. Kafka always waits for the whole delay.
+    pub initial_rebalance_quiet_ms: i32,
     pub session_timeout_ms_min: i32,
     pub session_timeout_ms_max: i32,
     pub size_max: usize,
@@ -28,6 +30,7 @@ impl Default for GroupConfig {
     fn default() -> GroupConfig {
         GroupConfig {
             initial_rebalance_delay_ms: 3_000,
+            initial_rebalance_quiet_ms: 150,
             commit_timeout_ms: 5_000,
             session_timeout_ms_min: 6_000,
             session_timeout_ms_max: 30 * 60 * 1_000,

@@ -2,21 +2,28 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
+use metadata::Image;
 use protocol::Str;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use state_machine::{StateMachine, Ticket, With};
 use tracing::debug;
-use types::{Mono, Now};
+use types::{Mono, Now, ProducerId};
 
 use crate::classic::{ClassicGroup, GroupState, Turn};
 use crate::config::GroupConfig;
+use crate::incremental::{AnyGroup, Live};
+use crate::pending::PendingOffsets;
 use crate::record::Record;
 use crate::requests::{Out, Request, Response};
 use crate::retention::{Deletion, ExpiryPass};
 use crate::stored::{StoredGroup, replay};
 use crate::timers::{Timer, Timers};
+
+/// The size of a batch without its records.
+const BATCH_OVERHEAD: usize = 128;
 
 /// The groups of a partition of `__consumer_offsets`.
 ///
@@ -24,14 +31,17 @@ use crate::timers::{Timer, Timers};
 #[derive(Clone, Debug)]
 pub struct GroupCoordinator {
     pub(crate) config: GroupConfig,
+    /// Decisions read it. The replayed state does not depend on it.
+    pub(crate) image: Arc<Image>,
     rng: ChaCha8Rng,
     pub(crate) groups: BTreeMap<Str, StoredGroup>,
+    pub(crate) pending: PendingOffsets,
     replayed: u64,
 }
 
 impl PartialEq for GroupCoordinator {
     fn eq(&self, other: &GroupCoordinator) -> bool {
-        self.groups == other.groups
+        self.groups == other.groups && self.pending == other.pending
     }
 }
 
@@ -43,6 +53,8 @@ pub struct Soft {
     pub(crate) rng: Option<ChaCha8Rng>,
     /// Groups with members, or with member ids that have not joined yet.
     pub(crate) groups: BTreeMap<Str, ClassicGroup>,
+    /// Consumer groups and streams groups with members.
+    pub(crate) live: BTreeMap<Str, Live>,
     pub(crate) timers: Timers,
     pub(crate) expiry: Option<ExpiryPass>,
     pub(crate) deletions: VecDeque<Deletion>,
@@ -53,13 +65,20 @@ impl GroupCoordinator {
     /// ids. If it always has the same seed, as in a simulation, the ids also depend on the time and
     /// on the log.
     #[must_use]
-    pub fn new(config: GroupConfig, rng: ChaCha8Rng) -> GroupCoordinator {
+    pub fn new(config: GroupConfig, image: Arc<Image>, rng: ChaCha8Rng) -> GroupCoordinator {
         GroupCoordinator {
             config,
+            image,
             rng,
             groups: BTreeMap::new(),
+            pending: PendingOffsets::default(),
             replayed: 0,
         }
+    }
+
+    /// Sets the topics and the settings for the next decisions.
+    pub fn observe(&mut self, image: Arc<Image>) {
+        self.image = image;
     }
 
     /// The groups in the log.
@@ -71,7 +90,7 @@ impl GroupCoordinator {
     /// Checks the invariants, also between `soft` and the log, and panics if one is broken. This is
     /// slow, so it is only for tests and the simulator.
     pub fn check(&self, soft: &Soft) {
-        let mut timers = 0;
+        let mut timers: usize = soft.live.values().map(|live| live.deadlines.len()).sum();
         for (group_id, group) in &soft.groups {
             assert!(!group.is_idle(), "{group_id} is idle and must be dropped");
             let logged = self
@@ -82,7 +101,27 @@ impl GroupCoordinator {
         }
         assert_eq!(timers, soft.timers.len(), "every timer belongs to a group");
         for (group_id, stored) in &self.groups {
-            assert!(stored.metadata.is_some() || !stored.offsets.is_empty());
+            assert!(!stored.is_nothing());
+            let types = [
+                stored.metadata.is_some() || soft.groups.contains_key(group_id),
+                stored.consumer.is_some(),
+                stored.streams.is_some(),
+            ];
+            assert!(
+                types.into_iter().filter(|it| *it).count() <= 1,
+                "{group_id} has two types"
+            );
+            if let Some(group) = stored.incremental() {
+                group.check();
+                let timers = soft
+                    .live
+                    .get(group_id)
+                    .map_or(0, |live| live.deadlines.len());
+                assert!(
+                    soft.expiry.is_none() || timers == group.size(),
+                    "each member has a timer"
+                );
+            }
             assert!(
                 stored
                     .offsets
@@ -114,13 +153,32 @@ impl GroupCoordinator {
         ChaCha8Rng::from_seed(seed)
     }
 
-    /// The current state of a group, or its state in the log.
+    pub(crate) fn incremental(&self, group_id: &str) -> Option<AnyGroup<'_>> {
+        self.groups.get(group_id)?.incremental()
+    }
+
+    pub(crate) fn is_consumer_group(&self, group_id: &str) -> bool {
+        matches!(self.incremental(group_id), Some(AnyGroup::Consumer(_)))
+    }
+
+    /// Whether the log takes these records as one batch.
+    pub(crate) fn fits(&self, records: &[Record]) -> bool {
+        records.iter().map(Record::size_max).sum::<usize>() + BATCH_OVERHEAD
+            <= self.config.batch_bytes_max
+    }
+
+    /// The current state of a classic group, or its state in the log.
     pub(crate) fn view<'a>(&self, soft: &'a Soft, group_id: &Str) -> Option<Cow<'a, ClassicGroup>> {
         if let Some(group) = soft.groups.get(group_id) {
             return Some(Cow::Borrowed(group));
         }
-        let stored = self.groups.get(group_id)?;
-        let group = ClassicGroup::from_log(group_id.clone(), stored.metadata.as_ref());
+        let metadata = match self.groups.get(group_id) {
+            Some(stored) if stored.incremental().is_some() => return None,
+            Some(stored) => stored.metadata.as_ref(),
+            None if self.pending.of_group(group_id).next().is_some() => None,
+            None => return None,
+        };
+        let group = ClassicGroup::from_log(group_id.clone(), metadata);
         Some(Cow::Owned(group))
     }
 
@@ -149,14 +207,44 @@ impl GroupCoordinator {
     }
 
     fn timer_fired(&self, soft: &mut Soft, now: Now, timer: &Timer, out: &mut Out) {
-        let (Timer::Join { group_id } | Timer::Sync { group_id } | Timer::Session { group_id, .. }) =
-            timer;
-        self.with_live(soft, now, group_id, out, |group, turn| match timer {
-            Timer::Join { .. } => group.join_timer_fired(turn),
-            Timer::Sync { .. } => group.sync_timer_fired(turn),
-            Timer::Session { member_id, .. } => group.session_timer_fired(turn, member_id),
-        })
+        match timer {
+            Timer::Join { group_id } => {
+                self.with_live(soft, now, group_id, out, ClassicGroup::join_timer_fired)
+            }
+            Timer::Sync { group_id } => {
+                self.with_live(soft, now, group_id, out, ClassicGroup::sync_timer_fired)
+            }
+            Timer::Session {
+                group_id,
+                member_id,
+            } => self.with_live(soft, now, group_id, out, |group, turn| {
+                group.session_timer_fired(turn, member_id)
+            }),
+            Timer::Member {
+                group_id,
+                member_id,
+            } => {
+                let mut with = With {
+                    core: self,
+                    soft,
+                    now,
+                    out,
+                };
+                self.incremental(group_id)
+                    .map(|group| group.expire(&mut with, group_id, member_id))
+            }
+        }
         .expect("a timer is disarmed before its group is dropped");
+    }
+}
+
+impl Soft {
+    pub(crate) fn new_member_id(&mut self, name: &str) -> Str {
+        let rng = self
+            .rng
+            .as_mut()
+            .expect("activate comes before the first request");
+        crate::classic::new_member_id(rng, name)
     }
 }
 
@@ -195,7 +283,8 @@ impl StateMachine for GroupCoordinator {
             self.timer_fired(soft, now, &timer, out);
             let bytes: usize = out.records[written..].iter().map(Record::size_max).sum();
             room = room.saturating_sub(bytes);
-            if room == 0 {
+            // The next timer of such a group must see these records.
+            if room == 0 || matches!(timer, Timer::Member { .. }) {
                 return;
             }
         }
@@ -223,6 +312,18 @@ impl StateMachine for GroupCoordinator {
         let interval_ms = self.config.offsets_retention_check_interval_ms;
         soft.expiry = Some(ExpiryPass::at(now.mono.after_ms(interval_ms)));
         for (group_id, stored) in &self.groups {
+            if let Some(group) = stored.incremental() {
+                group.activate(
+                    &mut With {
+                        core: self,
+                        soft,
+                        now,
+                        out,
+                    },
+                    group_id,
+                );
+                continue;
+            }
             let group = ClassicGroup::from_log(group_id.clone(), stored.metadata.as_ref());
             if group.state() == GroupState::Empty {
                 continue;
@@ -246,6 +347,17 @@ impl StateMachine for GroupCoordinator {
 
     fn replay(&mut self, record: &Record) {
         self.replayed += 1;
+        self.pending.supersede(record);
         replay(&mut self.groups, record);
+    }
+
+    fn replay_pending(&mut self, producer_id: ProducerId, record: &Record) {
+        self.pending.stage(producer_id, record);
+    }
+
+    fn end_transaction(&mut self, producer_id: ProducerId, committed: bool) {
+        for record in self.pending.end(producer_id, committed) {
+            replay(&mut self.groups, &record);
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Consumer groups: the classic protocol and committed offsets.
+//! Groups and committed offsets.
 //!
 //! A [`GroupCoordinator`] manages the groups of a partition of `__consumer_offsets`. It is a
 //! [`state_machine::StateMachine`]: it gets [`Request`]s, writes [`Record`]s in Kafka's format, and
@@ -9,6 +9,9 @@
 //! * **Soft state** (`classic`, `timers`): members that join or leave, waiting requests, session
 //!   timers. It is lost when the leader changes. The new leader continues with the generation in
 //!   the log and starts new sessions for its members.
+//!
+//! That describes `classic` groups. Groups of the newer protocols (`consumer`, `streams`) keep every
+//! step in the log: see `incremental`. A group has one type at a time.
 //!
 //! The host in `broker` authorises requests, checks topics, and finds the partition of a group.
 //!
@@ -25,21 +28,34 @@ mod record;
 mod requests;
 
 mod coordinator;
+mod pending;
 mod stored;
 
 mod classic;
+mod consumer;
+mod incremental;
+mod streams;
+
+mod cause;
+mod pattern;
 mod subscription;
 mod timers;
 
 mod retention;
+mod usage;
 
 pub use config::GroupConfig;
+pub use consumer::{Consumer, TopicFilter};
 pub use coordinator::{GroupCoordinator, Soft};
+pub use incremental::{Change, Current, Group, MemberState, Protocol};
+pub use pattern::Pattern;
 pub use placement::partition_for;
 pub use record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record};
 pub use requests::{
-    DeleteGroup, DeleteTopics, DescribeGroup, GroupRequest, Heartbeat, JoinGroup, LeaveGroup,
-    ListGroups, OffsetCommit, OffsetDelete, OffsetFetchGroup, OffsetFetchTopic, Request, Response,
-    SyncGroup, merge_offset_fetch, split_offset_fetch,
+    ConsumerGroupHeartbeat, DeleteGroup, DeleteTopics, DescribeConsumerGroup, DescribeGroup,
+    DescribeStreamsGroup, GroupRequest, Heartbeat, JoinGroup, LeaveGroup, ListGroups, OffsetCommit,
+    OffsetDelete, OffsetFetchGroup, OffsetFetchTopic, Request, Response, StreamsAnswer,
+    StreamsGroupHeartbeat, SyncGroup, TxnOffsetCommit, merge_offset_fetch, split_offset_fetch,
 };
 pub use stored::{Offsets, StoredGroup};
+pub use streams::{Role, Streams, Task};

@@ -1,6 +1,6 @@
 //! The records of `__consumer_offsets`, in Kafka's format.
 //!
-//! There are two types: the metadata of a group, and a committed offset. A tombstone deletes them.
+//! This file has the metadata of a classic group, and committed offsets. A tombstone deletes them.
 //! We write the same versions as Kafka 4.3: group metadata in version 3, and offsets in version 4,
 //! or in version 1 if the commit has its own retention time. We read all versions.
 
@@ -11,7 +11,11 @@ use protocol::{
     Reader, Str,
 };
 use state_machine::{KeyValue, LogRecord, RecordError};
-use types::{LeaderEpoch, Offset, TimestampMs, Uuid};
+use types::{LeaderEpoch, Now, Offset, TimestampMs, Uuid};
+
+use crate::consumer::{self, Consumer};
+use crate::incremental::Change;
+use crate::streams::{self, Streams};
 
 const GROUP_METADATA_VERSION: i16 = 3;
 const OFFSET_COMMIT_VERSION: i16 = 4;
@@ -31,6 +35,14 @@ pub enum Record {
         topic: Str,
         partition: i32,
         value: Option<OffsetAndMetadata>,
+    },
+    Consumer {
+        group_id: Str,
+        change: Change<Consumer>,
+    },
+    Streams {
+        group_id: Str,
+        change: Change<Streams>,
     },
 }
 
@@ -116,7 +128,33 @@ impl Record {
                 let metadata = value.as_ref().map_or(0, |value| 48 + value.metadata.len());
                 RECORD + group_id.len() + topic.len() + metadata
             }
+            Record::Consumer { .. } | Record::Streams { .. } => {
+                let KeyValue { key, value } = self.encode();
+                RECORD + key.iter().chain(&value).map(Bytes::len).sum::<usize>()
+            }
         }
+    }
+}
+
+impl GroupMetadata {
+    /// A group of consumers without members.
+    pub(crate) fn empty(generation_id: i32, now: Now) -> GroupMetadata {
+        GroupMetadata {
+            protocol_type: Str::from_static(crate::subscription::CONSUMER),
+            generation_id,
+            protocol: None,
+            leader: None,
+            current_state_timestamp: now.wall.into(),
+            members: Vec::new(),
+        }
+    }
+}
+
+/// The tombstone of a classic group.
+pub(crate) fn group_tombstone(group_id: &Str) -> Record {
+    Record::GroupMetadata {
+        group_id: group_id.clone(),
+        value: None,
     }
 }
 
@@ -136,6 +174,8 @@ impl LogRecord for Record {
         // member ids are not longer either.
         const FITS: &str = "a text that was received can be written";
         match self {
+            Record::Consumer { group_id, change } => consumer::records::encode(group_id, change),
+            Record::Streams { group_id, change } => streams::records::encode(group_id, change),
             Record::GroupMetadata { group_id, value } => {
                 let key = GroupMetadataKey {
                     group: group_id.clone(),
@@ -237,8 +277,12 @@ impl LogRecord for Record {
                     value: value.map(group_metadata),
                 }))
             }
-            // Records of other types of groups.
-            _ => Ok(None),
+            // Records of share groups are skipped.
+            other => match consumer::records::decode(other, key, key_value.value.as_ref()) {
+                Ok(None) => streams::records::decode(other, key, key_value.value.as_ref())
+                    .map_err(|e| error("a streams group", e)),
+                decoded => decoded.map_err(|e| error("a consumer group", e)),
+            },
         }
     }
 }

@@ -15,12 +15,12 @@ use state_machine::ReplyTo;
 use tracing::{debug, info};
 use types::{ErrorCode, Mono, Now, TimestampMs, Uuid};
 
-use crate::classic::{ClassicGroup, GroupState, Turn};
+use crate::classic::Turn;
 use crate::coordinator::{GroupCoordinator, Soft};
 use crate::record::{OffsetAndMetadata, Record, offset_tombstone};
 use crate::requests::{DeleteGroup, DeleteTopics, Out};
 use crate::stored::StoredGroup;
-use crate::subscription::{CONSUMER, SubscribedTopics};
+use crate::usage::UnusedSince;
 
 /// The number of offsets that a tick checks.
 const EXAMINED_MAX: usize = 10_000;
@@ -56,14 +56,6 @@ pub(crate) enum Deletion {
         topics: BTreeMap<Str, Uuid>,
         from: Option<Str>,
     },
-}
-
-/// When an offset became unused.
-enum UnusedSince {
-    /// It is in use, or this is unknown.
-    Never,
-    Commit,
-    Moment(TimestampMs),
 }
 
 impl GroupCoordinator {
@@ -122,9 +114,9 @@ impl GroupCoordinator {
         out: &mut Out,
     ) -> bool {
         *examined += 1;
-        let group = self.view(soft, group_id).expect("the group is in the log");
-        let unused_since = unused_since(&group);
-        let mut is_left_with_none = true;
+        let group = self.usage(soft, group_id).expect("the group is in the log");
+        let unused_since = group.unused_since();
+        let mut is_left_with_none = self.pending.of_group(group_id).next().is_none();
         for (topic, partitions) in &stored.offsets {
             if matches!(unused_since, UnusedSince::Never) || group.may_be_subscribed_to(topic) {
                 is_left_with_none = false;
@@ -132,18 +124,18 @@ impl GroupCoordinator {
             }
             for (partition, offset) in partitions {
                 *examined += 1;
-                if !self.is_expired(offset, &unused_since, now) {
+                let is_pending =
+                    self.pending.contains(group_id, topic, *partition) && !types::mutant!("GRP-16");
+                if is_pending || !self.is_expired(offset, &unused_since, now) {
                     is_left_with_none = false;
                 } else if !write(offset_tombstone(group_id, topic, *partition), room, out) {
                     return false;
                 }
             }
         }
-        let is_empty = group.is_idle();
-        drop(group);
-        if is_left_with_none && is_empty && !soft.groups.contains_key(group_id) {
+        if is_left_with_none && !group.has_members() && !soft.groups.contains_key(group_id) {
             info!(%group_id, "a group without members and offsets is removed");
-            return stored.metadata.is_none() || write(group_tombstone(group_id), room, out);
+            return write_all(stored.deletion(group_id), room, out);
         }
         true
     }
@@ -156,6 +148,7 @@ impl GroupCoordinator {
             UnusedSince::Never => return false,
             UnusedSince::Commit => offset.commit_timestamp,
             UnusedSince::Moment(moment) => *moment,
+            UnusedSince::CommitOr(moment) => offset.commit_timestamp.max(*moment),
         };
         now.wall.0.saturating_sub(since.0) >= self.config.offsets_retention_ms
     }
@@ -217,11 +210,11 @@ impl GroupCoordinator {
         room: &mut usize,
         out: &mut Out,
     ) -> Option<Deletion> {
-        let error = match self.view(soft, &group_id).map(|group| group.state()) {
+        let error = match self.usage(soft, &group_id).map(|group| group.has_members()) {
             None if begun => ErrorCode::NONE,
             None => ErrorCode::GROUP_ID_NOT_FOUND,
             // A member may have joined since the deletion began.
-            Some(GroupState::Empty) => {
+            Some(false) => {
                 if let Some(mut group) = soft.groups.remove(&group_id) {
                     let timers = &mut soft.timers;
                     let mut turn = Turn {
@@ -242,7 +235,7 @@ impl GroupCoordinator {
                 info!(%group_id, "a group is deleted");
                 ErrorCode::NONE
             }
-            Some(_) => ErrorCode::NON_EMPTY_GROUP,
+            Some(true) => ErrorCode::NON_EMPTY_GROUP,
         };
         let result = DeletableGroupResult {
             group_id,
@@ -254,6 +247,14 @@ impl GroupCoordinator {
     }
 
     fn write_group_tombstones(&self, group_id: &Str, room: &mut usize, out: &mut Out) -> bool {
+        // Otherwise the end of a transaction would bring the group back.
+        for (topic, partition) in self.pending.of_group(group_id) {
+            if !types::mutant!("GRP-15")
+                && !write(offset_tombstone(group_id, topic, partition), room, out)
+            {
+                return false;
+            }
+        }
         let Some(stored) = self.groups.get(group_id) else {
             return true;
         };
@@ -264,7 +265,7 @@ impl GroupCoordinator {
                 }
             }
         }
-        stored.metadata.is_none() || write(group_tombstone(group_id), room, out)
+        write_all(stored.deletion(group_id), room, out)
     }
 
     fn continue_topics(
@@ -282,7 +283,8 @@ impl GroupCoordinator {
                     let is_of_another_topic = !offset.topic_id.is_zero()
                         && !topic_id.is_zero()
                         && offset.topic_id != *topic_id;
-                    if is_of_another_topic {
+                    // A pending offset can belong to a new topic with this name.
+                    if is_of_another_topic || self.pending.contains(group_id, topic, *partition) {
                         continue;
                     }
                     debug!(%group_id, %topic, partition, "the offset of a deleted topic is deleted");
@@ -298,41 +300,18 @@ impl GroupCoordinator {
     }
 }
 
-/// Adds a record if there is enough room. A single record always fits.
 fn write(record: Record, room: &mut usize, out: &mut Out) -> bool {
-    let bytes = record.size_max();
+    write_all(vec![record], room, out)
+}
+
+/// Adds all records if there is enough room. The first ones of a decision always fit.
+fn write_all(records: Vec<Record>, room: &mut usize, out: &mut Out) -> bool {
+    let bytes: usize = records.iter().map(Record::size_max).sum();
     if bytes > *room && !out.records.is_empty() {
         *room = 0;
         return false;
     }
     *room = room.saturating_sub(bytes);
-    out.record(record);
+    out.records.extend(records);
     true
-}
-
-fn group_tombstone(group_id: &Str) -> Record {
-    Record::GroupMetadata {
-        group_id: group_id.clone(),
-        value: None,
-    }
-}
-
-/// When the offsets of topics without subscribers became unused.
-fn unused_since(group: &ClassicGroup) -> UnusedSince {
-    let Some(protocol_type) = group.protocol_type() else {
-        // A consumer that chooses its partitions itself. Only its commits show that it is active.
-        return UnusedSince::Commit;
-    };
-    let knows_topics = *protocol_type == CONSUMER
-        && matches!(group.subscribed_topics(), SubscribedTopics::Known(_));
-    match group.state() {
-        GroupState::Empty => match group.state_timestamp() {
-            TimestampMs::NONE => UnusedSince::Commit,
-            since => UnusedSince::Moment(since),
-        },
-        GroupState::Stable if knows_topics => UnusedSince::Commit,
-        // During a rebalance, the next subscriptions are unknown (KAFKA-13636).
-        _ if knows_topics && types::mutant!("GRP-05") => UnusedSince::Commit,
-        _ => UnusedSince::Never,
-    }
 }

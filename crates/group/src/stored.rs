@@ -8,15 +8,20 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use protocol::Str;
 
-use crate::record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record};
+use crate::consumer::Consumer;
+use crate::incremental::{AnyGroup, Change, Group, Protocol};
+use crate::record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record, group_tombstone};
+use crate::streams::Streams;
 
 pub type Offsets = BTreeMap<Str, BTreeMap<i32, OffsetAndMetadata>>;
 
 /// The state of a group in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredGroup {
-    /// The last completed generation. `None` if the group only commits offsets.
+    /// The last completed generation of a classic group.
     pub metadata: Option<GroupMetadata>,
+    pub consumer: Option<Box<Group<Consumer>>>,
+    pub streams: Option<Box<Group<Streams>>>,
     /// The committed offsets. Every topic in it has at least one.
     pub offsets: Offsets,
 }
@@ -27,28 +32,42 @@ impl StoredGroup {
         self.offsets.get(topic)?.get(&partition)
     }
 
-    fn is_nothing(&self) -> bool {
-        self.metadata.is_none() && self.offsets.is_empty()
+    pub(crate) fn incremental(&self) -> Option<AnyGroup<'_>> {
+        let consumer = self.consumer.as_deref().map(AnyGroup::Consumer);
+        consumer.or(self.streams.as_deref().map(AnyGroup::Streams))
+    }
+
+    /// The records that delete the group, but not its offsets.
+    pub(crate) fn deletion(&self, group_id: &Str) -> Vec<Record> {
+        match self.incremental() {
+            Some(group) => group.deletion(group_id),
+            None => self
+                .metadata
+                .iter()
+                .map(|_| group_tombstone(group_id))
+                .collect(),
+        }
+    }
+
+    pub(crate) fn is_nothing(&self) -> bool {
+        self.incremental().is_none() && self.metadata.is_none() && self.offsets.is_empty()
     }
 }
 
 pub(crate) fn replay(groups: &mut BTreeMap<Str, StoredGroup>, record: &Record) {
-    let (group_id, is_tombstone) = match record {
-        Record::GroupMetadata { group_id, value } => (group_id, value.is_none()),
-        Record::OffsetCommit {
-            group_id, value, ..
-        } => (group_id, value.is_none()),
-    };
+    let (Record::GroupMetadata { group_id, .. }
+    | Record::OffsetCommit { group_id, .. }
+    | Record::Consumer { group_id, .. }
+    | Record::Streams { group_id, .. }) = record;
     if !groups.contains_key(group_id) {
-        if is_tombstone {
-            return;
-        }
         groups.insert(group_id.detached(), StoredGroup::default());
     }
     let group = groups
         .get_mut(group_id)
         .expect("it was there or was inserted");
     match record {
+        Record::Consumer { change, .. } => apply(&mut group.consumer, change),
+        Record::Streams { change, .. } => apply(&mut group.streams, change),
         Record::GroupMetadata { value, .. } => {
             group.metadata = value.as_ref().map(detached_metadata);
         }
@@ -90,6 +109,11 @@ pub(crate) fn replay(groups: &mut BTreeMap<Str, StoredGroup>, record: &Record) {
     if group.is_nothing() {
         groups.remove(group_id);
     }
+}
+
+fn apply<P: Protocol>(group: &mut Option<Box<Group<P>>>, change: &Change<P>) {
+    group.get_or_insert_default().apply(change);
+    group.take_if(|group| group.is_nothing());
 }
 
 /// Copies the data, so that the request or the log block can be freed.

@@ -2,7 +2,6 @@
 //!
 //! Starting and stopping a timer takes logarithmic time. The owner of a timer must remember its
 //! time, because it is needed to stop it.
-//! looks at no other member. Whoever arms a timer remembers its deadline, which is needed to disarm it.
 
 use std::collections::BTreeSet;
 
@@ -17,6 +16,8 @@ pub(crate) enum Timer {
     Session { group_id: Str, member_id: Str },
     /// The time for sending SyncGroup ends.
     Sync { group_id: Str },
+    /// A member of a consumer group or a streams group misses a deadline.
+    Member { group_id: Str, member_id: Str },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -227,7 +227,7 @@ fn tombstones() {
 #[test]
 fn what_is_skipped_and_what_is_an_error() {
     // A group of the new protocol.
-    let skipped = Record::decode(&key_value("0003 0001 67", Some("0000 00000001 00")));
+    let skipped = Record::decode(&key_value("000b 0001 67", Some("0000 00000001 00")));
     assert_eq!(skipped, Ok(None));
     let keyless = KeyValue {
         key: None,

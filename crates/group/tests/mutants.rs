@@ -5,6 +5,7 @@
 
 #![cfg(feature = "mutants")]
 
+mod story;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -46,6 +47,26 @@ const MUTANTS: [(&str, fn()); 12] = [
     ("none", the_stories_hold),
 ];
 
+/// The bugs that must change a transcript.
+const IN_TRANSCRIPTS: [(&str, &[&str]); 4] = [
+    (
+        include_str!("transcripts/transactions.txt"),
+        &["GRP-07", "GRP-15", "GRP-16", "GRP-17", "TXN-41"],
+    ),
+    (
+        include_str!("transcripts/consumer_reconciliation.txt"),
+        &["GRP-01", "GRP-13", "GRP-14", "GRP-31/b", "GRP-33"],
+    ),
+    (
+        include_str!("transcripts/consumer_static.txt"),
+        &["GRP-09/b", "GRP-12/c"],
+    ),
+    (
+        include_str!("transcripts/consumer_migration.txt"),
+        &["GRP-24/b"],
+    ),
+];
+
 #[test]
 fn every_planted_bug_is_caught() {
     for (name, story) in MUTANTS {
@@ -55,6 +76,15 @@ fn every_planted_bug_is_caught() {
         let caught = catch_unwind(AssertUnwindSafe(story)).is_err();
         types::mutants::activate(None);
         assert_eq!(caught, name != "none", "{name}");
+    }
+    for (told, names) in IN_TRANSCRIPTS {
+        let holds = || catch_unwind(|| story::Story::new("").retell(told) == told).unwrap_or(false);
+        assert!(holds());
+        for name in names {
+            types::mutants::activate(Some(name));
+            assert!(!holds(), "{name}");
+            types::mutants::activate(None);
+        }
     }
 }
 
@@ -227,18 +257,15 @@ fn the_last_commit_of_a_batch_counts() {
 }
 
 fn nothing_expires_while_the_log_is_read() {
-    use state_machine::{Decision, LogRecord, StateMachine};
+    use state_machine::{Decision, StateMachine};
     let mut world = World::new(config());
     commit(&mut world, None, "t", &[1]);
     world.advance(8 * 24 * HOUR_MS - 24 * HOUR_MS - 1);
     commit(&mut world, None, "t", &[2]);
     world.advance(1);
     // A new leader has replayed only the first commit. A tick comes too early.
-    let first = ottla_group::Record::decode(&world.log[0])
-        .expect("a record")
-        .expect("of ours");
-    let mut half = ottla_group::GroupCoordinator::new(config(), world::rng(9));
-    half.replay(&first);
+    let mut half = ottla_group::GroupCoordinator::new(config(), world.image.clone(), world::rng(9));
+    world.log[0].replay(&mut half);
     let mut soft = ottla_group::Soft::default();
     let mut out = Decision::default();
     half.tick(&mut soft, world.now(), &mut out);

@@ -362,6 +362,7 @@ impl History {
                 })
             }
             Step::Fetch { version, all } => Request::OffsetFetchGroup(OffsetFetchGroup {
+                member: None,
                 version: if *all { (*version).max(2) } else { *version },
                 group_id,
                 topics: (!all).then(Vec::new),
@@ -501,7 +502,7 @@ impl History {
                     self.logged.remove(&group_id);
                     self.told.retain(|(told, _), _| *told != group_id);
                 }
-                News::Record(Record::OffsetCommit { .. }) => {}
+                News::Record(_) => {}
                 News::Reply(ticket, Response::JoinGroup(response)) => {
                     let Some(at) = self.asked.remove(&ticket) else {
                         continue;
@@ -560,12 +561,8 @@ impl History {
             0,
             "an offset has not expired"
         );
-        // A compacted log gives the same state.
-        let mut newest = BTreeMap::new();
-        for key_value in &self.world.log {
-            newest.insert(key_value.key.clone(), key_value.clone());
-        }
-        assert!(newest.values().all(|key_value| key_value.value.is_none()));
+        self.world.compact();
+        assert!(self.world.log.is_empty());
     }
 }
 
@@ -601,18 +598,8 @@ proptest! {
         for (group, step) in &steps {
             history.take(*group, step);
         }
-        let mut last = BTreeMap::new();
-        for (at, key_value) in history.world.log.iter().enumerate() {
-            last.insert(key_value.key.clone(), at);
-        }
-        let log = std::mem::take(&mut history.world.log);
         let before = history.world.coordinator.clone();
-        history.world.log = log
-            .into_iter()
-            .enumerate()
-            .filter(|(at, key_value)| last[&key_value.key] == *at && key_value.value.is_some())
-            .map(|(_, key_value)| key_value)
-            .collect();
+        history.world.compact();
         history.world.fail_over();
         prop_assert_eq!(&history.world.coordinator, &before);
     }

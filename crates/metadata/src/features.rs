@@ -12,6 +12,9 @@ pub const METADATA_VERSION_4_3: i16 = 30;
 /// Level 1 offers the consumer group protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
 
+/// Level 1 offers streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
+
 /// Level 2 tells producers to use a new epoch for each transaction (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
@@ -32,6 +35,11 @@ pub const SUPPORTED: &[SupportedFeature] = &[
     },
     SupportedFeature {
         name: GROUP_VERSION,
+        level_min: 0,
+        level_max: 1,
+    },
+    SupportedFeature {
+        name: STREAMS_VERSION,
         level_min: 0,
         level_max: 1,
     },

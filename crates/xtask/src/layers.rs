@@ -28,6 +28,7 @@ const PURE: &[&str] = &[
     "pbkdf2",
     "rand_chacha",
     "rand_core",
+    "regex-bites",
     "rustc-hash",
     "serde",
     "serde_json",

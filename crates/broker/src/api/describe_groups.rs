@@ -16,6 +16,7 @@ needs!(DescribeGroupsRequest: Describe on Group);
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeGroupsRequest) -> Reply {
     let version = call.to.version;
     let asked_operations = request.include_authorized_operations;
+    let shows_cause = shows_cause(&call);
     let mut waiting = Vec::new();
     let mut named = Repeats::new();
     let groups = request.groups.into_iter();
@@ -25,6 +26,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeGroupsReq
         let asked = coordinators::ask(&call, Describe, request).await;
         waiting.push(async move {
             let mut group = asked.await;
+            group
+                .error_message
+                .take_if(|_| group.error_code == 0 && !shows_cause);
             group.authorized_operations = if group.error_code == 0 {
                 operations
             } else {
@@ -39,4 +43,12 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeGroupsReq
             ..Default::default()
         }
     })
+}
+
+/// Only Ottla's client expects the cause of the last rebalance in the place of an error message.
+pub(super) fn shows_cause<E: Env>(call: &Call<'_, E>) -> bool {
+    call.peer
+        .software
+        .as_ref()
+        .is_some_and(|it| it.starts_with("ottla "))
 }

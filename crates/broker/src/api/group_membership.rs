@@ -5,11 +5,12 @@ use group::{GroupRequest, Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
 use protocol::{
     HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, Message, Str, SyncGroupRequest,
 };
+use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
 use crate::coordinators;
-use crate::guard::{Read, needs};
+use crate::guard::{Describe, Group, Read, Topic, needs};
 
 needs!(JoinGroupRequest, SyncGroupRequest, HeartbeatRequest, LeaveGroupRequest: Read on Group);
 
@@ -17,7 +18,7 @@ pub(crate) async fn join<E: Env>(call: Call<'_, E>, request: JoinGroupRequest) -
     let request = JoinGroup {
         version: call.to.version,
         client_id: call.client_id.clone().unwrap_or_default(),
-        client_host: Str::from(format!("/{}", call.peer.addr.ip())),
+        client_host: client_host(&call),
         request,
     };
     ask(call, request).await
@@ -43,4 +44,25 @@ where
 {
     let answer = coordinators::ask(&call, Read, request).await;
     call.to.later(answer)
+}
+
+/// The address of the client, as Kafka prints it.
+pub(super) fn client_host<E: Env>(call: &Call<'_, E>) -> Str {
+    Str::from(format!("/{}", call.peer.addr.ip()))
+}
+
+/// Checks that a newer protocol is switched on, and that the client may use the group and see its topics.
+pub(super) fn screen_heartbeat<'a, E: Env>(
+    call: &Call<'_, E>,
+    group_id: &str,
+    mut topics: impl Iterator<Item = &'a Str>,
+    feature: &str,
+) -> Result<(), (ErrorCode, Option<Str>)> {
+    if call.context.image().feature_level(feature) == 0 {
+        let message = format!("This group protocol is off. Upgrade the feature {feature} to 1.");
+        return Err((ErrorCode::UNSUPPORTED_VERSION, Some(message.into())));
+    }
+    (call.access.check(Read, Group, group_id))
+        .and_then(|()| topics.try_for_each(|topic| call.access.check(Describe, Topic, topic)))
+        .map_err(|error| (error, None))
 }

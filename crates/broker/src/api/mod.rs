@@ -9,6 +9,7 @@ pub(crate) mod api_versions;
 mod ask_owners;
 
 pub(crate) mod cluster_admin;
+pub(crate) mod consumer_groups;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
 
@@ -45,7 +46,9 @@ mod repeats;
 pub(crate) mod sasl;
 pub(crate) mod scram_credentials;
 mod screened;
+pub(crate) mod streams_groups;
 pub(crate) mod topics;
+pub(crate) mod txn_offset_commit;
 pub(crate) mod write_txn_markers;
 
 use std::collections::BTreeMap;

@@ -14,15 +14,31 @@ needs!(OffsetCommitRequest: Read on Group, Read on Topic);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: OffsetCommitRequest) -> Reply {
     let version = call.to.version;
+    let refused = take_refused(&call, &mut request, version >= 10);
+    if request.topics.is_empty() && !refused.is_empty() {
+        return call
+            .to
+            .now(&merge(refused, OffsetCommitResponse::default()));
+    }
+    let asked = coordinators::ask(&call, Read, OffsetCommit { version, request }).await;
+    call.to.later(async move { merge(refused, asked.await) })
+}
+
+/// Removes unknown and forbidden topics and partitions, and returns their answers. The others get both their name
+/// and their id.
+pub(super) fn take_refused<E: Env>(
+    call: &Call<'_, E>,
+    request: &mut OffsetCommitRequest,
+    by_id: bool,
+) -> Vec<OffsetCommitResponseTopic> {
     let image = call.context.image();
     let allowed = call.access.check(Read, Group, &request.group_id);
-    // Unknown topics and partitions are answered here. The coordinator gets the rest.
     let mut refused: Vec<OffsetCommitResponseTopic> = Vec::new();
     let mut known = Vec::new();
     for mut topic in std::mem::take(&mut request.topics) {
-        let found = allowed.and_then(|()| match version {
-            10.. => call.access.topic_by_id(Read, &image, topic.topic_id),
-            _ => call.access.topic(Read, &image, &topic.name),
+        let found = allowed.and_then(|()| match by_id {
+            true => call.access.topic_by_id(Read, &image, topic.topic_id),
+            false => call.access.topic(Read, &image, &topic.name),
         });
         if let Ok(found) = found {
             topic.name = found.name.clone();
@@ -50,23 +66,19 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: OffsetCommitR
             known.push(topic);
         }
     }
-    if known.is_empty() && !refused.is_empty() {
-        let response = OffsetCommitResponse {
-            topics: refused,
-            ..Default::default()
-        };
-        return call.to.now(&response);
-    }
     request.topics = known;
-    let asked = coordinators::ask(&call, Read, OffsetCommit { version, request }).await;
-    call.to.later(async move {
-        let mut response = asked.await;
-        // As in Kafka, unknown topics and partitions come first.
-        let known = std::mem::replace(&mut response.topics, refused);
-        let key = |topic: &OffsetCommitResponseTopic| (topic.name.clone(), topic.topic_id);
-        super::extend(&mut response.topics, known, key, |topic, known| {
-            topic.partitions.extend(known.partitions);
-        });
-        response
-    })
+    refused
+}
+
+/// As in Kafka, refused topics and partitions come first.
+pub(super) fn merge(
+    refused: Vec<OffsetCommitResponseTopic>,
+    mut response: OffsetCommitResponse,
+) -> OffsetCommitResponse {
+    let known = std::mem::replace(&mut response.topics, refused);
+    let key = |topic: &OffsetCommitResponseTopic| (topic.name.clone(), topic.topic_id);
+    super::extend(&mut response.topics, known, key, |topic, known| {
+        topic.partitions.extend(known.partitions);
+    });
+    response
 }

@@ -40,6 +40,9 @@ pub(crate) trait Coordinates:
         0
     }
 
+    /// Gives the core the newest metadata, before each step.
+    fn refresh(&mut self, _config: &ShardConfig) {}
+
     /// See [`Host::carry_out`].
     fn carry_out(_order: Self::Response, _replica: &Replica, _config: &ShardConfig) {}
 }
@@ -51,7 +54,11 @@ impl Coordinates for GroupCoordinator {
         // Each load needs other member ids.
         let load = env.clock().mono().0 ^ (partition.partition.0 as u64).reverse_bits();
         let random = env.entropy().stream("member-ids", load);
-        GroupCoordinator::new((*config.group).clone(), random)
+        GroupCoordinator::new((*config.group).clone(), config.replication.image(), random)
+    }
+
+    fn refresh(&mut self, config: &ShardConfig) {
+        self.observe(config.replication.image());
     }
 
     fn count(&self) -> usize {
@@ -175,6 +182,9 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
     fn step(&mut self, partition: &mut Partition<E>, work: &mut Work<E>, event: Event) {
         let now = work.now();
         let (runtime, life) = (&mut self.runtime, self.life);
+        if let Some(core) = runtime.core_mut() {
+            core.refresh(&work.config);
+        }
         let mut host = OnPartition {
             partition,
             work,

@@ -7,6 +7,7 @@ use protocol::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDelete
 use protocol::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
     DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest, OffsetDeleteRequest, Str,
+    StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 use types::{ErrorCode, Mono};
 
@@ -23,7 +24,7 @@ pub use protocol::list_groups_response::ListedGroup;
 pub struct GroupDescription {
     /// Its id.
     pub id: Str,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer` or `streams`.
     pub group_type: Str,
     /// For example `Empty` or `Stable`.
     pub state: Str,
@@ -33,6 +34,8 @@ pub struct GroupDescription {
     pub assignor: Str,
     /// The coordinator, if it is known.
     pub coordinator: Option<i32>,
+    /// When and why it has last rebalanced. Only Ottla tells this.
+    pub last_rebalance: Option<Str>,
     /// Its members.
     pub members: Vec<MemberDescription>,
 }
@@ -104,7 +107,7 @@ impl<E: Env> Admin<E> {
         Ok(groups.into_values().collect())
     }
 
-    /// Describes classic and consumer groups.
+    /// Describes groups of all types.
     pub async fn describe_groups(&mut self, ids: &[Str]) -> Vec<(Str, Result<GroupDescription>)> {
         let mut described = Vec::new();
         for id in ids {
@@ -114,82 +117,108 @@ impl<E: Env> Admin<E> {
         described
     }
 
+    /// Each type of group has its own API, which does not find the others.
     async fn describe_group(&mut self, id: &Str) -> Result<GroupDescription> {
         let deadline = self.cluster().deadline();
-        let kind = CoordinatorKind::Group;
-        let build = |_| DescribeGroupsRequest {
-            groups: vec![id.clone()],
-            include_authorized_operations: false,
+        let is_missing = |found: &Result<GroupDescription>| {
+            matches!(
+                found.as_ref().err().and_then(Error::code),
+                Some(ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNSUPPORTED_VERSION)
+            )
         };
-        let check = |r: &DescribeGroupsResponse| match r.groups.first() {
-            Some(group) => Error::check(group.error_code, group.error_message.as_deref()),
-            None => Err(Error::protocol(
-                "the coordinator",
-                "the response does not contain the group",
-            )),
-        };
-        let call =
-            self.cluster()
-                .call_coordinator(kind, id, Repeat::Always, deadline, build, check);
-        let classic = call.await;
-        let not_found = || {
-            let text = format!("The group {} does not exist.", id.as_str());
-            Error::server_with(ErrorCode::GROUP_ID_NOT_FOUND, Some(&text))
-        };
-        let dead = match &classic {
-            Ok(answer) => answer.groups.iter().all(|g| g.group_state == "Dead"),
-            Err(error) => error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND),
-        };
-        let coordinator = self.cluster().known_coordinator(kind, id);
-        if !dead {
-            let mut groups = classic?.groups;
-            let group = groups.pop().ok_or_else(not_found)?;
-            let is_consumer = group.protocol_type == PROTOCOL_TYPE;
-            let members = group.members.into_iter().map(|m| MemberDescription {
-                assignment: match decode_assignment(&m.member_assignment) {
-                    Ok(partitions) if is_consumer => partitions,
-                    _ => Vec::new(),
-                },
-                id: m.member_id,
-                instance_id: m.group_instance_id,
-                client_id: m.client_id,
-                host: m.client_host,
-            });
-            return Ok(GroupDescription {
-                id: id.clone(),
-                group_type: Str::from_static("classic"),
-                state: group.group_state,
-                protocol_type: group.protocol_type,
-                assignor: group.protocol_data,
-                coordinator,
-                members: members.collect(),
-            });
+        let mut found = self.describe_classic(id, deadline).await;
+        if !is_missing(&found) {
+            return found;
         }
         let connection = self
             .cluster()
-            .coordinator(kind, id, Lane::Main, deadline)
+            .coordinator(CoordinatorKind::Group, id, Lane::Main, deadline)
             .await?;
+        let has_streams = connection
+            .version::<StreamsGroupDescribeRequest>(0, i16::MAX)
+            .is_ok();
         if connection
             .version::<ConsumerGroupDescribeRequest>(0, i16::MAX)
-            .is_err()
+            .is_ok()
         {
-            return Err(not_found());
+            found = self.describe_consumer(id, deadline).await;
         }
+        if is_missing(&found) && has_streams {
+            found = self.describe_streams(id, deadline).await;
+        }
+        if is_missing(&found) {
+            Err(not_found(id))
+        } else {
+            found
+        }
+    }
+
+    async fn describe_classic(&mut self, id: &Str, deadline: Mono) -> Result<GroupDescription> {
+        let build = |_| DescribeGroupsRequest {
+            groups: vec![id.clone()],
+            ..Default::default()
+        };
+        let check = |r: &DescribeGroupsResponse| {
+            r.groups
+                .iter()
+                .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
+        };
+        let call = self.cluster().call_coordinator(
+            CoordinatorKind::Group,
+            id,
+            Repeat::Always,
+            deadline,
+            build,
+            check,
+        );
+        let group = call
+            .await?
+            .groups
+            .pop()
+            .filter(|it| it.group_state != "Dead")
+            .ok_or_else(|| not_found(id))?;
+        let is_consumer = group.protocol_type == PROTOCOL_TYPE;
+        let members = group.members.into_iter().map(|m| MemberDescription {
+            assignment: match decode_assignment(&m.member_assignment) {
+                Ok(partitions) if is_consumer => partitions,
+                _ => Vec::new(),
+            },
+            id: m.member_id,
+            instance_id: m.group_instance_id,
+            client_id: m.client_id,
+            host: m.client_host,
+        });
+        Ok(GroupDescription {
+            id: id.clone(),
+            group_type: Str::from_static("classic"),
+            state: group.group_state,
+            protocol_type: group.protocol_type,
+            assignor: group.protocol_data,
+            coordinator: self.cluster().known_coordinator(CoordinatorKind::Group, id),
+            last_rebalance: group.error_message,
+            members: members.collect(),
+        })
+    }
+
+    async fn describe_consumer(&mut self, id: &Str, deadline: Mono) -> Result<GroupDescription> {
         let build = |_| ConsumerGroupDescribeRequest {
             group_ids: vec![id.clone()],
-            include_authorized_operations: false,
+            ..Default::default()
         };
-        let check = |r: &ConsumerGroupDescribeResponse| match r.groups.first() {
-            Some(group) => Error::check(group.error_code, group.error_message.as_deref()),
-            None => Err(Error::protocol(
-                "the coordinator",
-                "the response does not contain the group",
-            )),
+        let check = |r: &ConsumerGroupDescribeResponse| {
+            r.groups
+                .iter()
+                .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
         };
-        let call =
-            self.cluster()
-                .call_coordinator(kind, id, Repeat::Always, deadline, build, check);
-        let group = call.await?.groups.pop().ok_or_else(not_found)?;
+        let call = self.cluster().call_coordinator(
+            CoordinatorKind::Group,
+            id,
+            Repeat::Always,
+            deadline,
+            build,
+            check,
+        );
+        let group = call.await?.groups.pop().ok_or_else(|| not_found(id))?;
         let members = group.members.into_iter().map(|m| MemberDescription {
             id: m.member_id,
             instance_id: m.instance_id,
@@ -211,7 +240,72 @@ impl<E: Env> Admin<E> {
             state: group.group_state,
             protocol_type: Str::from_static(PROTOCOL_TYPE),
             assignor: group.assignor_name,
-            coordinator,
+            coordinator: self.cluster().known_coordinator(CoordinatorKind::Group, id),
+            last_rebalance: group.error_message,
+            members: members.collect(),
+        })
+    }
+
+    /// The assignment of a member is the input of its active tasks.
+    async fn describe_streams(&mut self, id: &Str, deadline: Mono) -> Result<GroupDescription> {
+        let build = |_| StreamsGroupDescribeRequest {
+            group_ids: vec![id.clone()],
+            ..Default::default()
+        };
+        let check = |r: &StreamsGroupDescribeResponse| {
+            r.groups
+                .iter()
+                .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
+        };
+        let call = self.cluster().call_coordinator(
+            CoordinatorKind::Group,
+            id,
+            Repeat::Always,
+            deadline,
+            build,
+            check,
+        );
+        let group = call.await?.groups.pop().ok_or_else(|| not_found(id))?;
+        let subtopologies = group
+            .topology
+            .and_then(|it| it.subtopologies)
+            .unwrap_or_default();
+        let members = group.members.into_iter().map(|m| {
+            let mut assignment = Vec::new();
+            for tasks in &m.assignment.active_tasks {
+                let read = subtopologies
+                    .iter()
+                    .filter(|it| it.subtopology_id == tasks.subtopology_id);
+                for topic in read.flat_map(|it| {
+                    it.repartition_source_topics
+                        .iter()
+                        .map(|topic| &topic.name)
+                        .chain(&it.source_topics)
+                }) {
+                    assignment.extend(
+                        tasks
+                            .partitions
+                            .iter()
+                            .map(|p| TopicPartition::new(topic.detached(), *p)),
+                    );
+                }
+            }
+            MemberDescription {
+                id: m.member_id,
+                instance_id: m.instance_id,
+                client_id: m.client_id,
+                host: m.client_host,
+                assignment,
+            }
+        });
+        Ok(GroupDescription {
+            id: id.clone(),
+            group_type: Str::from_static("streams"),
+            state: group.group_state,
+            protocol_type: Str::from_static("streams"),
+            assignor: group.assignor_name.unwrap_or_default(),
+            coordinator: self.cluster().known_coordinator(CoordinatorKind::Group, id),
+            last_rebalance: group.error_message,
             members: members.collect(),
         })
     }
@@ -313,4 +407,9 @@ impl<E: Env> Admin<E> {
         }
         results
     }
+}
+
+fn not_found(id: &Str) -> Error {
+    let text = format!("The group {id} does not exist.");
+    Error::server_with(ErrorCode::GROUP_ID_NOT_FOUND, Some(&text))
 }

@@ -12,6 +12,7 @@ use types::{ErrorCode, Mono, TimestampMs};
 
 use super::member::{ClassicMember, MemberProtocol, ParkedJoin};
 use super::{GroupState, Turn};
+use crate::cause::Cause;
 use crate::record::{GroupMetadata, Record};
 use crate::requests::{refused_join, refused_sync, shape_join};
 use crate::subscription::SubscribedTopics;
@@ -43,21 +44,11 @@ pub(crate) struct ClassicGroup {
     pub(super) pending_sync: BTreeSet<Str>,
     /// The subscriptions of the current generation.
     pub(super) subscribed_topics: SubscribedTopics,
-    /// In an initial rebalance: the remaining wait for more members.
-    pub(super) initial_wait: Option<InitialWait>,
+    /// In an initial rebalance: when the wait for more members ends at the latest.
+    pub(super) initial_wait: Option<Mono>,
+    pub(super) cause: Option<Cause>,
     pub(super) join_deadline: Option<Mono>,
     pub(super) sync_deadline: Option<Mono>,
-}
-
-/// How long an empty group waits for more members after the first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct InitialWait {
-    /// The current wait.
-    pub delay_ms: i32,
-    /// How much longer the wait can become.
-    pub remaining_ms: i32,
-    /// Whether a member joined during the wait.
-    pub new_member_added: bool,
 }
 
 impl ClassicGroup {
@@ -82,6 +73,7 @@ impl ClassicGroup {
             pending_sync: BTreeSet::new(),
             subscribed_topics: SubscribedTopics::Unknown,
             initial_wait: None,
+            cause: None,
             join_deadline: None,
             sync_deadline: None,
         };
@@ -144,6 +136,29 @@ impl ClassicGroup {
 
     pub fn size(&self) -> usize {
         self.members.len()
+    }
+
+    pub fn generation_id(&self) -> i32 {
+        self.generation_id
+    }
+
+    pub fn members(&self) -> impl Iterator<Item = &ClassicMember> {
+        self.members.values()
+    }
+
+    pub fn cause(&self) -> Option<&Cause> {
+        self.cause.as_ref()
+    }
+
+    /// Ends the group, because a group of another type takes over. Waiting members join again.
+    pub fn dissolve(&mut self, turn: &mut Turn<'_>) {
+        while let Some(member_id) = self.members.keys().next().cloned() {
+            self.take(turn, &member_id, ErrorCode::REBALANCE_IN_PROGRESS, true);
+        }
+        self.remove_all_pending(turn);
+        self.disarm_join(turn);
+        self.disarm_sync(turn);
+        self.state = GroupState::Empty;
     }
 
     /// Adds a member. The caller handles timers and the leader.

@@ -30,6 +30,44 @@ pub(crate) struct Join<'a> {
 }
 
 impl Join<'_> {
+    /// The start of a new member id.
+    pub fn name(&self) -> &Str {
+        self.request
+            .group_instance_id
+            .as_ref()
+            .unwrap_or(self.client_id)
+    }
+
+    pub fn needs_member_id(&self) -> bool {
+        self.version >= VERSION_MEMBER_ID_REQUIRED && self.request.group_instance_id.is_none()
+    }
+
+    /// The new member that waits with this request.
+    pub fn member(&self, member_id: Str, protocols: Vec<MemberProtocol>) -> ClassicMember {
+        let request = self.request;
+        ClassicMember {
+            member_id,
+            group_instance_id: request.group_instance_id.as_ref().map(Str::detached),
+            client_id: self.client_id.detached(),
+            client_host: self.client_host.detached(),
+            rebalance_timeout_ms: self.rebalance_timeout_ms(),
+            session_timeout_ms: request.session_timeout_ms,
+            protocols,
+            assignment: Bytes::new(),
+            awaiting_join: Some(self.parked()),
+            awaiting_sync: None,
+            is_new: true,
+            session_deadline: None,
+        }
+    }
+
+    fn cause(&self, member_id: &Str, what: &str) -> String {
+        crate::cause::with_reason(
+            &format!("member {member_id} {what}"),
+            self.request.reason.as_ref(),
+        )
+    }
+
     fn parked(&self) -> ParkedJoin {
         ParkedJoin {
             to: self.to,
@@ -120,7 +158,7 @@ impl ClassicGroup {
         protocols: Vec<MemberProtocol>,
     ) {
         let instance_id = join.request.group_instance_id.as_ref();
-        let name = instance_id.unwrap_or(join.client_id);
+        let name = join.name();
         let mut new_id = new_member_id(rng, name);
         while self.members.contains_key(&new_id) || self.pending_members.contains_key(&new_id) {
             new_id = new_member_id(rng, name);
@@ -130,7 +168,7 @@ impl ClassicGroup {
                 Some(old_id) => self.replace_static_member(turn, join, &old_id, new_id, protocols),
                 None => self.add_member(turn, join, new_id, protocols),
             },
-            None if join.version >= VERSION_MEMBER_ID_REQUIRED => {
+            None if join.needs_member_id() => {
                 // The client may not get this answer. If it were already a member, each retry
                 // without an id would add another one.
                 let at = turn
@@ -162,26 +200,11 @@ impl ClassicGroup {
             self.protocol_type = Some(request.protocol_type.detached());
         }
         self.leader.get_or_insert_with(|| member_id.clone());
-        self.insert(ClassicMember {
-            member_id: member_id.clone(),
-            group_instance_id: request.group_instance_id.as_ref().map(Str::detached),
-            client_id: join.client_id.detached(),
-            client_host: join.client_host.detached(),
-            rebalance_timeout_ms: join.rebalance_timeout_ms(),
-            session_timeout_ms: request.session_timeout_ms,
-            protocols,
-            assignment: Bytes::new(),
-            awaiting_join: Some(join.parked()),
-            awaiting_sync: None,
-            is_new: true,
-            session_deadline: None,
-        });
-        if let Some(wait) = &mut self.initial_wait {
-            wait.new_member_added = true;
-        }
+        self.insert(join.member(member_id.clone(), protocols));
+        self.wait_for_more(turn);
         let timeout_ms = turn.config.new_member_join_timeout_ms;
         self.arm_session(turn, &member_id, timeout_ms);
-        self.maybe_prepare_rebalance_or_complete_join(turn, "a new member joined");
+        self.maybe_prepare_rebalance_or_complete_join(turn, &join.cause(&member_id, "joined"));
     }
 
     fn join_existing_member(
@@ -210,9 +233,9 @@ impl ClassicGroup {
             // If the leader joins again, it wants a new assignment. Its metadata need not change,
             // for example if a topic got more partitions.
             GroupState::Stable if repeats => {
-                self.rejoin(turn, join, protocols, "the leader rejoined")
+                self.rejoin(turn, join, protocols, "joined again as the leader")
             }
-            _ => self.rejoin(turn, join, protocols, "a member rejoined"),
+            _ => self.rejoin(turn, join, protocols, "joined again with new metadata"),
         }
     }
 
@@ -228,7 +251,7 @@ impl ClassicGroup {
         debug!(group_id = %self.group_id, %member_id, reason = join.reason(), why);
         self.update_member(join, member_id, protocols);
         self.park_join(turn, member_id, join.parked());
-        self.maybe_prepare_rebalance_or_complete_join(turn, why);
+        self.maybe_prepare_rebalance_or_complete_join(turn, &join.cause(member_id, why));
     }
 
     fn update_member(&mut self, join: &Join<'_>, member_id: &Str, protocols: Vec<MemberProtocol>) {
@@ -319,7 +342,7 @@ impl ClassicGroup {
                 // In CompletingRebalance, the leader would assign partitions to the old id. So all
                 // members must join again (KAFKA-9801).
                 self.park_join(turn, &new_id, join.parked());
-                self.prepare_rebalance(turn, "a static member came back");
+                self.prepare_rebalance(turn, &join.cause(&new_id, "came back"));
             }
             GroupState::PreparingRebalance => {
                 self.park_join(turn, &new_id, join.parked());
@@ -397,7 +420,7 @@ impl ClassicGroup {
 }
 
 /// Like Kafka's member ids: the client id or instance id, and a random UUID.
-fn new_member_id(rng: &mut ChaCha8Rng, name: &str) -> Str {
+pub(crate) fn new_member_id(rng: &mut ChaCha8Rng, name: &str) -> Str {
     // The whole id must not be longer than a string of the protocol.
     let name = &name[..name.floor_char_boundary(32_000)];
     let mut bytes = [0u8; 16];

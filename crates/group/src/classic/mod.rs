@@ -26,6 +26,7 @@
 //! * If a member id that has not joined yet leaves, a stable group does not rebalance.
 //! * A group that has only such member ids is not written to the log. It disappears when they
 //!   expire.
+//! * An empty group waits for more members only as long as they keep coming.
 //! * If a static member returns, the group shows the data of the new client.
 //! * A new member id that is used with a `group.instance.id` is unknown (25). Kafka answers with an
 //!   internal error (-1).
@@ -41,7 +42,8 @@ mod session;
 mod sync;
 
 pub(crate) use group::ClassicGroup;
-pub(crate) use join::Join;
+pub(crate) use join::{Join, new_member_id};
+pub(crate) use member::{ClassicMember, member_protocols};
 
 use types::Now;
 

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use protocol::Str;
 use tracing::info;
-use types::ErrorCode;
+use types::{ErrorCode, Mono};
 
-use super::group::InitialWait;
 use super::{ClassicGroup, GroupState, Turn};
+use crate::cause::Cause;
 use crate::requests::refused_sync;
 use crate::timers::Timer;
 
@@ -19,7 +19,7 @@ impl ClassicGroup {
     pub(super) fn maybe_prepare_rebalance_or_complete_join(
         &mut self,
         turn: &mut Turn<'_>,
-        reason: &'static str,
+        reason: &str,
     ) {
         if self.state == GroupState::PreparingRebalance {
             self.maybe_complete_join_phase(turn);
@@ -28,8 +28,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the join phase if all members have joined. An initial rebalance always waits for its
-    /// full time.
+    /// Ends the join phase if all members have joined. An initial rebalance waits for more.
     pub(super) fn maybe_complete_join_phase(&mut self, turn: &mut Turn<'_>) {
         if self.state == GroupState::PreparingRebalance
             && !self.is_initial
@@ -40,9 +39,10 @@ impl ClassicGroup {
     }
 
     /// Starts a rebalance: all members must join again.
-    pub fn prepare_rebalance(&mut self, turn: &mut Turn<'_>, reason: &'static str) {
+    pub fn prepare_rebalance(&mut self, turn: &mut Turn<'_>, reason: &str) {
+        let cause = self.cause.insert(Cause::new(turn.now, reason));
         info!(group_id = %self.group_id, generation_id = self.generation_id,
-            state = self.state.name(), reason, "preparing a rebalance");
+            state = self.state.name(), cause = %cause.text, "the group rebalances");
         if self.state == GroupState::CompletingRebalance {
             self.drop_assignment(turn, ErrorCode::REBALANCE_IN_PROGRESS);
         }
@@ -52,15 +52,9 @@ impl ClassicGroup {
         self.enter(turn, GroupState::PreparingRebalance);
         if self.is_initial {
             let delay_ms = turn.config.initial_rebalance_delay_ms;
-            let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
-            self.wait_for_more(
-                turn,
-                InitialWait {
-                    delay_ms,
-                    remaining_ms,
-                    new_member_added: false,
-                },
-            );
+            let delay_ms = delay_ms.min(self.rebalance_timeout_ms()).max(0);
+            self.initial_wait = Some(turn.now.mono.after_ms(delay_ms.into()));
+            self.wait_for_more(turn);
         } else if self.has_all_members_joined() {
             self.complete_join(turn);
         } else {
@@ -72,41 +66,33 @@ impl ClassicGroup {
     /// The time for joining is over.
     pub fn join_timer_fired(&mut self, turn: &mut Turn<'_>) {
         self.join_deadline = None;
-        match self.initial_wait.take() {
-            Some(wait) if wait.new_member_added && wait.remaining_ms != 0 => {
-                self.wait_for_more(
-                    turn,
-                    InitialWait {
-                        delay_ms: turn
-                            .config
-                            .initial_rebalance_delay_ms
-                            .min(wait.remaining_ms),
-                        remaining_ms: (wait.remaining_ms - wait.delay_ms).max(0),
-                        new_member_added: false,
-                    },
-                );
-            }
-            _ => self.complete_join(turn),
+        if self.initial_wait.is_some_and(|end| turn.now.mono < end)
+            && !self.pending_members.is_empty()
+        {
+            // A client has got its id, and is about to join.
+            self.wait_for_more(turn);
+        } else {
+            self.complete_join(turn);
         }
     }
 
-    fn wait_for_more(&mut self, turn: &mut Turn<'_>, wait: InitialWait) {
-        self.initial_wait = Some(wait);
-        self.arm_join(turn, wait.delay_ms);
+    /// In an initial rebalance, starts the wait for the next member again.
+    pub(super) fn wait_for_more(&mut self, turn: &mut Turn<'_>) {
+        if let Some(end) = self.initial_wait {
+            self.disarm_join(turn);
+            let quiet = turn
+                .now
+                .mono
+                .after_ms(turn.config.initial_rebalance_quiet_ms.into());
+            self.arm_join_at(turn, quiet.min(end));
+        }
     }
 
     /// Ends the join phase with the members that have joined.
     pub(super) fn complete_join(&mut self, turn: &mut Turn<'_>) {
         assert_eq!(self.state, GroupState::PreparingRebalance);
         self.initial_wait = None;
-        if let Some(at) = self.join_deadline.take() {
-            turn.timers.disarm(
-                at,
-                Timer::Join {
-                    group_id: self.group_id.clone(),
-                },
-            );
-        }
+        self.disarm_join(turn);
         // Static members stay until their session expires.
         let absent: Vec<Str> = self
             .members
@@ -226,8 +212,18 @@ impl ClassicGroup {
         }
     }
 
+    pub(super) fn disarm_join(&mut self, turn: &mut Turn<'_>) {
+        if let Some(at) = self.join_deadline.take() {
+            let group_id = self.group_id.clone();
+            turn.timers.disarm(at, Timer::Join { group_id });
+        }
+    }
+
     fn arm_join(&mut self, turn: &mut Turn<'_>, timeout_ms: i32) {
-        let at = turn.now.mono.after_ms(i64::from(timeout_ms));
+        self.arm_join_at(turn, turn.now.mono.after_ms(timeout_ms.into()));
+    }
+
+    fn arm_join_at(&mut self, turn: &mut Turn<'_>, at: Mono) {
         turn.timers.arm(
             at,
             Timer::Join {

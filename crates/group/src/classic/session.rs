@@ -7,6 +7,7 @@ use tracing::{debug, info};
 use types::ErrorCode;
 
 use super::{ClassicGroup, GroupState, Turn};
+use crate::cause::with_reason;
 
 impl ClassicGroup {
     /// Starts the session timers of members from the log.
@@ -70,7 +71,10 @@ impl ClassicGroup {
         info!(group_id = %self.group_id, %member_id, "the session of a member has expired");
         self.remove(turn, member_id);
         if self.state != GroupState::PreparingRebalance {
-            self.prepare_rebalance(turn, "a session has expired");
+            self.prepare_rebalance(
+                turn,
+                &format!("member {member_id} sent no heartbeat in time"),
+            );
         } else if self.has_all_members_joined() {
             self.complete_join(turn);
         }
@@ -92,8 +96,17 @@ impl ClassicGroup {
             .collect();
         if self.state == GroupState::PreparingRebalance {
             self.maybe_complete_join_phase(turn);
-        } else if self.members.len() < size {
-            self.prepare_rebalance(turn, "members left");
+        } else if self.members.len() < size
+            && let Some((first, _)) = leaving
+                .iter()
+                .zip(&responses)
+                .find(|(_, it)| it.error_code == 0)
+        {
+            let name = first.group_instance_id.as_ref().unwrap_or(&first.member_id);
+            self.prepare_rebalance(
+                turn,
+                &with_reason(&format!("member {name} left"), first.reason.as_ref()),
+            );
         }
         responses
     }

@@ -142,6 +142,9 @@ impl ClassicGroup {
             !late.is_empty(),
             "the timer runs as long as a SyncGroup is missing"
         );
-        self.prepare_rebalance(turn, "members did not sync in time");
+        self.prepare_rebalance(
+            turn,
+            &format!("member {} sent no SyncGroup in time", late[0]),
+        );
     }
 }

@@ -6,7 +6,8 @@ use state_machine::{Ask, ReplyTo};
 use types::ErrorCode;
 
 use super::{GroupRequest, With};
-use crate::coordinator::{GroupCoordinator, Soft};
+use crate::cause::short;
+use crate::coordinator::GroupCoordinator;
 
 /// Since this version, an unknown group is an error. Before, it is a group in the state `Dead`.
 const VERSION_GROUP_ID_NOT_FOUND: i16 = 6;
@@ -23,10 +24,19 @@ impl Ask<GroupCoordinator> for DescribeGroup {
     type Answer = DescribedGroup;
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let With {
-            core, soft, out, ..
-        } = with;
-        out.answer(to, core.describe_group(soft, self.version, &self.group_id));
+        let mut group = match with.core.view(with.soft, &self.group_id) {
+            Some(group) => group.describe(),
+            None => DescribedGroup {
+                group_state: Str::from_static("Dead"),
+                ..self.refusal()(ErrorCode::GROUP_ID_NOT_FOUND)
+            },
+        };
+        if self.version >= VERSION_GROUP_ID_NOT_FOUND {
+            group.error_message = message(&with, &self.group_id, "classic");
+        } else {
+            group.error_code = ErrorCode::NONE.0;
+        }
+        with.out.answer(to, group);
     }
 }
 
@@ -45,20 +55,23 @@ impl GroupRequest for DescribeGroup {
     }
 }
 
-impl GroupCoordinator {
-    fn describe_group(&self, soft: &Soft, version: i16, group_id: &Str) -> DescribedGroup {
-        if let Some(group) = self.view(soft, group_id) {
-            return group.describe();
-        }
-        let mut dead = DescribedGroup {
-            group_id: group_id.clone(),
-            group_state: Str::from_static("Dead"),
-            ..Default::default()
-        };
-        if version >= VERSION_GROUP_ID_NOT_FOUND {
-            dead.error_code = ErrorCode::GROUP_ID_NOT_FOUND.0;
-            dead.error_message = Some(Str::from(format!("Group {group_id} not found.")));
-        }
-        dead
+/// The message for a client that asks about a group of the type `wanted`: why there is none, or why
+/// it has last rebalanced.
+pub(super) fn message(with: &With<'_>, group_id: &Str, wanted: &str) -> Option<Str> {
+    let classic = with.core.view(with.soft, group_id);
+    let (found, cause) = match (&classic, with.core.incremental(group_id)) {
+        (Some(group), _) => ("classic", group.cause()),
+        (_, Some(group)) => (
+            group.type_name(),
+            with.soft
+                .live
+                .get(group_id)
+                .and_then(|live| live.cause.as_ref()),
+        ),
+        (None, None) => return Some(short(&format!("Group {group_id} not found."))),
+    };
+    if found != wanted {
+        return Some(short(&format!("Group {group_id} is not a {wanted} group.")));
     }
+    cause.map(|cause| cause.describe(with.now))
 }

@@ -5,7 +5,9 @@ use state_machine::{Ask, ReplyTo};
 use types::ErrorCode;
 
 use super::{GroupRequest, With};
+use crate::consumer::Consumer;
 use crate::coordinator::GroupCoordinator;
+use crate::incremental::Draft;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Heartbeat {
@@ -15,23 +17,28 @@ pub struct Heartbeat {
 impl Ask<GroupCoordinator> for Heartbeat {
     type Answer = HeartbeatResponse;
 
-    fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let With {
-            core,
-            soft,
-            now,
-            out,
-        } = with;
+    fn decide(self, mut with: With<'_>, to: ReplyTo<Self>) {
         let request = &self.request;
         let error = if request.group_id.is_empty() {
             ErrorCode::INVALID_GROUP_ID
+        } else if with.core.is_consumer_group(&request.group_id)
+            && !Consumer::try_downgrade(&mut with, &request.group_id)
+        {
+            Draft::<Consumer>::decide(&mut with, &request.group_id, |draft| {
+                draft.classic_heartbeat(request)
+            })
+            .unwrap_or_else(|refusal| refusal.code)
         } else {
-            let live = core.with_live(soft, now, &request.group_id, out, |group, turn| {
-                group.heartbeat(turn, request)
-            });
+            let live = with.core.with_live(
+                with.soft,
+                with.now,
+                &request.group_id,
+                with.out,
+                |group, turn| group.heartbeat(turn, request),
+            );
             live.unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID)
         };
-        out.answer(to, answer(error));
+        with.out.answer(to, answer(error));
     }
 }
 

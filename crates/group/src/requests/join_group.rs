@@ -2,11 +2,14 @@
 
 use protocol::{JoinGroupRequest, JoinGroupResponse, Str};
 use state_machine::{Ask, ReplyTo};
-use types::{ErrorCode, Now};
+use types::ErrorCode;
 
-use super::{GroupRequest, Out, With};
-use crate::classic::{ClassicGroup, Join};
-use crate::coordinator::{GroupCoordinator, Soft};
+use super::{GroupRequest, With};
+use crate::classic::{ClassicGroup, Join, member_protocols};
+use crate::consumer::Consumer;
+use crate::coordinator::GroupCoordinator;
+use crate::incremental::{AnyGroup, Draft};
+use crate::record::{GroupMetadata, Record};
 
 /// The largest number of protocols of a member. Normal clients have a few.
 const PROTOCOLS_MAX: usize = 1_000;
@@ -24,28 +27,16 @@ pub struct JoinGroup {
 impl Ask<GroupCoordinator> for JoinGroup {
     type Answer = JoinGroupResponse;
 
-    fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let With {
-            core,
-            soft,
-            now,
-            out,
-        } = with;
-        if let Err(error) = self.try_join(core, soft, now, to, out) {
-            out.answer(to, self.refusal()(error));
+    fn decide(self, mut with: With<'_>, to: ReplyTo<Self>) {
+        if let Err(error) = self.try_join(&mut with, to) {
+            with.out.answer(to, self.refusal()(error));
         }
     }
 }
 
 impl JoinGroup {
-    fn try_join(
-        &self,
-        core: &GroupCoordinator,
-        soft: &mut Soft,
-        now: Now,
-        to: ReplyTo<Self>,
-        out: &mut Out,
-    ) -> Result<(), ErrorCode> {
+    fn try_join(&self, with: &mut With<'_>, to: ReplyTo<Self>) -> Result<(), ErrorCode> {
+        let core = with.core;
         let join = &self.request;
         let timeouts = core.config.session_timeout_ms_min..=core.config.session_timeout_ms_max;
         if join.group_id.is_empty() {
@@ -57,21 +48,7 @@ impl JoinGroup {
         if join.protocols.len() > PROTOCOLS_MAX {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        let stored = core.groups.get(&join.group_id);
-        if !soft.groups.contains_key(&join.group_id) {
-            if stored.is_none() && !join.member_id.is_empty() {
-                return Err(ErrorCode::UNKNOWN_MEMBER_ID);
-            }
-            let group_id = join.group_id.detached();
-            let metadata = stored.and_then(|stored| stored.metadata.as_ref());
-            let group = ClassicGroup::from_log(group_id.clone(), metadata);
-            assert_eq!(group.size(), 0, "a group with members is live");
-            soft.groups.insert(group_id, group);
-        }
-        let mut rng = soft
-            .rng
-            .take()
-            .expect("activate comes before the first request");
+        let group_id = &join.group_id;
         let join = Join {
             to,
             version: self.version,
@@ -79,12 +56,69 @@ impl JoinGroup {
             client_host: &self.client_host,
             request: join,
         };
-        core.with_live(soft, now, &join.request.group_id, out, |group, turn| {
+        match core.incremental(group_id).filter(|group| group.size() > 0) {
+            Some(AnyGroup::Consumer(_)) => return join_consumer_group(with, &join),
+            Some(AnyGroup::Streams(_)) => return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL),
+            None => {}
+        }
+        if !with.soft.groups.contains_key(group_id) {
+            let group = empty_group(with, join.request)?;
+            assert_eq!(group.size(), 0, "a group with members is live");
+            with.soft.groups.insert(group_id.detached(), group);
+        }
+        let mut rng = with
+            .soft
+            .rng
+            .take()
+            .expect("activate comes before the first request");
+        core.with_live(with.soft, with.now, group_id, with.out, |group, turn| {
             group.join(turn, &mut rng, &join);
         });
-        soft.rng = Some(rng);
+        with.soft.rng = Some(rng);
         Ok(())
     }
+}
+
+/// The classic group that a first member joins. It replaces an empty group of another type.
+fn empty_group(with: &mut With<'_>, join: &JoinGroupRequest) -> Result<ClassicGroup, ErrorCode> {
+    let group_id = join.group_id.detached();
+    let stored = with.core.groups.get(&group_id);
+    let other = with.core.incremental(&group_id);
+    if (stored.is_none() || other.is_some()) && !join.member_id.is_empty() {
+        return Err(ErrorCode::UNKNOWN_MEMBER_ID);
+    }
+    let Some(other) = other else {
+        return Ok(ClassicGroup::from_log(
+            group_id,
+            stored.and_then(|it| it.metadata.as_ref()),
+        ));
+    };
+    let value = Some(GroupMetadata::empty(other.epoch(), with.now));
+    let group = ClassicGroup::from_log(group_id.clone(), value.as_ref());
+    with.out.records.extend(other.deletion(&group_id));
+    with.out.record(Record::GroupMetadata { group_id, value });
+    Ok(group)
+}
+
+fn join_consumer_group(with: &mut With<'_>, join: &Join<'_>) -> Result<(), ErrorCode> {
+    let request = join.request;
+    let is_new = request.member_id.is_empty();
+    let member_id = if is_new {
+        with.soft.new_member_id(join.name())
+    } else {
+        request.member_id.detached()
+    };
+    let response = if is_new && join.needs_member_id() {
+        refused_join(join.version, ErrorCode::MEMBER_ID_REQUIRED, member_id)
+    } else {
+        let member = join.member(member_id, member_protocols(&request.protocols));
+        let joined = Draft::<Consumer>::decide(with, &request.group_id, |draft| {
+            draft.classic_join(&member, &request.protocol_type, is_new)
+        });
+        shape_join(join.version, joined.map_err(|refusal| refusal.code)?)
+    };
+    with.out.answer(join.to, response);
+    Ok(())
 }
 
 impl GroupRequest for JoinGroup {

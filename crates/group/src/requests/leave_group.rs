@@ -21,16 +21,10 @@ pub struct LeaveGroup {
 impl Ask<GroupCoordinator> for LeaveGroup {
     type Answer = LeaveGroupResponse;
 
-    fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let With {
-            core,
-            soft,
-            now,
-            out,
-        } = with;
+    fn decide(self, mut with: With<'_>, to: ReplyTo<Self>) {
         let request = self.request;
         if request.group_id.is_empty() {
-            return out.answer(to, refused(ErrorCode::INVALID_GROUP_ID));
+            return with.out.answer(to, refused(ErrorCode::INVALID_GROUP_ID));
         }
         let leaving = if self.version >= VERSION_MEMBERS {
             request.members
@@ -45,11 +39,19 @@ impl Ask<GroupCoordinator> for LeaveGroup {
             group_instance_id: identity.group_instance_id.clone(),
             error_code: ErrorCode::UNKNOWN_MEMBER_ID.0,
         };
-        let members = core
-            .with_live(soft, now, &request.group_id, out, |group, turn| {
-                group.leave(turn, &leaving)
-            })
-            .unwrap_or_else(|| leaving.iter().map(unknown).collect());
+        let (core, group_id) = (with.core, &request.group_id);
+        let members = match core
+            .incremental(group_id)
+            .map(|group| group.leave(&mut with, group_id, &leaving))
+        {
+            Some(Ok(members)) => members,
+            Some(Err(refusal)) => return with.out.answer(to, refused(refusal.code)),
+            None => core
+                .with_live(with.soft, with.now, group_id, with.out, |group, turn| {
+                    group.leave(turn, &leaving)
+                })
+                .unwrap_or_else(|| leaving.iter().map(unknown).collect()),
+        };
         let response = if self.version >= VERSION_MEMBERS {
             LeaveGroupResponse {
                 members,
@@ -58,7 +60,7 @@ impl Ask<GroupCoordinator> for LeaveGroup {
         } else {
             refused(ErrorCode(members[0].error_code))
         };
-        out.answer(to, response);
+        with.out.answer(to, response);
     }
 }
 

@@ -1,6 +1,6 @@
 //! ListGroups: the groups of a partition.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use protocol::Str;
 use protocol::list_groups_response::ListedGroup;
@@ -9,9 +9,6 @@ use types::ErrorCode;
 
 use super::{GroupRequest, With};
 use crate::coordinator::{GroupCoordinator, Soft};
-
-/// The type of all groups here.
-const GROUP_TYPE: &str = "classic";
 
 /// ListGroups (key 16) for one partition.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,29 +40,40 @@ impl GroupRequest for ListGroups {
 
 impl GroupCoordinator {
     fn list_groups(&self, soft: &Soft, states: &[Str], types: &[Str]) -> Vec<ListedGroup> {
-        if !types.is_empty()
-            && !types
+        let lower = |names: &[Str]| -> BTreeSet<String> {
+            names
                 .iter()
-                .any(|name| name.eq_ignore_ascii_case(GROUP_TYPE))
-        {
-            return Vec::new();
-        }
-        // Compare each state only once. There can be many groups, and many states in the request.
-        let mut is_listed: BTreeMap<&str, bool> = BTreeMap::new();
+                .map(|name| name.trim().to_ascii_lowercase())
+                .collect()
+        };
+        let (states, types) = (lower(states), lower(types));
+        let passes = |filter: &BTreeSet<String>, name: &str| {
+            filter.is_empty() || filter.contains(&name.to_ascii_lowercase())
+        };
         let group_ids: BTreeSet<&Str> = self.groups.keys().chain(soft.groups.keys()).collect();
         group_ids
             .into_iter()
             .filter_map(|group_id| {
-                let group = self.view(soft, group_id)?;
-                let state = group.state().name();
-                let is_listed = *is_listed.entry(state).or_insert_with(|| {
-                    states.is_empty() || states.iter().any(|s| s.trim().eq_ignore_ascii_case(state))
-                });
-                is_listed.then(|| ListedGroup {
+                let (group_type, state, protocol_type) = match self.incremental(group_id) {
+                    Some(group) => (
+                        group.type_name(),
+                        group.state_name(&self.image),
+                        Str::from_static(group.type_name()),
+                    ),
+                    None => {
+                        let group = self.view(soft, group_id)?;
+                        (
+                            "classic",
+                            group.state().name(),
+                            group.protocol_type().cloned().unwrap_or_default(),
+                        )
+                    }
+                };
+                (passes(&types, group_type) && passes(&states, state)).then(|| ListedGroup {
                     group_id: group_id.clone(),
-                    protocol_type: group.protocol_type().cloned().unwrap_or_default(),
+                    protocol_type,
                     group_state: Str::from_static(state),
-                    group_type: Str::from_static(GROUP_TYPE),
+                    group_type: Str::from_static(group_type),
                 })
             })
             .collect()

@@ -13,13 +13,19 @@ mod heartbeat;
 mod leave_group;
 mod sync_group;
 
+mod consumer_group_heartbeat;
+mod streams_group_heartbeat;
+
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
+mod txn_offset_commit;
 
 mod delete_group;
 mod delete_topics;
+mod describe_consumer_group;
 mod describe_group;
+mod describe_streams_group;
 mod list_groups;
 
 use protocol::Str;
@@ -29,9 +35,12 @@ use types::ErrorCode;
 use crate::coordinator::GroupCoordinator;
 use crate::record::Record;
 
+pub use consumer_group_heartbeat::ConsumerGroupHeartbeat;
 pub use delete_group::DeleteGroup;
 pub use delete_topics::DeleteTopics;
+pub use describe_consumer_group::DescribeConsumerGroup;
 pub use describe_group::DescribeGroup;
+pub use describe_streams_group::DescribeStreamsGroup;
 pub use heartbeat::Heartbeat;
 pub use join_group::JoinGroup;
 pub use leave_group::LeaveGroup;
@@ -41,7 +50,9 @@ pub use offset_delete::OffsetDelete;
 pub use offset_fetch::{
     OffsetFetchGroup, OffsetFetchTopic, merge_offset_fetch, split_offset_fetch,
 };
+pub use streams_group_heartbeat::{StreamsAnswer, StreamsGroupHeartbeat};
 pub use sync_group::SyncGroup;
+pub use txn_offset_commit::TxnOffsetCommit;
 
 pub(crate) use join_group::{refused_join, shape_join};
 pub(crate) use sync_group::refused_sync;
@@ -53,19 +64,21 @@ state_machine::requests! {
     Heartbeat(Heartbeat),
     LeaveGroup(LeaveGroup),
     OffsetCommit(OffsetCommit),
+    TxnOffsetCommit(TxnOffsetCommit),
     OffsetFetchGroup(OffsetFetchGroup),
     OffsetDelete(OffsetDelete),
     DeleteGroup(DeleteGroup),
     DescribeGroup(DescribeGroup),
+    ConsumerGroupHeartbeat(ConsumerGroupHeartbeat),
+    StreamsGroupHeartbeat(StreamsGroupHeartbeat),
+    DescribeConsumerGroup(DescribeConsumerGroup),
+    DescribeStreamsGroup(DescribeStreamsGroup),
     ListGroups(ListGroups),
     DeleteTopics(DeleteTopics),
 }
 
 pub(crate) type Out = Decision<Record, Response>;
 type With<'a> = state_machine::With<'a, GroupCoordinator>;
-
-/// The size of a batch without its records.
-const BATCH_OVERHEAD: usize = 128;
 
 pub trait GroupRequest: Kind<Response> + Into<Request> {
     /// The error if a coordinator got the request but did not answer it. Its records may be in the

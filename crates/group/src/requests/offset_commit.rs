@@ -3,9 +3,9 @@
 use protocol::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use protocol::{OffsetCommitRequest, OffsetCommitResponse, Str};
 use state_machine::{Ask, ReplyTo};
-use types::{ErrorCode, LeaderEpoch, Now, Offset, TimestampMs};
+use types::{ErrorCode, LeaderEpoch, Now, Offset, TimestampMs, Uuid};
 
-use super::{BATCH_OVERHEAD, GroupRequest, Out, With};
+use super::{GroupRequest, Out, With};
 use crate::classic::{GroupState, Turn};
 use crate::coordinator::{GroupCoordinator, Soft};
 use crate::record::{OffsetAndMetadata, Record};
@@ -31,7 +31,7 @@ impl Ask<GroupCoordinator> for OffsetCommit {
             out,
         } = with;
         let request = &self.request;
-        let response = match core.validate_commit(soft, self.version, request) {
+        let response = match core.validate_commit(soft, Some(self.version), request) {
             Ok(()) => {
                 if let Some(group) = soft.groups.get_mut(&request.group_id)
                     && group.state() != GroupState::Empty
@@ -61,22 +61,32 @@ impl GroupRequest for OffsetCommit {
     }
 
     fn refusal(&self) -> impl FnOnce(ErrorCode) -> OffsetCommitResponse + Send + use<> {
-        let mut response = refused(&self.request, ErrorCode::NONE);
-        move |error| {
-            let partitions = response.topics.iter_mut().flat_map(|it| &mut it.partitions);
-            partitions.for_each(|partition| partition.error_code = error.0);
-            response
-        }
+        refusal(&self.request)
+    }
+}
+
+pub(super) fn refusal(
+    request: &OffsetCommitRequest,
+) -> impl FnOnce(ErrorCode) -> OffsetCommitResponse + Send + use<> {
+    let mut response = refused(request, ErrorCode::NONE);
+    move |error| {
+        let partitions = response.topics.iter_mut().flat_map(|it| &mut it.partitions);
+        partitions.for_each(|partition| partition.error_code = error.0);
+        response
     }
 }
 
 impl GroupCoordinator {
-    fn validate_commit(
+    /// `version` is `None` in a transaction.
+    pub(super) fn validate_commit(
         &self,
         soft: &Soft,
-        version: i16,
+        version: Option<i16>,
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
+        if let Some(group) = self.incremental(&request.group_id) {
+            return group.validate_commit(request, version);
+        }
         let generation_id = request.generation_id_or_member_epoch;
         match self.view(soft, &request.group_id) {
             Some(group) => group.validate_commit(
@@ -86,13 +96,15 @@ impl GroupCoordinator {
             ),
             // The first commit of a group without members.
             None if generation_id < 0 => Ok(()),
-            None if version >= VERSION_GROUP_ID_NOT_FOUND => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            None if version >= Some(VERSION_GROUP_ID_NOT_FOUND) => {
+                Err(ErrorCode::GROUP_ID_NOT_FOUND)
+            }
             None => Err(ErrorCode::ILLEGAL_GENERATION),
         }
     }
 
     /// The records and the answer of a valid commit.
-    fn committed_offsets(
+    pub(super) fn committed_offsets(
         &self,
         now: Now,
         request: &OffsetCommitRequest,
@@ -127,7 +139,12 @@ impl GroupCoordinator {
                                     metadata,
                                     commit_timestamp: now.wall.into(),
                                     expire_timestamp,
-                                    topic_id: topic.topic_id,
+                                    // The record version with an expiry time has no topic id.
+                                    topic_id: if expire_timestamp == TimestampMs::NONE {
+                                        topic.topic_id
+                                    } else {
+                                        Uuid::ZERO
+                                    },
                                 }),
                             });
                             ErrorCode::NONE
@@ -140,8 +157,7 @@ impl GroupCoordinator {
                     .collect(),
             })
             .collect();
-        let bytes: usize = records.iter().map(Record::size_max).sum();
-        if bytes + BATCH_OVERHEAD > self.config.batch_bytes_max {
+        if !self.fits(&records) {
             return refused(request, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
         }
         if types::mutant!("GRP-02") {
@@ -166,7 +182,7 @@ impl GroupCoordinator {
 }
 
 /// The same error for all partitions.
-fn refused(request: &OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse {
+pub(super) fn refused(request: &OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse {
     OffsetCommitResponse {
         topics: request
             .topics

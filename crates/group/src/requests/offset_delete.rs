@@ -5,11 +5,9 @@ use protocol::{OffsetDeleteRequest, OffsetDeleteResponse, Str};
 use state_machine::{Ask, ReplyTo};
 use types::ErrorCode;
 
-use super::{BATCH_OVERHEAD, GroupRequest, Out, With};
-use crate::classic::GroupState;
+use super::{GroupRequest, Out, With};
 use crate::coordinator::{GroupCoordinator, Soft};
-use crate::record::{Record, offset_tombstone};
-use crate::subscription::CONSUMER;
+use crate::record::offset_tombstone;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetDelete {
@@ -58,11 +56,10 @@ impl GroupCoordinator {
         if request.group_id.is_empty() {
             return refused(ErrorCode::INVALID_GROUP_ID);
         }
-        let Some(group) = self.view(soft, &request.group_id) else {
+        let Some(usage) = self.usage(soft, &request.group_id) else {
             return refused(ErrorCode::GROUP_ID_NOT_FOUND);
         };
-        let is_consumer = group.protocol_type().is_some_and(|t| *t == CONSUMER);
-        if group.state() != GroupState::Empty && !is_consumer {
+        if usage.has_members() && !usage.is_of_consumers() {
             // Only for consumers are the subscribed topics known.
             return refused(ErrorCode::NON_EMPTY_GROUP);
         }
@@ -77,12 +74,18 @@ impl GroupCoordinator {
                     .iter()
                     .map(|partition| {
                         let partition_index = partition.partition_index;
-                        let error = if group.may_be_subscribed_to(&topic.name) {
+                        let error = if usage.may_be_subscribed_to(&topic.name) {
                             ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC
                         } else {
                             let offset = stored
                                 .and_then(|stored| stored.offset(&topic.name, partition_index));
-                            if offset.is_some() {
+                            if offset.is_some()
+                                || self.pending.contains(
+                                    &request.group_id,
+                                    &topic.name,
+                                    partition_index,
+                                )
+                            {
                                 out.record(offset_tombstone(
                                     &request.group_id,
                                     &topic.name,
@@ -99,8 +102,7 @@ impl GroupCoordinator {
                     .collect(),
             })
             .collect();
-        let bytes: usize = out.records.iter().map(Record::size_max).sum();
-        if bytes + BATCH_OVERHEAD > self.config.batch_bytes_max {
+        if !self.fits(&out.records) {
             out.records.clear();
             return refused(ErrorCode::INVALID_REQUEST);
         }

@@ -19,10 +19,11 @@ use crate::record::OffsetAndMetadata;
 pub struct OffsetFetchGroup {
     pub version: i16,
     pub group_id: Str,
+    /// The id and the epoch of the member that asks, in the newer protocols.
+    pub member: Option<(Str, i32)>,
     /// `None` means all partitions with an offset.
     pub topics: Option<Vec<OffsetFetchTopic>>,
-    /// Whether to refuse offsets that an open transaction could change. There are no transactions
-    /// yet, so it has no effect.
+    /// Whether to refuse offsets that an open transaction could change.
     pub require_stable: bool,
 }
 
@@ -94,7 +95,24 @@ impl OffsetFetchGroup {
 
 impl GroupCoordinator {
     fn fetch_offsets(&self, request: &OffsetFetchGroup) -> OffsetFetchResponseGroup {
+        if let (Some((member_id, epoch)), Some(group)) =
+            (&request.member, self.incremental(&request.group_id))
+            && let Err(error) = group.validate_fetch(member_id, *epoch)
+        {
+            return request.refused(error);
+        }
         let stored = self.groups.get(&request.group_id);
+        let answer = |topic: &Str, partition, offset| {
+            if request.require_stable && self.pending.contains(&request.group_id, topic, partition)
+            {
+                OffsetFetchResponsePartitions {
+                    error_code: ErrorCode::UNSTABLE_OFFSET_COMMIT.0,
+                    ..fetched(partition, None)
+                }
+            } else {
+                fetched(partition, offset)
+            }
+        };
         let topics = match &request.topics {
             Some(topics) => topics
                 .iter()
@@ -108,7 +126,7 @@ impl GroupCoordinator {
                             let offset = stored
                                 .and_then(|stored| stored.offset(&topic.name, partition))
                                 .filter(|offset| is_for(offset, topic));
-                            fetched(partition, offset)
+                            answer(&topic.name, partition, offset)
                         })
                         .collect(),
                 })
@@ -124,7 +142,7 @@ impl GroupCoordinator {
                         .map_or(Uuid::ZERO, |o| o.topic_id),
                     partitions: partitions
                         .iter()
-                        .map(|(partition, offset)| fetched(*partition, Some(offset)))
+                        .map(|(partition, offset)| answer(name, *partition, Some(offset)))
                         .collect(),
                 })
                 .collect(),
@@ -182,6 +200,7 @@ pub fn split_offset_fetch(version: i16, request: OffsetFetchRequest) -> Vec<Offs
         return vec![OffsetFetchGroup {
             version,
             group_id: request.group_id,
+            member: None,
             topics,
             require_stable,
         }];
@@ -192,6 +211,10 @@ pub fn split_offset_fetch(version: i16, request: OffsetFetchRequest) -> Vec<Offs
         .map(|group| OffsetFetchGroup {
             version,
             group_id: group.group_id,
+            member: group
+                .member_id
+                .filter(|_| group.member_epoch >= 0)
+                .map(|id| (id, group.member_epoch)),
             topics: group.topics.map(|topics| {
                 topics
                     .into_iter()

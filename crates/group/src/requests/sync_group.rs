@@ -5,7 +5,9 @@ use state_machine::{Ask, ReplyTo};
 use types::ErrorCode;
 
 use super::{GroupRequest, With};
+use crate::consumer::Consumer;
 use crate::coordinator::GroupCoordinator;
+use crate::incremental::Draft;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct SyncGroup {
@@ -16,13 +18,7 @@ pub struct SyncGroup {
 impl Ask<GroupCoordinator> for SyncGroup {
     type Answer = SyncGroupResponse;
 
-    fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let With {
-            core,
-            soft,
-            now,
-            out,
-        } = with;
+    fn decide(self, mut with: With<'_>, to: ReplyTo<Self>) {
         let sync = &self.request;
         let error = if self.version >= 5
             && (sync.protocol_type.is_none() || sync.protocol_name.is_none())
@@ -31,16 +27,29 @@ impl Ask<GroupCoordinator> for SyncGroup {
             ErrorCode::INCONSISTENT_GROUP_PROTOCOL
         } else if sync.group_id.is_empty() {
             ErrorCode::INVALID_GROUP_ID
+        } else if with.core.is_consumer_group(&sync.group_id) {
+            match Draft::<Consumer>::decide(&mut with, &sync.group_id, |draft| {
+                draft.classic_sync(sync)
+            }) {
+                Ok(response) => return with.out.answer(to, response),
+                Err(refusal) => refusal.code,
+            }
         } else {
-            let live = core.with_live(soft, now, &sync.group_id, out, |group, turn| {
-                group.sync(turn, to, sync);
-            });
+            let live = with.core.with_live(
+                with.soft,
+                with.now,
+                &sync.group_id,
+                with.out,
+                |group, turn| {
+                    group.sync(turn, to, sync);
+                },
+            );
             match live {
                 Some(()) => return,
                 None => ErrorCode::UNKNOWN_MEMBER_ID,
             }
         };
-        out.answer(to, refused_sync(error));
+        with.out.answer(to, refused_sync(error));
     }
 }
 

@@ -6,18 +6,21 @@
 #![allow(dead_code, reason = "each test binary uses a part of it")]
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use metadata::{Image, ResourceType};
 use ottla_group::{
     DescribeGroup, GroupConfig, GroupCoordinator, JoinGroup, LeaveGroup, OffsetCommit,
     OffsetFetchGroup, Record, Request, Response, Soft, SyncGroup, merge_offset_fetch,
 };
 use protocol::{
-    DeleteGroupsResponse, DescribeGroupsResponse, ListGroupsResponse, Message, Str, Writer,
+    DeleteGroupsResponse, DescribeGroupsResponse, ListGroupsResponse, Message, MetadataRecord, Str,
+    Writer,
 };
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 use state_machine::{Decision, KeyValue, LogRecord, StateMachine, Ticket};
-use types::{Mono, Now, Wall};
+use types::{Mono, Now, ProducerId, Uuid, Wall};
 
 /// The time at the start.
 pub const START_MS: i64 = 1_700_000_000_000;
@@ -26,7 +29,8 @@ pub const START_MS: i64 = 1_700_000_000_000;
 pub struct World {
     pub coordinator: GroupCoordinator,
     pub soft: Soft,
-    pub log: Vec<KeyValue>,
+    pub image: Arc<Image>,
+    pub log: Vec<Entry>,
     pub now_ms: i64,
     config: GroupConfig,
     next_ticket: u64,
@@ -34,6 +38,29 @@ pub struct World {
     pub waiting: BTreeMap<Ticket, (&'static str, i16)>,
     /// New records and answers, with their times.
     pub news: Vec<(i64, News)>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Entry {
+    /// A record, with its producer if it is part of a transaction.
+    Record(Option<ProducerId>, KeyValue),
+    Marker(ProducerId, bool),
+}
+
+impl Entry {
+    pub fn replay(&self, coordinator: &mut GroupCoordinator) {
+        match self {
+            Entry::Record(producer, key_value) => {
+                let record = Record::decode(key_value).expect("the log is well-formed");
+                let record = record.expect("a known kind");
+                match producer {
+                    Some(id) => coordinator.replay_pending(*id, &record),
+                    None => coordinator.replay(&record),
+                }
+            }
+            Entry::Marker(id, committed) => coordinator.end_transaction(*id, *committed),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -44,8 +71,10 @@ pub enum News {
 
 impl World {
     pub fn new(config: GroupConfig) -> World {
+        let image = Arc::new(Image::new(Uuid::ZERO));
         let mut world = World {
-            coordinator: coordinator(&config),
+            coordinator: coordinator(&config, &image),
+            image,
             soft: Soft::default(),
             log: Vec::new(),
             now_ms: 0,
@@ -63,6 +92,56 @@ impl World {
             mono: Mono(self.now_ms as u64 * 1_000_000),
             wall: Wall(START_MS + self.now_ms),
         }
+    }
+
+    pub fn change_metadata(&mut self, record: &MetadataRecord) {
+        let image = Arc::make_mut(&mut self.image);
+        image.apply(record).expect("a valid record");
+        let (end, epoch) = image.position();
+        image.advance(types::NextOffset(end.0 + 1), epoch);
+        self.coordinator.observe(self.image.clone());
+    }
+
+    /// Creates a topic or adds partitions. Partition `n` is on broker `n % 3`.
+    pub fn topic(&mut self, name: &str, partitions: i32) {
+        let topic_id = topic_id(name);
+        let known = self.image.topic(name).map(|it| it.partitions.len() as i32);
+        if known.is_none() {
+            self.change_metadata(&MetadataRecord::TopicRecord(protocol::TopicRecord {
+                name: name.into(),
+                topic_id,
+            }));
+        }
+        for partition_id in known.unwrap_or(0)..partitions {
+            let leader = partition_id % 3;
+            self.change_metadata(&MetadataRecord::PartitionRecord(
+                protocol::PartitionRecord {
+                    partition_id,
+                    topic_id,
+                    replicas: vec![leader],
+                    isr: vec![leader],
+                    leader_epoch: 0,
+                    partition_epoch: 0,
+                    leader,
+                    ..Default::default()
+                },
+            ));
+        }
+    }
+
+    /// Changes a setting of all brokers, or of the group `g`.
+    pub fn set(&mut self, key: &str, value: &str) {
+        let (kind, name) = if key.starts_with("group.") {
+            (ResourceType::Broker, "")
+        } else {
+            (ResourceType::Group, "g")
+        };
+        self.change_metadata(&MetadataRecord::ConfigRecord(protocol::ConfigRecord {
+            resource_type: kind.number(),
+            resource_name: name.into(),
+            name: key.into(),
+            value: Some(value.into()),
+        }));
     }
 
     /// Sends a request.
@@ -134,14 +213,31 @@ impl World {
     /// answer.
     pub fn fail_over(&mut self) -> Vec<Ticket> {
         self.now_ms += 1;
-        self.coordinator = coordinator(&self.config);
-        for key_value in &self.log {
-            let record = Record::decode(key_value).expect("the log is well-formed");
-            self.coordinator.replay(&record.expect("a known kind"));
+        self.coordinator = coordinator(&self.config, &self.image);
+        for entry in &self.log {
+            entry.replay(&mut self.coordinator);
         }
         self.soft = Soft::default();
         self.activate();
         std::mem::take(&mut self.waiting).into_keys().collect()
+    }
+
+    /// Keeps the last value of each key. The log must have no transactions.
+    pub fn compact(&mut self) {
+        let mut keys = std::collections::BTreeSet::new();
+        self.log.reverse();
+        self.log.retain(|entry| match entry {
+            Entry::Record(None, record) => {
+                keys.insert(record.key.clone()) && record.value.is_some()
+            }
+            _ => panic!("{entry:?}"),
+        });
+        self.log.reverse();
+    }
+
+    pub fn append(&mut self, entry: Entry) {
+        entry.replay(&mut self.coordinator);
+        self.log.push(entry);
     }
 
     fn activate(&mut self) {
@@ -159,8 +255,10 @@ impl World {
                 Some(&record),
                 "decoding an encoded record changes nothing"
             );
-            self.coordinator.replay(&record);
-            self.log.push(key_value);
+            self.append(Entry::Record(
+                decision.transaction.map(|it| it.id),
+                key_value,
+            ));
             self.news.push((self.now_ms, News::Record(record)));
         }
         for (ticket, response) in decision.replies {
@@ -174,8 +272,8 @@ impl World {
 }
 
 /// All coordinators have the same seed, as in a simulation.
-fn coordinator(config: &GroupConfig) -> GroupCoordinator {
-    GroupCoordinator::new(config.clone(), rng(0))
+fn coordinator(config: &GroupConfig, image: &Arc<Image>) -> GroupCoordinator {
+    GroupCoordinator::new(config.clone(), image.clone(), rng(0))
 }
 
 pub fn rng(seed: u8) -> ChaCha8Rng {
@@ -190,9 +288,14 @@ fn api_and_version(request: &Request) -> (&'static str, i16) {
         Request::LeaveGroup(LeaveGroup { version, .. }) => ("LeaveGroup", *version),
         Request::OffsetCommit(OffsetCommit { version, .. }) => ("OffsetCommit", *version),
         Request::OffsetFetchGroup(OffsetFetchGroup { version, .. }) => ("OffsetFetch", *version),
+        Request::TxnOffsetCommit(_) => ("TxnOffsetCommit", 9),
         Request::OffsetDelete(_) => ("OffsetDelete", 0),
         Request::DeleteGroup(_) => ("DeleteGroups", 2),
         Request::DescribeGroup(DescribeGroup { version, .. }) => ("DescribeGroups", *version),
+        Request::ConsumerGroupHeartbeat(_) => ("ConsumerGroupHeartbeat", 0),
+        Request::StreamsGroupHeartbeat(_) => ("StreamsGroupHeartbeat", 0),
+        Request::DescribeConsumerGroup(_) => ("DescribeConsumerGroup", 0),
+        Request::DescribeStreamsGroup(_) => ("DescribeStreamsGroup", 0),
         Request::ListGroups(_) => ("ListGroups", 5),
         Request::DeleteTopics(_) => ("DeleteTopics", 0),
     }
@@ -219,6 +322,7 @@ pub fn encodes(api: &str, version: i16, response: &Response) {
         }
         ("LeaveGroup", Response::LeaveGroup(response)) => encode(response, version),
         ("OffsetCommit", Response::OffsetCommit(response)) => encode(response, version),
+        ("TxnOffsetCommit", Response::TxnOffsetCommit(response)) => encode(response, version),
         ("OffsetFetch", Response::OffsetFetchGroup(response)) => {
             encode(
                 &merge_offset_fetch(version, vec![response.clone()]),
@@ -253,6 +357,24 @@ pub fn encodes(api: &str, version: i16, response: &Response) {
             };
             (0..=version).for_each(|version| encode(&response, version));
         }
+        ("ConsumerGroupHeartbeat", Response::ConsumerGroupHeartbeat(it)) => encode(it, version),
+        ("StreamsGroupHeartbeat", Response::StreamsGroupHeartbeat(it)) => {
+            encode(&it.response, version)
+        }
+        ("DescribeConsumerGroup", Response::DescribeConsumerGroup(group)) => {
+            let response = protocol::ConsumerGroupDescribeResponse {
+                groups: vec![group.clone()],
+                ..Default::default()
+            };
+            encode(&response, version);
+        }
+        ("DescribeStreamsGroup", Response::DescribeStreamsGroup(group)) => {
+            let response = protocol::StreamsGroupDescribeResponse {
+                groups: vec![group.clone()],
+                ..Default::default()
+            };
+            encode(&response, version);
+        }
         ("DeleteTopics", Response::DeleteTopics(Ok(()))) => {}
         (api, response) => panic!("{api} is answered with {response:?}"),
     }
@@ -264,10 +386,16 @@ pub fn subscription(topics: &[&str]) -> bytes::Bytes {
         topics: topics.iter().map(|topic| Str::from(*topic)).collect(),
         ..Default::default()
     };
-    let mut writer = Writer::new();
-    writer.i16(0);
-    subscription
-        .encode(&mut writer, 0)
-        .expect("a subscription can be written");
-    writer.into_bytes()
+    embed(&subscription, 0)
+}
+
+pub fn embed(message: &impl Message, version: i16) -> bytes::Bytes {
+    protocol::record::encode_value(message, version).expect("it can be written")
+}
+
+/// The id of a topic is the start of its name.
+pub fn topic_id(name: &str) -> Uuid {
+    Uuid(std::array::from_fn(|at| {
+        name.as_bytes().get(at).copied().unwrap_or(0)
+    }))
 }

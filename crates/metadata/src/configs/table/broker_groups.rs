@@ -4,7 +4,7 @@ use super::prelude::*;
 
 keys! {
     "group.initial.rebalance.delay.ms" Int "3000" [Any] Medium ReadOnly
-        "How long a new group waits for more members before its first rebalance." Implemented;
+        "How long a new group waits for more members before its first rebalance, at most. The wait ends when no member has come for 150 ms." Implemented;
     "group.min.session.timeout.ms" Int "6000" [Any] Medium ReadOnly
         "The shortest session timeout that a member may ask for." Implemented;
     "group.max.session.timeout.ms" Int "1800000" [Any] Medium ReadOnly
@@ -39,56 +39,56 @@ keys! {
         "How large a buffer the group coordinator keeps for its next batch." NoEffect(LOADBUF);
     "group.coordinator.rebalance.protocols" List "classic,consumer,streams" [ListOf(&["consumer", "classic", "share", "streams"])] Medium ReadOnly
         "Which kinds of groups are served." NoEffect("Ottla serves the kinds of groups that it has; this list does not narrow them.");
-    "group.consumer.assignors" List "uniform,range" [Any] Medium ReadOnly
-        "The broker's assignors for consumer groups, the first being the default." NoEffect(KIP848);
+    "group.consumer.assignors" List "uniform,range" [ListOf(&["uniform", "range", "org.apache.kafka.coordinator.group.assignor.UniformAssignor", "org.apache.kafka.coordinator.group.assignor.RangeAssignor"])] Medium ReadOnly
+        "The broker's assignors for consumer groups, the first being the default." Implemented;
     "group.consumer.assignment.interval.ms" Int "1000" [AtLeast(0)] Medium ClusterWide
-        "How long at least lies between two assignments of a group." NoEffect(KIP848);
+        "How long new members wait after an assignment, to share the next one in a group." Implemented;
     "group.consumer.max.assignment.interval.ms" Int "15000" [AtLeast(0)] Medium ReadOnly
-        "The largest value that a group may set for group.consumer.assignment.interval.ms." NoEffect(KIP848);
+        "The largest value that a group may set for group.consumer.assignment.interval.ms." Implemented;
     "group.consumer.min.assignment.interval.ms" Int "0" [AtLeast(0)] Medium ReadOnly
-        "The smallest value that a group may set for group.consumer.assignment.interval.ms." NoEffect(KIP848);
+        "The smallest value that a group may set for group.consumer.assignment.interval.ms." Implemented;
     "group.consumer.heartbeat.interval.ms" Int "5000" [AtLeast(1)] Medium ReadOnly
-        "How often members send heartbeats." NoEffect(KIP848);
+        "How often members send heartbeats." Implemented;
     "group.consumer.max.heartbeat.interval.ms" Int "15000" [AtLeast(1)] Medium ReadOnly
-        "The largest value that a group may set for group.consumer.heartbeat.interval.ms." NoEffect(KIP848);
+        "The largest value that a group may set for group.consumer.heartbeat.interval.ms." Implemented;
     "group.consumer.min.heartbeat.interval.ms" Int "5000" [AtLeast(1)] Medium ReadOnly
-        "The smallest value that a group may set for group.consumer.heartbeat.interval.ms." NoEffect(KIP848);
+        "The smallest value that a group may set for group.consumer.heartbeat.interval.ms." Implemented;
     "group.consumer.session.timeout.ms" Int "45000" [AtLeast(1)] Medium ReadOnly
-        "After how long without a heartbeat a member is removed." NoEffect(KIP848);
+        "After how long without a heartbeat a member is removed." Implemented;
     "group.consumer.max.session.timeout.ms" Int "60000" [AtLeast(1)] Medium ReadOnly
-        "The largest value that a group may set for group.consumer.session.timeout.ms." NoEffect(KIP848);
+        "The largest value that a group may set for group.consumer.session.timeout.ms." Implemented;
     "group.consumer.min.session.timeout.ms" Int "45000" [AtLeast(1)] Medium ReadOnly
-        "The smallest value that a group may set for group.consumer.session.timeout.ms." NoEffect(KIP848);
+        "The smallest value that a group may set for group.consumer.session.timeout.ms." Implemented;
     "group.consumer.max.size" Int "2147483647" [AtLeast(1)] Medium ReadOnly
-        "How many members a group of the newer protocol may have." NoEffect(KIP848);
+        "How many members a group of the newer protocol may have." Implemented;
     "group.consumer.migration.policy" String "bidirectional" [OneOfIgnoringCase(&["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"])] Medium ReadOnly
-        "Which way groups may change between the two protocols." NoEffect(KIP848);
+        "Which way groups may change between the two protocols." Implemented;
     hidden "group.consumer.regex.refresh.interval.ms" Int "600000" [AtLeast(10000)] Medium ReadOnly
-        "How often subscriptions by pattern are matched again." NoEffect(KIP848);
+        "How often subscriptions by pattern are matched again." NoEffect("Ottla matches them again whenever the metadata have changed.");
     "group.streams.assignment.interval.ms" Int "1000" [AtLeast(0)] Medium ClusterWide
-        "How long at least lies between two assignments of a streams group." NoEffect(STREAMS);
+        "How long new members wait after an assignment, to share the next one in a streams group." Implemented;
     "group.streams.max.assignment.interval.ms" Int "15000" [AtLeast(0)] Medium ReadOnly
-        "The largest value that a group may set for group.streams.assignment.interval.ms." NoEffect(STREAMS);
+        "The largest value that a group may set for group.streams.assignment.interval.ms." Implemented;
     "group.streams.min.assignment.interval.ms" Int "0" [AtLeast(0)] Medium ReadOnly
-        "The smallest value that a group may set for group.streams.assignment.interval.ms." NoEffect(STREAMS);
+        "The smallest value that a group may set for group.streams.assignment.interval.ms." Implemented;
     "group.streams.heartbeat.interval.ms" Int "5000" [AtLeast(1)] Medium ReadOnly
-        "How often members of a streams group send heartbeats." NoEffect(STREAMS);
+        "How often members of a streams group send heartbeats." Implemented;
     "group.streams.max.heartbeat.interval.ms" Int "15000" [AtLeast(1)] Medium ReadOnly
-        "The largest value that a group may set for group.streams.heartbeat.interval.ms." NoEffect(STREAMS);
+        "The largest value that a group may set for group.streams.heartbeat.interval.ms." Implemented;
     "group.streams.min.heartbeat.interval.ms" Int "5000" [AtLeast(1)] Medium ReadOnly
-        "The smallest value that a group may set for group.streams.heartbeat.interval.ms." NoEffect(STREAMS);
+        "The smallest value that a group may set for group.streams.heartbeat.interval.ms." Implemented;
     "group.streams.initial.rebalance.delay.ms" Int "3000" [AtLeast(0)] Medium ReadOnly
-        "How long a new streams group waits for more members." NoEffect(STREAMS);
+        "How long a new streams group waits for more members." Implemented;
     "group.streams.session.timeout.ms" Int "45000" [AtLeast(1)] Medium ReadOnly
-        "After how long without a heartbeat a member of a streams group is removed." NoEffect(STREAMS);
+        "After how long without a heartbeat a member of a streams group is removed." Implemented;
     "group.streams.max.session.timeout.ms" Int "60000" [AtLeast(1)] Medium ReadOnly
-        "The largest value that a group may set for group.streams.session.timeout.ms." NoEffect(STREAMS);
+        "The largest value that a group may set for group.streams.session.timeout.ms." Implemented;
     "group.streams.min.session.timeout.ms" Int "45000" [AtLeast(1)] Medium ReadOnly
-        "The smallest value that a group may set for group.streams.session.timeout.ms." NoEffect(STREAMS);
+        "The smallest value that a group may set for group.streams.session.timeout.ms." Implemented;
     "group.streams.max.size" Int "2147483647" [AtLeast(1)] Medium ReadOnly
-        "How many members a streams group may have." NoEffect(STREAMS);
+        "How many members a streams group may have." Implemented;
     "group.streams.num.standby.replicas" Int "0" [AtLeast(0)] Medium ReadOnly
-        "How many standby tasks each task of a streams group has." NoEffect(STREAMS);
+        "How many standby tasks each task of a streams group has." Implemented;
     "group.streams.max.standby.replicas" Int "2" [AtLeast(0)] Medium ReadOnly
-        "How many standby tasks a streams group may ask for." NoEffect(STREAMS);
+        "How many standby tasks a streams group may ask for." Implemented;
 }

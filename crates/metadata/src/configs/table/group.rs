@@ -4,13 +4,13 @@ use super::prelude::*;
 
 keys! {
     "consumer.assignment.interval.ms" Int "1000" [AtLeast(0)] Medium ClusterWide
-        "How long at least lies between two assignments of the group." NoEffect(KIP848);
+        "How long new members wait after an assignment, to share the next one in the group." Implemented;
     "consumer.heartbeat.interval.ms" Int "5000" [AtLeast(1)] Medium ClusterWide
-        "How often the group's members send heartbeats." NoEffect(KIP848);
+        "How often the group's members send heartbeats." Implemented;
     "consumer.session.timeout.ms" Int "45000" [AtLeast(1)] Medium ClusterWide
-        "After how long without a heartbeat a member is removed." NoEffect(KIP848);
+        "After how long without a heartbeat a member is removed." Implemented;
     "share.assignment.interval.ms" Int "1000" [AtLeast(0)] Medium ClusterWide
-        "How long at least lies between two assignments of the share group." NoEffect(SHARE);
+        "How long new members wait after an assignment, to share the next one in the share group." NoEffect(SHARE);
     "share.auto.offset.reset" String "latest" [OffsetReset] Medium ClusterWide
         "Where a share group starts in a partition that it has not read yet." NoEffect(SHARE);
     "share.delivery.count.limit" Int "5" [AtLeast(2)] Medium ClusterWide
@@ -28,13 +28,13 @@ keys! {
     "share.session.timeout.ms" Int "45000" [AtLeast(1)] Medium ClusterWide
         "After how long without a heartbeat a member of the share group is removed." NoEffect(SHARE);
     "streams.assignment.interval.ms" Int "1000" [AtLeast(0)] Medium ClusterWide
-        "How long at least lies between two assignments of the streams group." NoEffect(STREAMS);
+        "How long new members wait after an assignment, to share the next one in the streams group." Implemented;
     "streams.heartbeat.interval.ms" Int "5000" [AtLeast(1)] Medium ClusterWide
-        "How often the streams group's members send heartbeats." NoEffect(STREAMS);
+        "How often the streams group's members send heartbeats." Implemented;
     "streams.initial.rebalance.delay.ms" Int "3000" [AtLeast(0)] Medium ClusterWide
-        "How long a new streams group waits for more members." NoEffect(STREAMS);
+        "How long a new streams group waits for more members." Implemented;
     "streams.num.standby.replicas" Int "0" [AtLeast(0)] Medium ClusterWide
-        "How many standby tasks each task has." NoEffect(STREAMS);
+        "How many standby tasks each task has." Implemented;
     "streams.session.timeout.ms" Int "45000" [AtLeast(1)] Medium ClusterWide
-        "After how long without a heartbeat a member of the streams group is removed." NoEffect(STREAMS);
+        "After how long without a heartbeat a member of the streams group is removed." Implemented;
 }

@@ -25,10 +25,11 @@ Examples:
 
 Replaces: kafka-consumer-groups.sh --list, kafka-groups.sh --list")]
 pub(super) struct List {
-    /// Only groups in these states: Stable, Empty, PreparingRebalance, CompletingRebalance, Dead.
+    /// Only groups in these states: Stable, Empty, PreparingRebalance, CompletingRebalance,
+    /// Assigning, Reconciling, NotReady, Dead.
     #[arg(long, value_name = "STATE", value_delimiter = ',')]
     state: Vec<String>,
-    /// Only groups of these types: classic, consumer.
+    /// Only groups of these types: classic, consumer, streams.
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
     types: Vec<String>,
 }
@@ -53,7 +54,7 @@ rows! {
     struct ListedGroup {
         /// Name of the group.
         group: String => "GROUP",
-        /// `classic` or `consumer`.
+        /// `classic`, `consumer` or `streams`.
         group_type: String => "TYPE",
         /// State of the group.
         state: String => "STATE",
@@ -64,7 +65,7 @@ rows! {
     struct DescribedGroup {
         /// Name of the group.
         group: String,
-        /// `classic` or `consumer`.
+        /// `classic`, `consumer` or `streams`.
         group_type: String,
         /// State of the group.
         state: String,
@@ -72,6 +73,8 @@ rows! {
         assignor: Option<String>,
         /// Id of the broker that coordinates the group.
         coordinator: Option<i32>,
+        /// When and why the group has last rebalanced, if its coordinator knows.
+        last_rebalance: Option<String>,
         /// Total lag of the partitions whose lag is known.
         lag: i64,
         /// The members.
@@ -239,6 +242,7 @@ async fn describe_one(
         state: group.state.to_string(),
         assignor: Some(group.assignor.to_string()).filter(|name| !name.is_empty()),
         coordinator: group.coordinator,
+        last_rebalance: group.last_rebalance.as_ref().map(ToString::to_string),
         lag: partitions
             .iter()
             .filter_map(|partition| partition.lag)
@@ -255,6 +259,9 @@ fn text(group: &DescribedGroup, output: Output) -> String {
     );
     if let Some(assignor) = &group.assignor {
         text.push_str(&format!("assignor:     {assignor}\n"));
+    }
+    if let Some(cause) = &group.last_rebalance {
+        text.push_str(&format!("rebalanced:   {cause}\n"));
     }
     if let Some(coordinator) = group.coordinator {
         text.push_str(&format!("coordinator:  {coordinator}\n"));

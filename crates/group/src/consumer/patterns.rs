@@ -1,0 +1,120 @@
+//! Subscriptions by regular expression.
+//!
+//! Matching takes at most the size of the compiled expression times the length of the name. One
+//! heartbeat does a fixed amount of this work, and the next one goes on.
+
+use std::fmt;
+use std::sync::Arc;
+
+use protocol::{ConsumerGroupRegularExpressionValue, Str};
+use types::{ErrorCode, NextOffset};
+
+use super::Consumer;
+use crate::incremental::{Change, Draft, Refusal, refuse};
+use crate::pattern::Pattern;
+
+/// The work of one heartbeat: 64 KiB of names for a short expression.
+const WORK_MAX: usize = 1 << 28;
+
+/// Says whether the client may see a topic. The default allows all.
+#[derive(Clone, Default)]
+pub struct TopicFilter(Option<Arc<Predicate>>);
+
+type Predicate = dyn Fn(&str) -> bool + Send + Sync;
+
+impl TopicFilter {
+    pub fn new(allows: impl Fn(&str) -> bool + Send + Sync + 'static) -> TopicFilter {
+        TopicFilter(Some(Arc::new(allows)))
+    }
+
+    fn allows(&self, topic: &str) -> bool {
+        self.0.as_ref().is_none_or(|allows| allows(topic))
+    }
+}
+
+impl fmt::Debug for TopicFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TopicFilter")
+    }
+}
+
+impl PartialEq for TopicFilter {
+    fn eq(&self, other: &TopicFilter) -> bool {
+        match (&self.0, &other.0) {
+            (Some(one), Some(other)) => Arc::ptr_eq(one, other),
+            (one, other) => one.is_none() && other.is_none(),
+        }
+    }
+}
+
+/// A pass of one expression over all topics.
+#[derive(Clone, Debug)]
+pub(crate) struct Scan {
+    /// The metadata offset at its start. Topics and ACLs change only with it.
+    version: NextOffset,
+    /// `None` when the pass is complete.
+    next: Option<Str>,
+    matched: Vec<Str>,
+}
+
+pub(super) fn compile(pattern: &str) -> Result<Pattern, Refusal> {
+    Pattern::new(pattern).or_else(|reason| {
+        let message = format!(
+            "SubscribedTopicRegex `{pattern}` is not a valid regular expression: {reason}."
+        );
+        refuse(ErrorCode::INVALID_REGULAR_EXPRESSION, message)
+    })
+}
+
+impl Draft<'_, Consumer> {
+    /// Brings the topics of an expression up to date. Returns whether work is left.
+    pub(super) fn scan(&mut self, pattern: &Str, filter: &TopicFilter) -> bool {
+        let image = &self.core.image;
+        let fresh = Scan {
+            version: image.position().0,
+            next: Some(Str::new()),
+            matched: Vec::new(),
+        };
+        let scan = self
+            .live
+            .scans
+            .entry(pattern.clone())
+            .or_insert_with(|| fresh.clone());
+        if scan.next.is_none() && scan.version != fresh.version {
+            *scan = fresh;
+        }
+        let Some(first) = scan.next.take() else {
+            return false;
+        };
+        // Kafka may have written an expression that we cannot compile. Its topics then stay.
+        let Ok(regex) = compile(pattern) else {
+            return false;
+        };
+        let mut work = 0;
+        for topic in image.topics_from(&first) {
+            if work >= WORK_MAX {
+                scan.next = Some(topic.name.clone());
+                return true;
+            }
+            work += regex.cost(&topic.name);
+            if regex.matches(&topic.name) && filter.allows(&topic.name) {
+                scan.matched.push(topic.name.clone());
+            }
+        }
+        let new = ConsumerGroupRegularExpressionValue {
+            topics: std::mem::take(&mut scan.matched),
+            version: scan.version.0,
+            timestamp: self.now.wall.0,
+        };
+        if self
+            .group
+            .shared
+            .get(pattern)
+            .is_none_or(|old| old.topics != new.topics)
+        {
+            self.write(Change::Shared(pattern.clone(), Some(Arc::new(new))));
+            self.rebalance(&format!("other topics match {pattern}"));
+        }
+        false
+    }
+}

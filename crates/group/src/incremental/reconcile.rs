@@ -1,0 +1,142 @@
+//! Moves a member towards its target, and decides whose commits count.
+//!
+//! **Source**: KIP-848, KIP-1251; Kafka's `CurrentAssignmentBuilder`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol::{OffsetCommitRequest, Str};
+use types::{ErrorCode, mutant};
+
+use super::{Change, Current, Draft, Group, MemberState, Protocol, Rebalance, Units};
+
+/// Since this version, OffsetCommit has a member epoch.
+const VERSION_MEMBER_EPOCH: i16 = 9;
+
+impl<P: Protocol> Draft<'_, P> {
+    /// Takes the next step for a member that reports to own `owned`. `None` means the same as
+    /// before. Returns whether its assignment has changed.
+    pub fn reconcile(&mut self, member_id: &Str, owned: Option<&Units<P>>) -> bool {
+        let old = self.group.current(member_id);
+        let Some(new) = self.group.next(member_id, &old, owned) else {
+            self.keep_alive(member_id, Rebalance::Unchanged);
+            return false;
+        };
+        let has_changed = !new.assigned.keys().eq(old.assigned.keys());
+        let rebalance = match new.state {
+            MemberState::Unrevoked => Rebalance::Begins,
+            MemberState::Stable | MemberState::Unreleased => Rebalance::Done,
+        };
+        self.keep_alive(member_id, rebalance);
+        self.write(Change::Current(member_id.clone(), Some(Arc::new(new))));
+        has_changed
+    }
+}
+
+impl<P: Protocol> Group<P> {
+    /// The next state of a member, if it can take a step.
+    pub(crate) fn next(
+        &self,
+        member_id: &Str,
+        old: &Current<P>,
+        owned: Option<&Units<P>>,
+    ) -> Option<Current<P>> {
+        let epoch = self.assignment_epoch();
+        let owns_any = |units: &BTreeMap<P::Unit, i32>| {
+            units
+                .keys()
+                .any(|unit| owned.is_none_or(|owned| owned.contains(unit)))
+        };
+        if (old.state == MemberState::Stable && old.epoch == epoch) || owns_any(&old.revoking) {
+            return None;
+        }
+        let target = self.target(member_id);
+        let (mut assigned, revoking): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            (old.assigned.clone().into_iter()).partition(|(unit, _)| target.contains(unit));
+        if owns_any(&revoking) {
+            let too_early = mutant!("GRP-33") && old.state == MemberState::Unrevoked;
+            return Some(Current {
+                epoch: if too_early { epoch } else { old.epoch },
+                previous_epoch: old.previous_epoch,
+                state: MemberState::Unrevoked,
+                assigned,
+                revoking,
+            });
+        }
+        for unit in target.iter() {
+            if !assigned.contains_key(unit) && P::is_free(self, member_id, unit) {
+                assigned.insert(unit.clone(), epoch);
+            }
+        }
+        let new = Current {
+            epoch,
+            previous_epoch: old.epoch,
+            state: if assigned.len() == target.len() {
+                MemberState::Stable
+            } else {
+                MemberState::Unreleased
+            },
+            assigned,
+            revoking: BTreeMap::new(),
+        };
+        ((new.epoch, new.state, &new.assigned) != (old.epoch, old.state, &old.assigned))
+            .then_some(new)
+    }
+
+    /// Checks whether a commit is allowed. `version` is `None` in a transaction.
+    pub(crate) fn validate_commit(
+        &self,
+        request: &OffsetCommitRequest,
+        version: Option<i16>,
+    ) -> Result<(), ErrorCode> {
+        let epoch = request.generation_id_or_member_epoch;
+        if epoch < 0 && self.members.is_empty() {
+            return Ok(());
+        }
+        let member = self
+            .members
+            .get(&request.member_id)
+            .ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
+        let stale = match version {
+            _ if P::classic_session_timeout_ms(member).is_some() => ErrorCode::ILLEGAL_GENERATION,
+            None => ErrorCode::ILLEGAL_GENERATION,
+            Some(VERSION_MEMBER_EPOCH..) => ErrorCode::STALE_MEMBER_EPOCH,
+            Some(_) => return Err(ErrorCode::UNSUPPORTED_VERSION),
+        };
+        let current = self.current(&request.member_id);
+        if !(0..=current.epoch).contains(&epoch) {
+            return Err(stale);
+        }
+        if epoch == current.epoch || mutant!("GRP-31/b") {
+            return Ok(());
+        }
+        // A heartbeat has overtaken the commit. That is harmless for units that the member has
+        // owned ever since.
+        for topic in &request.topics {
+            for partition in &topic.partitions {
+                let unit = P::unit_of(self, &topic.name, topic.topic_id, partition.partition_index);
+                let since = unit
+                    .and_then(|unit| current.assigned.get(&unit).or(current.revoking.get(&unit)));
+                if since.is_none_or(|since| *since > epoch) {
+                    return Err(stale);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks an OffsetFetch that names a member.
+    pub(crate) fn validate_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ErrorCode> {
+        let member = self
+            .members
+            .get(member_id)
+            .ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
+        if self.current(member_id).epoch == epoch {
+            Ok(())
+        } else if P::classic_session_timeout_ms(member).is_some() {
+            Err(ErrorCode::ILLEGAL_GENERATION)
+        } else {
+            Err(ErrorCode::STALE_MEMBER_EPOCH)
+        }
+    }
+}

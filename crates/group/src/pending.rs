@@ -1,0 +1,127 @@
+//! Offsets that wait for the end of their transaction.
+//!
+//! Of two commits for a partition, the later one *in the log* wins, whenever their transactions end.
+//! Compaction keeps that one, too, so every replay has the same result. A pending offset that can no
+//! longer win is forgotten.
+//!
+//! **Source**: KIP-98, KIP-447.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::Str;
+use types::{ProducerId, mutant};
+
+use crate::record::{OffsetAndMetadata, Record};
+
+/// A group, a topic and a partition.
+type Key = (Str, Str, i32);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PendingOffsets {
+    /// In the order of the log, with one offset of each producer. No list is empty.
+    offsets: BTreeMap<Key, Vec<(ProducerId, OffsetAndMetadata)>>,
+    by_producer: BTreeMap<ProducerId, BTreeSet<Key>>,
+}
+
+impl PendingOffsets {
+    /// Replays a record of a transaction.
+    pub fn stage(&mut self, producer: ProducerId, record: &Record) {
+        let Record::OffsetCommit {
+            group_id,
+            topic,
+            partition,
+            value: Some(value),
+        } = record
+        else {
+            return;
+        };
+        let key = (group_id.detached(), topic.detached(), *partition);
+        self.by_producer
+            .entry(producer)
+            .or_default()
+            .insert(key.clone());
+        let staged = self.offsets.entry(key).or_default();
+        staged.retain(|(other, _)| *other != producer);
+        let metadata = value.metadata.detached();
+        staged.push((
+            producer,
+            OffsetAndMetadata {
+                metadata,
+                ..value.clone()
+            },
+        ));
+    }
+
+    /// Replays a record outside a transaction. It replaces the pending offsets with its key.
+    pub fn supersede(&mut self, record: &Record) {
+        if let Record::OffsetCommit {
+            group_id,
+            topic,
+            partition,
+            ..
+        } = record
+            && !self.offsets.is_empty()
+            && !mutant!("GRP-17")
+        {
+            self.forget(&(group_id.clone(), topic.clone(), *partition), ..);
+        }
+    }
+
+    /// Replays a marker. Returns the commits that take effect.
+    pub fn end(&mut self, producer: ProducerId, is_commit: bool) -> Vec<Record> {
+        let mut committed = Vec::new();
+        for key in self.by_producer.remove(&producer).unwrap_or_default() {
+            let staged = &self.offsets[&key];
+            let at = staged.iter().position(|(other, _)| *other == producer);
+            let at = at.expect("the index lists only staged offsets");
+            if is_commit {
+                let value = Some(staged[at].1.clone());
+                self.forget(&key, ..=at);
+                let (group_id, topic, partition) = key;
+                committed.push(Record::OffsetCommit {
+                    group_id,
+                    topic,
+                    partition,
+                    value,
+                });
+            } else if !mutant!("GRP-07") {
+                self.forget(&key, at..=at);
+            }
+        }
+        committed
+    }
+
+    pub fn contains(&self, group_id: &Str, topic: &Str, partition: i32) -> bool {
+        !self.offsets.is_empty()
+            && self
+                .offsets
+                .contains_key(&(group_id.clone(), topic.clone(), partition))
+    }
+
+    /// The topics and partitions in which a group has pending offsets.
+    pub fn of_group<'a>(&'a self, group_id: &'a Str) -> impl Iterator<Item = (&'a Str, i32)> {
+        let from = self
+            .offsets
+            .range((group_id.clone(), Str::new(), i32::MIN)..);
+        from.map_while(move |((id, topic, partition), _)| {
+            (id == group_id).then_some((topic, *partition))
+        })
+    }
+
+    fn forget(&mut self, key: &Key, range: impl std::ops::RangeBounds<usize>) {
+        let Some(staged) = self.offsets.get_mut(key) else {
+            return;
+        };
+        for (producer, _) in staged.drain(range) {
+            if let Some(keys) = self.by_producer.get_mut(&producer)
+                && keys.remove(key)
+                && keys.is_empty()
+            {
+                self.by_producer.remove(&producer);
+            }
+        }
+        if staged.is_empty() {
+            self.offsets.remove(key);
+        }
+    }
+}
