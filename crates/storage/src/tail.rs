@@ -345,6 +345,12 @@ impl Tail {
         }
     }
 
+    /// Reads no longer find the batches before `end`.
+    pub fn forget_before(&mut self, end: i64) {
+        let count = self.batches.partition_point(|batch| batch.base < end);
+        self.batches.drain(..count);
+    }
+
     /// Drops everything that is not written. The log ends at `place` again, and `carry` is the
     /// start of its last block.
     pub fn roll_back(&mut self, place: Place, carry: Bytes) {

@@ -212,6 +212,8 @@ impl<D: Disk> Log<D> {
         }
         self.housekeeping.state_changed();
         let end = sources.last().map_or(0, |row| row.next);
+        // Otherwise a reader could get a removed value from memory, and miss its expired tombstone.
+        self.tail.forget_before(end);
         self.compacted.gaps_to = self.compacted.gaps_to.max(NextOffset(end));
         true
     }
