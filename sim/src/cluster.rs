@@ -108,7 +108,11 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
         listeners: listeners.into_iter().map(listener).collect(),
         cluster_id: has_id.then(|| CLUSTER.parse().expect("the text of an id")),
         log_dir: LOG_DIRS[0].into(),
-        features: broker::FEATURES,
+        features: if cluster.begins_old {
+            &broker::FEATURES[..1]
+        } else {
+            broker::FEATURES
+        },
         more_log_dirs: cluster
             .second_log_dir
             .then(|| LOG_DIRS[1].into())
@@ -133,6 +137,10 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
             },
             segment_bytes_max: cluster.segment_bytes_max,
             read_ahead_piece_bytes: 4 << 10,
+            open_files: broker::OpenFiles {
+                connections: 10_000,
+                logs: cluster.open_files_max.unwrap_or(10_000),
+            },
             ..Limits::default()
         },
         static_configs: cluster.configs.clone(),
@@ -191,6 +199,20 @@ pub(crate) fn profile(scenario: &Scenario) -> Profile {
         profile.timer_slack_ns_max = 0;
     }
     profile.buggify = allowed.buggify;
+    if allowed.quick_disk {
+        profile.disk.at_once_ppm = 950_000;
+    }
+    if !scenario.schedule.is_multiple_of(5) {
+        // Each piece of a message costs as much as a message.
+        let network = &mut profile.network;
+        for chance in [
+            &mut network.cut_ppm,
+            &mut network.short_read_ppm,
+            &mut network.short_write_ppm,
+        ] {
+            *chance = (*chance).min(10_000);
+        }
+    }
     let (disk, damage_shows) = (&mut profile.disk, allowed.damage && !allowed.damage_hides);
     // Sectors are rarely written again, so use a high rate.
     disk.tail_garbage_ppm = if damage_shows { 300_000 } else { 0 };
@@ -203,6 +225,6 @@ pub(crate) fn profile(scenario: &Scenario) -> Profile {
     }
     profile.disk.capacity_bytes = 8 << 30;
     profile.disk.has_quota = scenario.schedule.is_multiple_of(4);
-    profile.limits.polls_max = 30_000_000;
+    profile.limits.polls_max = 3_000_000;
     profile
 }

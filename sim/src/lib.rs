@@ -9,6 +9,7 @@
 //! | [`faults`] | the faults |
 //! | [`workloads`] | the clients: producers, consumers, groups, admins, and invalid requests |
 //! | [`oracles`] | the checks, with a file for each family of invariants |
+//! | [`watch`] | reads the messages between nodes and their files, for the checks |
 //! | [`damage`] | which files were damaged, and what the checks allow because of that |
 //! | [`history`] | the state of all checks |
 //! | [`cluster`], [`run`] | the settings of the nodes; runs a scenario |
@@ -41,6 +42,7 @@ pub mod scenario;
 pub mod scoreboard;
 pub mod shrink;
 pub mod swarm;
+pub mod watch;
 pub mod workloads;
 
 pub use campaign::{Campaign, Report, run, run_with};

@@ -31,12 +31,15 @@ fn filler(stamp: Stamp, at: usize) -> u8 {
 #[must_use]
 pub fn encode(stamp: Stamp, len: usize) -> Bytes {
     let len = len.max(HEAD);
-    let mut value = BytesMut::with_capacity(len);
+    let mut value = BytesMut::with_capacity(len + 8);
     value.put_u32(MAGIC);
     value.put_u32(stamp.writer);
     value.put_u32(stamp.seq);
     value.put_u32(len as u32);
-    value.extend((HEAD..len).map(|at| filler(stamp, at)));
+    for at in (HEAD..len).step_by(8) {
+        value.put_slice(&[filler(stamp, at); 8]);
+    }
+    value.truncate(len);
     value.freeze()
 }
 
@@ -60,10 +63,10 @@ pub fn decode(value: &[u8]) -> Result<Stamp, String> {
             value.len()
         ));
     }
-    match (HEAD..value.len()).find(|at| value[*at] != filler(stamp, *at)) {
-        Some(at) => Err(format!("{stamp} has a wrong byte at {at}")),
-        None => Ok(stamp),
+    if encode(stamp, value.len()) != value {
+        return Err(format!("{stamp} has wrong bytes"));
     }
+    Ok(stamp)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use world::seed::Draw;
 use world::{Failure, Fingerprint, TraceOptions, World};
 
 use crate::cluster::{broker_config, profile, redundancy};
@@ -13,12 +14,12 @@ use crate::faults::process::{DiskIn, Server};
 use crate::faults::supervisor::Site;
 use crate::history::History;
 use crate::oracles::{NO_PANIC, Violation, files, liveness};
-use crate::scenario::{Ending, Scenario};
+use crate::scenario::{Ending, Role, Scenario};
 use crate::workloads::start::{add_auditor, add_clients};
 
 const MS: u64 = 1_000_000;
 /// How much simulated time passes between two checks for violations.
-const SLICE_MS: u64 = 20;
+const SLICE_MS: u64 = 50;
 /// The shortest time that clients get to finish, unless something that they need is damaged.
 const DRAIN_MS: u64 = 120_000;
 /// How long after the last fault the cluster must work again.
@@ -153,6 +154,11 @@ fn build(world: &mut World, scenario: &Scenario, history: &History) -> Result<Si
             history.seen(event)
         }
     });
+    crate::watch::start(
+        world,
+        site.clone(),
+        cluster.nodes.iter().map(|it| it.role).collect(),
+    );
     Ok(site)
 }
 
@@ -183,6 +189,7 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     );
     verdict(history)?;
     finish(world, scenario, &site)?;
+    await_deletions(world, &site)?;
     end(world, scenario, &site)?;
     let auditor = add_auditor(world, scenario, history);
     world.start(auditor);
@@ -193,6 +200,49 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     verdict(history)
 }
 
+fn await_deletions(world: &mut World, site: &Site) -> Result<(), Failure> {
+    let until = world.now_ns() + RECOVERY_MS * MS;
+    while !files::leftovers(world, site).is_empty() && world.now_ns() < until {
+        turn(world, &site.history, 200, |_| false)?;
+    }
+    let left = files::leftovers(world, site);
+    liveness::judge(
+        "V14",
+        &left,
+        RECOVERY_MS,
+        &[],
+        &mut site.history.lock().judge,
+    );
+    verdict(&site.history)
+}
+
+/// Destroys the disks of all brokers but one that is in every ISR. Voters keep theirs.
+fn destroy_disks(world: &mut World, scenario: &Scenario, site: &Site) {
+    let survivor = {
+        let inner = site.history.lock();
+        scenario.surviving_brokers().into_iter().find(|id| {
+            inner
+                .catalog
+                .partitions()
+                .all(|it| it.isr.contains(id) && !it.is_reassigning())
+        })
+    };
+    let Some(survivor) = survivor else { return };
+    let mut dice = world.stream("ending", 0);
+    for (server, node) in site.servers.iter().zip(&scenario.cluster.nodes) {
+        if server.id == survivor {
+            // The empty ones may be back before the only good copy.
+            if dice.coin() {
+                site.stop_cleanly(world, server, 5_000, dice.magnitude(1, 5_000));
+            }
+        } else if node.role == Role::Broker {
+            site.replace_disk(world, server, dice.magnitude(1, 2_000));
+        }
+    }
+    site.history.lock().has_one_survivor = true;
+    site.history.exercised("all-disks-but-one");
+}
+
 /// Applies the ending of the scenario to all nodes at once.
 fn end(world: &mut World, scenario: &Scenario, site: &Site) -> Result<(), Failure> {
     if scenario.last_jump_ms != 0 {
@@ -201,9 +251,12 @@ fn end(world: &mut World, scenario: &Scenario, site: &Site) -> Result<(), Failur
         }
         turn(world, &site.history, 500, |_| false)?;
     }
+    if scenario.ending == Ending::AllDisksButOne {
+        destroy_disks(world, scenario, site);
+    }
     for server in site.servers.iter() {
         match scenario.ending {
-            Ending::Nothing => {}
+            Ending::Nothing | Ending::AllDisksButOne => {}
             Ending::CleanRestart => site.stop_cleanly(world, server, 5_000, 10),
             Ending::Kill => site.crash(world, server, false, 10),
             Ending::PowerLoss => site.crash(world, server, true, 10),

@@ -52,6 +52,9 @@ pub struct Scenario {
     /// Clients that send invalid requests.
     #[serde(default)]
     pub hostiles: Vec<Hostile>,
+    /// Clients that send valid requests of all APIs and versions, with odd arguments.
+    #[serde(default)]
+    pub explorers: Vec<Hostile>,
     /// The client that moves leaders, replicas and voters.
     pub operator: Option<Operator>,
     /// The planned faults.
@@ -71,6 +74,8 @@ pub enum Ending {
     Kill,
     /// Its machine loses power and is started again.
     PowerLoss,
+    /// All brokers but one get an empty disk, except those that are voters.
+    AllDisksButOne,
 }
 
 /// The cluster.
@@ -89,6 +94,9 @@ pub struct Cluster {
     /// Whether each node has two log directories.
     #[serde(default)]
     pub second_log_dir: bool,
+    /// Whether the nodes begin as an older version, with fewer features. A restart can upgrade a node.
+    #[serde(default)]
+    pub begins_old: bool,
     /// The number of shards.
     pub shards: usize,
     /// Whether logs use direct I/O.
@@ -103,6 +111,8 @@ pub struct Cluster {
     pub segment_bytes_max: u32,
     /// The memory for requests in bytes.
     pub queued_bytes_max: usize,
+    /// How many files of logs a node may have open.
+    pub open_files_max: Option<usize>,
 }
 
 impl Cluster {
@@ -211,6 +221,8 @@ pub struct WorldFaults {
     /// The damage is of the kind that hides (misdirected writes, stale reads), instead of the kind
     /// that shows (unreadable sectors, flipped bits).
     pub damage_hides: bool,
+    /// Most disk calls take no time, except syncs.
+    pub quick_disk: bool,
 }
 
 /// A topic.
@@ -251,6 +263,10 @@ pub enum Sending {
     None,
     /// A producer that sometimes sends acknowledged batches again.
     Insistent,
+    /// A producer that sends each record once, in any version, and believes every refusal.
+    Once,
+    /// Our producer, idempotent. It is replaced by a new one after each burst of records.
+    Fleeting,
 }
 
 /// A producer.
@@ -312,6 +328,9 @@ pub struct Group {
     pub members: u32,
     /// Whether members are static.
     pub fixed: bool,
+    /// Whether one more member has the instance id of the first, until the faults end.
+    #[serde(default)]
+    pub has_twin: bool,
     /// The session timeout in ms.
     pub session_ms: i32,
     /// The rebalance timeout in ms.
@@ -360,7 +379,7 @@ pub struct Team {
 pub struct Table {
     /// The topic.
     pub topic: String,
-    /// The settings of the topic, except the cleanup policy.
+    /// The settings of the topic. The cleanup policy is `compact` unless it is given.
     pub configs: std::collections::BTreeMap<String, String>,
     /// The number of updates.
     pub updates: u64,
@@ -410,9 +429,13 @@ pub enum Operation {
     ChangeSettings,
     /// Moves a replica to the other log directory of its broker.
     ChangeLogDir,
+    /// Deletes most committed records of a partition, so that followers fall behind the log start.
+    DeleteRecords,
+    /// Raises all feature levels. The controller must refuse while a node is old.
+    Upgrade,
 }
 
-/// A client that sends invalid requests.
+/// A client that sends invalid or odd requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hostile {

@@ -1,13 +1,12 @@
 //! Makes a fault happen.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use world::{AfterFailure, NodeId, World};
 
 use super::process::{DiskIn, Server};
 use super::supervisor::Site;
-use super::{AfterSync, Direction, Fault, Planned, disks, links};
+use super::{AfterSync, Direction, Fault, Planned, disks, files, links};
 use crate::history::partition_of;
 
 const MS: u64 = 1_000_000;
@@ -77,6 +76,7 @@ pub fn apply(world: &mut World, site: &Site, planned: &Planned) {
             let links = links::between(&hit, &others, Direction::Out);
             links::cut_until_replaced(world, site, links, links::leader_changes(site));
         }
+        Fault::Ambush(ref ambush) => return site.lay_ambush(ambush.clone()),
         Fault::RollingRestart { down_ms } => roll(world, site, hit, down_ms),
         _ => {
             for server in &hit {
@@ -147,9 +147,10 @@ fn hit_node(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
 fn hit_disk(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
     match fault {
         Fault::SlowDisk { .. } | Fault::StallDisk { .. } => {}
-        Fault::NoSpace { .. } | Fault::DiskFull { .. } | Fault::DiskFullForGood { .. } => {
-            site.history.disk_may_be_full(server.id)
-        }
+        Fault::NoSpace { .. }
+        | Fault::NoSpaceIn { .. }
+        | Fault::DiskFull { .. }
+        | Fault::DiskFullForGood { .. } => site.history.disk_may_be_full(server.id),
         _ => site.history.disk_may_fail(server.id),
     }
     let machine = server.machine;
@@ -197,7 +198,27 @@ fn hit_disk(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
             back,
         } => {
             site.crash(world, server, power, down_ms);
-            if server.state().disk_in == DiskIn::Own && damage_end(world, machine, log, back) {
+            if server.state().disk_in == DiskIn::Own && files::damage_end(world, machine, log, back)
+            {
+                site.history.exercised(fault.name());
+            }
+        }
+        Fault::NoSpaceIn { ref topic } => world.deny_space_in(machine, [topic, ".log"]),
+        Fault::DamagedFile {
+            ref ending,
+            unreadable,
+            down_ms,
+        } => {
+            site.crash(world, server, false, down_ms);
+            if server.state().disk_in == DiskIn::Own
+                && files::damage_newest(world, machine, ending, unreadable)
+            {
+                site.history.exercised(fault.name());
+            }
+        }
+        Fault::MisplacedBlock { down_ms } => {
+            site.crash(world, server, true, down_ms);
+            if server.state().disk_in == DiskIn::Own && files::misplace_block(world, machine) {
                 site.history.exercised(fault.name());
             }
         }
@@ -231,30 +252,6 @@ fn lose_log(world: &mut World, site: &Site, server: &Server, log: usize) {
             .wiped(server.id, Some(partition_of(topic.id, index)));
         site.history.exercised("lose-log");
     }
-}
-
-/// Flips a bit shortly before the end of a log. Returns false if there is no durable byte.
-fn damage_end(world: &mut World, machine: NodeId, log: usize, back: u64) -> bool {
-    let is_log = |path: &&String| path.ends_with(".log") && !path.contains("/__cluster_metadata-");
-    let files = world.files(machine);
-    let ends: Vec<(PathBuf, u64)> = (files.keys().filter(is_log))
-        .filter_map(|path| {
-            let path = PathBuf::from(path);
-            let bytes = world.visible_bytes(machine, &path)?;
-            // After the last batch there is allocated space, which is zeros.
-            let last = bytes.iter().rposition(|byte| *byte != 0)?;
-            Some((path, last as u64))
-        })
-        .collect();
-    if ends.is_empty() {
-        return false;
-    }
-    let (path, last) = &ends[log % ends.len()];
-    // Only durable bytes can be damaged.
-    let mut places = (0..)
-        .map_while(|sector| last.checked_sub(back + sector * 512))
-        .take(16);
-    places.any(|offset| world.rot_at(machine, path, offset).is_some())
 }
 
 /// The smallest amount of data that clients must be able to delete before the disk is filled, in

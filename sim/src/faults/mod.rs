@@ -1,7 +1,9 @@
 //! The faults of a scenario, and the code that makes them happen.
 
+pub mod ambush;
 mod apply;
 mod disks;
+mod files;
 mod links;
 pub mod process;
 pub mod supervisor;
@@ -153,6 +155,18 @@ pub enum Fault {
     HoldBack { ms: u64 },
     /// The nodes are restarted cleanly, each as soon as the one before serves again.
     RollingRestart { down_ms: u64 },
+    /// A fault that waits for a step of a protocol.
+    Ambush(ambush::Ambush),
+    /// The next write to a segment of a topic whose name begins so finds no space.
+    NoSpaceIn { topic: String },
+    /// The node crashes. While it is down, the newest file of one kind is damaged in some directory.
+    DamagedFile {
+        ending: String,
+        unreadable: bool,
+        down_ms: u64,
+    },
+    /// The node loses power. While it is down, a block of one log lands in another.
+    MisplacedBlock { down_ms: u64 },
 }
 
 /// Which direction of a link is interrupted, as the node that is hit sees it.
@@ -230,11 +244,19 @@ impl Fault {
             Fault::MuteUntilReplaced => "mute-until-replaced",
             Fault::HoldBack { .. } => "hold-back",
             Fault::RollingRestart { .. } => "rolling-restart",
+            Fault::Ambush(_) => "ambush",
+            Fault::NoSpaceIn { .. } => "no-space-in",
+            Fault::DamagedFile { .. } => "damaged-file",
+            Fault::MisplacedBlock { .. } => "misplaced-block",
         }
     }
 
     /// The names of all faults.
-    pub const NAMES: [&'static str; 34] = [
+    pub const NAMES: [&'static str; 38] = [
+        "ambush",
+        "no-space-in",
+        "damaged-file",
+        "misplaced-block",
         "lose-log",
         "replace-disk",
         "lose-node",
@@ -273,7 +295,12 @@ impl Fault {
 
     /// Faults that are counted when they are applied, because they have an immediate effect on a
     /// running process. The others are counted in [`world::STRIKES`].
-    pub const ACTED: [&'static str; 38] = [
+    pub const ACTED: [&'static str; 43] = [
+        "ambush",
+        "damaged-file",
+        "misplaced-block",
+        "all-disks-but-one",
+        "odd-request-answered",
         "lose-log",
         "replace-disk",
         "lose-node",

@@ -30,6 +30,8 @@ pub(crate) struct State {
     pub patience_ms: i64,
     pub is_serving: bool,
     pub has_served: bool,
+    /// Its next process has all features.
+    pub is_upgraded: bool,
     /// The partitions that are offline, and since when.
     pub offline: BTreeMap<TopicPartition, u64>,
     pub is_lost: bool,
@@ -78,8 +80,11 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn run(env: SimEnv, config: BrokerConfig, state: Arc<Mutex<State>>, history: History) {
+async fn run(env: SimEnv, mut config: BrokerConfig, state: Arc<Mutex<State>>, history: History) {
     let id = config.node_id;
+    if lock(&state).is_upgraded {
+        config.features = broker::FEATURES;
+    }
     let result = serve(env, config, &state, &history).await;
     tracing::info!(?result, "the process ends");
     let mut state = lock(&state);

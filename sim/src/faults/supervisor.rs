@@ -8,6 +8,7 @@ use world::seed::Draw;
 use world::{NodeId, World};
 
 use super::Target;
+use super::ambush::{Ambush, Cue};
 use super::disks::{self, Spares};
 use super::process::Server;
 use crate::history::{History, METADATA};
@@ -26,6 +27,7 @@ struct Plan {
     /// Machines that stay down until this time.
     down_until: BTreeMap<NodeId, u64>,
     is_healing: bool,
+    ambushes: Vec<Ambush>,
 }
 
 /// The machines of a run.
@@ -118,6 +120,22 @@ impl Site {
         });
     }
 
+    /// The ambush waits for its cue until the faults end.
+    pub fn lay_ambush(&self, ambush: Ambush) {
+        self.plan().ambushes.push(ambush);
+    }
+
+    /// Removes and returns the ambushes that this cue starts.
+    #[must_use]
+    pub fn take_ambushes(&self, cue: Cue) -> Vec<Ambush> {
+        let is_due = |it: &mut Ambush| {
+            let is_due = it.cue == cue && it.skip == 0;
+            it.skip = it.skip.saturating_sub(u32::from(it.cue == cue));
+            is_due
+        };
+        self.plan().ambushes.extract_if(.., is_due).collect()
+    }
+
     /// Keeps a machine down for `ms`.
     pub fn keep_down(&self, world: &World, machine: NodeId, ms: u64) {
         let mut plan = self.plan();
@@ -135,13 +153,18 @@ impl Site {
             world.kill(server.machine);
         }
         self.history.stopped(server.id, false);
-        server.state().is_serving = false;
+        if std::mem::take(&mut server.state().is_serving) {
+            self.history.lock().catalog.crashed(server.id);
+        }
         self.keep_down(world, server.machine, down_ms);
     }
 
-    /// Stops a node cleanly, and starts it again when it has ended and `down_ms` have passed.
+    /// Stops a node cleanly, and starts it again when it has ended and `down_ms` have passed. An old node
+    /// is upgraded meanwhile.
     pub fn stop_cleanly(&self, world: &World, server: &Server, patience_ms: i64, down_ms: u64) {
+        let is_founded = self.servers.iter().all(|it| it.state().has_served);
         let mut state = server.state();
+        state.is_upgraded |= is_founded;
         (state.is_serving, state.patience_ms) = (false, patience_ms);
         state.stop.notify_one();
         let down_ms = u64::try_from(patience_ms).unwrap_or(0).min(50) + down_ms;

@@ -13,11 +13,13 @@ pub use self::nodes::{METADATA, Redundancy};
 pub use self::readers::{Answer, Asked, Audit, Got, stamps_of};
 use crate::damage::{Damage, Hidden, Marks};
 use crate::oracles::admin::Topics;
+use crate::oracles::catalog::Catalog;
 use crate::oracles::group::Groups;
 use crate::oracles::ledger::{Ledger, Promise};
 use crate::oracles::producer::ProducerIds;
 use crate::oracles::reads::Reads;
 use crate::oracles::replicas::Register;
+use crate::oracles::table::Rows;
 use crate::oracles::teams::Teams;
 use crate::oracles::{Judge, Violation};
 use crate::payload::Stamp;
@@ -56,6 +58,13 @@ pub struct Inner {
     pub teams: Teams,
     /// Topics of admin clients.
     pub admin: Topics,
+    /// Whether all disks but one were destroyed. An operator may then have to elect the survivor, and
+    /// nothing may be lost.
+    pub has_one_survivor: bool,
+    /// The committed metadata. It stays behind if the only copy is damaged.
+    pub catalog: Catalog,
+    /// The tables, by topic.
+    pub tables: BTreeMap<String, Rows>,
     /// The assigned producer ids.
     pub producer_ids: ProducerIds,
     topics: BTreeMap<Uuid, TopicFacts>,
@@ -100,14 +109,18 @@ impl Inner {
         }
     }
 
-    /// The damage of the fragile node's replica. For a topic that is not part of the load, all
+    /// The damage of the fragile node's replica. For a topic whose name is not known, all
     /// damage counts.
     fn damage_of(&mut self, at: TopicPartition) -> Marks {
         self.damage.refresh();
         match self.topics.get(&at.topic_id) {
             Some(topic) => self.damage.of(&topic.name, at.partition.0),
             None if at == METADATA => self.damage.of_metadata(),
-            None => self.damage.of_all(),
+            None => match self.catalog.name(at.topic_id) {
+                Some(metadata::names::OFFSETS_TOPIC) => self.damage.of_groups(),
+                Some(name) => self.damage.of(name, at.partition.0),
+                None => self.damage.of_all(),
+            },
         }
     }
 

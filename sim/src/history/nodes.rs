@@ -42,6 +42,12 @@ pub(super) struct Node {
     has_crashed: bool,
 }
 
+impl Node {
+    fn has_good_disk(&self) -> bool {
+        !self.disk_may_fail && !self.was_wiped
+    }
+}
+
 impl Inner {
     /// Whether several nodes have or had the partition.
     #[must_use]
@@ -49,6 +55,12 @@ impl Inner {
         self.registers
             .get(&at)
             .is_some_and(|it| it.nodes().len() > 1)
+    }
+
+    /// Whether the node's disk has neither failed nor been destroyed.
+    #[must_use]
+    pub fn has_good_disk(&self, id: BrokerId) -> bool {
+        self.nodes.get(&id).is_none_or(Node::has_good_disk)
     }
 
     /// Whether the disk of the fragile node was damaged.
@@ -218,6 +230,38 @@ impl Inner {
         }
     }
 
+    /// Even an unclean election must not prefer a shorter log to that of a running, undamaged replica.
+    fn check_unclean_elections(&mut self, before: &metadata::Image) {
+        for at in &self.unclean {
+            let find = |image: &metadata::Image| {
+                let topic = image
+                    .topic_by_id(at.topic_id)
+                    .filter(|it| it.config.acks_all == metadata::Durability::Synced)?;
+                topic.partition(at.partition.0).cloned()
+            };
+            let Some((_, new)) = find(before)
+                .zip(find(&self.catalog.image))
+                .filter(|(old, new)| !old.has_leader() && new.has_leader())
+            else {
+                continue;
+            };
+            let is_better = |id: &&BrokerId| {
+                Some(**id) != self.fragile
+                    && before.is_active(**id)
+                    && self.nodes.get(id).is_some_and(|it| !it.io_may_fail)
+                    && self.registers[at].is_prefix_of(new.leader, **id)
+            };
+            let better = new.replicas.iter().find(is_better);
+            self.judge.check("R2", better.is_none(), || {
+                format!(
+                    "{}: node {} is elected, although {better:?} has more committed records",
+                    show(*at),
+                    new.leader.0
+                )
+            });
+        }
+    }
+
     fn verdict(&self) -> Result<(), String> {
         (self.judge.violation.as_ref()).map_or(Ok(()), |violation| Err(violation.to_string()))
     }
@@ -290,7 +334,7 @@ impl History {
         let inner = &mut *self.lock();
         let is_needed = inner.has_double_fault(at) || inner.is_misplaced(at);
         inner.unclean.extend(is_needed.then_some(at));
-        is_needed
+        is_needed || inner.has_one_survivor
     }
 
     /// Whether the operator has tried to move a partition.
@@ -316,6 +360,24 @@ impl History {
     /// The operator moves a partition, so nodes may delete their replicas.
     pub fn moving(&self, at: TopicPartition) {
         self.lock().moved.insert(at);
+    }
+
+    /// A node has this batch in its metadata log. The catalog takes it if it is the next committed one.
+    pub fn found_metadata(&self, batch: &records::Batch) {
+        let (inner, header) = (&mut *self.lock(), batch.header());
+        let end = inner.catalog.end();
+        let is_next = header.base_offset.0 == end
+            && inner.registers[&METADATA].committed_epoch(end) == Some(header.leader_epoch.0);
+        if is_next && !inner.ledger.has_lost(&METADATA) && batch.verify_crc().is_ok() {
+            let may_pass_over = |at, id| {
+                inner.unclean.contains(&at)
+                    || inner.registers.get(&at).is_none_or(|it| it.is_blank(id))
+                    || !inner.nodes.get(&id).is_none_or(Node::has_good_disk)
+            };
+            let before = inner.catalog.image.clone();
+            inner.catalog.commit(batch, may_pass_over, &mut inner.judge);
+            inner.check_unclean_elections(&before);
+        }
     }
 
     /// The newest leader of a partition.

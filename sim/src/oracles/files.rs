@@ -28,9 +28,7 @@ pub fn compare(world: &World, site: &Site) {
                 continue;
             };
             let (bytes, end) = (
-                world
-                    .visible_bytes(server.machine, path.as_ref())
-                    .unwrap_or_default(),
+                world.written_bytes(server.machine, path.as_ref()),
                 history.committed_end(at),
             );
             // Allocated space follows the last batch.
@@ -54,6 +52,31 @@ pub fn compare(world: &World, site: &Site) {
             }
         }
     }
+}
+
+/// The directories of replicas that were moved away, on nodes whose disks have always worked.
+#[must_use]
+pub fn leftovers(world: &World, site: &Site) -> Vec<String> {
+    let inner = site.history.lock();
+    let mut left = Vec::new();
+    for server in site.servers.iter().filter(|it| inner.has_good_disk(it.id)) {
+        for dir in crate::cluster::LOG_DIRS
+            .iter()
+            .flat_map(|dir| world.list(server.machine, dir.as_ref()))
+        {
+            let partition = dir.rsplit_once('-').and_then(|(topic, index)| {
+                inner
+                    .catalog
+                    .image
+                    .topic(topic)?
+                    .partition(index.parse().ok()?)
+            });
+            if partition.is_some_and(|it| !it.replicas.contains(&server.id)) {
+                left.push(format!("node {} to delete {dir}", server.id.0));
+            }
+        }
+    }
+    left
 }
 
 /// The topic and the partition of a segment file.

@@ -8,8 +8,7 @@
 //!
 //! | Id | Why |
 //! |---|---|
-//! | L7, R6, R11, R12, R15, R18 | are steps towards R1 to R5, R13 and R14, which are checked |
-//! | R16 | is part of R2, which excuses only an unclean election that was requested |
+//! | L7, R11, R15, R18 | are steps towards R1 to R5, R13 and R14, which are checked |
 //! | G11 | needs the new group protocol |
 //! | G12 | is about the order of callbacks, which the tests of `client` check |
 //! | G13 | needs a second group protocol |
@@ -20,17 +19,21 @@
 //! restart. G9 checks the first answer of each process.
 
 pub mod admin;
+pub mod catalog;
 pub mod expiry;
 pub mod files;
 pub mod group;
 mod invariants;
+pub mod leaders;
 pub mod ledger;
 pub mod liveness;
 pub mod log;
 pub mod producer;
+pub mod quorum;
 pub mod reads;
 pub mod replay;
 pub mod replicas;
+pub mod table;
 pub mod teams;
 pub mod wire;
 

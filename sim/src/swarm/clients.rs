@@ -5,22 +5,24 @@ use std::collections::BTreeMap;
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::cluster::SELECTOR;
-use super::text;
+use super::{Size, text};
 use crate::faults::Fault;
+use crate::oracles::table::YEAR_MS;
 use crate::scenario::{
     Admin, Consumer, Group, Hostile, Operation, Operator, Producer, Scenario, Sending, Table, Team,
     Topic,
 };
 
-pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    let topics: Vec<Topic> = (0..1 + rng.index(3))
-        .map(|index| topic(rng, index))
+pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
+    // A partition costs less on a single node.
+    let most = size.pick(1 + usize::from(scenario.cluster.nodes.len() == 1), 3);
+    let topics: Vec<Topic> = (0..1 + rng.index(most))
+        .map(|index| topic(rng, index, size))
         .collect();
-    let mut producers = Vec::new();
-    for _ in 0..1 + rng.index(4) {
-        producers.push(producer(rng, topics.len()));
-    }
-    let mut consumers: Vec<Consumer> = (0..rng.index(3))
+    let producers: Vec<Producer> = (0..1 + rng.index(size.pick(2, 4)))
+        .map(|_| producer(rng, topics.len(), size))
+        .collect();
+    let mut consumers: Vec<Consumer> = (0..rng.index(size.pick(2, 3)))
         .map(|_| consumer(rng, topics.len()))
         .collect();
     for consumer in &mut consumers {
@@ -34,39 +36,56 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             consumer.version_max = consumer.version_max.max(11);
         }
     }
-    scenario.groups = if rng.coin() {
-        (0..1 + rng.index(2))
+    scenario.groups = if rng.chance(size.pick(200_000, 500_000)) {
+        (0..1 + rng.index(size.pick(1, 2)))
             .map(|index| group(rng, index, topics.len()))
             .collect()
     } else {
         Vec::new()
     };
-    scenario.admins = if rng.chance(400_000) {
+    scenario.admins = if rng.chance(size.pick(150_000, 400_000)) {
         vec![Admin {
-            operations: 5 + rng.below(30) as u32,
+            operations: 5 + rng.below(size.pick(8, 30)) as u32,
             pause_ms_max: rng.magnitude(5, 400),
             deletes_records: rng.coin(),
         }]
     } else {
         Vec::new()
     };
-    scenario.hostiles = if rng.chance(300_000) {
+    scenario.hostiles = if rng.chance(size.pick(80_000, 300_000)) {
         vec![Hostile {
-            operations: 5 + rng.below(30) as u32,
+            operations: 5 + rng.below(size.pick(8, 30)) as u32,
             pause_ms_max: rng.magnitude(5, 300),
         }]
     } else {
         Vec::new()
     };
     (scenario.topics, scenario.producers, scenario.consumers) = (topics, producers, consumers);
-    if rng.chance(300_000) {
+    if rng.chance(120_000) {
+        scenario.explorers.push(Hostile {
+            operations: 100,
+            pause_ms_max: rng.magnitude(5, 100),
+        });
+    }
+    if rng.chance(size.pick(120_000, 300_000)) {
         scenario.teams.push(team(rng, scenario));
     }
-    // The check of a table knows no excuse for a missing record.
+    // The checks of a table do not know of borrowed disks.
     let has_other_disk = scenario
         .plans(|fault| matches!(fault, Fault::EmptyDisk { .. } | Fault::ForeignDisk { .. }));
-    if rng.chance(300_000) && !scenario.world.damage && !has_other_disk {
+    if rng.chance(if scenario.cluster.nodes.len() == 1 {
+        250_000
+    } else {
+        80_000
+    }) && !has_other_disk
+    {
         add_table(rng, scenario);
+    }
+    for producer in &mut scenario.producers {
+        // A broker refuses a batch that is larger than a segment.
+        producer.value_bytes_max = producer
+            .value_bytes_max
+            .min(u64::from(scenario.cluster.segment_bytes_max) / 5);
     }
     if scenario.cluster.nodes.len() > 1 {
         fit_to_cluster(rng, scenario);
@@ -76,7 +95,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 fn fit_to_cluster(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     for producer in &mut scenario.producers {
         // Records must be under way when the last leader changes, too.
-        producer.records = producer.records.max(60);
+        producer.records = producer.records.max(25);
         producer.pause_ms_max = 2 * scenario.storm_ms / u64::from(producer.records);
     }
     let followers_serve = scenario.cluster.configs.contains_key(SELECTOR);
@@ -88,20 +107,22 @@ fn fit_to_cluster(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         Operation::PingPong,
         Operation::Drain,
         Operation::ChangeSettings,
+        Operation::DeleteRecords,
     ];
     // Fewer voters might not survive the loss of a disk.
     let loses_a_disk = scenario.world.damage
         || scenario.plans(|fault| matches!(fault, Fault::ReplaceDisk { .. } | Fault::LoseNode));
-    if !loses_a_disk && scenario.cluster.founders().len() > 1 {
+    operations.retain(|_| rng.chance(200_000));
+    if !loses_a_disk && scenario.cluster.founders().len() > 1 && rng.coin() {
         operations.push(Operation::ChangeVoters);
     }
-    operations.retain(|_| rng.chance(300_000));
     if scenario.cluster.second_log_dir && rng.coin() {
         operations.push(Operation::ChangeLogDir);
     }
+    operations.extend(scenario.cluster.begins_old.then_some(Operation::Upgrade));
     scenario.operator = (!operations.is_empty()).then(|| Operator {
         operations,
-        pause_ms_max: rng.magnitude(200, 2_000),
+        pause_ms_max: rng.magnitude(400, 2_000),
     });
 }
 
@@ -117,7 +138,7 @@ fn team(rng: &mut ChaCha8Rng, scenario: &Scenario) -> Team {
         cooperative: rng.coin(),
         session_ms: rng.magnitude(400, 3_000),
         rebalance_ms: rng.magnitude(400, 3_000),
-        commit_ms: rng.magnitude(10, 1_000),
+        commit_ms: rng.magnitude(100, 1_000),
         poll_records_max: rng.magnitude(1, 100) as usize,
         leave_ppm: rng.magnitude(1, 30_000) as u32,
         sleep_ppm: rng.magnitude(1, 10_000) as u32,
@@ -135,39 +156,59 @@ fn add_table(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         // So little memory that a pass ends early.
         set("log.cleaner.dedupe.buffer.size", rng.below(60_000));
     }
-    scenario.cluster.segment_bytes_max = rng.magnitude(4_000, 60_000) as u32;
+    scenario.cluster.segment_bytes_max = rng.magnitude(1_500, 10_000) as u32;
     let retention_ms = match rng.chance(300_000) {
-        true => crate::workloads::table::YEAR_MS,
-        false => rng.magnitude(1, 5_000) - 1,
+        true => YEAR_MS,
+        false => rng.magnitude(10, 3_000) - 10,
     };
     let ratio = ["0.0", "0.2", "0.5"][rng.index(3)];
-    let configs = [
+    let mut configs = vec![
         ("min.cleanable.dirty.ratio", text(ratio)),
         ("delete.retention.ms", text(retention_ms)),
         ("index.interval.bytes", text(rng.magnitude(1, 8_192) - 1)),
     ];
+    match rng.below(8) {
+        0 | 1 => configs.extend([
+            ("cleanup.policy", text("compact,delete")),
+            ("retention.ms", text(-1)),
+            ("retention.bytes", text(rng.magnitude(3_000, 50_000))),
+        ]),
+        2 => configs.push((
+            "min.compaction.lag.ms",
+            text(if rng.coin() { YEAR_MS } else { 500 }),
+        )),
+        // Only the age of the records starts a pass.
+        3 => configs.extend([
+            ("min.cleanable.dirty.ratio", text("1.0")),
+            ("max.compaction.lag.ms", text(1_000)),
+        ]),
+        _ => {}
+    }
     scenario.tables.push(Table {
         topic: "table".to_owned(),
-        configs: configs.map(|(key, value)| (key.to_owned(), value)).into(),
-        updates: rng.magnitude(100, 2_000),
+        configs: configs
+            .into_iter()
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect(),
+        updates: rng.magnitude(60, 300),
         keys: rng.magnitude(2, 60),
-        value_bytes_max: rng.magnitude(10, 1_000),
-        pause_ms_max: rng.magnitude(1, 200),
+        value_bytes_max: rng.magnitude(100, 1_000),
+        pause_ms_max: rng.magnitude(100, 1_000),
     });
 }
 
-fn topic(rng: &mut ChaCha8Rng, index: usize) -> Topic {
+fn topic(rng: &mut ChaCha8Rng, index: usize, size: Size) -> Topic {
     let mut configs = BTreeMap::new();
     let mut set = |key: &str, value: String| configs.insert(key.to_owned(), value);
     set("index.interval.bytes", text(rng.magnitude(1, 8_192) - 1));
     if rng.chance(200_000) {
-        set("segment.ms", text(rng.magnitude(50, 5_000)));
+        set("segment.ms", text(rng.magnitude(200, 5_000)));
     }
     if rng.coin() {
         set("preallocate", text("true"));
     }
     if rng.chance(150_000) {
-        set("retention.bytes", text(rng.magnitude(10_000, 100_000)));
+        set("retention.bytes", text(rng.magnitude(2_000, 50_000)));
     }
     if rng.chance(150_000) {
         let codec = ["uncompressed", "gzip", "lz4", "zstd", "snappy"][rng.index(5)];
@@ -178,28 +219,30 @@ fn topic(rng: &mut ChaCha8Rng, index: usize) -> Topic {
     }
     Topic {
         name: format!("load-{index}"),
-        partitions: 1 + rng.below(3) as i32,
+        partitions: 1 + rng.below(size.pick(2, 3)) as i32,
         synced: rng.chance(700_000),
         configs,
     }
 }
 
-fn producer(rng: &mut ChaCha8Rng, topics: usize) -> Producer {
-    let sending = match rng.below(10) {
-        0..4 => Sending::Idempotent,
-        4..7 => Sending::Insistent,
-        7 => Sending::All,
-        8 => Sending::Leader,
+fn producer(rng: &mut ChaCha8Rng, topics: usize, size: Size) -> Producer {
+    let sending = match rng.below(14) {
+        0..3 => Sending::Idempotent,
+        3..6 => Sending::Insistent,
+        6..8 => Sending::Fleeting,
+        8..10 => Sending::Once,
+        10 => Sending::All,
+        11 | 12 => Sending::Leader,
         _ => Sending::None,
     };
     Producer {
         topic: rng.index(topics),
         sending,
-        codec: rng.below(5) as i8,
+        codec: if rng.coin() { 0 } else { rng.below(5) as i8 },
         keyed: rng.coin(),
-        records: rng.magnitude(20, 200) as u32,
+        records: rng.magnitude(20, size.pick(50, 200)) as u32,
         value_bytes_max: rng.magnitude(16, 3_000),
-        pause_ms_max: rng.magnitude(1, 100),
+        pause_ms_max: rng.magnitude(10, 300),
         linger_ms: rng.below(20),
         in_flight: 1 + rng.index(5),
     }
@@ -210,7 +253,7 @@ fn consumer(rng: &mut ChaCha8Rng, topics: usize) -> Consumer {
         topic: rng.index(topics),
         fetch_bytes_max: rng.magnitude(100, 1 << 20) as i32,
         wait_ms: rng.magnitude(1, 1_000) as i32 - 1,
-        version_max: [4, 6, 7, 11, 12, 13, 17][rng.index(7)],
+        version_max: 4 + rng.below(15) as i16,
         again_ppm: rng.magnitude(1, 300_000) as u32,
         sessions: rng.coin(),
         committed: rng.coin(),
@@ -224,7 +267,8 @@ fn group(rng: &mut ChaCha8Rng, index: usize, topics: usize) -> Group {
         topic: rng.index(topics),
         members: 1 + rng.below(3) as u32,
         fixed: rng.chance(300_000),
-        session_ms: rng.magnitude(300, 3_000) as i32,
+        has_twin: rng.coin(),
+        session_ms: rng.magnitude(600, 3_000) as i32,
         rebalance_ms: rng.magnitude(300, 3_000) as i32,
         leave_ppm: rng.magnitude(1, 100_000) as u32,
         sleep_ppm: rng.magnitude(1, 100_000) as u32,

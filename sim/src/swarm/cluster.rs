@@ -4,25 +4,28 @@ use std::collections::BTreeMap;
 
 use world::seed::{ChaCha8Rng, Draw};
 
-use super::text;
+use super::{Size, text};
 use crate::scenario::{Cluster, Node, Role};
 
 pub(super) const SELECTOR: &str = "replica.selector.class";
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize) -> Cluster {
+pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize, size: Size) -> Cluster {
     let mut configs = BTreeMap::new();
     let mut set = |key: &str, value: u64| configs.insert(key.to_owned(), text(value));
-    set("log.retention.check.interval.ms", rng.magnitude(100, 5_000));
+    set("log.retention.check.interval.ms", rng.magnitude(300, 5_000));
     set("group.initial.rebalance.delay.ms", rng.below(300));
     set("group.min.session.timeout.ms", 100);
-    set("offsets.topic.num.partitions", 1 + rng.below(3));
+    set(
+        "offsets.topic.num.partitions",
+        1 + rng.below(size.pick(1, 3)),
+    );
     set("offsets.topic.replication.factor", 1);
-    if rng.chance(700_000) {
+    if rng.coin() {
         // Snapshots are so frequent that nodes start from them, and fetch them.
         set(
             "metadata.log.max.record.bytes.between.snapshots",
-            rng.magnitude(if count == 1 { 1 } else { 300 }, 10_000),
+            rng.magnitude(if count == 1 { 50 } else { 300 }, 10_000),
         );
     }
     let nodes = nodes(rng, count);
@@ -37,13 +40,15 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize) -> Cluster {
         nodes,
         fragile: rng.index(count),
         controller_listener: brokers < count || (count > 1 && rng.coin()),
-        shards: 1 + rng.index(3),
+        shards: 1 + rng.index(size.pick(2, 3)),
         direct: rng.coin(),
         configs,
         in_flight_max: 1 + rng.index(16),
         fetch_sessions_max: rng.index(4),
-        segment_bytes_max: rng.magnitude(8_000, 200_000) as u32,
+        segment_bytes_max: rng.magnitude(3_000, 200_000) as u32,
         queued_bytes_max: rng.magnitude(200_000, 10_000_000) as usize,
+        open_files_max: rng.chance(150_000).then(|| rng.magnitude(4, 30) as usize),
+        begins_old: count > 1 && rng.chance(80_000),
         second_log_dir: count > 1 && rng.chance(200_000),
     }
 }
@@ -53,8 +58,8 @@ fn nodes(rng: &mut ChaCha8Rng, count: usize) -> Vec<Node> {
         0..2 if count >= 5 && rng.coin() => (Role::Controller, 3, Role::Broker),
         0..2 if count > 1 => (Role::Controller, 1, Role::Broker),
         2 => (Role::Combined, 1, Role::Joiner),
-        3 => (Role::Combined, 1, Role::Broker),
-        4..7 => (Role::Combined, 3, Role::Broker),
+        3..5 => (Role::Combined, 1, Role::Broker),
+        5..8 => (Role::Combined, 3, Role::Broker),
         _ => (Role::Combined, count, Role::Broker),
     };
     let racks = rng.index(4);
@@ -75,13 +80,13 @@ fn replication(rng: &mut ChaCha8Rng, brokers: u64, configs: &mut BTreeMap<String
         "min.insync.replicas",
         [1, 1, 2, 2, 2, 2, 2, 3][rng.index(8)].min(replicas),
     );
-    let lag_ms = rng.magnitude(700, 4_000);
+    let lag_ms = rng.magnitude(700, 3_000);
     set("replica.lag.time.max.ms", lag_ms);
-    set("replica.fetch.wait.max.ms", (lag_ms / 3).min(500));
+    set("replica.fetch.wait.max.ms", lag_ms / 3);
     set("replica.fetch.backoff.ms", rng.magnitude(50, 500));
-    set("replica.fetch.max.bytes", rng.magnitude(2_000, 1 << 20));
+    set("replica.fetch.max.bytes", rng.magnitude(50, 1 << 20));
     set("replica.socket.timeout.ms", rng.between(2_000, 5_000));
-    let session_ms = rng.magnitude(1_000, 4_000);
+    let session_ms = rng.magnitude(1_000, 3_000);
     set("broker.session.timeout.ms", session_ms);
     set("broker.heartbeat.interval.ms", session_ms / 4);
     let election_ms = rng.between(400, 1_000);

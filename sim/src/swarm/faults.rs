@@ -2,21 +2,49 @@
 
 use std::ops::Range;
 
+use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
+use super::Size;
+use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::{AfterSync, Direction, Fault, Planned, Target, Whose};
-use crate::scenario::{Role, Scenario};
+use crate::scenario::{Cluster, Role, Scenario, node_id};
+
+/// The kinds of files that a start reads.
+const FILES: [&str; 8] = [
+    ".log",
+    ".snapshot",
+    ".snapshot",
+    "index",
+    "checkpoint",
+    "log-state",
+    "durable-claims",
+    "partition.metadata",
+];
+
+/// The requests between nodes that ambushes wait for.
+const APIS: [ApiKey; 8] = [
+    ApiKey::ALTER_PARTITION,
+    ApiKey::ALTER_PARTITION,
+    ApiKey::ALTER_PARTITION,
+    ApiKey::VOTE,
+    ApiKey::VOTE,
+    ApiKey::BEGIN_QUORUM_EPOCH,
+    ApiKey::BROKER_REGISTRATION,
+    ApiKey::FETCH,
+];
 
 struct Planner<'a> {
     rng: &'a mut ChaCha8Rng,
     nodes: usize,
+    size: Size,
     /// Faults begin in these periods. Between them the cluster can recover, and has something to
     /// lose again.
     bursts: Vec<Range<u64>>,
     planned: Vec<Planned>,
 }
 
-pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario) -> Vec<Planned> {
+pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario, size: Size) -> Vec<Planned> {
     let (cluster, periods) = (&scenario.cluster, 1 + rng.below(4));
     let period_ms = scenario.storm_ms / periods;
     let burst = |period| {
@@ -29,10 +57,12 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario) -> Vec<Planned> {
         rng,
         nodes: cluster.nodes.len(),
         planned: Vec::new(),
+        size,
     };
     plan.processes();
     plan.clients();
     plan.disks();
+    plan.ambushes();
     if scenario.world.damage {
         plan.damage(scenario.world.damage_hides);
     }
@@ -40,6 +70,16 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario) -> Vec<Planned> {
         plan.borrowed_disks();
     } else {
         plan.links();
+        if cluster.begins_old {
+            plan.planned.push(Planned {
+                at_ms: 0,
+                on: Target::All,
+                fault: Fault::RollingRestart { down_ms: 10 },
+            });
+        }
+        if plan.rng.chance(150_000) {
+            plan.dwindle(cluster);
+        }
     }
     if cluster.survives_a_disk() {
         // With two directories, the one that vanishes could be a copy that a move has left.
@@ -77,12 +117,17 @@ fn direction(rng: &mut ChaCha8Rng) -> Direction {
 }
 
 impl Planner<'_> {
-    /// In `percent` of the seeds, adds up to `most` faults of one class.
+    /// In `percent` of the large seeds and in fewer small ones, adds up to `most` faults of one class.
     fn class(&mut self, percent: u32, most: u64, one: impl Fn(&mut ChaCha8Rng) -> Fault) {
-        if !self.rng.chance(percent * 10_000) {
+        if !self.rng.chance(
+            percent
+                * self
+                    .size
+                    .pick(if self.nodes == 1 { 7_000 } else { 4_500 }, 10_000),
+        ) {
             return;
         }
-        for _ in 0..1 + self.rng.below(most) {
+        for _ in 0..1 + self.rng.below(self.size.pick(most.min(2), most)) {
             let burst = &self.bursts[self.rng.index(self.bursts.len())];
             let at_ms = self.rng.between(burst.start, burst.end);
             let fault = one(self.rng);
@@ -100,6 +145,8 @@ impl Planner<'_> {
             | Fault::Misdirect
             | Fault::StaleReads
             | Fault::DamagedEnd { .. }
+            | Fault::DamagedFile { .. }
+            | Fault::MisplacedBlock { .. }
             | Fault::IoErrors { reads: 1.., .. }
             | Fault::ReplaceDisk { .. }
             | Fault::LoseLog { .. }
@@ -151,6 +198,101 @@ impl Planner<'_> {
         });
     }
 
+    /// Many cues never come, so there are more ambushes than other faults.
+    fn ambushes(&mut self) {
+        let rng = &mut *self.rng;
+        for _ in 0..rng.below(if self.nodes == 1 { 3 } else { 6 }) {
+            let api = APIS[rng.index(APIS.len())].0;
+            let (cue, skip_max) = match rng.below(if self.nodes == 1 { 4 } else { 16 }) {
+                0 => (Cue::Rename, 30),
+                1 => (Cue::Append, 40),
+                2 => (Cue::MetadataAppend, 20),
+                3 => (Cue::Election, 4),
+                4 | 5 => (Cue::Truncation, 1),
+                6..9 => (Cue::VotersChange, 2),
+                9..11 => (Cue::Response(api), 3),
+                _ => (Cue::Request(api), 3),
+            };
+            let (down_ms, ms) = (rng.magnitude(1, 500), rng.magnitude(300, 4_000));
+            let fault = match rng.below(8) {
+                0 | 1 => Some(Fault::Kill { down_ms }),
+                2 => Some(Fault::PowerLoss { down_ms }),
+                3 => Some(Fault::StallDisk { ms }),
+                4..7 => Some(Fault::Isolate {
+                    ms,
+                    direction: direction(rng),
+                    from_clients: false,
+                }),
+                _ => None,
+            };
+            let victim = match cue {
+                Cue::Request(_) | Cue::Response(_) => [
+                    Victim::Actor,
+                    Victim::Receiver,
+                    Victim::Laggards,
+                    Victim::Laggards,
+                ][rng.index(4)],
+                _ => Victim::Actor,
+            };
+            let ambush = Ambush {
+                cue,
+                skip: rng.below(skip_max) as u32,
+                hold_ms: if rng.chance(250_000) {
+                    0
+                } else {
+                    rng.magnitude(200, 4_000)
+                },
+                victim,
+                fault: fault.map(Box::new),
+            };
+            self.planned.push(Planned {
+                at_ms: 0,
+                on: Target::All,
+                fault: Fault::Ambush(ambush),
+            });
+        }
+    }
+
+    /// The brokers stop one by one, so that the ISRs dwindle. The last one loses something, and is
+    /// the first to return.
+    fn dwindle(&mut self, cluster: &Cluster) {
+        let (rng, last, mut at_ms) = (
+            &mut *self.rng,
+            node_id(cluster.fragile),
+            self.bursts[0].start / 2,
+        );
+        for id in cluster
+            .brokers()
+            .into_iter()
+            .filter(|id| *id != last && cluster.founders() != [*id])
+        {
+            let fault = Fault::CleanRestart {
+                down_ms: rng.between(1_500, 3_000),
+                patience_ms: 1_000,
+            };
+            self.planned.push(Planned {
+                at_ms,
+                on: Target::Nodes(vec![id.0]),
+                fault,
+            });
+            at_ms += rng.between(50, 400);
+        }
+        let down_ms = rng.magnitude(1, 300);
+        let fault = match rng.below(3) {
+            0 if cluster.survives_a_disk() => Fault::ReplaceDisk { down_ms },
+            1 if cluster.survives_a_disk() && !cluster.second_log_dir => Fault::LoseLog {
+                down_ms,
+                log: rng.index(64),
+            },
+            _ => Fault::PowerLoss { down_ms },
+        };
+        self.planned.push(Planned {
+            at_ms,
+            on: Target::Fragile,
+            fault,
+        });
+    }
+
     fn clients(&mut self) {
         // The number of a client is taken modulo the number of clients.
         self.class(50, 6, |rng| Fault::KillClient {
@@ -181,6 +323,10 @@ impl Planner<'_> {
         self.class(percent, 2, |rng| Fault::NoSpace {
             calls: 1 + rng.below(4) as u32,
         });
+        self.class(40, 2, |rng| Fault::NoSpaceIn {
+            topic: ["load", "load", "__cluster_metadata", "__consumer_offsets"][rng.index(4)]
+                .to_owned(),
+        });
         self.class(percent, 1, |rng| Fault::DiskFull {
             ms: rng.magnitude(50, 3_000),
             bytes_left: rng.magnitude(1, 100_000) - 1,
@@ -198,8 +344,14 @@ impl Planner<'_> {
         if hides {
             self.class(70, 2, |_| Fault::Misdirect);
             self.class(50, 2, |_| Fault::StaleReads);
+            self.class(80, 2, |rng| Fault::MisplacedBlock { down_ms: down(rng) });
             return;
         }
+        self.class(100, 3, |rng| Fault::DamagedFile {
+            ending: FILES[rng.index(FILES.len())].to_owned(),
+            unreadable: rng.coin(),
+            down_ms: down(rng),
+        });
         self.class(60, 4, |_| Fault::BitRot);
         self.class(50, 2, |_| Fault::LatentSector);
         self.class(30, 2, |rng| Fault::IoErrors {

@@ -1,5 +1,8 @@
 //! Makes a scenario from a seed. Each kind of fault and of client is missing in many seeds, because
 //! one can hide the effects of another.
+//!
+//! Most seeds are small: few partitions, clients and faults. A bug seldom needs more, and a small
+//! seed costs a fraction of a large one.
 
 mod clients;
 mod cluster;
@@ -9,6 +12,18 @@ use world::seed::{ChaCha8Rng, Draw, Mixer};
 
 use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Ending, Role, Scenario, WorldFaults};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Size {
+    Small,
+    Large,
+}
+
+impl Size {
+    fn pick<T>(self, small: T, large: T) -> T {
+        if self == Size::Small { small } else { large }
+    }
+}
 
 /// Makes the scenario of a seed.
 #[must_use]
@@ -23,15 +38,24 @@ pub fn draw_with(seed: u64, nodes: Option<usize>) -> Scenario {
     let stream = |part: &str| Mixer::new(seed).with("scenario").with(part).stream();
     let rng = &mut stream("run");
     let nodes = nodes.unwrap_or([1, 1, 1, 2, 3, 3, 3, 3, 4, 5][rng.index(10)]);
-    let cluster = cluster::draw(&mut stream("cluster"), nodes);
-    let damage = rng.chance(200_000) && (nodes == 1 || cluster.survives_a_disk());
+    let size = if rng.chance(60_000) {
+        Size::Large
+    } else {
+        Size::Small
+    };
+    let cluster = cluster::draw(&mut stream("cluster"), nodes, size);
+    let damage = rng.chance(if nodes == 1 { 350_000 } else { 200_000 })
+        && (nodes == 1 || cluster.survives_a_disk());
     // No quorum is safe if a voter loses a write and cannot know it.
     let can_hide = nodes == 1 || cluster.nodes[cluster.fragile].role == Role::Broker;
     let mut scenario = Scenario {
         seed,
         schedule: seed,
         warm_up_ms: if rng.chance(800_000) { 10_000 } else { 0 },
-        storm_ms: rng.between(if nodes == 1 { 1_500 } else { 3_000 }, 8_000),
+        storm_ms: rng.between(
+            if nodes == 1 { 1_500 } else { 3_000 },
+            size.pick(5_000, 8_000),
+        ),
         // With damage, some clients may never finish.
         drain_ms: if damage { 8_000 } else { 120_000 },
         ending: [
@@ -43,9 +67,10 @@ pub fn draw_with(seed: u64, nodes: Option<usize>) -> Scenario {
         last_jump_ms: 0,
         cluster,
         world: WorldFaults {
-            network: rng.coin(),
-            disk_errors: rng.chance(200_000),
-            disk_slow: rng.coin(),
+            network: rng.chance(400_000),
+            disk_errors: rng.chance(150_000),
+            disk_slow: rng.chance(300_000),
+            quick_disk: rng.chance(800_000),
             clocks: rng.coin(),
             scheduling: rng.coin(),
             buggify: rng.coin(),
@@ -60,17 +85,26 @@ pub fn draw_with(seed: u64, nodes: Option<usize>) -> Scenario {
         tables: Vec::new(),
         admins: Vec::new(),
         hostiles: Vec::new(),
+        explorers: Vec::new(),
         operator: None,
         faults: Vec::new(),
     };
-    scenario.faults = faults::draw(&mut stream("faults"), &scenario);
-    clients::add(&mut stream("clients"), &mut scenario);
+    scenario.faults = faults::draw(&mut stream("faults"), &scenario, size);
+    clients::add(&mut stream("clients"), &mut scenario, size);
     // The checks of these two follow one wall clock and one disk.
     if nodes == 1 && !scenario.groups.is_empty() && rng.chance(400_000) {
         expire_offsets(rng, &mut scenario);
     }
-    if nodes == 1 && !damage && rng.chance(30_000) {
+    if nodes == 1 && !damage && rng.chance(25_000) {
         fill_the_disk(rng, &mut scenario);
+    }
+    let has_plain_brokers = scenario
+        .cluster
+        .nodes
+        .iter()
+        .any(|it| it.role == Role::Broker);
+    if has_plain_brokers && !damage && rng.chance(200_000) {
+        scenario.ending = Ending::AllDisksButOne;
     }
     scenario.faults.sort_by_key(|planned| planned.at_ms);
     scenario
@@ -178,13 +212,13 @@ mod tests {
     }
 
     #[test]
-    fn common_faults_are_off_in_about_half_of_all_seeds() {
+    fn common_faults_are_off_in_most_seeds() {
         for name in ["kill", "power-loss", "pause", "partition"] {
             let with = (0..400)
                 .map(draw)
                 .filter(|it| it.plans(|fault| fault.name() == name))
                 .count();
-            assert!((150..250).contains(&with), "{name}: {with}");
+            assert!((80..200).contains(&with), "{name}: {with}");
         }
     }
 }

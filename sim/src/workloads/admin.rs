@@ -311,7 +311,7 @@ async fn delete_records(client: &Client, admin: &mut Admin<SimEnv>, dice: &mut C
     delete_before(client, admin, topic, partition, before).await;
 }
 
-async fn delete_before(
+pub(super) async fn delete_before(
     client: &Client,
     admin: &mut Admin<SimEnv>,
     topic: &crate::history::TopicFacts,

@@ -66,6 +66,9 @@ pub async fn run(client: Client) {
         .await;
         look_for_the_deleted(&client, &mut cluster).await;
     }
+    for spec in &scenario.tables {
+        super::table::audit(&client, spec).await;
+    }
     // Nobody frees space any more.
     if !crate::cluster::has_full_disk(scenario) {
         health::write_everywhere(&client).await;
@@ -103,7 +106,7 @@ async fn read_back(
             Ok(answer) => answer,
             Err(error) => {
                 client.judge(&error);
-                client.sleep_ms(50).await;
+                client.sleep_ms(150).await;
                 continue;
             }
         };
@@ -126,7 +129,7 @@ async fn read_back(
                 let Some((earliest, latest)) =
                     consume::look_at_ends(client, cluster, topic, partition).await
                 else {
-                    client.sleep_ms(50).await;
+                    client.sleep_ms(150).await;
                     continue;
                 };
                 let told = client.history.end_of_broken_range(at, from);
@@ -145,7 +148,7 @@ async fn read_back(
                     &client.name,
                     &format!("{}-{partition}: {error}", topic.name),
                 );
-                client.sleep_ms(50).await;
+                client.sleep_ms(150).await;
                 continue;
             }
         }
@@ -191,7 +194,7 @@ async fn read_back(
             return Some(audit);
         }
         if from == before {
-            client.sleep_ms(50).await;
+            client.sleep_ms(150).await;
         }
     }
 }
@@ -406,7 +409,7 @@ async fn look_at_topics(client: &Client, offsets_partitions: Option<usize>) {
             Ok(topics) => break topics,
             Err(error) => client.judge(&error),
         }
-        client.sleep_ms(50).await;
+        client.sleep_ms(150).await;
     };
     let named = client.history.lock().admin.may_be_there();
     let mut found = BTreeMap::new();
@@ -430,7 +433,7 @@ async fn look_at_topics(client: &Client, offsets_partitions: Option<usize>) {
                     Ok(described) => break described,
                     Err(error) => client.judge(&error),
                 }
-                client.sleep_ms(50).await;
+                client.sleep_ms(150).await;
             };
             for (_, entries) in described {
                 for entry in entries.unwrap_or_default() {

@@ -27,7 +27,14 @@ pub(super) async fn read_batches(client: &Client, name: &str) -> client::Result<
         synced: true,
         retention: false,
     };
-    let (mut batches, mut position, mut empty_answers) = (Vec::new(), 0, 0);
+    let at = crate::history::partition_of(id, 0);
+    let start = client
+        .history
+        .lock()
+        .registers
+        .get(&at)
+        .map_or(0, |it| it.log_start());
+    let (mut batches, mut position, mut empty_answers) = (Vec::new(), start, 0);
     while empty_answers < EMPTY_ANSWERS_MAX {
         let answer = fetch(client, &mut cluster, &topic, 0, position).await?;
         if answer.error_code != 0 {
@@ -56,7 +63,9 @@ pub(super) async fn read_batches(client: &Client, name: &str) -> client::Result<
 /// were written before the topic was compacted. Returns `None` if a fault prevents that.
 pub(super) async fn make_keyless_topic(client: &Client, name: String) -> Option<String> {
     let mut admin = Admin::new(&client.env, client.options());
-    let topic = [NewTopic::new(name.as_str()).partitions(1)];
+    let topic = [NewTopic::new(name.as_str())
+        .partitions(1)
+        .config("segment.ms", "200")];
     admin
         .create_topics(&topic, false)
         .await

@@ -107,7 +107,7 @@ pub async fn run(client: Client, spec: scenario::Consumer, topic: String) {
                 {
                     positions.insert(partition, earliest);
                 }
-                client.pause(&mut dice, 100).await;
+                client.pause(&mut dice, 400).await;
             }
         }
         if draining && at_end {
@@ -125,7 +125,7 @@ pub async fn run(client: Client, spec: scenario::Consumer, topic: String) {
             *position = dice.below(*position as u64 + 1) as i64;
             look_at_ends(&client, &mut cluster, &topic, partition).await;
         }
-        client.pause(&mut dice, 30).await;
+        client.pause(&mut dice, if at_end { 400 } else { 60 }).await;
     }
     client.history.finish(&client.name);
 }

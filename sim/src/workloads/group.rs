@@ -42,7 +42,9 @@ pub async fn run(client: Client, spec: scenario::Group, number: u32, topic: Stri
     let mut dice = client.dice();
     let mut member = Member {
         cluster: Cluster::new(&client.env, client.options()),
-        instance: spec.fixed.then(|| Str::from(format!("instance-{number}"))),
+        instance: spec
+            .fixed
+            .then(|| Str::from(format!("instance-{}", number % spec.members))),
         topic,
         id: Str::new(),
         generation: -1,
@@ -54,8 +56,15 @@ pub async fn run(client: Client, spec: scenario::Group, number: u32, topic: Stri
     // Each member commits a few more times without faults.
     while drained < 2 {
         let is_draining = member.client.history.is_draining();
+        if number == member.spec.members {
+            // Twins fence each other for ever.
+            if is_draining {
+                break;
+            }
+            member.client.pause(&mut dice, 1_000).await;
+        }
         if member.join().await.is_err() {
-            member.client.pause(&mut dice, 200).await;
+            member.client.pause(&mut dice, 400).await;
             continue;
         }
         member.client.history.exercised("group-joined");
@@ -277,7 +286,7 @@ impl Member {
                 return;
             }
             self.client
-                .pause(dice, (self.spec.session_ms / 4) as u64)
+                .pause(dice, (self.spec.session_ms / 2) as u64)
                 .await;
         }
     }
@@ -325,7 +334,7 @@ impl Member {
                 partition,
                 self.generation,
                 value,
-                &self.client.name,
+                self.instance.as_deref().unwrap_or(&self.client.name),
             );
             (call, value)
         };

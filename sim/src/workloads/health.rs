@@ -10,7 +10,7 @@ use super::{Client, produce};
 use crate::history::{TopicFacts, partition_of};
 use crate::payload;
 
-const RETRY_MS: u64 = 200;
+const RETRY_MS: u64 = 300;
 
 /// Reports when the cluster works again.
 pub async fn run(client: Client) {

@@ -41,7 +41,7 @@ const ANSWERS_MS: i64 = 60_000;
 /// How often to try again if the broker closes the connection.
 const PIPELINES_MAX: u32 = 3;
 /// How long to wait for an answer too many, in ms.
-const EXTRA_MS: i64 = 500;
+const EXTRA_MS: i64 = 100;
 
 /// How many connections to reset before the pipeline.
 const RESETS: u32 = 100;
@@ -53,7 +53,7 @@ pub async fn one_answer_each(client: &Client) {
     let mut dice = client.dice();
     let host = host_of(client.some_broker(&mut dice));
     // They cost as much as the rest of a short run.
-    let resets = if dice.chance(100_000) { RESETS } else { 2 };
+    let resets = if dice.chance(30_000) { RESETS } else { 2 };
     for _ in 0..resets {
         // The network decides whether it is made.
         let _ = client.env.network().connect_and_reset(&host, PORT).await;
@@ -216,7 +216,7 @@ struct Due {
 }
 
 /// Decodes an answer completely.
-fn decode<R: Request>(frame: Bytes, version: i16) -> Result<(), String> {
+pub(super) fn decode<R: Request>(frame: Bytes, version: i16) -> Result<(), String> {
     let mut reader = Reader::new(frame);
     let header = response_header_version(R::KEY, version);
     decode_response_header(&mut reader, header).map_err(|error| error.to_string())?;
@@ -237,7 +237,7 @@ fn ask<R: Request>(request: &R, id: i32, version: i16, asked: &mut Vec<Due>) -> 
 }
 
 /// Reads a frame. Returns `None` if the connection is closed.
-async fn read_frame<R: AsyncRead + Unpin>(reader: &mut R) -> Option<Bytes> {
+pub(super) async fn read_frame<R: AsyncRead + Unpin>(reader: &mut R) -> Option<Bytes> {
     let mut size = [0; 4];
     reader.read_exact(&mut size).await.ok()?;
     let size = usize::try_from((&size[..]).get_i32()).ok()?;

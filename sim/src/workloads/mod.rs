@@ -4,6 +4,7 @@ pub mod admin;
 pub mod audit;
 mod compacted;
 pub mod consume;
+pub mod explorer;
 pub mod group;
 pub mod health;
 pub mod hostile;
@@ -56,8 +57,8 @@ impl Client {
         options.timeout = Duration::from_millis(self.patience_ms);
         options.request_timeout = Duration::from_millis(self.patience_ms / 3 + 100);
         options.connect_timeout = Duration::from_millis(self.patience_ms / 4 + 100);
-        options.backoff = Duration::from_millis(20);
-        options.backoff_max = Duration::from_millis(400);
+        options.backoff = Duration::from_millis(40);
+        options.backoff_max = Duration::from_millis(600);
         options
     }
 
@@ -110,7 +111,7 @@ impl Client {
         loop {
             match self.history.topic(name) {
                 Some(topic) => return topic,
-                None => self.sleep_ms(20).await,
+                None => self.sleep_ms(50).await,
             }
         }
     }

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use client::admin::{ConfigChange, Resource};
 use client::{Admin, Error, Repeat, Result, TopicPartition as Place};
 use env::entropy::ChaCha8Rng;
+use env::{Entropy, Env};
 use protocol::add_raft_voter_request::Listener;
 use protocol::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use protocol::{AddRaftVoterRequest, AlterReplicaLogDirsRequest, RemoveRaftVoterRequest};
 use types::BrokerId;
 use world::SimEnv;
@@ -37,8 +39,10 @@ pub async fn run(client: Client, spec: scenario::Operator) {
             Operation::Reassign => ("reassigned", operator.reassign().await),
             Operation::PingPong => ("leadership-passed-around", operator.ping_pong().await),
             Operation::ChangeLogDir => ("log-dir-changed", operator.change_log_dir().await),
+            Operation::DeleteRecords => ("log-start-moved", operator.delete_records().await),
+            Operation::Upgrade => ("upgraded", operator.upgrade().await),
             Operation::Drain => ("drained", operator.drain().await),
-            Operation::ChangeVoters => ("voters-changed", operator.change_voters().await),
+            Operation::ChangeVoters => ("voters-changed", operator.change_voters_twice().await),
             Operation::ChangeSettings => (
                 "replication-setting-changed",
                 operator.change_settings().await,
@@ -131,6 +135,56 @@ impl Operator {
             .await?;
         let mut partitions = answer.results.iter().flat_map(|topic| &topic.partitions);
         partitions.try_for_each(|it| Error::check(it.error_code, None))
+    }
+
+    /// Two operators do not wait for each other.
+    async fn change_voters_twice(&mut self) -> Result<()> {
+        let client = self.client.clone();
+        let mut other = Operator {
+            admin: Admin::new(&client.env, client.options()),
+            dice: client.env.entropy().stream("other", self.dice.word()),
+            client: client.clone(),
+        };
+        let delay_ms = self.dice.magnitude(1, 300) - 1;
+        let second = async {
+            client.sleep_ms(delay_ms).await;
+            other.change_voters().await
+        };
+        let (first, second) = futures_util::future::join(self.change_voters(), second).await;
+        first.or(second)
+    }
+
+    async fn delete_records(&mut self) -> Result<()> {
+        for topic in self.client.history.topics() {
+            let partition = self.dice.below(topic.partitions as u64) as i32;
+            let end = self
+                .client
+                .history
+                .committed_end(partition_of(topic.id, partition));
+            let before = (end - self.dice.below(4) as i64).max(0);
+            super::admin::delete_before(&self.client, &mut self.admin, &topic, partition, before)
+                .await;
+        }
+        Ok(())
+    }
+
+    async fn upgrade(&mut self) -> Result<()> {
+        let update = |it: &metadata::features::SupportedFeature| FeatureUpdateKey {
+            feature: it.name.into(),
+            max_version_level: it.level_max,
+            ..Default::default()
+        };
+        let build = |_| UpdateFeaturesRequest {
+            timeout_ms: 1_000,
+            feature_updates: broker::FEATURES.iter().map(update).collect(),
+            validate_only: false,
+        };
+        let nodes = self.admin.cluster();
+        let deadline = nodes.deadline();
+        let answer = nodes
+            .call_any(Repeat::Always, deadline, build, |_| Ok(()))
+            .await?;
+        Error::check(answer.error_code, answer.error_message.as_deref())
     }
 
     async fn drain(&mut self) -> Result<()> {

@@ -24,14 +24,32 @@ use crate::oracles::producer::{after, may_refuse};
 use crate::payload::{self, Stamp};
 use crate::scenario::{self, Sending};
 
+/// The number of records of a fleeting producer.
+const BURST: u32 = 5;
+
 /// Writes until all records are written or the run ends.
 pub async fn run(client: Client, spec: scenario::Producer, topic: String) {
     let topic = client.topic(&topic).await;
-    let dice = client.dice();
-    if spec.sending == Sending::Insistent {
-        insist(&client, &spec, &topic, dice).await;
-    } else {
-        produce(&client, &spec, &topic, dice).await;
+    let mut dice = client.dice();
+    match spec.sending {
+        Sending::Insistent => insist(&client, &spec, &topic, dice).await,
+        Sending::Once => send_once(&client, &spec, &topic, dice).await,
+        Sending::Fleeting => {
+            let burst = scenario::Producer {
+                records: BURST,
+                pause_ms_max: spec.linger_ms,
+                linger_ms: 0,
+                in_flight: 5,
+                ..spec
+            };
+            for _ in (0..spec.records / BURST).take_while(|_| !client.history.is_draining()) {
+                produce(&client, &burst, &topic, &mut dice).await;
+                client
+                    .pause(&mut dice, spec.pause_ms_max * u64::from(BURST))
+                    .await;
+            }
+        }
+        _ => produce(&client, &spec, &topic, &mut dice).await,
     }
     client.history.finish(&client.name);
 }
@@ -51,20 +69,20 @@ async fn produce(
     client: &Client,
     spec: &scenario::Producer,
     topic: &TopicFacts,
-    mut dice: ChaCha8Rng,
+    dice: &mut ChaCha8Rng,
 ) {
     let acks = match spec.sending {
         Sending::Leader => Acks::Leader,
         Sending::None => Acks::None,
         _ => Acks::All,
     };
-    let idempotent = spec.sending == Sending::Idempotent;
+    let idempotent = matches!(spec.sending, Sending::Idempotent | Sending::Fleeting);
     let options = ProducerOptions {
         acks,
         idempotent,
         codec: codec(spec),
         linger: Duration::from_millis(spec.linger_ms),
-        batch_bytes: 4096,
+        batch_bytes: (client.scenario.cluster.segment_bytes_max as usize / 2).min(4096),
         in_flight_max: spec.in_flight.clamp(1, 5),
         delivery_timeout: Duration::from_millis(client.patience_ms),
         allow_auto_create: false,
@@ -102,7 +120,7 @@ async fn produce(
             settle(client, topic, *stamp, result, acks);
             waiting.pop_front();
         }
-        client.pause(&mut dice, spec.pause_ms_max).await;
+        client.pause(dice, spec.pause_ms_max).await;
     }
     for (stamp, delivery) in waiting {
         let result = delivery.await;
@@ -156,6 +174,56 @@ fn settle(
                 client.history.lock().ledger.refused(stamp);
             }
         }
+    }
+}
+
+/// Sends each batch once, without a producer id. So an error that means "not written" must be true.
+async fn send_once(
+    client: &Client,
+    spec: &scenario::Producer,
+    topic: &TopicFacts,
+    mut dice: ChaCha8Rng,
+) {
+    let (history, mut cluster) = (&client.history, Cluster::new(&client.env, client.options()));
+    let writer = history.lock().ledger.new_writer(topic.id, false);
+    for _ in (0..spec.records).take_while(|_| !history.is_draining()) {
+        let place = Place::new(
+            topic.name.as_str(),
+            dice.below(topic.partitions as u64) as i32,
+        );
+        let stamps: Vec<_> = (0..1 + dice.below(4))
+            .map(|_| history.lock().ledger.attempt(writer))
+            .collect();
+        let mut batch = BatchBuilder::new(Codec::None);
+        for stamp in &stamps {
+            let value = payload::encode(*stamp, dice.magnitude(1, spec.value_bytes_max) as usize);
+            batch.append(
+                TimestampMs(client.env.clock().wall().0),
+                None,
+                Some(&value),
+                &[],
+            );
+        }
+        // Version 3 has to report an error of the disk as NOT_LEADER_OR_FOLLOWER.
+        let version = 4 + dice.below(10) as i16;
+        match send_to_leader(client, &mut cluster, topic, &place, &batch.build(), version).await {
+            Ok((ErrorCode::NONE, first)) => {
+                for (offset, stamp) in (first..).zip(stamps) {
+                    history.acked(partition_of(topic.id, place.partition), offset, stamp, true);
+                }
+            }
+            failed => {
+                if let Ok((ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::NOT_ENOUGH_REPLICAS, _)) =
+                    failed
+                {
+                    for stamp in stamps {
+                        history.lock().ledger.refused(stamp);
+                    }
+                }
+                cluster.metadata_mut().forget_leader(&place);
+            }
+        }
+        client.pause(&mut dice, spec.pause_ms_max).await;
     }
 }
 
@@ -353,7 +421,7 @@ async fn until_acknowledged(
             }
             Err(error) => client.judge(&error),
         }
-        client.pause(dice, 60).await;
+        client.pause(dice, 200).await;
     }
 }
 
@@ -398,7 +466,7 @@ pub async fn send_batch(
     place: &Place,
     bytes: &Bytes,
 ) -> client::Result<(ErrorCode, i64)> {
-    let result = send_to_leader(client, cluster, topic, place, bytes).await;
+    let result = send_to_leader(client, cluster, topic, place, bytes, i16::MAX).await;
     if !matches!(result, Ok((ErrorCode::NONE, _))) {
         cluster.metadata_mut().forget_leader(place);
     }
@@ -411,11 +479,12 @@ async fn send_to_leader(
     topic: &TopicFacts,
     place: &Place,
     bytes: &Bytes,
+    version_max: i16,
 ) -> client::Result<(ErrorCode, i64)> {
     let deadline = cluster.deadline();
     let (leader, _) = cluster.leader(place, deadline).await?;
     let connection = cluster.node(client::Lane::Main, leader, deadline).await?;
-    let build = |_| ProduceRequest {
+    let request = ProduceRequest {
         transactional_id: None,
         acks: -1,
         timeout_ms: 1_500,
@@ -433,7 +502,8 @@ async fn send_to_leader(
         .clock()
         .mono()
         .after(cluster.options().request_timeout);
-    let answer = connection.call(build, until).await?;
+    let version = connection.version::<ProduceRequest>(3, version_max)?;
+    let answer = connection.send(&request, version)?.answer(until).await?;
     for answered in &answer.responses {
         client
             .history

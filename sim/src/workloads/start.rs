@@ -104,7 +104,7 @@ pub fn add_clients(world: &mut World, scenario: &Scenario, history: &History) ->
         });
     }
     for spec in &scenario.groups {
-        for number in 0..spec.members {
+        for number in 0..spec.members + u32::from(spec.fixed && spec.has_twin) {
             let (spec, topic) = (spec.clone(), name_of(spec.topic));
             let name = format!("{}-member-{number}", spec.id);
             history.await_recovery(&name);
@@ -124,6 +124,12 @@ pub fn add_clients(world: &mut World, scenario: &Scenario, history: &History) ->
         let (name, spec) = (format!("hostile-{number}"), spec.clone());
         clients.add(name, Needs::Everything, move |client, _| {
             hostile::run(client, spec.clone())
+        });
+    }
+    for (number, spec) in scenario.explorers.iter().enumerate() {
+        let (name, spec) = (format!("explorer-{number}"), spec.clone());
+        clients.add(name, Needs::Everything, move |client, _| {
+            super::explorer::run(client, spec.clone())
         });
     }
     if has_full_disk(scenario) {

@@ -1,18 +1,8 @@
 //! A client with a table in a compacted topic. It updates and deletes keys, and reads the whole
-//! topic again and again while the broker compacts it.
+//! topic again and again while the broker compacts it. [`crate::oracles::table`] checks each read.
 //!
-//! Each process has its own keys, and remembers the result of each update. Each read is checked:
-//!
-//! | Id | Check |
-//! |---|---|
-//! | X1 | the newest acknowledged update of each key is there, or a newer one |
-//! | X2 | the offsets increase, and all records were written |
-//! | X3 | deleted keys do not return, and tombstones stay for `delete.retention.ms` |
-//! | X7 | the last batch of each producer stays |
-//!
-//! A read that takes longer than `delete.retention.ms` can find a value without its deletion. The
-//! next read must not. The client also reads while its updates wait for their commit, because these
-//! must not replace older ones yet.
+//! The client also reads while its updates wait for their commit, because these must not replace
+//! older ones yet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,83 +23,59 @@ use world::seed::Draw;
 
 use super::Client;
 use super::compacted::{make_keyless_topic, read_batches};
+use crate::damage::Hidden;
+use crate::faults::Fault;
+use crate::oracles::table::{Rows, Terms, Update, YEAR_MS, superfluous};
 use crate::scenario;
 
-/// With this `delete.retention.ms`, no tombstone expires during a run, even if clocks jump.
-pub(crate) const YEAR_MS: u64 = 365 * 24 * 3_600_000;
 /// How long an update waits before the client reads the topic meanwhile.
-const SLOW_COMMIT_MS: u64 = 300;
+const SLOW_COMMIT_MS: u64 = 400;
+/// How long compaction may take after the last fault. A log rests for a minute after a failed pass.
+const COMPACTION_MS: u64 = 80_000;
 
-/// A record that was read.
-struct Found {
-    offset: Offset,
-    key: Option<Bytes>,
-    value: Option<Bytes>,
-}
+type Found = (Offset, Update);
 
-/// An update of a key.
-#[derive(Clone, Copy, Debug)]
-struct Update {
-    number: u64,
-    is_deletion: bool,
-    /// The result is unknown. It may still arrive, even after newer updates.
-    is_adrift: bool,
-}
-
-/// The known facts about a key.
-#[derive(Clone, Debug, Default)]
-struct Row {
-    /// The updates that can be in the log: acknowledged ones, and those with an unknown result.
-    sent: Vec<Update>,
-    /// The newest acknowledged update.
-    acked: Option<Update>,
-}
-
-struct Keeper {
-    client: Client,
-    spec: scenario::Table,
-    process: u64,
+struct Keeper<'a> {
+    client: &'a Client,
+    spec: &'a scenario::Table,
     place: Place,
-    rows: BTreeMap<String, Row>,
-    updates: u64,
-    /// The last offset of each producer whose last update was acknowledged.
-    last_offsets: Vec<Offset>,
-    last_acked: Option<Offset>,
-    /// The last read may have been too slow to see these deletions. The values that it found.
-    outdated: BTreeMap<String, Option<u64>>,
 }
 
-/// Writes and reads until all updates are written or the run ends. Then reads once more.
+/// Writes and reads until all updates are written or the faults end. Then waits for compaction.
 pub async fn run(client: Client, spec: scenario::Table, process: u64) {
-    let mut keeper = Keeper {
-        place: Place::new(spec.topic.as_str(), 0),
-        client: client.clone(),
-        spec,
-        process,
-        rows: BTreeMap::new(),
-        updates: 0,
-        last_acked: None,
-        last_offsets: Vec::new(),
-        outdated: BTreeMap::new(),
-    };
+    let (keeper, mut dice) = (Keeper::new(&client, &spec), client.dice());
     keeper.create().await;
-    let keyless =
-        make_keyless_topic(&client, format!("{}-keyless-{process}", keeper.spec.topic)).await;
-    let mut dice = client.dice();
-    while keeper.updates < keeper.spec.updates && !client.history.is_draining() {
-        keeper.write(&mut dice).await;
-        if dice.chance(300_000) {
-            // A failed read does not matter here. The last read is repeated until it succeeds.
-            keeper.read_back().await;
+    let keyless = match dice.chance(300_000) {
+        true => make_keyless_topic(&client, format!("{}-keyless-{process}", spec.topic)).await,
+        false => None,
+    };
+    let mut written = 0;
+    while written < spec.updates && !client.history.is_draining() {
+        let count = 1 + dice.below(40);
+        let updates = (0..count).map(|_| {
+            let update = Update {
+                key: dice.below(spec.keys).to_string().into(),
+                number: dice.chance(800_000).then(|| dice.word()),
+            };
+            (update, dice.magnitude(1, spec.value_bytes_max) as usize)
+        });
+        // The age of a tombstone counts from its first compaction, not from its timestamp.
+        keeper
+            .write(updates.collect(), dice.chance(700_000), &mut dice)
+            .await;
+        written += count;
+        match dice.below(4) {
+            0 => keeper.consume().await,
+            1 => drop(keeper.inspect().await),
+            _ => {}
         }
-        client.pause(&mut dice, keeper.spec.pause_ms_max).await;
+        client.pause(&mut dice, spec.pause_ms_max).await;
     }
-    while !keeper.read_back().await {
-        client.sleep_ms(50).await;
+    while !client.history.is_draining() {
+        client.sleep_ms(200).await;
     }
-    // Longer than `log.cleaner.backoff.ms`. Otherwise most clients end before the first pass.
-    client.sleep_ms(1_500).await;
-    keeper.inspect().await;
+    keeper.await_compaction(&mut dice).await;
+    keeper.consume().await;
     if let Some(topic) = keyless
         && let Err(error) = read_batches(&client, &topic).await
     {
@@ -118,12 +84,72 @@ pub async fn run(client: Client, spec: scenario::Table, process: u64) {
     client.history.finish(&client.name);
 }
 
-impl Keeper {
+/// Reads the table after the last restart.
+pub async fn audit(client: &Client, spec: &scenario::Table) {
+    let keeper = Keeper::new(client, spec);
+    while keeper.inspect().await.is_none() {
+        if keeper.is_harmed() {
+            return;
+        }
+        client.sleep_ms(200).await;
+    }
+    client.history.exercised("table-audited");
+}
+
+impl<'a> Keeper<'a> {
+    fn new(client: &'a Client, spec: &'a scenario::Table) -> Self {
+        Keeper {
+            client,
+            spec,
+            place: Place::new(spec.topic.as_str(), 0),
+        }
+    }
+
+    fn setting(&self, key: &str) -> u64 {
+        self.spec
+            .configs
+            .get(key)
+            .and_then(|it| it.parse().ok())
+            .unwrap_or(0)
+    }
+
+    fn rows<T>(&self, with: impl FnOnce(&mut Rows) -> T) -> T {
+        with(
+            self.client
+                .history
+                .lock()
+                .tables
+                .entry(self.spec.topic.clone())
+                .or_default(),
+        )
+    }
+
+    fn partition(&self) -> Option<types::TopicPartition> {
+        Some(
+            self.client
+                .history
+                .lock()
+                .catalog
+                .image
+                .topic(&self.spec.topic)?
+                .id_of(0),
+        )
+    }
+
+    /// Whether the table may be unreadable for good.
+    fn is_harmed(&self) -> bool {
+        self.partition().is_none_or(|at| {
+            let mut inner = self.client.history.lock();
+            inner.harmed(at).any || inner.harmed_metadata().any || inner.ledger.has_lost(&at)
+        })
+    }
+
     async fn create(&self) {
         let mut admin = Admin::new(&self.client.env, self.client.options());
-        let mut topic = NewTopic::new(self.spec.topic.as_str())
-            .partitions(1)
-            .config("cleanup.policy", "compact");
+        let mut topic = NewTopic::new(self.spec.topic.as_str()).partitions(1);
+        if !self.spec.configs.contains_key("cleanup.policy") {
+            topic = topic.config("cleanup.policy", "compact");
+        }
         for (key, value) in &self.spec.configs {
             topic = topic.config(key.as_str(), value.as_str());
         }
@@ -145,82 +171,113 @@ impl Keeper {
                 },
                 Err(error) => self.client.judge(&error),
             }
-            self.client.sleep_ms(50).await;
+            self.client.sleep_ms(200).await;
         }
     }
 
-    /// Writes some updates, and waits for their results.
-    async fn write(&mut self, dice: &mut ChaCha8Rng) {
+    /// Writes updates with values of these sizes, and waits for their results.
+    async fn write(&self, updates: Vec<(Update, usize)>, is_old: bool, dice: &mut ChaCha8Rng) {
+        let patience = Duration::from_millis(self.client.patience_ms);
         let options = ProducerOptions {
-            codec: [Codec::None, Codec::Lz4, Codec::Zstd][dice.index(3)],
+            codec: [Codec::None, Codec::None, Codec::Lz4, Codec::Zstd]
+                [dice.index(updates.len().min(4))],
             linger: Duration::from_millis(dice.below(5)),
-            delivery_timeout: Duration::from_millis(self.client.patience_ms),
+            batch_bytes: 1_000,
+            delivery_timeout: patience,
             allow_auto_create: false,
             ..ProducerOptions::default()
         };
-        let producer = Producer::new(&self.client.env, self.client.options(), options);
-        let producer = producer.expect("valid options");
-        // The age of a tombstone counts from its first compaction, not from its timestamp.
-        let timestamp = dice.chance(700_000).then_some(TimestampMs(1));
+        let producer =
+            Producer::new(&self.client.env, self.client.options(), options).expect("valid options");
         let mut waiting = Vec::new();
-        for _ in 0..1 + dice.below(40) {
-            self.updates += 1;
-            let update = Update {
-                number: self.updates,
-                is_deletion: dice.chance(200_000),
-                is_adrift: true,
-            };
-            let key = format!("{}-{}", self.process, dice.below(self.spec.keys));
-            let padding = "x".repeat(dice.magnitude(1, self.spec.value_bytes_max) as usize);
-            let value = Bytes::from(format!("{} {padding}", update.number));
+        for (update, len) in updates {
             let record = ProducerRecord {
                 topic: Str::from(self.spec.topic.as_str()),
                 partition: Some(0),
-                timestamp,
-                key: Some(Bytes::from(key.clone())),
-                value: (!update.is_deletion).then_some(value),
+                timestamp: is_old.then_some(TimestampMs(1)),
+                key: Some(update.key.clone()),
+                value: update
+                    .number
+                    .map(|it| Bytes::from(it.to_be_bytes().repeat(1 + len / 8))),
                 ..ProducerRecord::default()
             };
+            self.rows(|rows| rows.sending(update.clone()));
             match producer.send(record).await {
-                Ok(delivery) => {
-                    self.rows.entry(key.clone()).or_default().sent.push(update);
-                    waiting.push((key, update, delivery));
-                }
+                Ok(delivery) => waiting.push((update, delivery)),
                 Err(error) => self.client.judge(&error),
             }
         }
-        let mut last_offset = None;
-        for (key, update, delivery) in waiting {
-            let delivered = self.inspect_until(delivery).await;
-            last_offset = delivered.as_ref().ok().and_then(|it| it.offset);
-            self.last_acked = self.last_acked.max(last_offset);
-            let row = self.rows.get_mut(&key).expect("sent just now");
-            let sent = row
-                .sent
-                .iter_mut()
-                .rfind(|sent| sent.number == update.number);
-            let sent = sent.expect("sent just now");
-            match delivered {
-                Ok(_) => {
-                    sent.is_adrift = false;
-                    row.acked = Some(*sent);
-                }
-                Err(failed) => {
-                    self.client.judge(&failed.error);
-                    if failed.outcome == Outcome::NotDone {
-                        row.sent.retain(|sent| sent.number != update.number);
-                    }
-                }
+        let stays_young = !is_old && self.setting("min.compaction.lag.ms") >= YEAR_MS;
+        let mut last = None;
+        for (update, delivery) in waiting {
+            let delivered = self
+                .inspect_until(delivery)
+                .await
+                .inspect_err(|it| self.client.judge(&it.error));
+            last = delivered.as_ref().ok().and_then(|it| it.offset);
+            if last.is_some() || delivered.is_err_and(|it| it.outcome == Outcome::NotDone) {
+                self.rows(|rows| {
+                    rows.settled(update, last);
+                    rows.young.extend(last.filter(|_| stays_young));
+                });
             }
         }
-        self.last_offsets.extend(last_offset);
-        let patience = Duration::from_millis(self.client.patience_ms);
+        self.rows(|rows| rows.last_offsets.extend(last));
         if let Err(error) = producer.close(patience).await {
             self.client.judge(&error);
         }
     }
 
-    async fn inspect_until<T>(&mut self, done: impl Future<Output = T>) -> T {
+    /// Fills segments with another key, until compaction has removed all that it should (V15).
+    async fn await_compaction(&self, dice: &mut ChaCha8Rng) {
+        let (scenario, history) = (&self.client.scenario, &self.client.history);
+        let clocks_agree =
+            !scenario.world.clocks && !scenario.plans(|it| matches!(it, Fault::WallJump { .. }));
+        let lag_ms = self.setting("min.compaction.lag.ms");
+        let is_due = (lag_ms == 0 || (lag_ms < YEAR_MS && clocks_agree))
+            && !crate::cluster::has_full_disk(scenario);
+        let tombstones_expire = clocks_agree && self.setting("delete.retention.ms") < YEAR_MS;
+        let (last, mut waited_ms) = (self.rows(|rows| rows.last_acked()), 0);
+        loop {
+            for _ in 0..2 {
+                let filler = Update {
+                    key: Bytes::from_static(b"filler"),
+                    number: Some(dice.word()),
+                };
+                self.write(
+                    vec![(filler, scenario.cluster.segment_bytes_max as usize * 2 / 3)],
+                    true,
+                    dice,
+                )
+                .await;
+            }
+            let pause_ms = (500 + waited_ms / 2).min(5_000);
+            self.client.sleep_ms(pause_ms).await;
+            waited_ms += pause_ms;
+            let left = self
+                .inspect()
+                .await
+                .map(|it| superfluous(&it, last, tombstones_expire));
+            // Waiting out the rest after a failed pass costs as much as ten seeds.
+            let may_rest = waited_ms > 3_000
+                && scenario.cluster.nodes.len() > 1
+                && !scenario
+                    .cluster
+                    .brokers()
+                    .iter()
+                    .all(|id| history.lock().has_good_disk(*id));
+            if !is_due || may_rest || self.is_harmed() {
+                return;
+            }
+            if left == Some(None) || waited_ms > COMPACTION_MS {
+                return history.judge("V15", left == Some(None), || {
+                    format!("compaction has not removed {left:?} after {waited_ms} ms")
+                });
+            }
+        }
+    }
+
+    async fn inspect_until<T>(&self, done: impl Future<Output = T>) -> T {
         let inspecting = async {
             loop {
                 self.client.sleep_ms(SLOW_COMMIT_MS).await;
@@ -232,61 +289,40 @@ impl Keeper {
         }
     }
 
-    /// Reads the batches of the topic and checks them.
-    async fn inspect(&mut self) {
+    /// Reads the batches of the topic and checks them. Returns the records if it got them all.
+    async fn inspect(&self) -> Option<Vec<Found>> {
         let began = self.client.env.clock().mono();
-        let batches = match read_batches(&self.client, &self.spec.topic).await {
-            Ok(batches) => batches,
-            Err(error) => return self.client.judge(&error),
-        };
-        // A new leader can have a lower high watermark for a while.
-        let end = batches.last().map(|batch| batch.header().last_offset());
-        if end < self.last_acked || self.client.history.lock().has_lost_compacted_records() {
-            return;
-        }
-        for last in &self.last_offsets {
-            let is_kept = batches
-                .iter()
-                .any(|batch| batch.header().last_offset() == *last);
-            self.client.history.judge("X7", is_kept, || {
-                format!("the last batch of a producer ended at {last}, and is gone")
-            });
-        }
+        let batches = read_batches(self.client, &self.spec.topic)
+            .await
+            .inspect_err(|error| self.client.judge(error))
+            .ok()?;
         let records = batches
             .iter()
             .flat_map(|batch| batch.records(16 << 20))
             .flatten()
             .flatten();
         let records: Vec<_> = records
-            .map(|it| Found {
-                offset: it.offset,
-                key: it.key,
-                value: it.value,
-            })
+            .map(|it| (it.offset, Update::of(it.key, it.value)))
             .collect();
-        self.judge(&records, began);
+        let end = batches
+            .last()
+            .map(|batch| batch.header().next_offset().position());
+        self.judge(&records, end, Some(&batches), began)
+            .then_some(records)
     }
 
-    /// Reads the topic from its start and checks it. Returns whether it could be read.
-    async fn read_back(&mut self) -> bool {
+    /// Reads the topic with our consumer, and checks it.
+    async fn consume(&self) {
         let began = self.client.env.clock().mono();
-        let load = self.client.history.coordinator_load();
         match self.read().await {
-            Ok(records) => {
-                // Each read has a new client, which can meet a leader that does not know that it was replaced.
-                if self.client.history.coordinator_was_current(load) {
-                    self.judge(&records, began);
-                }
-                true
+            Ok((records, end)) => {
+                self.judge(&records, end, None, began);
             }
-            Err(error) => {
-                self.client.judge(&error);
-                false
-            }
+            Err(error) => self.client.judge(&error),
         }
     }
 
-    async fn read(&self) -> client::Result<Vec<Found>> {
+    async fn read(&self) -> client::Result<(Vec<Found>, Option<Offset>)> {
         let mut admin = Admin::new(&self.client.env, self.client.options());
         let end = BTreeMap::from([(self.place.clone(), OffsetSpec::Latest)]);
         let mut ends = admin.list_offsets(end, Isolation::ReadUncommitted).await;
@@ -297,6 +333,7 @@ impl Keeper {
         let options = ConsumerOptions {
             fetch_wait: Duration::from_millis(20),
             partition_bytes_max: 10_000,
+            reset: client::Reset::Fail,
             ..ConsumerOptions::default()
         };
         let mut consumer = Consumer::new(&self.client.env, self.client.options(), options);
@@ -309,90 +346,65 @@ impl Keeper {
         };
         while !is_read(&consumer) {
             let polled = consumer.poll(Duration::from_millis(100)).await?;
-            records.extend(polled.into_iter().map(|it| Found {
-                offset: it.offset,
-                key: it.key,
-                value: it.value,
-            }));
+            records.extend(
+                polled
+                    .into_iter()
+                    .map(|it| (it.offset, Update::of(it.key, it.value))),
+            );
             if let Some(trouble) = consumer.trouble(&self.place) {
                 return Err(trouble.clone());
             }
         }
-        Ok(records)
+        Ok((records, end.offset))
     }
 
-    fn judge(&mut self, records: &[Found], began: env::Mono) {
-        let took = self.client.env.clock().mono().since(began);
-        let retention_ms = self.spec.configs["delete.retention.ms"]
-            .parse()
-            .unwrap_or(0);
-        // A compaction pass takes time, too.
-        let is_fast = took * 4 < Duration::from_millis(retention_ms);
-        let history = &self.client.history;
-        history.exercised("table-read");
-        for pair in records.windows(2) {
-            history.judge("X2", pair[0].offset < pair[1].offset, || {
-                format!("{} comes before {}", pair[0].offset, pair[1].offset)
-            });
+    /// Checks a read up to `end`. Returns false if it cannot be checked.
+    fn judge(
+        &self,
+        records: &[Found],
+        end: Option<Offset>,
+        batches: Option<&[records::Batch]>,
+        began: env::Mono,
+    ) -> bool {
+        let Some(at) = self.partition() else {
+            return false;
+        };
+        let (took, retention_ms) = (
+            self.client.env.clock().mono().since(began),
+            self.setting("delete.retention.ms"),
+        );
+        let jumps = self.client.scenario.world.clocks
+            || self
+                .client
+                .scenario
+                .plans(|it| matches!(it, Fault::WallJump { .. }));
+        let inner = &mut *self.client.history.lock();
+        let Some((log_start, committed)) = inner
+            .registers
+            .get(&at)
+            .map(|it| (Offset(it.log_start()), Offset(it.committed_end())))
+        else {
+            return false;
+        };
+        let may_lack = inner.ledger.has_lost(&at)
+            || inner.harmed(at).hides.max(inner.harmed_metadata().hides) > Hidden::Nothing;
+        // A new or a replaced leader has a lower high watermark, and a later record may have replaced one that was not read yet.
+        if may_lack || end.unwrap_or(log_start) < committed {
+            return false;
         }
-        if records.len() < self.updates as usize / 2 {
-            history.exercised("table-compacted");
+        let deletes = self.spec.configs.contains_key("retention.bytes");
+        let terms = Terms {
+            log_start: if deletes { log_start } else { Offset(0) },
+            tombstones_expire: retention_ms < YEAR_MS,
+            // A compaction pass takes time, too.
+            is_slow: jumps || took * 4 >= Duration::from_millis(retention_ms),
+        };
+        let is_shared = inner.is_shared(at);
+        let rows = inner.tables.entry(self.spec.topic.clone()).or_default();
+        if let Some(batches) = batches {
+            rows.judge_batches(batches, terms.log_start, is_shared, &mut inner.judge);
         }
-        let mut seen: BTreeMap<&str, Option<u64>> = BTreeMap::new();
-        for record in records {
-            let key = record.key.as_deref().unwrap_or_default();
-            let key = std::str::from_utf8(key).unwrap_or_default();
-            // The other keys belong to other processes.
-            let Some(row) = self.rows.get(key) else {
-                continue;
-            };
-            let number = record.value.as_deref().and_then(number_of);
-            let is_known = row.sent.iter().any(|update| match number {
-                Some(number) => update.number == number && !update.is_deletion,
-                None => update.is_deletion,
-            });
-            history.judge("X2", is_known, || {
-                format!(
-                    "{key} at {} is {number:?}, which was never written",
-                    record.offset
-                )
-            });
-            seen.insert(key, number);
-        }
-        if history.lock().has_lost_compacted_records() {
-            return;
-        }
-        let before = std::mem::take(&mut self.outdated);
-        for (key, row) in &self.rows {
-            let Some(acked) = row.acked else { continue };
-            if acked.is_deletion && retention_ms >= YEAR_MS {
-                history.judge("X3", seen.contains_key(key.as_str()), || {
-                    format!("the tombstone of {key} is gone before delete.retention.ms")
-                });
-            }
-            let may_be_last = |number: Option<u64>| {
-                let is_it = |sent: &&Update| match number {
-                    Some(number) => sent.number == number,
-                    None => sent.is_deletion,
-                };
-                let may_be = |sent: &Update| sent.is_adrift || sent.number == acked.number;
-                row.sent.iter().filter(is_it).any(may_be)
-            };
-            let last = seen.get(key.as_str()).copied().flatten();
-            let is_right = may_be_last(last);
-            if acked.is_deletion && !is_right && !is_fast && before.get(key) != Some(&last) {
-                self.outdated.insert(key.clone(), last);
-                continue;
-            }
-            let invariant = if acked.is_deletion { "X3" } else { "X1" };
-            history.judge(invariant, is_right, || {
-                format!("{key} is {last:?}, and {acked:?} was acknowledged")
-            });
-        }
+        rows.judge(records, terms, &mut inner.judge);
+        true
     }
-}
-
-fn number_of(value: &[u8]) -> Option<u64> {
-    let text = std::str::from_utf8(value).ok()?;
-    text.split(' ').next()?.parse().ok()
 }

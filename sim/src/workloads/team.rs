@@ -17,7 +17,7 @@ use crate::oracles::teams::Generation;
 use crate::scenario;
 
 /// Without faults, a member leaves for good after this many empty polls.
-const QUIET: u32 = 5;
+const QUIET: u32 = 3;
 
 struct Member {
     client: Client,
@@ -71,7 +71,7 @@ impl Member {
         let reading = ConsumerOptions {
             reset: Reset::Earliest,
             poll_records_max: spec.poll_records_max,
-            fetch_wait: ms(50),
+            fetch_wait: ms(300),
             rack: spec.rack.clone().unwrap_or_default(),
             ..ConsumerOptions::default()
         };
@@ -105,7 +105,7 @@ impl Member {
         let history = self.client.history.clone();
         loop {
             let draining = history.is_draining();
-            match consumer.poll(Duration::from_millis(50)).await {
+            match consumer.poll(Duration::from_millis(150)).await {
                 Ok(Polled::Records(records)) => {
                     *quiet = if records.is_empty() { *quiet + 1 } else { 0 };
                     for record in &records {

@@ -44,9 +44,9 @@ impl NodeClock {
     }
 
     fn elapsed(&self, now: u64) -> u64 {
-        let real = i128::from(now - self.anchor_at);
-        let scaled = real * (MILLION + i128::from(self.rate_ppm)) / MILLION;
-        u64::try_from(scaled).expect("rates are positive")
+        // Nodes read their clocks all the time, and a division of 128 bits is slow.
+        let (real, rate) = (now - self.anchor_at, (1_000_000 + self.rate_ppm) as u64);
+        real / 1_000_000 * rate + real % 1_000_000 * rate / 1_000_000
     }
 
     pub(crate) fn mono(&self, now: u64) -> u64 {
@@ -69,6 +69,11 @@ impl NodeClock {
     /// The first simulated time when the monotonic clock shows at least `mono`, if its speed does
     /// not change.
     pub(crate) fn moment_of(&self, mono: u64) -> u64 {
+        if self.rate_ppm == 0 {
+            return self
+                .anchor_at
+                .saturating_add(mono.saturating_sub(self.anchor_mono));
+        }
         let wanted = i128::from(mono.saturating_sub(self.anchor_mono));
         let rate = MILLION + i128::from(self.rate_ppm);
         let real = (wanted * MILLION + rate - 1) / rate;

@@ -121,6 +121,6 @@ impl Env for SimEnv {
             incarnation: self.0.handle.incarnation,
             seen,
         };
-        core.seen.push(at);
+        core.tapped.push(crate::tap::Tapped::Reported(at));
     }
 }

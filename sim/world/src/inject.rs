@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::disk::DiskState;
 use crate::disk::image::{PAGE, SECTOR};
-use crate::faults::{AfterFailure, Harm, HarmLog};
+use crate::faults::{AfterFailure, Harm, HarmKind, HarmLog};
 use crate::node::NodeId;
 use crate::seed::Draw;
 use crate::shared::{Core, NOBODY};
@@ -103,6 +103,36 @@ impl World {
         self.disk(node, "no-space", numbers, |disk, _| {
             disk.faults.no_space.arm(calls)
         });
+    }
+
+    /// The next write to a file whose path has both `parts` finds no space, even in an allocated
+    /// range. File systems that copy on write behave so.
+    pub fn deny_space_in(&mut self, node: NodeId, parts: [&str; 2]) {
+        self.disk(node, "no-space", (0, 0), |disk, _| {
+            disk.faults.no_space.aim(parts)
+        });
+    }
+
+    /// Bytes that were meant for another place land in a file. Returns false if the disk must not be
+    /// damaged, or the range is not durable.
+    pub fn misplace(&mut self, node: NodeId, path: &Path, offset: u64, bytes: &[u8]) -> bool {
+        let len = bytes.len() as u64;
+        let done = self.disk(node, "misplace", (offset, len), |disk, _| {
+            let ino = disk
+                .tree
+                .lookup(path)
+                .ok()
+                .filter(|_| disk.faults.permitted)?;
+            let file = disk
+                .tree
+                .file_mut(ino)
+                .filter(|it| it.pending.is_empty() && offset + len <= it.durable.len())?;
+            file.durable.write(offset, bytes, file.sequence);
+            file.visible.write(offset, bytes, file.sequence);
+            disk.harm(ino, offset, len, HarmKind::MisdirectedHere);
+            Some(())
+        });
+        done.is_some()
     }
 
     /// Sets the free space of a node's disk. Zero makes it full.
@@ -250,11 +280,39 @@ impl World {
     pub fn files(&self, node: NodeId) -> BTreeMap<String, u64> {
         let mut core = self.core();
         let disk = core.disk_of(node.0);
-        let named = disk.tree.files().filter_map(|(ino, file)| {
-            let path = disk.tree.path_of(ino)?;
-            Some((path, file.pages_used() * PAGE))
-        });
-        named.collect()
+        let named = disk.tree.named_files().into_iter();
+        named
+            .map(|(path, _, file)| (path, file.pages_used() * PAGE))
+            .collect()
+    }
+
+    /// The names in a directory, in order. Empty if it does not exist.
+    #[must_use]
+    pub fn list(&self, node: NodeId, dir: &Path) -> Vec<String> {
+        let entries = self
+            .core()
+            .disk_of(node.0)
+            .tree
+            .list(dir)
+            .unwrap_or_default();
+        entries.into_iter().map(|entry| entry.name).collect()
+    }
+
+    /// The content of a file as processes see it, without the allocated space at its end. Empty if
+    /// the file does not exist.
+    #[must_use]
+    pub fn written_bytes(&self, node: NodeId, path: &Path) -> Bytes {
+        let mut core = self.core();
+        let tree = &core.disk_of(node.0).tree;
+        let Some(file) = tree.lookup(path).ok().and_then(|ino| tree.file(ino)) else {
+            return Bytes::new();
+        };
+        let pages = file
+            .visible
+            .page_indexes()
+            .last()
+            .map_or(0, |last| last + 1);
+        file.visible.read(0, (pages * PAGE) as usize)
     }
 
     /// The durable content of a file. Returns `None` if the file does not exist.

@@ -34,6 +34,7 @@ pub mod meta;
 pub mod seed;
 mod shared;
 pub mod strikes;
+pub mod tap;
 pub mod trace;
 pub mod tripwire;
 

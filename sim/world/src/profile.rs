@@ -102,6 +102,9 @@ pub struct DiskProfile {
     pub meta_ns: u64,
     /// The time for each KiB.
     pub kib_ns: u64,
+    /// The chance that a call other than a sync is done when it is first polled, unless the disk is
+    /// slow. Such a call needs much less work of the simulator.
+    pub at_once_ppm: u32,
     /// The chance that the disk becomes slow for a while.
     pub slow_ppm: u32,
     /// The chance that the disk stalls.
@@ -284,6 +287,7 @@ impl DiskProfile {
             sync_ns: 300_000,
             meta_ns: 5_000,
             kib_ns: 300,
+            at_once_ppm: 0,
             slow_ppm: 0,
             stall_ppm: 0,
             split_write_ppm: 10_000,

@@ -109,7 +109,7 @@ impl Hasher for Mixer {
 /// A hash for the trace. For long inputs it uses the start, the end and samples.
 #[must_use]
 pub fn digest(bytes: &[u8]) -> u64 {
-    const WHOLE: usize = 2048;
+    const WHOLE: usize = 512;
     let mut mixer = Mixer::new(bytes.len() as u64);
     if bytes.len() <= WHOLE {
         mixer.write(bytes);

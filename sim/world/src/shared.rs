@@ -12,8 +12,8 @@ use crate::node::NodeState;
 use crate::profile::Profile;
 use crate::seed::{Draw, Mixer};
 use crate::strikes::Strikes;
+use crate::tap::Tapped;
 use crate::trace::{Event, Trace, TraceOptions};
-use crate::world::SeenAt;
 
 /// The node index for events without a node.
 pub(crate) const NOBODY: u32 = u32::MAX;
@@ -29,7 +29,9 @@ pub(crate) struct Core {
     pub(crate) disks: Vec<DiskState>,
     pub(crate) network: NetworkState,
     pub(crate) trace: Trace,
-    pub(crate) seen: Vec<SeenAt>,
+    /// What the observers and the tap get after this poll.
+    pub(crate) tapped: Vec<Tapped>,
+    pub(crate) tapped_nodes: u32,
     /// Whether [`env::Env::buggify`] is still active. It ends with
     /// [`World::heal`](crate::World::heal).
     pub(crate) buggify: bool,
@@ -50,7 +52,8 @@ impl Core {
             disks: Vec::new(),
             network: NetworkState::new(profile.network.clone(), stream("network")),
             trace: Trace::new(trace),
-            seen: Vec::new(),
+            tapped: Vec::new(),
+            tapped_nodes: 0,
             buggify: profile.buggify,
             strikes: Strikes::default(),
             profile,

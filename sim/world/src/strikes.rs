@@ -72,8 +72,10 @@ pub(crate) struct Strikes {
 impl Strikes {
     /// A fault had an effect.
     pub(crate) fn hit(&mut self, kind: &'static str) {
-        debug_assert!(STRIKES.contains(&kind), "{kind} is a kind of strike");
-        *self.counts.entry(kind).or_default() += 1;
+        *self.counts.entry(kind).or_insert_with(|| {
+            assert!(STRIKES.contains(&kind), "{kind} is a kind of strike");
+            0
+        }) += 1;
     }
 
     /// The same, in code that cannot access the trace. [`Strikes::take_fresh`] returns it later.

@@ -21,6 +21,7 @@ use crate::node::{NodeId, NodeState, Power, Stop};
 use crate::profile::Profile;
 use crate::seed::{ChaCha8Rng, Draw, Mixer};
 use crate::shared::{Core, Handle, NOBODY, Shared};
+use crate::tap::{Tap, Tapped};
 use crate::trace::{Event, Fingerprint, Trace, TraceOptions, begin_moment};
 use crate::tripwire;
 
@@ -120,6 +121,7 @@ pub struct World {
     pub(crate) shared: Arc<Shared>,
     actions: Vec<Option<Action>>,
     observers: Vec<Box<dyn Observer>>,
+    pub(crate) tap: Option<Tap>,
     failure: Option<Failure>,
     polls: u64,
     moment: (u64, u64),
@@ -158,6 +160,7 @@ impl World {
             shared: Arc::new(Shared::new(Core::new(seed, profile.clone(), trace))),
             actions: Vec::new(),
             observers: Vec::new(),
+            tap: None,
             failure: None,
             polls: 0,
             moment: (0, 0),
@@ -711,6 +714,7 @@ impl World {
                     continue;
                 }
                 if let Some(polling) = core.tasks.begin_poll(key) {
+                    begin_moment(core.now, core.trace.events(), node);
                     return Ok(polling);
                 }
             }
@@ -734,11 +738,7 @@ impl World {
             waker,
             aborted,
         } = polling;
-        let (now, ordinal) = {
-            let core = self.core();
-            (core.now, core.trace.events())
-        };
-        begin_moment(now, ordinal, node);
+
         let polled = if aborted {
             Ok(Poll::Ready(()))
         } else {
@@ -759,7 +759,7 @@ impl World {
                 return Err(self.panicked(node, name, "a destructor panicked".to_owned()));
             }
         }
-        let (main_ended, unwanted) = {
+        let (main_ended, unwanted, tapped) = {
             let mut core = self.shared.lock();
             let core = &mut *core;
             core.trace(
@@ -796,7 +796,7 @@ impl World {
             } else {
                 self.moment = (core.now, 0);
             }
-            (main_ended, unwanted)
+            (main_ended, unwanted, std::mem::take(&mut core.tapped))
         };
         drop(unwanted);
         if let Err(panic) = polled {
@@ -811,7 +811,7 @@ impl World {
             });
         }
         self.check_limits(node, name)?;
-        self.tell_observers()?;
+        self.tell_observers(tapped)?;
         if main_ended {
             self.stop(NodeId(node), Stop::Exited, Rule::Drawn);
         }
@@ -852,17 +852,16 @@ impl World {
         })
     }
 
-    fn tell_observers(&mut self) -> Result<(), Failure> {
-        let seen = {
-            let mut core = self.shared.lock();
-            if core.seen.is_empty() {
-                return Ok(());
+    fn tell_observers(&mut self, tapped: Vec<Tapped>) -> Result<(), Failure> {
+        for tapped in tapped {
+            if let Tapped::Reported(seen) = &tapped {
+                for observer in &mut self.observers {
+                    observer.seen(seen).map_err(Failure::Violation)?;
+                }
             }
-            std::mem::take(&mut core.seen)
-        };
-        for seen in &seen {
-            for observer in &mut self.observers {
-                observer.seen(seen).map_err(Failure::Violation)?;
+            if let Some(mut tap) = self.tap.take() {
+                tap(self, tapped);
+                self.tap = Some(tap);
             }
         }
         Ok(())

@@ -103,6 +103,34 @@ impl Register {
             .map_or(0, |(_, batch)| batch.next)
     }
 
+    /// The leader epoch of the committed batch that begins at `base`.
+    #[must_use]
+    pub fn committed_epoch(&self, base: i64) -> Option<i32> {
+        self.committed.get(&base).map(|it| it.epoch)
+    }
+
+    /// Whether `other` has the committed batch that follows the log of `node`, which has only committed ones.
+    #[must_use]
+    pub fn is_prefix_of(&self, node: BrokerId, other: BrokerId) -> bool {
+        let (Some(copy), Some(other)) = (self.copies.get(&node), self.copies.get(&other)) else {
+            return false;
+        };
+        let mut before = self.committed.range(..copy.end);
+        before
+            .next_back()
+            .is_none_or(|(base, it)| copy.has(*base, *it))
+            && self
+                .committed
+                .get(&copy.end)
+                .is_some_and(|it| other.has(copy.end, *it))
+    }
+
+    /// The highest log start offset of the replicas.
+    #[must_use]
+    pub fn log_start(&self) -> i64 {
+        self.copies.values().map(|it| it.start).max().unwrap_or(0)
+    }
+
     /// The leader of the newest epoch.
     #[must_use]
     pub fn leader(&self) -> Option<BrokerId> {

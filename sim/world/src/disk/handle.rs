@@ -14,8 +14,10 @@ use crate::disk::calls::{Call, Reply, Request};
 use crate::disk::os_error;
 use crate::disk::tree::Ino;
 use crate::executor::Due;
+use crate::node::NodeId;
 use crate::seed::Draw;
 use crate::shared::{Core, Handle};
+use crate::tap::Tapped;
 use crate::trace::Event;
 
 /// The disk of a node.
@@ -86,9 +88,8 @@ impl Core {
         call.timers[0] = None;
         let request = call.request.clone();
         let node = call.node;
-        let (result, digest) = state.execute(now, &request);
-        let ok = result.is_ok();
-        let struck = state.faults.strikes.take_fresh();
+        let result = self.execute(node, disk, op, &request);
+        let state = &mut self.disks[disk as usize];
         match state.calls.get_mut(op) {
             Some(Call {
                 waker: Some(waker),
@@ -105,10 +106,23 @@ impl Core {
                 }
             }
         }
-        for kind in struck {
+    }
+
+    fn execute(&mut self, node: u32, disk: u32, op: u32, request: &Request) -> io::Result<Reply> {
+        let state = &mut self.disks[disk as usize];
+        let (result, digest) = state.execute(self.now, request);
+        for kind in state.faults.strikes.take_fresh() {
             self.trace(node, Event::Struck { kind });
         }
+        let ok = result.is_ok();
         self.trace(node, Event::DiskDone { op, ok, digest });
+        if let Request::Rename { to, .. } = request
+            && ok
+            && node < self.tapped_nodes
+        {
+            self.tapped.push(Tapped::Renamed(NodeId(node), to.clone()));
+        }
+        result
     }
 }
 
@@ -123,8 +137,16 @@ struct DiskCall {
     state: CallState,
 }
 
+/// The number in the trace of a call that takes no time.
+const AT_ONCE: u32 = u32::MAX;
+
+enum Submitted {
+    UnderWay(u32),
+    Done(Reply),
+}
+
 impl DiskCall {
-    fn submit(&self, mut request: Request, cx: &Context<'_>) -> Result<u32, io::Error> {
+    fn submit(&self, mut request: Request, cx: &Context<'_>) -> io::Result<Submitted> {
         let mut core = self.handle.shared.lock();
         let core = &mut *core;
         let node = self.handle.node;
@@ -147,6 +169,24 @@ impl DiskCall {
             _ => {}
         }
         let kind = request.kind();
+        let ((what, offset, len), call) = (request.about(), request.name());
+        let event = |op| Event::DiskCall {
+            op,
+            call,
+            what,
+            offset,
+            len,
+        };
+        if disk
+            .faults
+            .slow_disk
+            .is_done_at_once(&mut disk.rng, now, kind)
+        {
+            core.trace(node, event(AT_ONCE));
+            return core
+                .execute(node, disk_id, AT_ONCE, &request)
+                .map(Submitted::Done);
+        }
         let latency = disk.faults.slow_disk.latency(
             &mut disk.rng,
             now,
@@ -161,8 +201,7 @@ impl DiskCall {
         } else {
             None
         };
-        let (what, offset, len) = request.about();
-        let name = request.name();
+
         let op = disk.calls.insert(Call {
             request,
             node,
@@ -193,17 +232,8 @@ impl DiskCall {
         if let Some(call) = core.disks[disk_id as usize].calls.get_mut(op) {
             call.timers = timers;
         }
-        core.trace(
-            node,
-            Event::DiskCall {
-                op,
-                call: name,
-                what,
-                offset,
-                len,
-            },
-        );
-        Ok(op)
+        core.trace(node, event(op));
+        Ok(Submitted::UnderWay(op))
     }
 }
 
@@ -214,7 +244,8 @@ impl Future for DiskCall {
         let this = self.get_mut();
         match std::mem::replace(&mut this.state, CallState::Done) {
             CallState::New(request) => match this.submit(request, cx) {
-                Ok(op) => {
+                Ok(Submitted::Done(reply)) => Poll::Ready(Ok(reply)),
+                Ok(Submitted::UnderWay(op)) => {
                     this.state = CallState::Waiting(op);
                     Poll::Pending
                 }

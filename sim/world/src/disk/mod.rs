@@ -277,6 +277,10 @@ impl DiskState {
             offset..offset + len,
             &mut self.faults.strikes,
         )?;
+        if self.faults.no_space.is_aimed_at(|| self.tree.path_of(ino)) {
+            self.faults.strikes.hit_and_tell("disk-no-space");
+            return Err(self.no_room());
+        }
         if let Some((ino, offset)) = self.faults.misdirected_write.redirect(
             &mut self.rng,
             &self.tree,

@@ -465,19 +465,36 @@ impl Tree {
 
     /// A path of a file, for reports.
     pub(crate) fn path_of(&self, ino: Ino) -> Option<String> {
-        let mut todo = vec![(ROOT, String::new())];
+        self.path_below(ROOT, ino)
+    }
+
+    fn path_below(&self, dir: Ino, ino: Ino) -> Option<String> {
+        self.dir(dir)
+            .ok()?
+            .visible
+            .iter()
+            .find_map(|(name, child)| {
+                let rest = if *child == ino {
+                    String::new()
+                } else {
+                    self.path_below(*child, ino)?
+                };
+                Some(format!("/{name}{rest}"))
+            })
+    }
+
+    /// All files that have a name, with their paths.
+    pub(crate) fn named_files(&self) -> Vec<(String, Ino, &FileNode)> {
+        let (mut files, mut todo) = (Vec::new(), vec![(ROOT, String::new())]);
         while let Some((dir, path)) = todo.pop() {
-            let Some(Node::Directory(node)) = self.inodes.get(&dir).map(|inode| &inode.node) else {
-                continue;
-            };
-            for (name, child) in &node.visible {
-                let path = format!("{path}/{name}");
-                if *child == ino {
-                    return Some(path);
+            for (name, ino) in self.dir(dir).into_iter().flat_map(|dir| &dir.visible) {
+                let path = [&path, "/", name].concat();
+                match self.file(*ino) {
+                    Some(file) => files.push((path, *ino, file)),
+                    None => todo.push((*ino, path)),
                 }
-                todo.push((*child, path));
             }
         }
-        None
+        files
     }
 }

@@ -67,11 +67,10 @@ impl DiskState {
     /// of used pages, where batches begin.
     pub(crate) fn choose_victim(&mut self) -> Option<(Ino, u64)> {
         let mut kinds: BTreeMap<String, Vec<(Ino, u64)>> = BTreeMap::new();
-        for (ino, file) in self.tree.files() {
-            if self.tree.is_gone(ino) || file.durable.page_indexes().next().is_none() {
+        for (path, ino, file) in self.tree.named_files() {
+            if file.durable.page_indexes().next().is_none() {
                 continue;
             }
-            let path = self.tree.path_of(ino).unwrap_or_default();
             let (dir, name) = path.rsplit_once('/').unwrap_or(("", &path));
             let kind = name.rsplit_once('.').map_or(name, |(_, ending)| ending);
             let len = file.durable.len();

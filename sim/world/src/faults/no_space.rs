@@ -8,6 +8,8 @@ pub(crate) struct NoSpace {
     ppm: u32,
     armed: u32,
     full_until: u64,
+    /// The next write to a file whose path has both of these parts fails.
+    aim: Option<[String; 2]>,
 }
 
 impl NoSpace {
@@ -16,6 +18,7 @@ impl NoSpace {
             ppm: profile.no_space_ppm,
             armed: 0,
             full_until: 0,
+            aim: None,
         }
     }
 
@@ -24,7 +27,20 @@ impl NoSpace {
         self.armed += calls;
     }
 
+    pub(crate) fn aim(&mut self, parts: [&str; 2]) {
+        self.aim = Some(parts.map(str::to_owned));
+    }
+
+    /// Whether a write to this file fails.
+    pub(crate) fn is_aimed_at(&mut self, path: impl FnOnce() -> Option<String>) -> bool {
+        let is_hit = |parts: &mut [String; 2]| {
+            path().is_some_and(|path| parts.iter().all(|part| path.contains(part)))
+        };
+        self.aim.take_if(is_hit).is_some()
+    }
+
     pub(crate) fn heal(&mut self) {
+        self.aim = None;
         (self.ppm, self.armed, self.full_until) = (0, 0, 0);
     }
 

@@ -38,6 +38,17 @@ impl SlowDisk {
         (self.slow_until, self.stalled_until, self.on) = (0, 0, false);
     }
 
+    /// Whether a call takes no time.
+    pub(crate) fn is_done_at_once(&self, rng: &mut ChaCha8Rng, now: u64, kind: Kind) -> bool {
+        let ppm = match kind {
+            Kind::Sync => 0,
+            // Crashes must meet writes that are under way.
+            Kind::Write => self.profile.at_once_ppm / 4 * 3,
+            Kind::Read | Kind::Meta => self.profile.at_once_ppm,
+        };
+        ppm > 0 && now >= self.slow_until.max(self.stalled_until) && rng.chance(ppm)
+    }
+
     /// How long a call takes.
     pub(crate) fn latency(
         &mut self,

@@ -13,8 +13,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::executor::Due;
 use crate::network::pipe::Pipe;
 use crate::network::{Arrival, ConnectionKey, End, Link, Phase, ip_of};
+use crate::node::NodeId;
 use crate::seed::Draw;
 use crate::shared::{Core, Handle, NOBODY};
+use crate::tap::{ConnectionId, Route, Tapped};
 use crate::trace::Event;
 
 /// A connection that is being opened.
@@ -286,6 +288,7 @@ impl SimWriter {
         if wanted == 0 {
             return Poll::Ready(Ok(0));
         }
+        let (from, to) = (link.ends[end].node, link.ends[1 - end].node);
         let room = link.pipes[end].room();
         if room == 0 {
             link.ends[end].writer = Some(cx.waker().clone());
@@ -308,6 +311,15 @@ impl SimWriter {
             digest: crate::seed::digest(&data),
         };
         core.trace(half.handle.node, event);
+        if from.max(to) < core.tapped_nodes {
+            let route = Route {
+                connection: ConnectionId(connection),
+                is_from_server: end == 1,
+                from: NodeId(from),
+                to: NodeId(to),
+            };
+            core.tapped.push(Tapped::Sent(route, data.clone()));
+        }
         core.send(connection, half.end, data);
         Poll::Ready(Ok(taken))
     }

@@ -1,0 +1,96 @@
+//! Faults that wait for a step of a protocol. A fault at a random time almost never hits the
+//! millisecond between a request and its answer.
+
+use serde::{Deserialize, Serialize};
+use world::tap::Route;
+use world::{NodeId, World};
+
+use super::supervisor::Site;
+use super::{Fault, Planned, Target, apply};
+use crate::scenario::node_id;
+
+/// A fault that waits for a cue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Ambush {
+    /// What it waits for.
+    pub cue: Cue,
+    /// How many cues pass first.
+    pub skip: u32,
+    /// If the cue is a message: how long that is held back, in ms.
+    pub hold_ms: u64,
+    /// Whom the fault hits.
+    pub victim: Victim,
+    /// The fault. It never damages or destroys data.
+    pub fault: Option<Box<Fault>>,
+}
+
+/// Something that a node does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Cue {
+    /// It sends another node a request with this API key.
+    Request(i16),
+    /// It answers such a request.
+    Response(i16),
+    /// It is the first to send a new set of voters.
+    VotersChange,
+    /// It appends to a partition.
+    Append,
+    /// It appends to the metadata log.
+    MetadataAppend,
+    /// It begins to truncate a log.
+    Truncation,
+    /// It becomes a leader.
+    Election,
+    /// It renames a file.
+    Rename,
+}
+
+/// Whom an ambush hits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Victim {
+    /// The node that gives the cue.
+    Actor,
+    /// The receiver of the message.
+    Receiver,
+    /// The other nodes that have a replica outside its ISR.
+    Laggards,
+}
+
+/// Starts the faults that wait for this cue of `actor`.
+pub fn spring(world: &mut World, site: &Site, cue: Cue, actor: NodeId, route: Option<Route>) {
+    let id = |machine: NodeId| node_id(machine.index()).0;
+    for ambush in site.take_ambushes(cue) {
+        site.history.exercised("ambush");
+        if let Some(route) = route {
+            world.hold(route, ambush.hold_ms * 1_000_000);
+        }
+        let Some(fault) = ambush.fault else { continue };
+        let on = Target::Nodes(match ambush.victim {
+            Victim::Actor => vec![id(actor)],
+            Victim::Receiver => vec![id(route.map_or(actor, |it| it.to))],
+            Victim::Laggards => {
+                let inner = site.history.lock();
+                let all = inner
+                    .catalog
+                    .partitions()
+                    .flat_map(|it| it.replicas.iter().filter(|id| !it.isr.contains(id)));
+                all.map(|it| it.0).filter(|it| *it != id(actor)).collect()
+            }
+        });
+        // The oracles first get the other events of this poll.
+        site.later(world, 0, move |world, site| {
+            apply(
+                world,
+                site,
+                &Planned {
+                    at_ms: 0,
+                    on,
+                    fault: *fault,
+                },
+            )
+        });
+    }
+}

@@ -1,0 +1,102 @@
+//! Damage that is aimed at what the next start reads.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use world::seed::Draw;
+use world::{NodeId, World};
+
+const SECTOR: usize = 512;
+
+/// Flips a bit shortly before the end of a log. Returns false if there is no durable byte.
+pub(super) fn damage_end(world: &mut World, machine: NodeId, log: usize, back: u64) -> bool {
+    let is_log = |path: &&String| path.ends_with(".log") && !path.contains("/__cluster_metadata-");
+    let files = world.files(machine);
+    let ends: Vec<(PathBuf, u64)> = (files.keys().filter(is_log))
+        .filter_map(|path| {
+            let path = PathBuf::from(path);
+            let bytes = world.written_bytes(machine, &path);
+            // After the last batch there is allocated space, which is zeros.
+            let last = bytes.iter().rposition(|byte| *byte != 0)?;
+            Some((path, last as u64))
+        })
+        .collect();
+    if ends.is_empty() {
+        return false;
+    }
+    let (path, last) = &ends[log % ends.len()];
+    // Only durable bytes can be damaged.
+    let mut places = (0..)
+        .map_while(|sector| last.checked_sub(back + sector * 512))
+        .take(16);
+    places.any(|offset| world.rot_at(machine, path, offset).is_some())
+}
+
+/// Damages the newest file with this ending in some directory. Returns false if there is none.
+pub(super) fn damage_newest(
+    world: &mut World,
+    machine: NodeId,
+    ending: &str,
+    unreadable: bool,
+) -> bool {
+    let (files, mut dice) = (
+        newest(world, machine, ending),
+        world.stream("damage", world.now_ns()),
+    );
+    if files.is_empty() {
+        return false;
+    }
+    let (path, bytes) = &files[dice.index(files.len())];
+    let offset = dice.index(bytes.len()) as u64;
+    if unreadable {
+        world.lose_sector_at(machine, path, offset).is_some()
+    } else {
+        world.rot_at(machine, path, offset).is_some()
+    }
+}
+
+/// Copies some sectors of one active segment into another, near the same position, where their
+/// offsets are plausible. Returns false if there are no two such segments.
+pub(super) fn misplace_block(world: &mut World, machine: NodeId) -> bool {
+    let (mut files, mut dice) = (
+        newest(world, machine, ".log"),
+        world.stream("damage", world.now_ns()),
+    );
+    files.retain(|(path, bytes)| {
+        bytes.len() >= 2 * SECTOR && !path.starts_with("/data/__cluster_metadata-0")
+    });
+    if files.len() < 2 {
+        return false;
+    }
+    let [(_, source), (path, target)] =
+        [(); 2].map(|()| files.swap_remove(dice.index(files.len())));
+    let sectors = source.len().min(target.len()) / SECTOR;
+    let len = 1 + dice.index((sectors - 1).min(8));
+    let to = dice.index(sectors - len);
+    let from = to + dice.index(2);
+    world.misplace(
+        machine,
+        &path,
+        (to * SECTOR) as u64,
+        &source[from * SECTOR..][..len * SECTOR],
+    )
+}
+
+/// The last file with this ending in each directory, and its content up to the last byte that is not zero.
+fn newest(world: &World, machine: NodeId, ending: &str) -> Vec<(PathBuf, Bytes)> {
+    let paths = world
+        .files(machine)
+        .into_keys()
+        .filter(|it| it.ends_with(ending))
+        .map(PathBuf::from);
+    let by_dir: BTreeMap<_, _> = paths.map(|it| (it.with_file_name(""), it)).collect();
+    let read = |path: PathBuf| {
+        let bytes = world.written_bytes(machine, &path);
+        Some((
+            path,
+            bytes.slice(..=bytes.iter().rposition(|byte| *byte != 0)?),
+        ))
+    };
+    by_dir.into_values().filter_map(read).collect()
+}

@@ -1,0 +1,262 @@
+//! Watches the nodes from outside: the messages between them, and their files. Feeds the oracles,
+//! and tells waiting faults when their moment has come.
+
+mod frames;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use bytes::Bytes;
+use env::Seen;
+use protocol::{
+    AlterPartitionRequest, ApiKey, FetchRequest, Message, Reader, VoteRequest,
+    decode_request_header, decode_response,
+};
+use records::Batches;
+use types::Uuid;
+use world::tap::{ConnectionId, Route, Tapped};
+use world::{NodeId, SeenAt, World};
+
+use self::frames::Frames;
+use crate::faults::ambush::{self, Cue};
+use crate::faults::process::DiskIn;
+use crate::faults::supervisor::Site;
+use crate::history::METADATA;
+use crate::oracles::catalog::voters_in;
+use crate::oracles::leaders::{Leaders, judge_accepted};
+use crate::oracles::log::partition_in;
+use crate::oracles::quorum::Quorum;
+use crate::scenario::{Role, node_id};
+
+const METADATA_DIR: &str = "/data/__cluster_metadata-0";
+
+/// What the checks of a response need of its request.
+enum Asked {
+    Vote(VoteRequest),
+    AlterPartition(AlterPartitionRequest),
+    QuorumFetch { epoch: i32, floor: i64 },
+    Other,
+}
+
+struct Watcher {
+    site: Site,
+    roles: Vec<Role>,
+    connections: BTreeMap<ConnectionId, Frames<(ApiKey, i16, Asked)>>,
+    quorum: Quorum,
+    leaders: Leaders,
+}
+
+/// Watches the nodes for the rest of the run.
+pub fn start(world: &mut World, site: Site, roles: Vec<Role>) {
+    let mut watcher = Watcher {
+        site,
+        roles,
+        connections: BTreeMap::new(),
+        quorum: Quorum::default(),
+        leaders: Leaders::default(),
+    };
+    world.tap(watcher.roles.len(), move |world, tapped| match tapped {
+        Tapped::Sent(route, bytes) => watcher.sent(world, route, bytes),
+        Tapped::Renamed(node, path) => watcher.renamed(world, node, &path),
+        Tapped::Reported(event) => watcher.reported(world, &event),
+    });
+}
+
+impl Watcher {
+    fn sent(&mut self, world: &mut World, route: Route, bytes: Bytes) {
+        let mut frames = std::mem::take(self.connections.entry(route.connection).or_default());
+        frames.push(route.is_from_server, bytes);
+        while let Some(frame) = frames.pop(route.is_from_server) {
+            let cue = if route.is_from_server {
+                let Some((api, version, asked)) = frames.unanswered.pop_front() else {
+                    continue;
+                };
+                self.response(world, route.from, asked, frame, version)
+                    .unwrap_or(Cue::Response(api.0))
+            } else {
+                let mut reader = Reader::new(frame);
+                let Ok(header) = decode_request_header(&mut reader) else {
+                    continue;
+                };
+                let (api, version) = (header.api_key, header.api_version);
+                let asked = self.request(route.from, api, &mut reader, version);
+                frames
+                    .unanswered
+                    .push_back((api, version, asked.unwrap_or(Asked::Other)));
+                Cue::Request(api.0)
+            };
+            ambush::spring(world, &self.site, cue, route.from, Some(route));
+        }
+        self.connections.insert(route.connection, frames);
+    }
+
+    fn request(
+        &mut self,
+        from: NodeId,
+        api: ApiKey,
+        body: &mut Reader,
+        version: i16,
+    ) -> Option<Asked> {
+        let (id, history) = (node_id(from.index()), &self.site.history);
+        match api {
+            ApiKey::VOTE => {
+                history.judge("K13", self.roles[from.index()] != Role::Broker, || {
+                    format!("node {} is only a broker, and asks for votes", id.0)
+                });
+                VoteRequest::decode(body, version).ok().map(Asked::Vote)
+            }
+            ApiKey::ALTER_PARTITION => {
+                let request = AlterPartitionRequest::decode(body, version).ok()?;
+                self.leaders
+                    .proposes(id, &request, &mut history.lock().judge);
+                Some(Asked::AlterPartition(request))
+            }
+            ApiKey::FETCH => {
+                let request = FetchRequest::decode(body, version).ok()?;
+                let topic = request.topics.first()?;
+                if topic.topic_id != Uuid::METADATA_TOPIC {
+                    self.leaders.fetches(id, &request);
+                    return None;
+                }
+                let epoch = topic.partitions.first()?.current_leader_epoch;
+                Some(Asked::QuorumFetch {
+                    epoch,
+                    floor: self.quorum.high_watermark(epoch),
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Checks a response. Returns a cue if it is a special one.
+    fn response(
+        &mut self,
+        world: &World,
+        from: NodeId,
+        asked: Asked,
+        frame: Bytes,
+        version: i16,
+    ) -> Option<Cue> {
+        match asked {
+            Asked::Vote(request) if self.has_sound_files(from) => {
+                let (_, response) = decode_response::<VoteRequest>(frame, version).ok()?;
+                response
+                    .topics
+                    .first()?
+                    .partitions
+                    .first()
+                    .filter(|it| it.vote_granted)?;
+                let text = |path: &str| {
+                    String::from_utf8_lossy(
+                        &world.durable_bytes(from, path.as_ref()).unwrap_or_default(),
+                    )
+                    .into_owned()
+                };
+                let stored = text(&format!("{METADATA_DIR}/quorum-state"));
+                let identity = text("/data/meta.properties") + &text("/data/quorum-replica");
+                let asked = request.topics.first()?.partitions.first()?;
+                self.quorum.grants(
+                    node_id(from.index()),
+                    asked,
+                    &stored,
+                    &identity,
+                    &mut self.site.history.lock().judge,
+                );
+                None
+            }
+            Asked::AlterPartition(request) => {
+                let (_, response) =
+                    decode_response::<AlterPartitionRequest>(frame, version).ok()?;
+                let inner = &mut *self.site.history.lock();
+                judge_accepted(&request, &response, &inner.catalog, &mut inner.judge);
+                None
+            }
+            Asked::QuorumFetch { epoch, floor } => {
+                let (_, mut response) = decode_response::<FetchRequest>(frame, version).ok()?;
+                let answer = response.responses.pop()?.partitions.pop()?;
+                self.quorum
+                    .serves(epoch, floor, answer, &mut self.site.history.lock().judge)
+                    .then_some(Cue::VotersChange)
+            }
+            Asked::Vote(_) | Asked::Other => None,
+        }
+    }
+
+    fn renamed(&self, world: &mut World, node: NodeId, path: &Path) {
+        if let Some(end) = snapshot_end(path)
+            && self.has_sound_files(node)
+        {
+            let mut batches = Batches::new(world.written_bytes(node, path)).map_while(Result::ok);
+            if let Some(voters) = batches.find_map(|it| voters_in(&it)) {
+                let inner = &mut *self.site.history.lock();
+                inner.catalog.judge_snapshot(end, &voters, &mut inner.judge);
+            }
+        }
+        ambush::spring(world, &self.site, Cue::Rename, node, None);
+    }
+
+    fn reported(&mut self, world: &mut World, event: &SeenAt) {
+        let server = &self.site.servers[event.node.index()];
+        let Some(at) = partition_in(&event.seen).filter(|_| server.state().disk_in == DiskIn::Own)
+        else {
+            return;
+        };
+        if at != METADATA {
+            self.leaders.seen(
+                server.id,
+                at,
+                &event.seen,
+                &mut self.site.history.lock().judge,
+            );
+        }
+        let cue = match event.seen {
+            Seen::HighWatermark { .. } if at == METADATA => {
+                return self.read_metadata(world, event.node);
+            }
+            Seen::Appended { .. } if at == METADATA => Cue::MetadataAppend,
+            Seen::Appended { .. } => Cue::Append,
+            Seen::Truncated { .. } => Cue::Truncation,
+            Seen::BecameLeader { .. } => Cue::Election,
+            _ => return,
+        };
+        ambush::spring(world, &self.site, cue, event.node, None);
+    }
+
+    /// Gives the catalog the batches that were just committed. A majority has them on its disks.
+    fn read_metadata(&self, world: &World, first: NodeId) {
+        let (history, dir) = (&self.site.history, Path::new(METADATA_DIR));
+        for node in [first]
+            .into_iter()
+            .chain(self.site.servers.iter().map(|it| it.machine))
+        {
+            let end = history.lock().catalog.end();
+            if end >= history.committed_end(METADATA) {
+                return;
+            }
+            let mut names = world.list(node, dir);
+            names.retain(|name| name.ends_with(".log"));
+            let wanted = storage::names::segment_file(end, "log");
+            for name in &names[names
+                .partition_point(|name| *name <= wanted)
+                .saturating_sub(1)..]
+            {
+                let batches =
+                    Batches::new(world.written_bytes(node, &dir.join(name))).map_while(Result::ok);
+                for batch in batches.filter(|it| it.header().base_offset.0 >= end) {
+                    history.found_metadata(&batch);
+                }
+            }
+        }
+    }
+
+    fn has_sound_files(&self, node: NodeId) -> bool {
+        let fragile = self.site.fragile();
+        node != fragile.machine
+            || (fragile.state().disk_in == DiskIn::Own && !self.site.history.lock().has_damage())
+    }
+}
+
+fn snapshot_end(path: &Path) -> Option<i64> {
+    let name = path.file_name()?.to_str()?.strip_suffix(".checkpoint")?;
+    name.split_once('-')?.0.parse().ok()
+}

@@ -1,0 +1,61 @@
+//! Shows what some nodes send to each other and which files they rename, as a packet capture and a
+//! trace of system calls would.
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+
+use crate::network::ConnectionKey;
+use crate::node::NodeId;
+use crate::world::World;
+
+/// A connection. Its id is never used again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ConnectionId(pub(crate) ConnectionKey);
+
+/// One direction of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Route {
+    /// The connection.
+    pub connection: ConnectionId,
+    /// Whether the sender is the end that has accepted the connection.
+    pub is_from_server: bool,
+    /// The sender.
+    pub from: NodeId,
+    /// The receiver.
+    pub to: NodeId,
+}
+
+/// What a node has just done.
+#[derive(Clone, Debug)]
+pub enum Tapped {
+    /// It has sent bytes. They have not arrived yet, and may never arrive.
+    Sent(Route, Bytes),
+    /// It has given a file or a directory this name.
+    Renamed(NodeId, PathBuf),
+    /// It has reported an event, and the observers have accepted it.
+    Reported(crate::SeenAt),
+}
+
+pub(crate) type Tap = Box<dyn FnMut(&mut World, Tapped) + Send>;
+
+impl World {
+    /// Calls `tap` after each poll with what the first `nodes` nodes have done. Bytes for other
+    /// nodes are left out.
+    pub fn tap(&mut self, nodes: usize, tap: impl FnMut(&mut World, Tapped) + Send + 'static) {
+        self.core().tapped_nodes = nodes as u32;
+        self.tap = Some(Box::new(tap));
+    }
+
+    /// Nothing arrives on this route for a while.
+    pub fn hold(&mut self, route: Route, for_ns: u64) {
+        let core = &mut *self.core();
+        if let Some(link) = core.network.link(route.connection.0) {
+            let pipe = &mut link.pipes[usize::from(route.is_from_server)];
+            let moments = pipe.under_way.iter_mut().map(|(moment, _)| moment);
+            for moment in moments.chain([&mut pipe.last_moment]) {
+                *moment = (*moment).max(core.now + for_ns);
+            }
+        }
+    }
+}
