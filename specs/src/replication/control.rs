@@ -156,15 +156,17 @@ impl Control {
         }
     }
 
-    /// The last of `reports` has just arrived.
+    /// `reports` arrive in this order. The controller remembers those that are not stale.
     pub fn hear(&mut self, reports: &[(BrokerId, Report)]) {
-        self.change(|change| {
-            change.recall(reports.iter().copied());
-            if let Some((sender, report)) = reports.last() {
-                // A stale report changes nothing.
-                let _ = change.hear(*sender, *report);
-            }
-        });
+        let mut heard = Vec::new();
+        for (sender, report) in reports.iter().copied() {
+            self.change(|change| {
+                change.recall(heard.iter().copied());
+                if change.hear(sender, report).is_ok() {
+                    heard.push((sender, report));
+                }
+            });
+        }
     }
 
     pub fn set_fenced(&mut self, n: usize, is_fenced: bool) {
