@@ -12,7 +12,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 use crate::commands::simulator;
 use crate::commands::{
     check, cluster, config, consume, explain, format, group, log, produce, serve, shell, topic,
-    version,
+    txn, version,
 };
 use crate::completion;
 use crate::exit::{self, Exit};
@@ -82,6 +82,7 @@ enum Command {
     #[command(visible_alias = "tail")]
     Consume(consume::Consume),
     Group(group::GroupArgs),
+    Txn(txn::TxnArgs),
     Cluster(cluster::ClusterArgs),
     Config(config::Config),
     Explain(explain::Explain),
@@ -276,6 +277,7 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Produce(args) => produce::run(args, output),
         Command::Consume(args) => consume::run(args, output),
         Command::Group(args) => group::run(args, output),
+        Command::Txn(args) => txn::run(args, output),
         Command::Cluster(args) => cluster::run(args, output),
         Command::Config(args) => config::run(args, output),
         Command::Explain(args) => explain::run(args, output),

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    check, cluster, config, explain, format, group, log, produce, serve, topic, version,
+    check, cluster, config, explain, format, group, log, produce, serve, topic, txn, version,
 };
 use crate::formats::json::JsonRecord;
 use crate::output::Shape;
@@ -28,6 +28,10 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["group", "seek"] => Vec::<group::NewOffset>::shape(),
         ["group", "delete"] => Vec::<group::DeletedGroup>::shape(),
         ["group", "delete-offsets"] => Vec::<group::DeletedOffset>::shape(),
+        ["txn", "list"] => Vec::<txn::Listed>::shape(),
+        ["txn", "describe"] => txn::Described::shape(),
+        ["txn", "producers" | "hanging"] => Vec::<txn::ProducerRow>::shape(),
+        ["txn", "abort"] => Vec::<txn::Aborted>::shape(),
         ["produce"] => produce::Produced::shape(),
         ["consume"] => JsonRecord::shape(),
         ["cluster", "info"] => cluster::ClusterInfo::shape(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::Str;
 use state_machine::{Decision, StateMachine, Ticket};
-use types::{Mono, Now, mutant};
+use types::{Mono, Now, ProducerEpoch, mutant};
 
 use crate::draft::Draft;
 use crate::record::Record;
@@ -25,6 +25,8 @@ pub struct TransactionConfig {
     pub expiration_check_ms: i64,
     /// How long a request waits for the markers of the transaction before it.
     pub wait_ms_max: i64,
+    /// The epoch of a new transactional id: 0, except in tests of the last epochs.
+    pub first_epoch: ProducerEpoch,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

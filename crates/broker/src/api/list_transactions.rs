@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use env::Env;
+use env::{Env, Spawner};
+use group::Pattern;
 use metadata::names::TRANSACTIONS_TOPIC;
 use protocol::list_transactions_response::TransactionState;
 use protocol::{ListTransactionsRequest, ListTransactionsResponse, Str};
@@ -18,6 +19,9 @@ needs!(ListTransactionsRequest: Describe on TransactionalId);
 
 /// Kafka has these states for a moment, and only in memory.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+
+/// The [`Pattern::cost`] after which other tasks run. A simple pattern reaches it with the longest id.
+const COST_PER_TURN: usize = 1 << 27;
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListTransactionsRequest) -> Reply {
     let mut response = ListTransactionsResponse::default();
@@ -41,9 +45,10 @@ async fn list<E: Env>(
         .transactional_id_pattern
         .as_deref()
         .filter(|it| !it.is_empty());
-    if pattern.is_some() {
-        return Err(ErrorCode::INVALID_REGULAR_EXPRESSION);
-    }
+    let pattern = pattern
+        .map(Pattern::new)
+        .transpose()
+        .or(Err(ErrorCode::INVALID_REGULAR_EXPRESSION))?;
     let names = &request.state_filters;
     let is_wanted =
         |state: &State| names.is_empty() || names.iter().any(|it| **it == *state.name());
@@ -78,5 +83,29 @@ async fn list<E: Env>(
             .allows(Describe, TransactionalId, &it.transactional_id)
     });
     states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-    Ok(states)
+    match pattern {
+        Some(pattern) => matching(&call.context.env, &pattern, states).await,
+        None => Ok(states),
+    }
+}
+
+async fn matching<E: Env>(
+    env: &E,
+    pattern: &Pattern,
+    states: Vec<TransactionState>,
+) -> Result<Vec<TransactionState>, ErrorCode> {
+    let (mut found, mut spent) = (Vec::new(), 0);
+    for state in states {
+        let cost = pattern.cost(&state.transactional_id);
+        if cost > COST_PER_TURN {
+            return Err(ErrorCode::INVALID_REGULAR_EXPRESSION);
+        }
+        spent += cost;
+        if spent > COST_PER_TURN {
+            spent = cost;
+            env.spawner().yield_now().await;
+        }
+        found.extend(pattern.matches(&state.transactional_id).then_some(state));
+    }
+    Ok(found)
 }

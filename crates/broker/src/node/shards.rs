@@ -53,6 +53,7 @@ impl<E: Env> Shards<E> {
                 expiration_check_ms: settings
                     .transaction_remove_expired_transaction_cleanup_interval_ms,
                 wait_ms_max: settings.add_partitions_to_txn_retry_backoff_max_ms,
+                first_epoch: types::ProducerEpoch(0),
             },
             errands,
             cleaner,

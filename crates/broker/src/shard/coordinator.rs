@@ -69,8 +69,12 @@ impl Coordinates for GroupCoordinator {
 impl Coordinates for TransactionCoordinator {
     const TOPIC: &'static str = metadata::names::TRANSACTIONS_TOPIC;
 
-    fn new<E: Env>(_: &E, config: &ShardConfig, _: TopicPartition) -> TransactionCoordinator {
-        TransactionCoordinator::new(config.transactions, config.errands.next_load())
+    fn new<E: Env>(env: &E, config: &ShardConfig, _: TopicPartition) -> TransactionCoordinator {
+        let mut settings = config.transactions;
+        if env.buggify("epochs of a producer run out") {
+            settings.first_epoch.0 = txn::LAST_EPOCH.0 - 2;
+        }
+        TransactionCoordinator::new(settings, config.errands.next_load())
     }
 
     fn carry_out(order: txn::Response, replica: &Replica, config: &ShardConfig) {

@@ -6,7 +6,7 @@ use records::control::end_transaction_batch;
 use records::{BatchHeader, EndTransactionMarker, TransactionResult};
 use storage::batch_meta;
 use txn::Producer;
-use types::{ErrorCode, TopicPartition};
+use types::{ErrorCode, Sequence, TopicPartition};
 
 use super::coordinator::{Event, Question};
 use super::message::{Produce, Reply};
@@ -106,6 +106,20 @@ impl<E: Env> Hosted<E> {
 
     fn write(&mut self, work: &mut Work<E>, write: Write) {
         match write {
+            // In version 2 each transaction starts with sequence 0. So an unknown producer with
+            // another sequence has sent its first batch to an earlier leader.
+            Write::Batch(writer, produce)
+                if writer.adds
+                    && produce.batch.header.base_sequence != Sequence(0)
+                    && self
+                        .partition
+                        .replica
+                        .producers()
+                        .producer(writer.producer.id)
+                        .is_none() =>
+            {
+                produce.refuse(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
+            }
             Write::Batch(_, produce) => self.partition.produce(work, produce),
             Write::Question(_, question) => self.tell_coordinator(work, Event::Asked(question)),
         }

@@ -14,4 +14,5 @@ pub(crate) mod shell;
 #[cfg(feature = "simulator")]
 pub(crate) mod simulator;
 pub(crate) mod topic;
+pub(crate) mod txn;
 pub(crate) mod version;

@@ -41,7 +41,11 @@ impl InitProducer {
     }
 
     pub(super) fn apply(&self, draft: &mut Draft<'_>) -> Result<Producer, ErrorCode> {
-        let mut txn = Transaction::new(Producer::new(self.unused_id.0, 0), self.timeout_ms);
+        let first = Producer {
+            id: self.unused_id,
+            epoch: draft.with.core.config.first_epoch,
+        };
+        let mut txn = Transaction::new(first, self.timeout_ms);
         if let Ok(last) = draft.current() {
             match self.current {
                 Some(it) if last.was_bumped_from(it) => {

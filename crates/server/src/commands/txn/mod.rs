@@ -1,0 +1,45 @@
+//! `ottla txn`
+
+mod abort;
+mod producers;
+mod show;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+
+pub(crate) use abort::Aborted;
+pub(crate) use producers::ProducerRow;
+pub(crate) use show::{Described, Listed};
+
+use crate::connect::Connect;
+use crate::exit::Exit;
+use crate::output::Output;
+
+/// List and describe transactions, find and abort those that block consumers.
+#[derive(Debug, Args)]
+pub(crate) struct TxnArgs {
+    #[command(flatten)]
+    connect: Connect,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    List(show::List),
+    Describe(show::Describe),
+    Producers(producers::Producers),
+    Hanging(producers::Hanging),
+    Abort(abort::Abort),
+}
+
+pub(crate) fn run(args: &TxnArgs, output: Output) -> Result<Exit> {
+    args.connect
+        .ask(async |admin, deadline| match &args.command {
+            Command::List(list) => show::list(admin, list, output).await,
+            Command::Describe(describe) => show::describe(admin, describe, output).await,
+            Command::Producers(args) => producers::producers(admin, args, output).await,
+            Command::Hanging(args) => producers::hanging(admin, args, output).await,
+            Command::Abort(args) => abort::abort(admin, args, output, deadline).await,
+        })
+}

@@ -1,0 +1,188 @@
+//! `ottla txn producers` and `hanging`: what the partitions know.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use clap::Args;
+use client::admin::{ProducerState, TransactionFilter};
+use client::{Admin, TopicPartition};
+use env_tokio::TokioEnv;
+use metadata::names::TRANSACTIONS_TOPIC;
+use types::{ErrorCode, ProducerId};
+
+use super::show::{described, listed};
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Output, Time, rows, tell};
+use crate::{completion, when};
+
+/// Show the idempotent and transactional producers of topics.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla txn producers orders
+  ottla txn producers --open
+
+Replaces: kafka-transactions.sh describe-producers")]
+pub(super) struct Producers {
+    /// Topics [default: all].
+    #[arg(value_name = "TOPIC", add = completion::topics())]
+    topics: Vec<String>,
+    /// Only producers with an open transaction.
+    #[arg(long)]
+    open: bool,
+}
+
+/// Find open transactions that no coordinator will end.
+///
+/// Consumers with read_committed cannot read past such a transaction.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla txn hanging
+  ottla txn hanging --topic orders --older-than 1m
+
+Replaces: kafka-transactions.sh find-hanging")]
+pub(super) struct Hanging {
+    #[command(flatten)]
+    search: Search,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Search {
+    /// Look for hanging transactions only in this topic. Can be repeated.
+    #[arg(long, value_name = "TOPIC", add = completion::topics())]
+    topic: Vec<String>,
+    /// A transaction counts as hanging only if its last record is older than this.
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = when::duration_ms)]
+    older_than: i64,
+}
+
+rows! {
+    /// A producer in a partition.
+    struct ProducerRow {
+        /// Name of the topic.
+        topic: String => "TOPIC",
+        /// Number of the partition.
+        partition: i32 => "PARTITION",
+        /// The producer id.
+        producer: i64 => "PRODUCER",
+        /// Its epoch in this partition.
+        epoch: i32 => "EPOCH",
+        /// Its last sequence number in this epoch.
+        sequence: Option<i32> => "SEQUENCE",
+        /// Timestamp of its last record or marker.
+        last_write: Option<Time> => "LAST-WRITE",
+        /// First offset of its open transaction.
+        open_from: Option<i64> => "OPEN-FROM",
+    }
+}
+
+type Found = Vec<(TopicPartition, ProducerState)>;
+
+pub(super) async fn producers(
+    admin: &mut Admin<TokioEnv>,
+    args: &Producers,
+    output: Output,
+) -> Result<Exit> {
+    let mut found = of_topics(admin, &args.topics).await?;
+    found.retain(|(_, it)| !args.open || it.current_txn_start_offset >= 0);
+    print(&found, output)
+}
+
+pub(super) async fn hanging(
+    admin: &mut Admin<TokioEnv>,
+    args: &Hanging,
+    output: Output,
+) -> Result<Exit> {
+    let found = args.search.run(admin).await?;
+    if !found.is_empty() {
+        tell!("`ottla txn abort --hanging` aborts these transactions");
+    }
+    print(&found, output)
+}
+
+impl Search {
+    pub async fn run(&self, admin: &mut Admin<TokioEnv>) -> Result<Found, Failure> {
+        let newest = jiff::Timestamp::now()
+            .as_millisecond()
+            .saturating_sub(self.older_than);
+        let mut open = of_topics(admin, &self.topic).await?;
+        open.retain(|(_, it)| it.current_txn_start_offset >= 0 && it.last_timestamp <= newest);
+        if open.is_empty() {
+            return Ok(open);
+        }
+        // The list lacks the ids of a coordinator that has no leader.
+        let mut coordinators = all_partitions(admin).await?;
+        coordinators.retain(|at| *at.topic == *TRANSACTIONS_TOPIC);
+        of_partitions(admin, coordinators).await?;
+        let filter = TransactionFilter {
+            producer_ids: open
+                .iter()
+                .map(|(_, it)| ProducerId(it.producer_id))
+                .collect(),
+            ..TransactionFilter::default()
+        };
+        for known in listed(admin, &filter).await? {
+            let txn = described(admin, &known.id).await?;
+            open.retain(|(at, it)| {
+                it.producer_id != txn.producer_id.0 || !txn.partitions.contains(at)
+            });
+        }
+        // A transaction may have ended between the two questions.
+        let again = of_partitions(admin, open.iter().map(|(at, _)| at.clone()).collect()).await?;
+        open.retain(|it| again.contains(it));
+        Ok(open)
+    }
+}
+
+async fn all_partitions(admin: &mut Admin<TokioEnv>) -> Result<BTreeSet<TopicPartition>, Failure> {
+    let topics = admin
+        .list_topics()
+        .await
+        .map_err(|error| Failure::client("listing topics", &error))?;
+    let all = topics.iter().flat_map(|it| {
+        it.partitions
+            .keys()
+            .map(|index| TopicPartition::new(it.name.clone(), *index))
+    });
+    Ok(all.collect())
+}
+
+async fn of_topics(admin: &mut Admin<TokioEnv>, names: &[String]) -> Result<Found, Failure> {
+    let mut all = all_partitions(admin).await?;
+    all.retain(|at| names.is_empty() || names.iter().any(|name| *at.topic == **name));
+    if let Some(name) = names
+        .iter()
+        .find(|name| all.iter().all(|at| *at.topic != ***name))
+    {
+        let error = client::Error::server(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        return Err(Failure::client(&format!("topic {name}"), &error));
+    }
+    of_partitions(admin, all).await
+}
+
+async fn of_partitions(
+    admin: &mut Admin<TokioEnv>,
+    partitions: BTreeSet<TopicPartition>,
+) -> Result<Found, Failure> {
+    let mut found = Vec::new();
+    for (at, result) in admin.describe_producers(partitions).await {
+        let all = result.map_err(|error| Failure::client(&format!("partition {at}"), &error))?;
+        found.extend(all.into_iter().map(|it| (at.clone(), it)));
+    }
+    Ok(found)
+}
+
+fn print(found: &Found, output: Output) -> Result<Exit> {
+    let rows = found.iter().map(|(at, it)| ProducerRow {
+        topic: at.topic.to_string(),
+        partition: at.partition,
+        producer: it.producer_id,
+        epoch: it.producer_epoch,
+        sequence: Some(it.last_sequence).filter(|it| *it >= 0),
+        last_write: Some(Time(it.last_timestamp)).filter(|it| it.0 >= 0),
+        open_from: Some(it.current_txn_start_offset).filter(|it| *it >= 0),
+    });
+    output::list(output, &rows.collect::<Vec<_>>())?;
+    Ok(Exit::Ok)
+}
