@@ -77,7 +77,7 @@ impl Default for LogConfig {
             retention_ms: 7 * 24 * 3600 * 1000,
             retention_bytes: -1,
             mode: OpenMode::Direct,
-            direct_bytes_min: 64 << 10,
+            direct_bytes_min: 32 << 10,
             preallocate: true,
             tail_cache_bytes: 4 << 20,
             pending_bytes_max: 64 << 20,
