@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use env::Disk;
 use partition::{BatchMeta, Control, Marker};
-use records::{Batch, BatchHeader, ControlRecord, TransactionResult, layout};
+use records::{Batch, BatchHeader, ControlRecord, TransactionResult};
 
 use crate::source::Source;
 
@@ -55,7 +55,6 @@ pub(crate) async fn at<D: Disk>(
     if !header.attributes.is_control() {
         return Ok(Some(of_header(header)));
     }
-    let batch = source.bytes(at, header.total_size()).await?;
-    let is_whole = layout::verify_crc(&batch).is_ok();
-    Ok(is_whole.then(|| of_batch(header, &batch)))
+    let batch = source.valid_batch(at, header).await?;
+    Ok(batch.map(|batch| of_batch(header, &batch)))
 }

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use env::{Disk, File, OpenOptions};
 use partition::{BatchMeta, ProducerState};
 use records::BatchHeader;
-use records::layout::HEADER_SIZE;
 use types::{NextOffset, Offset};
 
 use crate::batch_meta;
@@ -204,10 +203,9 @@ pub(crate) async fn each_batch<D: Disk>(
     let mut behind_hole = false;
     while at < u64::from(row.size) {
         // An unreadable header and an impossible one are both damage.
-        let header = match source.bytes(at, HEADER_SIZE).await {
-            Ok(head) => BatchHeader::parse(&head).ok(),
+        let header = match source.header(at).await {
             Err(error) if is_starved(&error) => return Err(error),
-            Err(_) => None,
+            header => header.ok().flatten(),
         };
         let fits = header
             .filter(|header| header.base_offset >= expected && header.next_offset().0 <= row.next);

@@ -275,9 +275,7 @@ async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Fa
         files::remove(disk, &dir.join(names::CLEAN))
             .await
             .map_err(step("removing the marker"))?;
-        disk.sync_dir(dir)
-            .await
-            .map_err(sync("syncing the directory"))?;
+        sync_dir(&plan.dir).await?;
     }
     done.clean_marker_removed = true;
     if let Some(mark) = plan.cut
@@ -311,16 +309,12 @@ async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Fa
         && !(plan.start_copy.is_some() && types::mutant!("CMP-20"))
     {
         replace(&plan, names::STATE, state).await?;
-        disk.sync_dir(dir)
-            .await
-            .map_err(sync("syncing the directory"))?;
+        sync_dir(&plan.dir).await?;
         done.dir_dirty = false;
     }
     if let Some(start) = &plan.start_copy {
         replace(&plan, names::START, start).await?;
-        disk.sync_dir(dir)
-            .await
-            .map_err(sync("syncing the directory"))?;
+        sync_dir(&plan.dir).await?;
         done.dir_dirty = false;
     }
     done.log_start = Some(plan.log_start);
@@ -353,7 +347,7 @@ async fn prepare_gaps<D: Disk>(plan: &Plan<D>, copy: &Bytes) -> Result<(), Failu
             .await
             .map_err(step("removing an index"))?;
     }
-    sync_dir(plan).await
+    sync_dir(&plan.dir).await
 }
 
 /// Moves a segment from compaction over the old one. `log-state` already names it, so recovery
@@ -368,7 +362,7 @@ async fn place<D: Disk>(plan: &Plan<D>, swap: &Swap) -> Result<(), Failure> {
         renamed => renamed.map_err(step("placing a compacted segment"))?,
     }
     // Delete the other old segments only after this.
-    sync_dir(plan).await?;
+    sync_dir(&plan.dir).await?;
     if swap.index.txns.is_empty() {
         let stale = dir.segment_file(row.base, names::TXN_INDEX);
         let removed = files::remove(dir.disk(), &stale).await;
@@ -398,8 +392,8 @@ async fn write_index<D: Disk>(
     written.map_err(step("writing an index"))
 }
 
-async fn sync_dir<D: Disk>(plan: &Plan<D>) -> Result<(), Failure> {
-    let synced = plan.dir.disk().sync_dir(plan.dir.path()).await;
+async fn sync_dir<D: Disk>(dir: &Directory<D>) -> Result<(), Failure> {
+    let synced = dir.disk().sync_dir(dir.path()).await;
     synced.map_err(sync("syncing the directory"))
 }
 
@@ -586,22 +580,17 @@ async fn close_segment<D: Disk>(
     file.sync(SyncKind::All)
         .await
         .map_err(sync("syncing a segment"))?;
-    let (disk, dir) = (plan.dir.disk(), plan.dir.path());
     write_index(plan, row, &seal.index).await?;
     if done.dir_dirty {
         // `log-state` names the segment, so the name of the segment must be durable first.
-        disk.sync_dir(dir)
-            .await
-            .map_err(sync("syncing the directory"))?;
+        sync_dir(&plan.dir).await?;
         done.dir_dirty = false;
     }
     if let Some(epochs) = &seal.epochs {
         replace(plan, names::EPOCH_CHECKPOINT, epochs).await?;
     }
     replace(plan, names::STATE, &seal.state).await?;
-    disk.sync_dir(dir)
-        .await
-        .map_err(sync("syncing the directory"))?;
+    sync_dir(&plan.dir).await?;
     done.dir_dirty = false;
     done.writer = None;
     done.seals += 1;
@@ -679,10 +668,7 @@ impl<D: Disk> Syncing<D> {
             }
         }
         if self.dir_dirty && !types::mutant!("STO-48") {
-            let (disk, dir) = (self.dir.disk(), self.dir.path());
-            disk.sync_dir(dir)
-                .await
-                .map_err(sync("syncing the directory"))?;
+            sync_dir(&self.dir).await?;
         }
         Ok(())
     }

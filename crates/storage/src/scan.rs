@@ -7,7 +7,7 @@ use std::path::Path;
 use env::Disk;
 use partition::{Applied, LogState};
 use records::BatchHeader;
-use records::layout::{self, HEADER_SIZE};
+use records::layout::HEADER_SIZE;
 use types::{LeaderEpoch, Mono, NextOffset, Offset, mutant};
 
 use crate::batch_meta;
@@ -311,20 +311,16 @@ impl<D: Disk> Scan<'_, D> {
                 Err(_) => return unreadable,
             }
         }
-        let header = BatchHeader::parse(&head).ok();
-        let whole = match header {
-            Some(header) if at + header.total_size() as u64 <= source.len() => {
-                match source.bytes(at, header.total_size()).await {
-                    Ok(batch) => layout::verify_crc(&batch).is_ok() || mutant!("STO-01"),
-                    Err(_) if mutant!("STO-31") => return (Found::Nothing, None),
-                    Err(_) => return (Found::Unreadable, Some(header)),
-                }
-            }
-            _ => false,
+        let Ok(header) = BatchHeader::parse(&head) else {
+            return (Found::Invalid, None);
         };
-        let Some(header) = header.filter(|_| whole) else {
-            return (Found::Invalid, header);
-        };
+        match source.valid_batch(at, &header).await {
+            Ok(Some(_)) => {}
+            Ok(None) if at + header.total_size() as u64 <= source.len() && mutant!("STO-01") => {}
+            Ok(None) => return (Found::Invalid, Some(header)),
+            Err(_) if mutant!("STO-31") => return (Found::Nothing, None),
+            Err(_) => return (Found::Unreadable, Some(header)),
+        }
         let in_place = if expected.dense {
             header.base_offset == next.position()
         } else {

@@ -72,6 +72,25 @@ impl<D: Disk> Source<D> {
         Ok(self.window.slice(at.min(to)..to))
     }
 
+    /// The header at `at`. `None` if the bytes there are not a header.
+    pub(crate) async fn header(&mut self, at: u64) -> io::Result<Option<BatchHeader>> {
+        Ok(BatchHeader::parse(&self.bytes(at, HEADER_SIZE).await?).ok())
+    }
+
+    /// The batch at `at`, which has `header`. `None` if it is incomplete or fails its checksum.
+    pub(crate) async fn valid_batch(
+        &mut self,
+        at: u64,
+        header: &BatchHeader,
+    ) -> io::Result<Option<Bytes>> {
+        let size = header.total_size();
+        if at + size as u64 > self.len {
+            return Ok(None);
+        }
+        let batch = self.bytes(at, size).await?;
+        Ok((batch.len() == size && layout::verify_crc(&batch).is_ok()).then_some(batch))
+    }
+
     /// Whether all bytes from `from` to `end` are zero.
     pub(crate) async fn is_zero(&mut self, from: u64, end: u64) -> io::Result<bool> {
         let mut at = from;
@@ -113,8 +132,7 @@ impl<D: Disk> Source<D> {
                 };
                 let distance = header.base_offset.0.checked_sub(after.0);
                 if distance.is_some_and(|distance| (1..=i64::from(i32::MAX)).contains(&distance))
-                    && at + (i + header.total_size()) as u64 <= self.len
-                    && self.is_whole(at + i as u64, &header).await
+                    && let Ok(Some(_)) = self.valid_batch(at + i as u64, &header).await
                 {
                     return Some((at + i as u64, header));
                 }
@@ -122,13 +140,6 @@ impl<D: Disk> Source<D> {
             at += (bytes.len() - HEADER_SIZE + 1) as u64;
         }
         None
-    }
-
-    async fn is_whole(&mut self, at: u64, header: &BatchHeader) -> bool {
-        let batch = self.bytes(at, header.total_size()).await;
-        batch.is_ok_and(|batch| {
-            batch.len() == header.total_size() && layout::verify_crc(&batch).is_ok()
-        })
     }
 }
 

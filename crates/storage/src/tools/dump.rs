@@ -5,7 +5,6 @@ use std::fmt;
 use std::path::Path;
 
 use env::{Disk, File, OpenOptions};
-use records::layout::HEADER_SIZE;
 use records::{Batch, BatchHeader, Codec, TimestampType};
 use types::Offset;
 
@@ -310,8 +309,7 @@ async fn dump_segment<D: Disk>(
     let mut at = 0u64;
     let mut expected = Offset(-1);
     while at < len {
-        let head = source.bytes(at, HEADER_SIZE).await.map_err(io())?;
-        let header = BatchHeader::parse(&head).ok();
+        let header = source.header(at).await.map_err(io())?;
         let header = header.filter(|header| at + header.total_size() as u64 <= len);
         let Some(header) = header else {
             let next = source.find_batch(at + 1, expected).await;
@@ -325,15 +323,14 @@ async fn dump_segment<D: Disk>(
             at = end;
             continue;
         };
-        let bytes = source.bytes(at, header.total_size()).await.map_err(io())?;
-        let is_valid = records::layout::verify_crc(&bytes).is_ok();
+        let valid = source.valid_batch(at, &header).await.map_err(io())?;
         sink(Row::Batch(BatchRow {
             header,
             position: at,
-            is_valid,
+            is_valid: valid.is_some(),
         }));
         if options.records
-            && is_valid
+            && let Some(bytes) = valid
             && let Ok(batch) = Batch::parse(&bytes)
         {
             dump_records(&batch, options, &mut sink);

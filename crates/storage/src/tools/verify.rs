@@ -5,7 +5,6 @@ use std::path::Path;
 
 use env::{Disk, EntryKind, File, OpenOptions};
 use records::BatchHeader;
-use records::layout::{self, HEADER_SIZE};
 use types::{LeaderEpoch, NextOffset, Offset};
 
 use crate::claims::Claims;
@@ -246,14 +245,10 @@ async fn verify_segment<D: Disk>(
     let mut expected = Offset(base);
     let mut broken = false;
     while at < size {
-        let head = source.bytes(at, HEADER_SIZE).await;
-        let header = head.ok().and_then(|head| BatchHeader::parse(&head).ok());
-        let whole = match header {
-            Some(header) if at + header.total_size() as u64 <= size => {
-                let bytes = source.bytes(at, header.total_size()).await;
-                bytes.is_ok_and(|bytes| layout::verify_crc(&bytes).is_ok())
-            }
-            _ => false,
+        let header = source.header(at).await.ok().flatten();
+        let whole = match header.filter(|header| at + header.total_size() as u64 <= size) {
+            Some(header) => matches!(source.valid_batch(at, &header).await, Ok(Some(_))),
+            None => false,
         };
         let in_place = |header: &BatchHeader| {
             header.leader_epoch >= *epoch
