@@ -16,6 +16,7 @@ pub mod disk;
 pub mod entropy;
 pub mod net;
 mod pool;
+mod repoll;
 pub mod runtime;
 pub mod spawner;
 

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::pool::Pool;
+use crate::repoll::repoll;
 
 /// Offloaded work that may be queued before callers wait.
 const OFFLOAD_QUEUE_MAX: usize = 256;
@@ -72,7 +73,7 @@ impl Spawner for TokioSpawner {
             }
         });
         TokioTask {
-            handle: self.handle.spawn(guarded),
+            handle: self.handle.spawn(repoll(guarded)),
         }
     }
 
