@@ -26,6 +26,9 @@ use crate::rejections::{Closing, Reason};
 
 /// Size of the read buffer. Requests up to this size are copied out of it; larger ones are read into their own buffer.
 const AHEAD_BYTES: usize = 16 * 1024;
+/// Up to this size, the previous request counts as arrived when a buffer grows. So the buffer for a similar request grows
+/// only once, and the records are not copied again and again.
+const PROVEN_BYTES_MAX: usize = 512 * 1024;
 /// A connection without a request for so long gives its read buffer back.
 const QUIET_MS: i64 = 1_000;
 /// Size of the read buffer for the first bytes after that.
@@ -90,6 +93,7 @@ pub(super) async fn read_loop<E: Env>(
         clock: context.env.clock().clone(),
         reader,
         ahead: BytesMut::new(),
+        last_size: 0,
     };
     let admitted = login::admit(
         &context,
@@ -158,6 +162,8 @@ pub(super) struct Frames<E: Env> {
     reader: channel::Reader<E>,
     /// The read buffer. Begins with the size of a request, unless it is empty.
     ahead: BytesMut,
+    /// The size of the previous request.
+    last_size: usize,
 }
 
 impl<E: Env> Frames<E> {
@@ -256,6 +262,7 @@ impl<E: Env> Frames<E> {
         account: &Arc<Account>,
     ) -> Result<(Bytes, Held), End> {
         self.ahead.advance(4);
+        let proven = std::mem::replace(&mut self.last_size, size).min(PROVEN_BYTES_MAX);
         let mut held = Held::new(account);
         let mut pace = Pace::begin(self.clock.mono(), self.ahead.len());
         if size <= AHEAD_BYTES {
@@ -280,7 +287,7 @@ impl<E: Env> Frames<E> {
             }
             if have == frame.capacity() {
                 // The buffer grows with what has arrived, because clients can announce any size.
-                let room = size.min(PRIVATE_BYTES.max(2 * have));
+                let room = size.min(PRIVATE_BYTES.max(2 * have.max(proven)));
                 match held.grow(room).await {
                     Grown::AtOnce => {}
                     Grown::Waited => pace = Pace::begin(self.clock.mono(), have),
