@@ -16,6 +16,8 @@ pub(crate) enum Durability {
     /// With acks=all and default settings: Ottla has synced it to disk, Kafka has written it to the
     /// page cache.
     Default,
+    /// When all replicas of both have written it: acks=all, and ottla.durability=replicated for Ottla.
+    Replicated,
     /// When both have synced it to disk: acks=all, and flush.messages=1 for Kafka.
     Synced,
 }
@@ -112,6 +114,12 @@ pub(crate) static ROWS: &[Row] = &[
         load: Load::Produce(BULK),
     },
     Row {
+        name: "produce-unsynced-1k",
+        what: "1 KiB records, 64 KiB batches, 4 partitions, 4 connections x 5, acks=all, not synced",
+        durability: Durability::Replicated,
+        load: Load::Produce(BULK),
+    },
+    Row {
         name: "produce-synced-1k",
         what: "1 KiB records, 64 KiB batches, 4 partitions, 4 connections x 5, synced",
         durability: Durability::Synced,
@@ -186,14 +194,14 @@ impl Durability {
     pub(crate) fn acks(self) -> i16 {
         match self {
             Durability::Written => 1,
-            Durability::Default | Durability::Synced => -1,
+            Durability::Default | Durability::Replicated | Durability::Synced => -1,
         }
     }
 
     /// What acknowledged means on Ottla and on Kafka.
     pub(crate) fn sides(self) -> (&'static str, &'static str) {
         match self {
-            Durability::Written => ("written", "written"),
+            Durability::Written | Durability::Replicated => ("written", "written"),
             Durability::Default => ("SYNCED", "written"),
             Durability::Synced => ("SYNCED", "SYNCED"),
         }
@@ -202,6 +210,7 @@ impl Durability {
     fn topic_settings(self, kind: Kind) -> &'static [(&'static str, &'static str)] {
         match (self, kind) {
             (Durability::Synced, Kind::Kafka) => &[("flush.messages", "1")],
+            (Durability::Replicated, Kind::Ottla) => &[("ottla.durability", "replicated")],
             _ => &[],
         }
     }
