@@ -63,7 +63,7 @@ const IN_TRANSCRIPTS: [(&str, &[&str]); 4] = [
     ),
     (
         include_str!("transcripts/consumer_migration.txt"),
-        &["GRP-24/b"],
+        &["GRP-24/c"],
     ),
 ];
 

@@ -451,10 +451,16 @@ fn a_waiting_consumer_with_closed_output_ends() {
 /// The next consumer does not have to wait for the session of one that was interrupted while it joined.
 #[test]
 fn a_member_that_is_interrupted_while_it_joins_leaves() {
-    let node = Node::start_with(|command| {
-        command.env("KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS", "250000");
-    });
-    node.ask(&["topic", "create", "t", "-p", "1"]).expect(0);
+    let node = with_input(&more_than_a_pipe_holds());
+    // The rebalance waits for this member until its session ends.
+    let mut dead = common::command()
+        .args(["consume", "t", "-g", "g", "-b", &node.bootstrap])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    take_first_byte(&mut dead);
+    dead.kill().unwrap();
+    dead.wait().unwrap();
     let mut member = AtTerminal::start(&["consume", "t", "-g", "g", "-b", &node.bootstrap]);
     member.await_text("waiting for the group to rebalance");
     member.interrupt();
@@ -462,7 +468,7 @@ fn a_member_that_is_interrupted_while_it_joins_leaves() {
     let group = node.ask(&["group", "describe", "g", "--output", "json"]);
     let left: Value = serde_json::from_str(&group.stdout).unwrap();
     let members = left[0]["members"].as_array();
-    assert!(members.is_none_or(Vec::is_empty), "{left}");
+    assert!(members.is_none_or(|it| it.len() <= 1), "{left}");
 }
 
 /// Programs get an empty list, people only the error.

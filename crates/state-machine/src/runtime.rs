@@ -186,7 +186,9 @@ impl<M: StateMachine, W> Runtime<M, W> {
         let Standing {
             leads, position, ..
         } = host.standing();
-        if !leads || position.leader_epoch != self.epoch {
+        if (!leads && !mutant!("GRP-18"))
+            || (position.leader_epoch != self.epoch && !mutant!("GRP-04"))
+        {
             // Another leader may have written in between.
             self.drop_core(Phase::Idle);
             self.epoch = position.leader_epoch;

@@ -83,6 +83,7 @@ impl Server {
         let own = [
             ("node.id", "1"),
             ("group.initial.rebalance.delay.ms", "0"),
+            ("group.consumer.assignment.interval.ms", "0"),
             ("listeners", listener.as_str()),
             ("log.dirs", dir.to_str().context("the path is valid UTF-8")?),
         ];

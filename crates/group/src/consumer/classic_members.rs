@@ -8,9 +8,10 @@ use bytes::Bytes;
 use metadata::Image;
 use protocol::consumer_group_member_metadata_value::{ClassicMemberMetadata, ClassicProtocol};
 use protocol::consumer_protocol_assignment::TopicPartition;
+use protocol::record::encode_value;
 use protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupResponse,
-    Message, Reader, Str, SyncGroupRequest, SyncGroupResponse, Writer,
+    Message, Reader, Str, SyncGroupRequest, SyncGroupResponse,
 };
 use types::ErrorCode;
 
@@ -125,7 +126,7 @@ impl Draft<'_, Consumer> {
         }
     }
 
-    /// All versions of an assignment have the same fields, so this is version 0.
+    /// In the version of the member's subscription.
     pub(super) fn classic_assignment(&self, member_id: &Str) -> Bytes {
         let current = self.group.current(member_id);
         let topics = runs(current.assigned.keys().copied()).filter_map(|(topic_id, partitions)| {
@@ -136,12 +137,16 @@ impl Draft<'_, Consumer> {
             assigned_partitions: topics.collect(),
             user_data: None,
         };
-        let mut writer = Writer::new();
-        writer.i16(0);
-        assignment
-            .encode(&mut writer, 0)
-            .expect("topic names are short");
-        writer.into_bytes()
+        let subscription = self
+            .group
+            .members
+            .get(member_id)
+            .and_then(|it| protocols(it).first());
+        let version = subscription.and_then(|it| Reader::new(it.metadata.clone()).i16().ok());
+        let version = version
+            .unwrap_or(0)
+            .clamp(0, ConsumerProtocolAssignment::VERSIONS.1);
+        encode_value(&assignment, version).expect("topic names are short")
     }
 }
 

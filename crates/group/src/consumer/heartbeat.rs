@@ -65,11 +65,12 @@ impl Draft<'_, Consumer> {
         let is_scanning =
             pattern.is_some_and(|pattern| self.scan(&pattern, &heartbeat.may_describe));
         self.update_targets();
+        let is_behind = caller.epoch != self.group.current(member_id).epoch;
         let has_changed = self.reconcile(member_id, owned.as_ref());
         let current = self.group.current(member_id);
         // A client sends all fields after an error, because it may have missed an answer.
         let is_full = request.rebalance_timeout_ms != -1 && owned.is_some() && subscribes(request);
-        if has_changed || is_full || caller.epoch != current.epoch {
+        if has_changed || is_full || is_behind {
             let topics = runs(current.assigned.keys().copied());
             let topic_partitions = topics
                 .map(|(topic_id, partitions)| TopicPartitions {
@@ -171,18 +172,18 @@ fn subscribes(request: &ConsumerGroupHeartbeatRequest) -> bool {
     request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some()
 }
 
-/// A heartbeat leaves out what has not changed. One that joins says everything.
+/// A heartbeat leaves out what has not changed. One that joins has the whole subscription.
 fn updated(old: Option<&Member>, heartbeat: &ConsumerGroupHeartbeat) -> Member {
     let request = &heartbeat.request;
-    let kept = old
-        .filter(|_| request.member_epoch != JOIN_EPOCH)
-        .cloned()
-        .unwrap_or(Member {
-            instance_id: None,
-            rack_id: None,
-            server_assignor: None,
-            ..Member::default()
-        });
+    let mut kept = old.cloned().unwrap_or(Member {
+        instance_id: None,
+        rack_id: None,
+        server_assignor: None,
+        ..Member::default()
+    });
+    if request.member_epoch == JOIN_EPOCH {
+        (kept.subscribed_topic_names, kept.subscribed_topic_regex) = (Vec::new(), Some(Str::new()));
+    }
     let copy = |text: &Option<Str>| text.as_ref().map(Str::detached);
     Member {
         instance_id: copy(&request.instance_id).or(kept.instance_id),

@@ -21,6 +21,9 @@ use crate::incremental::{
 use crate::record::{GroupMetadata, MemberMetadata, Record};
 use crate::subscription::CONSUMER;
 
+/// Their members need nothing but partitions, although librdkafka adds user data to the assignment.
+const PLAIN_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
+
 impl Draft<'_, Consumer> {
     /// Takes over the members of a classic group, if there are any.
     pub(super) fn upgrade(&mut self) -> Result<(), Refusal> {
@@ -53,6 +56,8 @@ impl Draft<'_, Consumer> {
                 )
             })
             .collect();
+        let protocol = logged.and_then(|it| it.protocol.as_deref());
+        let is_custom = protocol.is_some_and(|it| !PLAIN_ASSIGNORS.contains(&it));
         self.create();
         let epoch = classic.generation_id();
         let mut claims = Vec::new();
@@ -68,7 +73,7 @@ impl Draft<'_, Consumer> {
             else {
                 return cannot("a subscription or an assignment is malformed");
             };
-            if assignment.user_data.is_some_and(|data| !data.is_empty()) {
+            if is_custom && assignment.user_data.is_some_and(|data| !data.is_empty()) {
                 return cannot("its assignor sends data of its own to the members");
             }
             let topics = assignment.assigned_partitions.iter();
@@ -94,7 +99,7 @@ impl Draft<'_, Consumer> {
         // Between the two rounds of a cooperative rebalance, a member owns more than it is assigned.
         for (id, claimed) in claims {
             let revoking = self.unowned(claimed, epoch);
-            if !revoking.is_empty() && !mutant!("GRP-24/b") {
+            if !revoking.is_empty() && !mutant!("GRP-24/c") {
                 let current = Current {
                     state: MemberState::Unrevoked,
                     revoking,

@@ -1,5 +1,7 @@
 //! ConsumerGroupDescribe: the members of a consumer group, what they own, and their targets.
 
+use std::collections::BTreeSet;
+
 use metadata::Image;
 use protocol::Str;
 use protocol::consumer_group_describe_response::{
@@ -26,6 +28,7 @@ impl Ask<GroupCoordinator> for DescribeConsumerGroup {
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
         let mut answer = match with.core.groups.get(&self.group_id).and_then(Consumer::of) {
             Some(group) => describe(group, &self.group_id, &with.core.image),
+            None if self.group_id.is_empty() => self.refusal()(ErrorCode::INVALID_GROUP_ID),
             None => self.refusal()(ErrorCode::GROUP_ID_NOT_FOUND),
         };
         answer.error_message =
@@ -59,7 +62,10 @@ fn describe(group: &Group<Consumer>, group_id: &Str, image: &Image) -> Described
         client_host: member.client_host.clone(),
         subscribed_topic_names: member.subscribed_topic_names.clone(),
         subscribed_topic_regex: member.subscribed_topic_regex.clone(),
-        assignment: assignment(image, group.current(id).assigned.keys()),
+        assignment: assignment(
+            image,
+            BTreeSet::from_iter(group.current(id).owned()).into_iter(),
+        ),
         target_assignment: assignment(image, group.target(id).iter()),
         member_type: member.classic_member_metadata.is_none().into(),
     });

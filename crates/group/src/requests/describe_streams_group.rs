@@ -27,6 +27,7 @@ impl Ask<GroupCoordinator> for DescribeStreamsGroup {
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
         let mut answer = match with.core.groups.get(&self.group_id).and_then(Streams::of) {
             Some(group) => describe(group, &self.group_id, &with.core.image),
+            None if self.group_id.is_empty() => self.refusal()(ErrorCode::INVALID_GROUP_ID),
             None => self.refusal()(ErrorCode::GROUP_ID_NOT_FOUND),
         };
         answer.error_message = super::describe_group::message(&with, &self.group_id, Streams::NAME);

@@ -57,7 +57,10 @@ impl JoinGroup {
             request: join,
         };
         match core.incremental(group_id).filter(|group| group.size() > 0) {
-            Some(AnyGroup::Consumer(_)) => return join_consumer_group(with, &join),
+            Some(AnyGroup::Consumer(_)) => {
+                join_consumer_group(with, &join);
+                return Ok(());
+            }
             Some(AnyGroup::Streams(_)) => return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL),
             None => {}
         }
@@ -100,7 +103,7 @@ fn empty_group(with: &mut With<'_>, join: &JoinGroupRequest) -> Result<ClassicGr
     Ok(group)
 }
 
-fn join_consumer_group(with: &mut With<'_>, join: &Join<'_>) -> Result<(), ErrorCode> {
+fn join_consumer_group(with: &mut With<'_>, join: &Join<'_>) {
     let request = join.request;
     let is_new = request.member_id.is_empty();
     let member_id = if is_new {
@@ -115,10 +118,12 @@ fn join_consumer_group(with: &mut With<'_>, join: &Join<'_>) -> Result<(), Error
         let joined = Draft::<Consumer>::decide(with, &request.group_id, |draft| {
             draft.classic_join(&member, &request.protocol_type, is_new)
         });
-        shape_join(join.version, joined.map_err(|refusal| refusal.code)?)
+        match joined {
+            Ok(response) => shape_join(join.version, response),
+            Err(refusal) => refused_join(join.version, refusal.code, Str::new()),
+        }
     };
     with.out.answer(join.to, response);
-    Ok(())
 }
 
 impl GroupRequest for JoinGroup {

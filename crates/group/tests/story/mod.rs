@@ -127,7 +127,7 @@ impl Story {
         text.trim_end().to_owned() + "\n"
     }
 
-    fn world(&mut self) -> &mut World {
+    pub fn world(&mut self) -> &mut World {
         let config = &self.config;
         self.world.get_or_insert_with(|| World::new(config.clone()))
     }
@@ -687,7 +687,7 @@ fn assignment_bytes(text: &str) -> Bytes {
 }
 
 fn assignment_text(bytes: &Bytes) -> String {
-    if !bytes.starts_with(&[0, 0]) {
+    if !bytes.starts_with(&[0]) {
         return String::from_utf8_lossy(bytes).into_owned();
     }
     let decoded: protocol::ConsumerProtocolAssignment =
