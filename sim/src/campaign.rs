@@ -26,8 +26,8 @@ pub struct Campaign {
     pub shrink: bool,
     /// The distance from one seed to the next.
     pub step: u64,
-    /// The number of nodes. `None`: each seed chooses.
-    pub nodes: Option<usize>,
+    /// What the seeds do not choose.
+    pub given: swarm::Given,
     /// Stop at this time, even if seeds are left.
     pub until: Option<Instant>,
 }
@@ -42,7 +42,7 @@ impl Campaign {
             failures: None,
             shrink: false,
             step: 1,
-            nodes: None,
+            given: swarm::Given::default(),
             until: None,
         }
     }
@@ -140,7 +140,7 @@ pub fn run_with(campaign: &Campaign, mut after_seed: impl FnMut(Option<&str>)) -
             break;
         }
         let seed = campaign.start + number * campaign.step;
-        let scenario = swarm::draw_with(seed, campaign.nodes);
+        let scenario = swarm::draw_with(seed, campaign.given);
         let (outcome, _) = run_scenario(&scenario, TraceOptions::default());
         report.take(&outcome);
         if let Some(failure) = &outcome.failure {

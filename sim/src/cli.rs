@@ -84,9 +84,8 @@ pub struct Run {
     /// Number of threads.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
     threads: u64,
-    /// Number of nodes. Without it, each seed chooses 1 to 5.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
-    nodes: Option<u8>,
+    #[command(flatten)]
+    given: swarm::Given,
     /// Directory for the files of failures.
     #[arg(long, value_name = "DIR", default_value = "failures")]
     failures: PathBuf,
@@ -116,9 +115,8 @@ pub struct Replay {
 pub struct Draw {
     #[arg(long, value_name = "SEED", value_parser = seed)]
     seed: u64,
-    /// Number of nodes. Without it, each seed chooses 1 to 5.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
-    nodes: Option<u8>,
+    #[command(flatten)]
+    given: swarm::Given,
 }
 
 /// The options of `meta`.
@@ -140,6 +138,8 @@ pub struct Scoreboard {
     /// The first seed.
     #[arg(long, value_name = "SEED", default_value = "0", value_parser = seed)]
     start: u64,
+    #[command(flatten)]
+    given: swarm::Given,
     /// Only bugs whose names contain this text, or one of several with commas between them.
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
@@ -317,7 +317,7 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
             let campaign = Campaign {
                 failures: Some(args.failures.clone()),
                 shrink: !args.no_shrink,
-                nodes: args.nodes.map(usize::from),
+                given: args.given,
                 ..Campaign::new(args.start, args.seeds)
             };
             let begun = Instant::now();
@@ -330,8 +330,7 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
         }
         Command::Replay(args) => replay(&args.file, args.trace.then_some(args.tail), log),
         Command::Draw(args) => Ok(Done::Draw(Box::new(swarm::draw_with(
-            args.seed,
-            args.nodes.map(usize::from),
+            args.seed, args.given,
         )))),
         Command::Meta(args) => match &args.child {
             None => compare(args.seed),
@@ -620,7 +619,7 @@ fn scores(args: &Scoreboard) -> Result<Done, SimError> {
         return Err(SimError::NotBuiltIn);
     }
     let only = args.only.as_deref();
-    let board = scoreboard::run(args.seeds, args.start, only, |line| {
+    let board = scoreboard::run(args.seeds, args.start, args.given, only, |line| {
         let _ = writeln!(io::stderr(), "{line}");
     });
     if let Some(path) = &args.write {

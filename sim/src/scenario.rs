@@ -57,6 +57,8 @@ pub struct Scenario {
     pub explorers: Vec<Hostile>,
     /// The client that moves leaders, replicas and voters.
     pub operator: Option<Operator>,
+    /// Transactions, and a group that reads them.
+    pub pipeline: Option<crate::workloads::pipeline::Pipeline>,
     /// The planned faults.
     #[serde(default)]
     pub faults: Vec<Planned>,

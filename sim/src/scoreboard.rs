@@ -46,7 +46,13 @@ fn activate(name: Option<&'static str>) {
 
 /// Runs each planted bug until a seed finds it, with up to `seeds` seeds. `only` has parts of names,
 /// separated by commas.
-pub fn run(seeds: u64, start: u64, only: Option<&str>, mut tell: impl FnMut(&str)) -> Board {
+pub fn run(
+    seeds: u64,
+    start: u64,
+    given: swarm::Given,
+    only: Option<&str>,
+    mut tell: impl FnMut(&str),
+) -> Board {
     let mut board = Board {
         seeds,
         start,
@@ -61,9 +67,9 @@ pub fn run(seeds: u64, start: u64, only: Option<&str>, mut tell: impl FnMut(&str
                 return None;
             }
             activate(Some(mutant.name));
-            let violation = verdict(seed)?;
+            let violation = verdict(seed, given)?;
             activate(None);
-            let Some(own) = verdict(seed) else {
+            let Some(own) = verdict(seed, given) else {
                 return Some((seed - start + 1, violation));
             };
             tell(&format!("control: seed {seed}: {own}"));
@@ -85,8 +91,8 @@ pub fn run(seeds: u64, start: u64, only: Option<&str>, mut tell: impl FnMut(&str
     board
 }
 
-fn verdict(seed: u64) -> Option<crate::oracles::Violation> {
-    let (outcome, _) = run_scenario(&swarm::draw(seed), TraceOptions::default());
+fn verdict(seed: u64, given: swarm::Given) -> Option<crate::oracles::Violation> {
+    let (outcome, _) = run_scenario(&swarm::draw_with(seed, given), TraceOptions::default());
     outcome.failure.map(|failure| failure.violation)
 }
 

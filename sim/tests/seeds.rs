@@ -62,7 +62,11 @@ fn what_failed_once_passes() {
 
 /// A run with one group, without any faults except these.
 fn with_faults(faults: Vec<Planned>) -> Scenario {
-    let drawn = (0..).map(|seed| swarm::draw_with(seed, Some(1)));
+    let one_node = swarm::Given {
+        nodes: Some(1),
+        transactions: false,
+    };
+    let drawn = (0..).map(|seed| swarm::draw_with(seed, one_node));
     let found = drawn.into_iter().find(|scenario| {
         let mild = !scenario.world.damage && !scenario.world.disk_errors;
         mild && scenario.groups.len() == 1

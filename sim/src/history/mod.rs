@@ -56,6 +56,8 @@ pub struct Inner {
     pub groups: Groups,
     /// Groups of our own consumer.
     pub teams: Teams,
+    /// What the clients of the pipeline did and saw.
+    pub journal: crate::oracles::journal::Journal,
     /// Topics of admin clients.
     pub admin: Topics,
     /// Whether all disks but one were destroyed. An operator may then have to elect the survivor, and

@@ -4,14 +4,15 @@
 //! The checks run outside the nodes. They compare the answers that clients got with events that
 //! nodes report ([`env::Seen`]). They do not ask the broker.
 //!
-//! These invariants of the families L, R, P, G and W are not checked here:
+//! These invariants of the families L, R, P, T, G and W are not checked here:
 //!
 //! | Id | Why |
 //! |---|---|
 //! | L7, R11, R15, R18 | are steps towards R1 to R5, R13 and R14, which are checked |
-//! | G11 | needs the new group protocol |
+//! | T3, T9, T15, T16, T18 | are steps towards T1, T2, T4, T11 and V7, which are checked |
+//! | T14 | is part of V7 |
 //! | G12 | is about the order of callbacks, which the tests of `client` check |
-//! | G13 | needs a second group protocol |
+//! | G13 | is G11 and T17 in groups with both protocols |
 //! | G15 | assignors run in clients; the tests of `client` compare them |
 //!
 //! Some are checked by their effects. L2, L4 and L5 compare the broker's answers (ends of epochs,
@@ -24,10 +25,12 @@ pub mod expiry;
 pub mod files;
 pub mod group;
 mod invariants;
+pub mod journal;
 pub mod leaders;
 pub mod ledger;
 pub mod liveness;
 pub mod log;
+pub mod markers;
 pub mod producer;
 pub mod quorum;
 pub mod reads;

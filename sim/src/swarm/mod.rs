@@ -7,6 +7,7 @@
 mod clients;
 mod cluster;
 mod faults;
+mod pipeline;
 
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
@@ -25,19 +26,35 @@ impl Size {
     }
 }
 
+/// What the seed does not choose.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
+pub struct Given {
+    /// Number of nodes. Without it, each seed chooses 1 to 5.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
+    pub nodes: Option<u8>,
+    /// Run transactions and the groups that read them in every seed.
+    #[arg(long)]
+    pub transactions: bool,
+}
+
 /// Makes the scenario of a seed.
 #[must_use]
 pub fn draw(seed: u64) -> Scenario {
-    draw_with(seed, None)
+    draw_with(seed, Given::default())
 }
 
-/// The same with this number of nodes. `None`: the seed chooses 1 to 5.
+/// The same with some choices made.
 #[must_use]
-pub fn draw_with(seed: u64, nodes: Option<usize>) -> Scenario {
+pub fn draw_with(seed: u64, given: Given) -> Scenario {
     // Each part has its own random numbers, so that a change of one leaves the others as they are.
     let stream = |part: &str| Mixer::new(seed).with("scenario").with(part).stream();
     let rng = &mut stream("run");
-    let nodes = nodes.unwrap_or([1, 1, 1, 2, 3, 3, 3, 3, 4, 5][rng.index(10)]);
+    let nodes = usize::from(
+        given
+            .nodes
+            .unwrap_or([1, 1, 1, 2, 3, 3, 3, 3, 4, 5][rng.index(10)]),
+    );
+    let has_pipeline = given.transactions;
     let size = if rng.chance(60_000) {
         Size::Large
     } else {
@@ -45,7 +62,7 @@ pub fn draw_with(seed: u64, nodes: Option<usize>) -> Scenario {
     };
     let cluster = cluster::draw(&mut stream("cluster"), nodes, size);
     let damage = rng.chance(if nodes == 1 { 350_000 } else { 200_000 })
-        && (nodes == 1 || cluster.survives_a_disk());
+        && ((nodes == 1 && !has_pipeline) || cluster.survives_a_disk());
     // No quorum is safe if a voter loses a write and cannot know it.
     let can_hide = nodes == 1 || cluster.nodes[cluster.fragile].role == Role::Broker;
     let mut scenario = Scenario {
@@ -75,7 +92,7 @@ pub fn draw_with(seed: u64, nodes: Option<usize>) -> Scenario {
             scheduling: rng.coin(),
             buggify: rng.coin(),
             damage,
-            damage_hides: rng.coin() && damage && can_hide,
+            damage_hides: rng.coin() && damage && can_hide && !has_pipeline,
         },
         topics: Vec::new(),
         producers: Vec::new(),
@@ -87,15 +104,19 @@ pub fn draw_with(seed: u64, nodes: Option<usize>) -> Scenario {
         hostiles: Vec::new(),
         explorers: Vec::new(),
         operator: None,
+        pipeline: None,
         faults: Vec::new(),
     };
     scenario.faults = faults::draw(&mut stream("faults"), &scenario, size);
     clients::add(&mut stream("clients"), &mut scenario, size);
+    if has_pipeline {
+        pipeline::add(&mut stream("pipeline"), &mut scenario);
+    }
     // The checks of these two follow one wall clock and one disk.
     if nodes == 1 && !scenario.groups.is_empty() && rng.chance(400_000) {
         expire_offsets(rng, &mut scenario);
     }
-    if nodes == 1 && !damage && rng.chance(25_000) {
+    if nodes == 1 && !damage && !has_pipeline && rng.chance(25_000) {
         fill_the_disk(rng, &mut scenario);
     }
     let has_plain_brokers = scenario

@@ -66,6 +66,7 @@ pub async fn run(client: Client) {
         .await;
         look_for_the_deleted(&client, &mut cluster).await;
     }
+    super::pipeline::run(&client, super::pipeline::Role::Auditor).await;
     for spec in &scenario.tables {
         super::table::audit(&client, spec).await;
     }

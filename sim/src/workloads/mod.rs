@@ -9,6 +9,7 @@ pub mod group;
 pub mod health;
 pub mod hostile;
 pub mod operator;
+pub mod pipeline;
 pub mod produce;
 pub mod start;
 pub mod table;

@@ -165,6 +165,12 @@ pub fn add_clients(world: &mut World, scenario: &Scenario, history: &History) ->
             operator::run(client, spec.clone())
         });
     }
+    for (name, role) in scenario.pipeline.iter().flat_map(|it| it.clients()) {
+        clients.add(name, Needs::Everything, move |client, _| async move {
+            super::pipeline::run(&client, role).await;
+            client.history.finish(&client.name);
+        });
+    }
     history.await_recovery("health");
     clients.add("health".to_owned(), Needs::Metadata, |client, _| {
         health::run(client)

@@ -1,0 +1,115 @@
+//! Finds the transactions in a raw log, without the broker's list of aborted ones.
+
+use std::collections::BTreeMap;
+
+use records::{Batch, ControlRecord, TransactionResult};
+
+use super::Judge;
+
+/// The batches of one transaction in one partition, and whether its marker commits them.
+pub type Ended<'a> = (Vec<&'a Batch>, bool);
+
+#[derive(Default)]
+struct Producer<'a> {
+    open: Vec<&'a Batch>,
+    epoch: i16,
+    coordinator_epoch: i32,
+}
+
+/// Checks a whole log whose last stable offset is at its end. With transaction version 2,
+/// `ends_raise_epoch`.
+pub fn judge_log<'a>(
+    name: &str,
+    log: &'a [Batch],
+    ends_raise_epoch: bool,
+    judge: &mut Judge,
+) -> Vec<Ended<'a>> {
+    let (mut producers, mut ended) = (BTreeMap::<_, Producer<'a>>::new(), Vec::new());
+    for batch in log {
+        let header = batch.header();
+        let producer = producers.entry(header.producer_id).or_default();
+        let (before, epoch) = (producer.epoch, header.producer_epoch.0);
+        let detail = |what: &str| {
+            format!(
+                "offset {} of {name} {what}: {:?} has epoch {epoch} after {before}",
+                header.base_offset.0, header.producer_id
+            )
+        };
+        judge.check("P5", before <= epoch, || detail("goes back"));
+        producer.epoch = epoch;
+        let is_open = !producer.open.is_empty();
+        if !header.attributes.is_control() {
+            judge.check("T2", !is_open || epoch == before, || {
+                detail("continues an older transaction")
+            });
+            producer.open.push(batch);
+        } else if let Ok(ControlRecord::EndTransaction(marker)) = ControlRecord::of_batch(batch) {
+            judge.check(
+                "T13",
+                producer.coordinator_epoch <= marker.coordinator_epoch,
+                || detail("is from a replaced coordinator"),
+            );
+            producer.coordinator_epoch = marker.coordinator_epoch;
+            if is_open {
+                judge.check("T12", !ends_raise_epoch || epoch - 1 == before, || {
+                    detail("is the marker of another transaction")
+                });
+                ended.push((
+                    std::mem::take(&mut producer.open),
+                    marker.result == TransactionResult::Commit,
+                ));
+            }
+        }
+    }
+    for (id, producer) in producers {
+        judge.check("T5", producer.open.is_empty(), || {
+            format!("the last stable offset of {name} has passed an open transaction of {id:?}")
+        });
+    }
+    ended
+}
+
+#[cfg(test)]
+mod tests {
+    use records::control::end_transaction_batch;
+    use records::{BatchBuilder, Batches, Codec, EndTransactionMarker};
+    use types::{ProducerEpoch, ProducerId, Sequence, TimestampMs};
+
+    use super::*;
+
+    /// Each batch has a producer epoch. A marker also has a coordinator epoch.
+    fn verdict(log: &[(i16, Option<i32>)]) -> Option<&'static str> {
+        let batch = |&(epoch, marker): &(i16, Option<i32>)| {
+            let (id, epoch, time) = (ProducerId(1), ProducerEpoch(epoch), TimestampMs(0));
+            if let Some(coordinator_epoch) = marker {
+                let marker = EndTransactionMarker {
+                    result: TransactionResult::Commit,
+                    coordinator_epoch,
+                };
+                return end_transaction_batch(id, epoch, marker, time);
+            }
+            let mut data = BatchBuilder::new(Codec::None).producer(id, epoch, Sequence(0));
+            data.append(time, None, None, &[]);
+            data.build()
+        };
+        let log: Vec<_> = log
+            .iter()
+            .map(batch)
+            .flat_map(Batches::new)
+            .flatten()
+            .collect();
+        let mut judge = Judge::default();
+        judge_log("t-0", &log, true, &mut judge);
+        judge.violation.map(|it| it.invariant)
+    }
+
+    #[test]
+    fn each_transaction_has_its_own_marker() {
+        assert_eq!(verdict(&[(0, None), (1, Some(0)), (1, Some(1))]), None);
+        assert_eq!(verdict(&[(0, None)]), Some("T5"));
+        assert_eq!(verdict(&[(0, None), (1, None)]), Some("T2"));
+        assert_eq!(verdict(&[(1, None), (1, Some(0))]), Some("T12"));
+        assert_eq!(verdict(&[(1, Some(1)), (1, Some(0))]), Some("T13"));
+        assert_eq!(verdict(&[(1, Some(0)), (0, None)]), Some("P5"));
+    }
+}

@@ -1,0 +1,125 @@
+//! Gives a scenario the pipeline of transactions and groups, in the place of its other clients.
+
+use protocol::ApiKey;
+use world::seed::{ChaCha8Rng, Draw};
+
+use super::text;
+use crate::faults::ambush::{Ambush, Cue, Victim};
+use crate::faults::{Fault, Planned, Target};
+use crate::oracles::table::YEAR_MS;
+use crate::scenario::{Operation, Operator, Scenario};
+use crate::workloads::pipeline::{Members, Pipeline};
+
+pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let pipeline = Pipeline {
+        partitions: 1 + rng.below(3) as i32,
+        writers: 1 + u32::from(rng.chance(300_000)),
+        straggler: rng.chance(400_000),
+        version_1: rng.chance(200_000),
+        timeout_ms: rng.magnitude(800, 4_000),
+        pause_ms_max: rng.magnitude(400, 1_500),
+        mischief_ppm: rng.magnitude(50_000, 500_000) as u32,
+        fetch_bytes_max: rng.magnitude(100, 20_000) as i32,
+        table_retention_ms: rng.chance(300_000).then(|| [0, 500, YEAR_MS][rng.index(3)]),
+        group: rng.chance(750_000).then(|| members(rng)),
+    };
+    make_room(scenario);
+    configure(rng, scenario, &pipeline);
+    if scenario.cluster.nodes.len() > 1 {
+        disturb_coordinators(rng, scenario);
+    }
+    scenario.pipeline = Some(pipeline);
+}
+
+fn members(rng: &mut ChaCha8Rng) -> Members {
+    Members {
+        count: 2 + rng.below(2) as u32,
+        copies: rng.chance(650_000),
+        classic_ppm: [0, 0, 500_000, 500_000, 1_000_000][rng.index(5)],
+        cooperative: rng.coin(),
+        fixed: rng.chance(300_000),
+        session_ms: rng.magnitude(500, 2_000),
+        churn_ppm: rng.magnitude(30_000, 300_000) as u32,
+    }
+}
+
+fn make_room(scenario: &mut Scenario) {
+    scenario.topics.truncate(1);
+    scenario.topics[0].partitions = 1;
+    scenario.producers.clear();
+    scenario.consumers.clear();
+    scenario.groups.clear();
+    scenario.teams.clear();
+    scenario.tables.clear();
+    scenario.admins.clear();
+    scenario.hostiles.clear();
+    scenario.explorers.clear();
+    scenario.cluster.begins_old = false;
+    // Clients would write to the borrowed disk.
+    scenario.faults.retain(|it| {
+        !matches!(
+            it.fault,
+            Fault::EmptyDisk { .. } | Fault::ForeignDisk { .. }
+        )
+    });
+}
+
+fn configure(rng: &mut ChaCha8Rng, scenario: &mut Scenario, pipeline: &Pipeline) {
+    let cluster = &mut scenario.cluster;
+    let (replicas, min_isr) = (cluster.replicas() as u64, cluster.min_isr() as u64);
+    let mut set = |key: &str, value: u64| cluster.configs.insert(key.to_owned(), text(value));
+    set("transaction.state.log.num.partitions", 1 + rng.below(2));
+    set("transaction.state.log.replication.factor", replicas);
+    set("transaction.state.log.min.isr", min_isr);
+    if rng.chance(150_000) {
+        set("transactional.id.expiration.ms", rng.magnitude(500, 3_000));
+    }
+    if let Some(Members { session_ms, .. }) = pipeline.group {
+        set("group.consumer.min.session.timeout.ms", session_ms);
+        set("group.consumer.session.timeout.ms", session_ms);
+        set("group.consumer.min.heartbeat.interval.ms", session_ms / 5);
+        set("group.consumer.heartbeat.interval.ms", session_ms / 5);
+        set(
+            "group.consumer.assignment.interval.ms",
+            [0, 200][rng.index(2)],
+        );
+    }
+    // The logs of the coordinators are compacted, too.
+    if pipeline.table_retention_ms.is_some() || rng.chance(300_000) {
+        set("log.cleaner.backoff.ms", rng.magnitude(200, 1_000));
+        cluster.segment_bytes_max = rng.magnitude(2_500, 6_000) as u32;
+    }
+}
+
+/// Moves coordinators, and delays what they and the leaders tell each other.
+fn disturb_coordinators(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    if rng.chance(400_000) {
+        let operator = Operator {
+            operations: Vec::new(),
+            pause_ms_max: rng.magnitude(300, 1_500),
+        };
+        scenario
+            .operator
+            .get_or_insert(operator)
+            .operations
+            .push(Operation::PingPong);
+    }
+    for _ in 0..rng.below(4) {
+        let api = [ApiKey::WRITE_TXN_MARKERS, ApiKey::ADD_PARTITIONS_TO_TXN][rng.index(2)].0;
+        let kill = Fault::Kill {
+            down_ms: rng.magnitude(1, 1_000),
+        };
+        let ambush = Ambush {
+            cue: [Cue::Request(api), Cue::Response(api)][rng.index(2)],
+            skip: rng.below(3) as u32,
+            hold_ms: rng.magnitude(30, 3_000),
+            victim: [Victim::Actor, Victim::Receiver][rng.index(2)],
+            fault: rng.chance(400_000).then(|| Box::new(kill)),
+        };
+        scenario.faults.push(Planned {
+            at_ms: rng.below(scenario.storm_ms),
+            on: Target::All,
+            fault: Fault::Ambush(ambush),
+        });
+    }
+}
