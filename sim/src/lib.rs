@@ -15,6 +15,7 @@
 //! | [`cluster`], [`run`] | the settings of the nodes; runs a scenario |
 //! | [`campaign`], [`cli`] | runs many seeds; the command line |
 //! | [`gate`], [`known`] | the seeds that each change must pass, and known bugs |
+//! | [`rig`] | tests your own application beside a broker |
 //! | [`shrink`] | removes faults that a failure does not need |
 //! | [`mutants`], [`scoreboard`] | planted bugs, and which of them are found |
 #![warn(missing_docs)]
@@ -37,6 +38,7 @@ pub mod known;
 pub mod mutants;
 pub mod oracles;
 pub mod payload;
+pub mod rig;
 pub mod run;
 pub mod scenario;
 pub mod scoreboard;
@@ -46,5 +48,6 @@ pub mod watch;
 pub mod workloads;
 
 pub use campaign::{Campaign, Report, run, run_with};
+pub use rig::check;
 pub use run::{Outcome, RunFailure};
 pub use scenario::Scenario;

@@ -157,6 +157,14 @@ impl Config {
                 let is_enabled = choice(value, FLAGS)?;
                 group.auto_commit = group.auto_commit.filter(|_| is_enabled);
             }
+            _ if ["security.", "ssl.", "sasl."]
+                .iter()
+                .any(|prefix| name.starts_with(prefix)) =>
+            {
+                return Err(
+                    "give it to `ottla_pki::dialer`, and set `Config::client.security`".to_owned(),
+                );
+            }
             _ => {
                 return Err(format!(
                     "this client has no such setting; {}",

@@ -14,7 +14,7 @@ pub async fn run(client: Client<impl Env>, stop: impl Future) -> Result<()> {
     orders.close().await
 }
 
-fn invoice(order: &ConsumerRecord) -> ProducerRecord {
+pub fn invoice(order: &ConsumerRecord) -> ProducerRecord {
     let order = order.value.as_deref().unwrap_or_default();
     ProducerRecord::new("invoices", [b"invoice for ", order].concat())
 }

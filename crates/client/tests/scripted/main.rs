@@ -6,3 +6,4 @@ mod connection;
 mod one_partition_broken;
 mod several_brokers;
 mod timeouts;
+mod transactions;

@@ -100,6 +100,15 @@ impl<E: Env> Driver<E> {
                 Order::Commit(done) => drop(done.send(self.commit().await)),
                 Order::Abort(done) => drop(done.send(self.abort().await)),
             }
+            // Readers wait for the end, and so does an application that rewinds its input.
+            while matches!(self.state, State::Ending { .. })
+                && inbox.is_empty()
+                && !inbox.is_closed()
+            {
+                if let Err(error) = self.end().await {
+                    tracing::warn!(%error, "cannot end the transaction");
+                }
+            }
         }
     }
 
@@ -174,7 +183,7 @@ impl<E: Env> Driver<E> {
                 }
             },
         };
-        // If this fails, the next transaction tries it again.
+        // If this fails, it is tried again in the background.
         let _ = self.end().await;
         Err(self.unless_fenced(TransactionError::Aborted(cause)))
     }

@@ -209,13 +209,18 @@ impl<E: Env> Transaction<'_, E> {
         sent.flatten().map_err(|error| self.fail(error))
     }
 
+    /// Sends all accepted records without lingering, and waits for their results. Cancel safe.
+    pub async fn flush(&self) {
+        self.owner.producer.flushed().await;
+    }
+
     /// Waits for all records and commits. If the call is cancelled, the outcome is unknown, but the
     /// producer can still be used.
     ///
     /// # Errors
     /// [`TransactionError`] tells what became of the transaction.
     pub async fn commit(mut self) -> Result<(), TransactionError> {
-        self.owner.producer.flushed().await;
+        self.flush().await;
         self.is_ended = true;
         let committed = self.owner.order(Order::Commit).await;
         committed.map_err(TransactionError::Unknown)?

@@ -1,0 +1,428 @@
+//! Tests an application: it runs beside a real broker, while both crash.
+//!
+//! The application must get time, tasks and connections from [`env::Env`], as the client does.
+//! Code that is written against tokio runs in turmoil instead: see `sim/guest`. There are examples
+//! in `sim/tests/services.rs`.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use broker::{BrokerConfig, Limits, ListenerConfig};
+use client::admin::NewTopic;
+use client::{
+    Bytes, Client, Config, ConsumerRecord, Isolation, Offset, OffsetSpec, ProducerRecord, Start,
+    TopicPartition,
+};
+use env::entropy::ChaCha8Rng;
+use world::seed::Draw;
+use world::{NodeId, Profile, SimEnv, World};
+
+use crate::cluster::PORT;
+
+const HOST: &str = "broker";
+
+/// The time between two records of [`Rig::produce`], and between two looks at stopped processes.
+const STEP: Duration = Duration::from_millis(100);
+
+/// On average, one fault strikes in this many steps.
+const STEPS_PER_FAULT: u64 = 50;
+
+/// Longer than the default timeouts of sessions, joins and transactions.
+const QUIET: Duration = Duration::from_secs(70);
+
+/// Runs `test` once for each seed. The same seed gives the same run.
+///
+/// # Panics
+/// If the test, a service or the broker panics. The message names the seed.
+pub fn check(seeds: impl IntoIterator<Item = u64>, test: impl Fn(&mut Rig)) {
+    for seed in seeds {
+        let run = catch_unwind(AssertUnwindSafe(|| test(&mut Rig::new(seed))));
+        assert!(
+            run.is_ok(),
+            "seed {seed} failed; `check([{seed}], ..)` repeats it"
+        );
+    }
+}
+
+/// One run. Its methods panic if the run fails.
+pub struct Rig {
+    world: World,
+    dice: ChaCha8Rng,
+    /// The machine of the test's own clients. It has no faults.
+    tester: NodeId,
+    /// The broker and the services, with the simulated time before which they stay down.
+    down_until_ns: BTreeMap<NodeId, u64>,
+    faults: Faults,
+}
+
+impl Rig {
+    fn new(seed: u64) -> Rig {
+        let mut world = World::new(seed, Profile::calm());
+        Rig {
+            dice: world.stream("rig", 0),
+            tester: world.start_node("tester", |_| std::future::pending()),
+            world,
+            down_until_ns: BTreeMap::new(),
+            faults: Faults::default(),
+        }
+    }
+
+    /// Describes the broker. There is one, at `broker:9092`.
+    pub fn broker(&mut self) -> BrokerBuilder<'_> {
+        let builder = BrokerBuilder {
+            rig: self,
+            topics: Vec::new(),
+            settings: BTreeMap::new(),
+        };
+        // With Kafka's defaults, a killed member would hold its partitions for most of a run.
+        builder
+            .setting("group.consumer.min.session.timeout.ms", "6000")
+            .setting("group.consumer.session.timeout.ms", "6000")
+            .setting("offsets.topic.num.partitions", "1")
+            .setting("transaction.state.log.num.partitions", "1")
+    }
+
+    /// Starts a service on a machine of its own. It is started again whenever it ends.
+    pub fn service<F>(
+        &mut self,
+        name: &str,
+        main: impl Fn(SimEnv) -> F + Send + Sync + 'static,
+    ) -> NodeId
+    where
+        F: Future<Output: Debug> + Send + 'static,
+    {
+        let node = self.world.start_node(name, move |env| {
+            let running = main(env);
+            async move {
+                let result = running.await;
+                tracing::info!(?result, "the process ends");
+            }
+        });
+        self.down_until_ns.insert(node, 0);
+        node
+    }
+
+    /// The faults that strike during [`Rig::produce`].
+    pub fn faults(&mut self) -> &mut Faults {
+        &mut self.faults
+    }
+
+    /// The world, for other faults.
+    pub fn world(&mut self) -> &mut World {
+        &mut self.world
+    }
+
+    /// Writes `count` records with the values `0`, `1`, ... Returns all records of the topic.
+    pub fn produce(&mut self, topic: &str, count: usize) -> Sent {
+        let record = |n: usize| ProducerRecord::new(topic, n.to_string()).key(n.to_string());
+        self.produce_all((0..count).map(record));
+        Sent(self.read_all(topic))
+    }
+
+    /// Writes ten records a second while faults strike, and waits until all are written.
+    pub fn produce_all(&mut self, records: impl IntoIterator<Item = ProducerRecord>) {
+        let (queue, mut queued) = tokio::sync::mpsc::unbounded_channel();
+        let (done, deliveries) = tokio::sync::oneshot::channel();
+        let client = self.client();
+        self.world.spawn(self.tester, "produce", async move {
+            let producer = client.producer().expect("valid options");
+            let mut deliveries = Vec::new();
+            while let Some(record) = queued.recv().await {
+                deliveries.push(producer.send(record).await.expect("a valid record"));
+            }
+            done.send(deliveries).expect("the test waits");
+        });
+        for record in records {
+            queue.send(record).expect("the producer runs");
+            if self.dice.below(STEPS_PER_FAULT) == 0 {
+                // A fault finds most while the service works on the record.
+                let delay = Duration::from_micros(self.dice.below(15_000));
+                self.pass(delay);
+                self.strike();
+            }
+            self.pass(STEP);
+        }
+        drop(queue);
+        self.run(|_| async {
+            for delivery in deliveries.await.expect("the producer runs") {
+                delivery.await.expect("the broker takes the record");
+            }
+        });
+    }
+
+    /// Ends all faults, and runs until no topic has grown for 70 simulated seconds.
+    pub fn heal_and_drain(&mut self) {
+        self.faults = Faults::default();
+        self.world.heal();
+        let mut before = self.ends();
+        for _ in 0..50 {
+            for _ in 0..QUIET.as_millis() / STEP.as_millis() {
+                self.pass(STEP);
+            }
+            if std::mem::replace(&mut before, self.ends()) == before {
+                return;
+            }
+        }
+        panic!("the services do not stop writing");
+    }
+
+    /// The committed records of a topic.
+    pub fn read_all(&mut self, topic: &str) -> Vec<ConsumerRecord> {
+        let mut ends = self.ends();
+        ends.retain(|at, _| at.topic == topic);
+        assert!(!ends.is_empty(), "there is no topic {topic}");
+        let client = self.client();
+        self.run(|_| async move {
+            let (mut consumer, mut records) = (client.consumer(), Vec::new());
+            for (at, end) in ends {
+                consumer.assign([(at.clone(), Start::Place(OffsetSpec::Earliest))]);
+                while consumer.position(&at).map(|(offset, _)| offset) < end {
+                    records.extend(consumer.poll(STEP).await.expect("the topic can be read"));
+                }
+            }
+            records
+        })
+    }
+
+    /// Runs `work` on the machine of the test, for one simulated hour at most.
+    pub fn run<F>(&mut self, work: impl FnOnce(SimEnv) -> F) -> F::Output
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let (done, result) = std::sync::mpsc::channel();
+        let work = work(self.world.env(self.tester));
+        self.world.spawn(
+            self.tester,
+            "test",
+            async move { drop(done.send(work.await)) },
+        );
+        for _ in 0..3_600_000 / STEP.as_millis() {
+            self.pass(STEP);
+            if let Ok(output) = result.try_recv() {
+                return output;
+            }
+        }
+        panic!("the work does not end");
+    }
+
+    fn client(&self) -> Client<SimEnv> {
+        let mut config = Config::new(HOST).expect("a valid address");
+        config.client.timeout = Duration::from_secs(600);
+        config.client.request_timeout = Duration::from_secs(2);
+        config.producer.delivery_timeout = config.client.timeout;
+        config.producer.linger = Duration::ZERO;
+        config.consumer.isolation = Isolation::ReadCommitted;
+        Client::with_config(&self.world.env(self.tester), config)
+    }
+
+    /// The last stable offsets of all topics that are not internal.
+    fn ends(&mut self) -> BTreeMap<TopicPartition, Option<Offset>> {
+        let mut admin = self.client().admin();
+        self.run(|_| async move {
+            let mut places = BTreeMap::new();
+            for topic in admin.list_topics().await.expect("the broker answers") {
+                for index in topic.partitions.keys().filter(|_| !topic.internal) {
+                    places.insert(
+                        TopicPartition::new(topic.name.clone(), *index),
+                        OffsetSpec::Latest,
+                    );
+                }
+            }
+            let ends = admin.list_offsets(places, Isolation::ReadCommitted).await;
+            ends.into_iter()
+                .map(|(at, end)| (at, end.expect("the broker answers").offset))
+                .collect()
+        })
+    }
+
+    fn pass(&mut self, time: Duration) {
+        for (node, down_until_ns) in &self.down_until_ns {
+            if !self.world.is_running(*node) && self.world.now_ns() >= *down_until_ns {
+                self.world.start(*node);
+            }
+        }
+        if let Err(failure) = self.world.run_for(time) {
+            panic!("{failure}");
+        }
+    }
+
+    fn strike(&mut self) {
+        if self.faults.0.is_empty() {
+            return;
+        }
+        // Most faults are short. Some outlast a session.
+        let longest_ns = 10_000_000_000 >> self.dice.below(6);
+        let end_ns = self.world.now_ns() + self.dice.below(longest_ns);
+        match self.faults.0[self.dice.index(self.faults.0.len())] {
+            Fault::Stop(node, stop) => {
+                stop(&mut self.world, node);
+                self.down_until_ns.insert(node, end_ns);
+            }
+            Fault::Cut => {
+                let mut nodes: Vec<NodeId> = self.down_until_ns.keys().copied().collect();
+                assert!(
+                    nodes.len() > 1,
+                    "a bad network needs a broker and a service"
+                );
+                let [from, to] = [(); 2].map(|()| nodes.remove(self.dice.index(nodes.len())));
+                self.world.cut_link(from, to);
+                self.world
+                    .at(end_ns, move |world| world.free_link(from, to));
+            }
+        }
+    }
+}
+
+/// The topics and settings of the broker.
+#[must_use = "`start` starts the broker"]
+pub struct BrokerBuilder<'a> {
+    rig: &'a mut Rig,
+    topics: Vec<NewTopic>,
+    settings: BTreeMap<String, String>,
+}
+
+impl BrokerBuilder<'_> {
+    /// Adds a topic.
+    pub fn topic(mut self, name: &str, partitions: i32) -> Self {
+        self.topics.push(NewTopic::new(name).partitions(partitions));
+        self
+    }
+
+    /// Sets a setting, by Kafka's name.
+    pub fn setting(mut self, name: &str, value: &str) -> Self {
+        self.settings.insert(name.to_owned(), value.to_owned());
+        self
+    }
+
+    /// Starts the broker and creates the topics.
+    pub fn start(self) -> NodeId {
+        let BrokerBuilder {
+            rig,
+            topics,
+            settings,
+        } = self;
+        let config = broker_config(settings);
+        let node = rig.service(HOST, move |env| serve(env, config.clone()));
+        let mut admin = rig.client().admin();
+        let created = rig.run(|_| async move { admin.create_topics(&topics, false).await });
+        for (_, topic) in created.expect("the broker answers") {
+            topic.expect("a valid topic");
+        }
+        node
+    }
+}
+
+async fn serve(env: SimEnv, config: BrokerConfig) {
+    let node = broker::Node::start(env, config)
+        .await
+        .expect("the broker starts");
+    let error = node.failed().await;
+    panic!("the broker failed: {error}");
+}
+
+fn broker_config(static_configs: BTreeMap<String, String>) -> BrokerConfig {
+    BrokerConfig {
+        node_id: types::BrokerId(1),
+        rack: None,
+        listeners: vec![ListenerConfig {
+            name: "PLAINTEXT".to_owned(),
+            host: "0.0.0.0".to_owned(),
+            port: PORT,
+            advertised: Some((HOST.to_owned(), PORT)),
+        }],
+        cluster_id: None,
+        cluster: Default::default(),
+        security: Default::default(),
+        features: broker::FEATURES,
+        log_dir: "/data".into(),
+        more_log_dirs: Vec::new(),
+        shards: 1,
+        open_mode: env::OpenMode::Buffered,
+        limits: Limits {
+            disk_reserve_bytes: 1 << 20,
+            ..Limits::default()
+        },
+        static_configs,
+    }
+}
+
+/// The faults of a run. Each lasts up to ten seconds.
+#[derive(Debug, Default)]
+pub struct Faults(Vec<Fault>);
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Stop(NodeId, fn(&mut World, NodeId)),
+    Cut,
+}
+
+impl Faults {
+    /// The machine loses power, and with it some of what it has not synced.
+    pub fn power_loss(&mut self, node: NodeId) -> &mut Faults {
+        self.0.push(Fault::Stop(node, World::lose_power));
+        self
+    }
+
+    /// The process is killed.
+    pub fn kill(&mut self, node: NodeId) -> &mut Faults {
+        self.0.push(Fault::Stop(node, World::kill));
+        self
+    }
+
+    /// The link between two machines is cut in one direction.
+    pub fn bad_network(&mut self) -> &mut Faults {
+        self.0.push(Fault::Cut);
+        self
+    }
+}
+
+/// The input of a service. Its checks compare keys and values.
+#[derive(Clone, Debug)]
+pub struct Sent(pub Vec<ConsumerRecord>);
+
+impl Sent {
+    /// Checks that `output` has the `expected` record for each of these, at least once.
+    pub fn assert_each_in(
+        &self,
+        output: &[ConsumerRecord],
+        expected: impl Fn(&ConsumerRecord) -> ProducerRecord,
+    ) {
+        for (record, surplus) in self.surplus(output, expected) {
+            assert!(surplus >= 0, "the output lacks {record:?}");
+        }
+    }
+
+    /// Checks that it has each exactly once, and no others.
+    pub fn assert_each_once_in(
+        &self,
+        output: &[ConsumerRecord],
+        expected: impl Fn(&ConsumerRecord) -> ProducerRecord,
+    ) {
+        for (record, surplus) in self.surplus(output, expected) {
+            assert!(surplus >= 0, "the output lacks {record:?}");
+            assert!(
+                surplus == 0,
+                "the output has {surplus} too many of {record:?}"
+            );
+        }
+    }
+
+    fn surplus(
+        &self,
+        output: &[ConsumerRecord],
+        expected: impl Fn(&ConsumerRecord) -> ProducerRecord,
+    ) -> BTreeMap<[Option<Bytes>; 2], i64> {
+        let mut surplus = BTreeMap::new();
+        for record in output {
+            *surplus
+                .entry([record.key.clone(), record.value.clone()])
+                .or_default() += 1;
+        }
+        for record in self.0.iter().map(expected) {
+            *surplus.entry([record.key, record.value]).or_default() -= 1;
+        }
+        surplus
+    }
+}
