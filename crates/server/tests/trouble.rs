@@ -322,6 +322,22 @@ fn a_member_with_closed_output_leaves_its_group() {
     assert_eq!(group[0]["state"], "Empty");
 }
 
+#[test]
+fn a_transaction_writes_all_of_its_input_or_nothing() {
+    let node = Node::start();
+    node.ask(&["topic", "create", "t", "-p", "1"]).expect(0);
+    let produce = ["produce", "--txn", "import", "-f", "%t %v\\n"];
+    let failed = node.ask_with(&produce, b"t aborted\nmissing b\n");
+    assert_ne!(failed.code, 0);
+    assert_eq!(failed.stdout, "");
+    assert!(failed.stderr.contains("no record is committed"));
+    node.ask_with(&produce, b"t committed\n").expect(0);
+    let first = ["consume", "t", "--from-beginning", "-n", "1"];
+    assert_eq!(node.ask(&first).expect(0), "aborted\n");
+    let first_committed = [&first[..], &["--read-committed"]].concat();
+    assert_eq!(node.ask(&first_committed).expect(0), "committed\n");
+}
+
 /// Records that were read before Ctrl-C are written and reported.
 #[test]
 fn an_interrupted_producer_reports_its_records() {

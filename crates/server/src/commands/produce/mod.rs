@@ -1,6 +1,7 @@
 //! `ottla produce`
 
 mod input;
+mod writer;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::IsTerminal;
@@ -11,8 +12,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use client::{
-    Acks, Admin, ClientOptions, Delivered, Delivery, DeliveryError, Producer, ProducerOptions,
-    ProducerRecord,
+    Acks, Admin, ClientOptions, Delivered, Delivery, DeliveryError, ProducerOptions, ProducerRecord,
 };
 use env::{Either, race};
 use env_tokio::{Signals, TokioEnv};
@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 use types::ErrorCode;
 
 use self::input::Chunk;
+use self::writer::Writer;
 use crate::commands::topic::{find, partitions_of};
 use crate::completion;
 use crate::connect::Connect;
@@ -43,6 +44,7 @@ Examples:
   echo hello | ottla produce orders
   ottla produce orders -f '%k\\t%v\\n' -z zstd --file orders.tsv
   ottla produce orders -k customer-7 -H source:import --output json < order.txt
+  ottla produce orders --txn import --file orders.tsv
   ottla consume orders -o :end -f json | ottla produce copy -f json
 
 Replaces: kafka-console-producer.sh";
@@ -87,6 +89,13 @@ pub(crate) struct Produce {
     /// Time that a batch waits for more records.
     #[arg(long, value_name = "MS", default_value_t = 5)]
     linger_ms: u64,
+    /// Write all records or none, in one transaction. Fences other producers with this id.
+    #[arg(long, value_name = "ID", conflicts_with = "acks")]
+    txn: Option<String>,
+    /// Time after which the broker aborts the transaction.
+    #[arg(long, value_name = "DURATION", default_value = "60s", requires = "txn")]
+    #[arg(value_parser = crate::connect::timeout)]
+    txn_timeout: Duration,
     #[command(flatten)]
     connect: Connect,
 }
@@ -333,8 +342,9 @@ async fn produce(
         tell!("reading records from the terminal; Ctrl-D ends");
     }
     let mut input = input::start(args.file.as_deref(), reader)?;
-    let producer = Producer::new(&env, client, options(args))
-        .map_err(|error| Failure::client("starting the producer", &error))?;
+    let mut owner = None;
+    let starting = Writer::start(args, &env, client, &mut owner);
+    let producer = unless_interrupted(starting, &mut signals).await??;
     let mut outcomes = Outcomes {
         partitions: BTreeMap::new(),
         records: 0,
@@ -359,15 +369,12 @@ async fn produce(
         Either::Second(_) => (None, true),
     };
     let settling = async {
-        // If this takes too long, the records fail one by one below.
-        let _ = producer.flush(args.connect.timeout).await;
+        producer.flush(args.connect.timeout).await;
         while !undecided.is_empty() {
             settle(&mut undecided, &mut outcomes).await;
         }
     };
-    if let Either::Second(_) = race(settling, signals.next()).await {
-        return Err(Failure::new(Exit::Interrupted, "interrupted").into());
-    }
+    unless_interrupted(settling, &mut signals).await?;
     let after = format!("the input after record {read_count}");
     let broken = match interrupted {
         true => {
@@ -376,19 +383,36 @@ async fn produce(
         }
         false => broken.map(|error| error.context(after)),
     };
-    let closed = producer.close(args.connect.timeout).await;
-    let closed = closed.map_err(|error| Failure::client("closing the producer", &error).into());
-    report(outcomes, started, broken.or(closed.err()), output)
+    let is_complete = broken.is_none() && outcomes.failures.is_empty();
+    let closing = producer.close(is_complete, args.connect.timeout);
+    let broken = broken.or(unless_interrupted(closing, &mut signals).await?.err());
+    if args.txn.is_some() {
+        // Records that are not committed do not count as written.
+        if !outcomes.failures.is_empty() {
+            outcomes.records = 0;
+        } else if let Some(error) = broken {
+            return Err(error);
+        }
+    }
+    report(outcomes, started, broken, output)
 }
 
-/// Sends the records of the input. Stops early if the first records fail: the others would fail, too.
+async fn unless_interrupted<T>(work: impl Future<Output = T>, signals: &mut Signals) -> Result<T> {
+    match race(work, signals.next()).await {
+        Either::First(result) => Ok(result),
+        Either::Second(_) => Err(Failure::new(Exit::Interrupted, "interrupted").into()),
+    }
+}
+
+/// Sends the records of the input. Stops early if the first records fail: the others would fail, too. A transaction
+/// stops at any failure.
 ///
 /// # Errors
 /// The input cannot be read, or does not match the format.
 async fn read(
     args: &Produce,
     input: &mut mpsc::Receiver<Chunk>,
-    producer: &Producer<TokioEnv>,
+    producer: &Writer<'_>,
     topics: &mut Topics,
     undecided: &mut VecDeque<Undecided>,
     outcomes: &mut Outcomes,
@@ -435,7 +459,7 @@ async fn read(
                 }
             }
         }
-        if outcomes.records == 0 && !outcomes.failures.is_empty() {
+        if (outcomes.records == 0 || args.txn.is_some()) && !outcomes.failures.is_empty() {
             return Ok(());
         }
     }
