@@ -91,6 +91,8 @@ fn every_api_is_asked_in_every_version() {
     assert!(total >= EXCHANGES_MIN, "only {total} exchanges");
     // The versions that Apache Kafka 4.3.1 supports, for the APIs that Ottla has.
     let offered: BTreeMap<&str, (i64, i64)> = BTreeMap::from([
+        ("AddOffsetsToTxn", (0, 4)),
+        ("AddPartitionsToTxn", (0, 5)),
         ("AlterConfigs", (0, 2)),
         ("AlterPartitionReassignments", (0, 1)),
         ("AlterReplicaLogDirs", (1, 2)),
@@ -108,6 +110,7 @@ fn every_api_is_asked_in_every_version() {
         ("DescribeTopicPartitions", (0, 0)),
         ("DescribeTransactions", (0, 0)),
         ("ElectLeaders", (0, 2)),
+        ("EndTxn", (0, 5)),
         ("Fetch", (4, 18)),
         ("FindCoordinator", (0, 6)),
         ("Heartbeat", (0, 4)),
@@ -127,7 +130,9 @@ fn every_api_is_asked_in_every_version() {
         ("OffsetForLeaderEpoch", (2, 4)),
         ("Produce", (3, 13)),
         ("SyncGroup", (0, 5)),
+        ("TxnOffsetCommit", (0, 5)),
         ("UnregisterBroker", (0, 0)),
+        ("WriteTxnMarkers", (1, 2)),
     ]);
     for (api, (from, to)) in offered {
         let versions = &asked[api].1;
