@@ -211,7 +211,7 @@ impl<'a> Member<'a> {
             .commit(&positions)
             .await
             .inspect_err(|error| actor.client.judge(error));
-        actor.note(result.map_or(Type::Info, |()| Type::Ok), &[]);
+        actor.note(result.map_or(Type::Info, |()| Type::Ok), &plan.steps);
     }
 }
 
