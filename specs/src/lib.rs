@@ -10,6 +10,7 @@
     reason = "native: stateright hands out its findings in a HashMap"
 )]
 
+mod instant;
 mod lone_voter;
 mod parts;
 mod quorum;
@@ -17,6 +18,8 @@ mod replication;
 mod run;
 mod scenario;
 mod single;
+mod stable_offset;
+mod transactions;
 
 pub use run::{Outcome, Verdict};
 pub use scenario::Scenario;

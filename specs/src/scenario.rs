@@ -6,7 +6,7 @@ use std::hash::Hash;
 use stateright::Model;
 
 use crate::run::{Outcome, check, walk};
-use crate::{lone_voter, quorum, replication, single};
+use crate::{lone_voter, quorum, replication, single, stable_offset, transactions};
 
 pub struct Scenario {
     pub name: &'static str,
@@ -24,6 +24,8 @@ impl Scenario {
             lone_voter::scenarios(),
             replication::scenarios::all(),
             quorum::scenarios::all(),
+            transactions::scenarios::all(),
+            stable_offset::scenarios(),
         ];
         models.into_iter().flatten().collect()
     }

@@ -21,6 +21,7 @@ use common::{AtTerminal, Node, TempDir, leaves, run, shell};
 const CLUSTER: &str = "
 ottla topic create orders payments copy greetings -p 4
 echo hello | ottla produce greetings
+echo paid | ottla produce copy --txn billing-1
 for partition in 0 1 2 3; do
     seq 300 | sed 's/.*/{\"amount\": &}/' | ottla produce orders -p $partition
 done
@@ -164,6 +165,7 @@ fn examples_of_document(path: &Path) -> Vec<Example> {
 fn small(command: &mut Command) {
     command.env("OTTLA_OTTLA_DISK_RESERVE_BYTES", "0");
     command.env("OTTLA_OFFSETS_TOPIC_NUM_PARTITIONS", "1");
+    command.env("OTTLA_TRANSACTION_STATE_LOG_NUM_PARTITIONS", "1");
 }
 
 /// With two replicas, the topic can do without any one node.

@@ -4,6 +4,7 @@
 mod common;
 
 use common::{Request, World};
+use records::TransactionResult::{Abort, Commit};
 use types::mutants::activate;
 
 fn a_truncated_write_is_not_acknowledged() -> bool {
@@ -26,6 +27,7 @@ fn a_refused_write_is_not_acknowledged() -> bool {
     world.answers().is_empty()
 }
 
+<<<<<<< Updated upstream
 fn a_new_epoch_loads_the_log_again() -> bool {
     let mut world = World::new();
     world.elect();
@@ -43,14 +45,51 @@ fn a_former_leader_decides_nothing() -> bool {
     world.elect();
     world.resign();
     world.runtime.core().is_none()
+=======
+fn markers_count_live_and_during_a_load() -> bool {
+    let mut world = World::new();
+    let sum = |world: &World| world.runtime.core().map(|it| it.sum);
+    world.elect();
+    for (number, result) in [(1, Commit), (2, Abort)] {
+        world.ask(Request::AddPending(number));
+        world.mark(result);
+    }
+    world.ask(Request::AddPending(4));
+    let live = sum(&world);
+    world.elect();
+    world.read(true);
+    world.mark(Commit);
+    while world.read(true) {}
+    (live, sum(&world)) == (Some(1), Some(5))
+}
+
+fn an_order_waits_for_its_commit_and_ends_with_its_core() -> bool {
+    let mut world = World::new();
+    world.elect();
+    world.ask(Request::AddPending(1));
+    world.later(common::DAY_MS);
+    world.commit();
+    world.ask(Request::AddPending(2));
+    world.elect();
+    world.commit();
+    world.log.orders == [1]
+>>>>>>> Stashed changes
 }
 
 /// One test, because only one bug can be switched on in a process.
 #[test]
 fn each_bug_breaks_its_promise() {
     let promises: [(&str, fn() -> bool); 4] = [
+<<<<<<< Updated upstream
         ("GRP-04", a_new_epoch_loads_the_log_again),
         ("GRP-18", a_former_leader_decides_nothing),
+=======
+        ("TXN-27", markers_count_live_and_during_a_load),
+        (
+            "TXN-early-marker",
+            an_order_waits_for_its_commit_and_ends_with_its_core,
+        ),
+>>>>>>> Stashed changes
         ("OTT-e", a_truncated_write_is_not_acknowledged),
         ("OTT-g", a_refused_write_is_not_acknowledged),
     ];

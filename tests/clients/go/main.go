@@ -12,6 +12,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -93,6 +94,7 @@ func consume() error {
 		kgo.ConsumerGroup(*group),
 		kgo.ConsumeTopics(strings.Split(*topic, ",")...),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.AutoCommitMarks(),
 		kgo.AutoCommitInterval(500*time.Millisecond),
 		kgo.SessionTimeout(6*time.Second),
@@ -129,14 +131,41 @@ func consume() error {
 	return nil
 }
 
+func transact() error {
+	ctx := context.Background()
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(*bootstrap),
+		kgo.DefaultProduceTopic(*topic),
+		kgo.TransactionalID(*group),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	)
+	for lines := bufio.NewScanner(os.Stdin); err == nil && lines.Scan(); {
+		switch words := strings.Fields(lines.Text()); words[0] {
+		case "begin":
+			err = client.BeginTransaction()
+		case "send":
+			partition, _ := strconv.Atoi(words[1])
+			key := []byte(words[2])
+			err = client.ProduceSync(ctx, &kgo.Record{Partition: int32(partition), Key: key, Value: key}).FirstErr()
+		case "commit":
+			err = client.EndTransaction(ctx, kgo.TryCommit)
+		case "abort":
+			err = client.EndTransaction(ctx, kgo.TryAbort)
+		default:
+			err = fmt.Errorf("unknown command %q", words[0])
+		}
+		if err == nil {
+			fmt.Println("OK")
+		}
+	}
+	return err
+}
+
 func main() {
 	if err := flags.Parse(os.Args[2:]); err != nil {
 		log.Fatal(err)
 	}
-	run := consume
-	if os.Args[1] == "produce" {
-		run = produce
-	}
+	run := map[string]func() error{"produce": produce, "consume": consume, "transact": transact}[os.Args[1]]
 	if err := run(); err != nil {
 		log.Fatal(err)
 	}

@@ -1,5 +1,6 @@
 import java.io.BufferedReader;
 import java.io.BufferedWriter;
+import java.io.InputStreamReader;
 import java.io.OutputStreamWriter;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
@@ -15,8 +16,10 @@ import java.util.concurrent.atomic.AtomicReference;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.WakeupException;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
@@ -32,6 +35,8 @@ public final class Client {
         }
         if (args[0].equals("produce")) {
             produce(options);
+        } else if (args[0].equals("transact")) {
+            transact(options.get("bootstrap"), options.get("topic"), options.get("group"));
         } else {
             consume(options);
         }
@@ -68,12 +73,39 @@ public final class Client {
         System.out.println("SENT " + count);
     }
 
+    private static void transact(String bootstrap, String topic, String id) throws Exception {
+        Map<String, Object> settings = Map.of(
+                "bootstrap.servers", bootstrap, "transactional.id", id, "transaction.timeout.ms", 600_000, "group.id", id);
+        var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+        var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        producer.initTransactions();
+        var lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        for (String line = lines.readLine(); line != null; line = lines.readLine()) {
+            String[] words = line.split(" ");
+            switch (words[0]) {
+                case "begin" -> producer.beginTransaction();
+                case "send" -> {
+                    byte[] key = words[2].getBytes(StandardCharsets.UTF_8);
+                    producer.send(new ProducerRecord<>(topic, Integer.valueOf(words[1]), key, key)).get();
+                }
+                case "offset" -> producer.sendOffsetsToTransaction(
+                        Map.of(new TopicPartition(topic, 0), new OffsetAndMetadata(Long.parseLong(words[1]))),
+                        consumer.groupMetadata());
+                case "commit" -> producer.commitTransaction();
+                case "abort" -> producer.abortTransaction();
+                default -> throw new IllegalArgumentException(line);
+            }
+            System.out.println("OK");
+        }
+    }
+
     private static void consume(Map<String, String> options) throws Exception {
         int rate = Integer.parseInt(options.getOrDefault("rate", "0"));
         Properties settings = new Properties();
         settings.put("bootstrap.servers", options.get("bootstrap"));
         settings.put("group.id", options.get("group"));
         settings.put("auto.offset.reset", "earliest");
+        settings.put("isolation.level", "read_committed");
         settings.put("auto.commit.interval.ms", "500");
         settings.put("session.timeout.ms", "6000");
         settings.put("heartbeat.interval.ms", "500");

@@ -4,6 +4,7 @@
 const crypto = require('crypto');
 const fs = require('fs');
 const path = require('path');
+const readline = require('readline');
 const { createRequire } = require('module');
 
 // run.py passes the folder of the packages.
@@ -88,6 +89,25 @@ async function consume(kafka, options) {
   });
 }
 
+async function transact(kafka, { topic, group }) {
+  const producer = kafka.producer({ transactionalId: group, idempotent: true, maxInFlightRequests: 1 });
+  await producer.connect();
+  let open;
+  const commands = {
+    begin: async () => (open = await producer.transaction()),
+    send: (partition, key) => open.send({ topic, messages: [{ partition: Number(partition), key, value: key }] }),
+    offset: (offset) => open.sendOffsets({ consumerGroupId: group, topics: [{ topic, partitions: [{ partition: 0, offset }] }] }),
+    commit: () => open.commit(),
+    abort: () => open.abort(),
+  };
+  for await (const line of readline.createInterface({ input: process.stdin })) {
+    const [command, ...rest] = line.split(' ');
+    await commands[command](...rest);
+    console.log('OK');
+  }
+  await producer.disconnect();
+}
+
 async function main() {
   const [verb, ...rest] = process.argv.slice(2);
   const options = {};
@@ -99,8 +119,7 @@ async function main() {
     logLevel: logLevel.ERROR,
     retry: { retries: 8 },
   });
-  if (verb === 'produce') await produce(kafka, options);
-  else await consume(kafka, options);
+  await { produce, consume, transact }[verb](kafka, options);
 }
 
 main().catch((error) => {

@@ -7,7 +7,7 @@ import signal
 import sys
 import time
 
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 
 def produce(options):
@@ -82,14 +82,38 @@ def consume(options):
     consumer.close()
 
 
+def transact(options):
+    """Carries out one command for each line of the input."""
+    settings = {"transactional.id": options.group, "transaction.timeout.ms": 600_000}
+    producer = Producer({"bootstrap.servers": options.bootstrap, **settings})
+    consumer = Consumer({"bootstrap.servers": options.bootstrap, "group.id": options.group})
+    producer.list_topics(options.topic)
+    producer.init_transactions()
+
+    def send(partition, key):
+        producer.produce(options.topic, key=key, value=key, partition=int(partition))
+        producer.flush()
+
+    def offset(number):
+        offsets = [TopicPartition(options.topic, 0, int(number))]
+        producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
+
+    commands = {"begin": producer.begin_transaction, "send": send, "offset": offset}
+    commands |= {"commit": producer.commit_transaction, "abort": producer.abort_transaction}
+    for command, *arguments in map(str.split, sys.stdin):
+        commands[command](*arguments)
+        print("OK", flush=True)
+
+
 def main():
+    verbs = {"produce": produce, "consume": consume, "transact": transact}
     parser = argparse.ArgumentParser()
-    parser.add_argument("verb", choices=("produce", "consume"))
+    parser.add_argument("verb", choices=verbs)
     for name in ("bootstrap", "topic", "codec", "file", "group"):
         parser.add_argument(f"--{name}")
     parser.add_argument("--rate", type=int, default=0)
     options = parser.parse_args()
-    produce(options) if options.verb == "produce" else consume(options)
+    verbs[options.verb](options)
 
 
 main()

@@ -66,7 +66,7 @@ def field(data):
     return varint(-1) if data is None else varint(len(data)) + data
 
 
-def batch(values, producer_id=-1, epoch=-1, sequence=-1, timestamp=1_700_000_000_000, keys=None):
+def batch(values, producer_id=-1, epoch=-1, sequence=-1, timestamp=1_700_000_000_000, keys=None, attributes=0):
     """One uncompressed batch v2. Without `keys` its records have none."""
     records = bytearray()
     for delta, value in enumerate(values):
@@ -74,7 +74,7 @@ def batch(values, producer_id=-1, epoch=-1, sequence=-1, timestamp=1_700_000_000
         body = b"\0" + varint(0) + varint(delta) + field(key) + field(value) + varint(0)
         records += varint(len(body)) + body
     last = len(values) - 1
-    checked = struct.pack(">hiqqqhii", 0, last, timestamp, timestamp, producer_id, epoch, sequence, len(values))
+    checked = struct.pack(">hiqqqhii", attributes, last, timestamp, timestamp, producer_id, epoch, sequence, len(values))
     checked += records
     return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
 
@@ -227,9 +227,9 @@ class Connection:
             raise Refused("InitProducerId", code)
         return producer_id, epoch
 
-    def produce(self, topic, parts, tag=None, acks=-1):
+    def produce(self, topic, parts, tag=None, acks=-1, transactional_id=None):
         """Sends Produce v7 of {partition: batch}."""
-        body = string(None) + struct.pack(">hii", acks, 30_000, 1) + string(topic) + struct.pack(">i", len(parts))
+        body = string(transactional_id) + struct.pack(">hii", acks, 30_000, 1) + string(topic) + struct.pack(">i", len(parts))
         for partition, data in parts.items():
             body += struct.pack(">ii", partition, len(data)) + data
         self.send(PRODUCE, 7, body, tag)

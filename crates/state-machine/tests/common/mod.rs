@@ -4,11 +4,13 @@
 
 use bytes::Bytes;
 use ottla_state_machine::{
-    Decision, Host, KeyValue, LogRecord, Proposal, RecordError, Refused, Runtime, Standing,
-    StateMachine, Ticket, Unavailable,
+    Decision, Host, KeyValue, LogRecord, Producer, Proposal, RecordError, Refused, Runtime,
+    Standing, StateMachine, Ticket, Unavailable,
 };
+use records::control::end_transaction_batch;
 use records::layout::set_base_offset;
-use types::{LeaderEpoch, LogPosition, Mono, NextOffset, Now, Offset};
+use records::{EndTransactionMarker, TransactionResult};
+use types::{LeaderEpoch, LogPosition, Mono, NextOffset, Now, Offset, ProducerEpoch, ProducerId};
 
 pub const DAY_MS: i64 = 86_400_000;
 
@@ -16,6 +18,7 @@ pub const DAY_MS: i64 = 86_400_000;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Counter {
     pub sum: i64,
+    pending: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -28,6 +31,8 @@ pub enum Request {
     Get,
     /// The answer comes with the next `Add`.
     Watch,
+    /// Adds in the transaction of producer 1, and gives the number to the host as an order.
+    AddPending(i64),
 }
 
 /// Requests that wait for the next `Add`.
@@ -66,6 +71,12 @@ impl StateMachine for Counter {
     ) {
         match request {
             Request::Get => out.reply(ticket, self.sum),
+            Request::AddPending(number) => {
+                out.record(Add(number));
+                out.transaction = Some(Producer::new(1, 0));
+                out.orders.push(number);
+                out.reply(ticket, self.sum);
+            }
             Request::Watch => soft.push(ticket),
             Request::Add(number) => {
                 out.record(Add(number));
@@ -99,6 +110,14 @@ impl StateMachine for Counter {
     fn replay(&mut self, record: &Add) {
         self.sum += record.0;
     }
+
+    fn replay_pending(&mut self, _: ProducerId, record: &Add) {
+        self.pending += record.0;
+    }
+
+    fn end_transaction(&mut self, _: ProducerId, committed: bool) {
+        self.sum += std::mem::take(&mut self.pending) * i64::from(committed);
+    }
 }
 
 /// A log with one record per batch, and the answers.
@@ -109,6 +128,7 @@ pub struct Log {
     pub epoch: i32,
     pub committed: usize,
     pub refuses: bool,
+    pub orders: Vec<i64>,
     pub reads: Vec<(u64, Offset)>,
     pub answers: Vec<(u32, Result<i64, Unavailable>)>,
 }
@@ -161,6 +181,10 @@ impl Host<Counter> for Log {
         Ok(NextOffset(self.batches.len() as i64))
     }
 
+    fn carry_out(&mut self, order: i64) {
+        self.orders.push(order);
+    }
+
     fn answer(&mut self, waiter: u32, answer: Result<i64, Unavailable>) {
         self.answers.push((waiter, answer));
     }
@@ -187,6 +211,29 @@ impl World {
         self.asked += 1;
         (self.runtime).ask(self.now, request, self.asked, &mut self.log);
         self.asked
+    }
+
+    pub fn mark(&mut self, result: TransactionResult) {
+        let marker = EndTransactionMarker {
+            result,
+            coordinator_epoch: 0,
+        };
+        let batch = end_transaction_batch(
+            ProducerId(1),
+            ProducerEpoch(0),
+            marker,
+            self.now.wall.into(),
+        );
+        let at = self.log.standing().position;
+        self.log
+            .append(Proposal {
+                batch,
+                records: 1,
+                at,
+            })
+            .unwrap();
+        self.runtime
+            .marker_appended(ProducerId(1), result == TransactionResult::Commit);
     }
 
     pub fn follow(&mut self) {
