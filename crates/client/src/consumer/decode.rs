@@ -94,7 +94,8 @@ pub(super) fn decode(bytes: Bytes, reading: Reading<'_>) -> Result<Decoded, Batc
 }
 
 fn is_abort(batch: &Batch) -> Result<bool, BatchError> {
-    if !batch.header().attributes.is_transactional() {
+    // Compaction can leave a marker without its record, when its transaction has no batches left.
+    if !batch.header().attributes.is_transactional() || batch.header().records_count == 0 {
         return Ok(false);
     }
     Ok(matches!(
