@@ -87,8 +87,16 @@ def recovery():
             put("recovery", f"{how:02x}-{name}", bytes([how]) + edit)
 
 
+def login():
+    put("login", "plain", b"PLAIN\nuser\0user\0guess")
+    put("login", "oauthbearer", b"OAUTHBEARER\nn,a=user,\1auth=Bearer guess\1\1")
+    for bits, proof in (256, "A" * 43 + "="), (512, "A" * 86 + "=="):
+        put("login", f"scram-{bits}", f"SCRAM-SHA-{bits}\nn,,n=user,r=A\nc=biws,r=AB,p={proof}".encode())
+
+
 if SEEDS.exists():
     shutil.rmtree(SEEDS)
 protocol()
 records()
 recovery()
+login()

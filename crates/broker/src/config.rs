@@ -204,7 +204,8 @@ impl BrokerConfig {
     }
 
     /// Whether the settings name no other controller.
-    pub(crate) fn founds_alone(&self) -> bool {
+    #[must_use]
+    pub fn founds_alone(&self) -> bool {
         let ClusterConfig {
             voters,
             bootstrap_servers,
@@ -227,7 +228,8 @@ impl BrokerConfig {
     }
 
     /// The address that other nodes are told for a listener that is bound to `port`.
-    pub(crate) fn advertised(&self, listener: &ListenerConfig, port: u16) -> Option<(String, u16)> {
+    #[must_use]
+    pub fn advertised(&self, listener: &ListenerConfig, port: u16) -> Option<(String, u16)> {
         let as_voter = self.cluster.voters.get(&self.node_id);
         let given =
             as_voter.filter(|_| self.serves_quorum(listener) && !self.serves_clients(listener));

@@ -322,6 +322,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_docs_list_the_rights_of_each_api() {
+        let mut table = "| API | Rights |\n|---|---|\n".to_owned();
+        for served in SERVED {
+            let needs: Vec<_> = served
+                .needs
+                .iter()
+                .map(|(operation, resource)| format!("{operation} on {resource}"))
+                .collect();
+            table += &format!("| {} | {} |\n", served.key.name(), needs.join(", "));
+        }
+        let page = include_str!("../../../docs/operating/security.md");
+        assert!(page.ends_with(&table), "the page must end with:\n{table}");
+    }
+
+    #[test]
     fn the_table_is_sorted_and_within_what_the_codec_knows() {
         assert!(SERVED.windows(2).all(|pair| pair[0].key.0 < pair[1].key.0));
         for served in SERVED {

@@ -6,6 +6,7 @@
 //! created while another is refused.
 
 mod replicas;
+mod security;
 mod transactions;
 
 use std::collections::BTreeMap;

@@ -180,6 +180,12 @@ impl Config {
 fn instead(name: &str) -> &'static str {
     match name {
         _ if name.ends_with("serializer") => "keys and values are bytes",
+        _ if ["security.", "ssl.", "sasl."]
+            .iter()
+            .any(|it| name.starts_with(it)) =>
+        {
+            "pass it to ottla_pki::dialer"
+        }
         "retries" | "message.timeout.ms" => "the producer tries until delivery.timeout.ms",
         "partitioner.class" | "partitioner" => "set the partition of each record",
         "reconnect.backoff.ms" | "reconnect.backoff.max.ms" => "connections use retry.backoff.ms",

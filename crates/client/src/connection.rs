@@ -11,8 +11,9 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use channel::{Channel, Credentials, Login, Progress};
 use env::watch;
-use env::{Clock, Connection as _, Either, Env, Network, Spawner, race, race3};
+use env::{Clock, Either, Env, Spawner, race, race3};
 use protocol::api_versions_response::ApiVersion;
 use protocol::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, Message, Reader, Request, Str,
@@ -200,9 +201,25 @@ impl<E: Env> Connection<E> {
         port: u16,
         peer: &str,
     ) -> Result<Connection<E>> {
-        let io = |e: io::Error| Error::io(format!("cannot connect to {peer}"), &e, false);
-        let socket = env.network().connect(host, port).await.map_err(io)?;
-        let (mut reader, mut writer) = socket.split();
+        let io = |e: io::Error| match (e.kind(), e.raw_os_error()) {
+            (io::ErrorKind::PermissionDenied, None) => Error::Denied {
+                peer: peer.to_owned(),
+                why: e.to_string(),
+            },
+            (io::ErrorKind::InvalidData, _) => Error::protocol(peer, e.to_string()),
+            _ => Error::io(format!("cannot connect to {peer}"), &e, false),
+        };
+        let dialled = options.security.dial(env, host, port, &options.client_id);
+        let Channel {
+            mut reader,
+            mut writer,
+            login_due,
+        } = dialled.await.map_err(io)?;
+        let session = Session {
+            env: env.clone(),
+            client_id: options.client_id.clone(),
+            next_login: login_due.zip(options.security.sasl.clone()),
+        };
         let mut input = Input::new(options.response_bytes_max);
         let versions = agree(&mut reader, &mut writer, &mut input, &options.client_id)
             .await
@@ -214,7 +231,15 @@ impl<E: Env> Connection<E> {
         let (give_up, given_up) = watch::channel(false);
         env.spawner().spawn(
             "client connection",
-            run(reader, writer, input, inbox, given_up, peer.to_owned()),
+            run(
+                reader,
+                writer,
+                session,
+                input,
+                inbox,
+                given_up,
+                peer.to_owned(),
+            ),
         );
         Ok(Connection {
             shared: Arc::new(Shared {
@@ -434,6 +459,7 @@ async fn agree(
 async fn run<R, W>(
     mut reader: R,
     mut writer: W,
+    session: Session<impl Env>,
     mut input: Input,
     mut inbox: mpsc::UnboundedReceiver<Command>,
     mut given_up: watch::Receiver<bool>,
@@ -444,7 +470,7 @@ async fn run<R, W>(
 {
     let (queue, mut waiting) = mpsc::unbounded_channel();
     let ended = {
-        let write = write_loop(&mut writer, &mut inbox, queue);
+        let write = write_loop(&mut writer, session, &mut inbox, queue);
         let read = read_loop(&mut reader, &mut input, &mut waiting);
         let stop = async {
             if given_up.wait_for(|stop| *stop).await.is_err() {
@@ -483,14 +509,56 @@ async fn run<R, W>(
     }
 }
 
+/// Logs in again before the broker ends the session (KIP-368).
+struct Session<E: Env> {
+    env: E,
+    client_id: String,
+    next_login: Option<(Mono, Arc<Credentials>)>,
+}
+
+impl<E: Env> Session<E> {
+    async fn renew(
+        &mut self,
+        writer: &mut (impl AsyncWrite + Unpin),
+        queue: &mpsc::UnboundedSender<Waiting>,
+    ) -> io::Result<()> {
+        let Some((_, credentials)) = self
+            .next_login
+            .take_if(|(due, _)| *due <= self.env.clock().mono())
+        else {
+            return Ok(());
+        };
+        let mut login = credentials.login(&self.env, &self.client_id);
+        let mut progress = login.begin()?;
+        let due = loop {
+            let frames = match progress {
+                Progress::Send(frames) => frames,
+                Progress::Done(due) => break due,
+            };
+            let (answer, answered) = oneshot::channel();
+            let _ = queue.send(Waiting {
+                correlation_id: Login::CORRELATION_ID,
+                answer,
+            });
+            write_all(writer, frames.into()).await?;
+            let frame = answered.await.map_err(io::Error::other)?;
+            progress = login.receive(frame.map_err(io::Error::other)?)?;
+        };
+        self.next_login = due.zip(Some(credentials));
+        Ok(())
+    }
+}
+
 /// Sends requests in order. Ends when all handles are dropped.
 async fn write_loop(
     writer: &mut (impl AsyncWrite + Unpin),
+    mut session: Session<impl Env>,
     inbox: &mut mpsc::UnboundedReceiver<Command>,
     queue: mpsc::UnboundedSender<Waiting>,
 ) -> io::Result<()> {
     let mut next_correlation_id = 0i32;
     while let Some(first) = inbox.recv().await {
+        session.renew(writer, &queue).await?;
         let mut chunks = std::collections::VecDeque::new();
         let mut bytes = 0;
         let mut command = Some(first);

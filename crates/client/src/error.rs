@@ -28,6 +28,14 @@ pub enum Error {
         /// Whether the request may have been sent.
         sent: bool,
     },
+    /// The broker does not accept the client's credentials, or the client not the broker's.
+    #[error("cannot log in to {peer}: {why}")]
+    Denied {
+        /// The address of the broker.
+        peer: String,
+        /// What TLS or SASL has said.
+        why: String,
+    },
     /// The time ran out.
     #[error("{what} took longer than allowed{}", sent_note(*.sent))]
     Timeout {
@@ -204,7 +212,7 @@ impl Error {
                 ) && !types::mutant!("WIR-01")
             }
             Error::Protocol { .. } => true,
-            Error::Unsupported { .. } | Error::Invalid(_) => false,
+            Error::Denied { .. } | Error::Unsupported { .. } | Error::Invalid(_) => false,
         };
         if unknown {
             Outcome::Unknown

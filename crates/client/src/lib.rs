@@ -41,7 +41,7 @@
 //!
 //! Each connection, producer and group membership has a background task.
 //!
-//! Not supported yet: TLS, SASL, share groups.
+//! For TLS and SASL, see [`ClientOptions::security`]. Not supported yet: share groups.
 
 #![warn(missing_docs)]
 
@@ -90,7 +90,9 @@ pub use producer::{
 
 // Types of other crates that appear in this one's interface.
 pub use bytes::Bytes;
+pub use channel::{Credentials, Dialer};
 pub use env::Env;
 pub use protocol::Str;
 pub use records::{Codec, Header, TimestampType};
+pub use security;
 pub use types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TimestampMs, Uuid};

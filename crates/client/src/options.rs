@@ -2,18 +2,20 @@
 
 use std::time::Duration;
 
-use crate::{Error, Result};
+use crate::{Dialer, Error, Result};
 
 /// The port of addresses that contain none.
 const DEFAULT_PORT: u16 = 9092;
 
 /// How a client connects to its cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct ClientOptions {
     /// Brokers for the first connection. One that answers is enough.
     pub bootstrap: Vec<(String, u16)>,
     /// The name of this client in logs, quotas and groups of the broker. Default: `ottla`.
     pub client_id: String,
+    /// TLS and SASL. `ottla_pki::dialer` makes it from the settings of Kafka's clients.
+    pub security: Dialer,
     /// How long an operation can take, with all its tries. Default: 30 s.
     pub timeout: Duration,
     /// How long a request can take. Then its connection is closed. Default: 15 s.
@@ -39,6 +41,7 @@ impl ClientOptions {
         Ok(ClientOptions {
             bootstrap: parse_bootstrap(bootstrap)?,
             client_id: "ottla".to_owned(),
+            security: Dialer::default(),
             timeout: Duration::from_secs(30),
             request_timeout: Duration::from_secs(15),
             connect_timeout: Duration::from_secs(5),

@@ -34,6 +34,11 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.durability",
     "ottla.disk.direct",
     "ottla.disk.reserve.bytes",
+    "ottla.security.strict",
+    "ottla.security.open.listeners",
+    // Kafka's authorizer reads these.
+    "super.users",
+    "allow.everyone.if.no.acl.found",
     // From a later Kafka.
     "max.decompressed.message.bytes",
     // Kafka knows these only at runtime.
@@ -48,6 +53,22 @@ const READ_AT_START: &[&str] = &[
     "listeners",
     "max.connections",
     "max.connections.per.ip",
+    "max.connections.per.ip.overrides",
+    "max.connection.creation.rate",
+    "ssl.cipher.suites",
+    "ssl.client.auth",
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.keystore.type",
+    "ssl.truststore.type",
+    "sasl.enabled.mechanisms",
+    "sasl.jaas.config",
+    "sasl.mechanism.inter.broker.protocol",
     "producer.id.expiration.ms",
 ];
 

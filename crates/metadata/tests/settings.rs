@@ -327,11 +327,9 @@ fn what_is_not_there_is_refused_unless_it_changes_nothing() {
     ]));
     let found: Vec<&str> = problems.iter().map(|p| p.key.as_str()).collect();
     let expected = [
-        "authorizer.class.name",
         "listener.name.public.ssl.key.password",
         "log.retention.hous",
         "num.partitions",
-        "sasl.enabled.mechanisms",
         "ssl.keystore.password",
         "log.retention.ms",
     ];

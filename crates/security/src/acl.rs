@@ -190,6 +190,20 @@ impl Acl {
         read_acl!(it, pattern_type)
     }
 
+    /// The filter that selects only this rule.
+    #[must_use]
+    pub fn to_filter(&self) -> DeleteAclsFilter {
+        DeleteAclsFilter {
+            resource_type_filter: self.resource as i8,
+            resource_name_filter: Some(self.name.clone()),
+            pattern_type_filter: self.pattern as i8,
+            principal_filter: Some(self.principal.as_str().into()),
+            host_filter: Some(self.host.clone()),
+            operation: self.operation as i8,
+            permission_type: self.permission as i8,
+        }
+    }
+
     #[must_use]
     pub fn to_record(&self, id: Uuid) -> AccessControlEntryRecord {
         AccessControlEntryRecord {

@@ -11,8 +11,8 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    check, cluster, config, consume, explain, format, group, log, produce, serve, shell, topic,
-    txn, version,
+    acl, check, cluster, config, consume, explain, format, group, log, produce, quota, serve,
+    shell, topic, txn, user, version,
 };
 use crate::completion;
 use crate::exit::{self, Exit};
@@ -84,6 +84,9 @@ enum Command {
     Group(group::GroupArgs),
     Txn(txn::TxnArgs),
     Cluster(cluster::ClusterArgs),
+    User(user::UserArgs),
+    Acl(acl::AclArgs),
+    Quota(quota::QuotaArgs),
     Config(config::Config),
     Explain(explain::Explain),
     Log(log::LogArgs),
@@ -208,10 +211,16 @@ fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     }
 }
 
-/// Moves `--bootstrap`, `--timeout` and `--client-id` behind the first word of the command: people write
+/// Moves `--bootstrap` and the other connection options behind the first word of the command: people write
 /// `ottla -b HOST topic list`, too. There clap accepts them where they mean something, and refuses them elsewhere.
 pub(crate) fn connection_options_after_command(original: Vec<OsString>) -> Vec<OsString> {
-    const MOVED: [&str; 4] = ["-b", "--bootstrap", "--timeout", "--client-id"];
+    const MOVED: [&str; 5] = [
+        "-b",
+        "--bootstrap",
+        "--command-config",
+        "--timeout",
+        "--client-id",
+    ];
     const OTHERS_WITH_VALUE: [&str; 3] = ["--output", "--log", "--log-format"];
     let mut args = original.iter().cloned();
     let mut ordered: Vec<OsString> = args.next().into_iter().collect();
@@ -279,6 +288,9 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Group(args) => group::run(args, output),
         Command::Txn(args) => txn::run(args, output),
         Command::Cluster(args) => cluster::run(args, output),
+        Command::User(args) => user::run(args, output),
+        Command::Acl(args) => acl::run(args, output),
+        Command::Quota(args) => quota::run(args, output),
         Command::Config(args) => config::run(args, output),
         Command::Explain(args) => explain::run(args, output),
         Command::Log(args) => log::run(args, output),

@@ -149,9 +149,15 @@ fn ask<T: Default>(question: impl AsyncFnOnce(&mut Admin<TokioEnv>) -> client::R
     let bootstrap = option(&["-b", "--bootstrap"])
         .or_else(|| std::env::var(BOOTSTRAP_VARIABLE).ok())
         .unwrap_or_else(|| BOOTSTRAP_DEFAULT.to_owned());
-    let Ok(options) = ClientOptions::new(&bootstrap) else {
+    let file =
+        option(&["--command-config"]).or_else(|| std::env::var(connect::CONFIG_VARIABLE).ok());
+    let (Ok(mut options), Ok(security)) = (
+        ClientOptions::new(&bootstrap),
+        connect::security(file.as_ref().map(AsRef::as_ref)),
+    ) else {
         return T::default();
     };
+    options.security = security;
     let timeout = option(&["--timeout"]).and_then(|text| connect::timeout(&text).ok());
     let timeout = timeout.unwrap_or(TIMEOUT);
     let options = options.client_id("ottla-completion").timeout(timeout);

@@ -1,19 +1,20 @@
 //! The connection options of commands, and how a command runs: with a time limit, until it is done or interrupted.
 
 use std::cell::Cell;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use client::{Admin, ClientOptions};
+use client::{Admin, ClientOptions, Dialer};
 use env::{Clock, Either, Either3, Env, race, race3};
 use env_tokio::{Runtime, RuntimeOptions, Signals, TokioClock, TokioEnv, Workers};
 use tokio::sync::watch;
 use types::Mono;
 
-use crate::exit::{Exit, Failure};
+use crate::exit::{self, Exit, Failure};
 use crate::output::tell;
-use crate::when;
+use crate::{settings, when};
 
 /// The client's own timeout is a little shorter than the command's: its error says what took too long.
 const GRACE: Duration = Duration::from_millis(250);
@@ -25,6 +26,7 @@ const CONNECTION: &str = "Connection";
 
 pub(crate) const BOOTSTRAP_DEFAULT: &str = "localhost:9092";
 pub(crate) const BOOTSTRAP_VARIABLE: &str = "OTTLA_BOOTSTRAP";
+pub(crate) const CONFIG_VARIABLE: &str = "OTTLA_COMMAND_CONFIG";
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Connect {
@@ -62,6 +64,25 @@ pub(crate) struct Connect {
         display_order = 903
     )]
     pub client_id: String,
+    /// File with security.protocol, ssl.* and sasl.*.
+    #[arg(long, global = true, env = CONFIG_VARIABLE, hide_env_values = true, value_name = "FILE", help_heading = CONNECTION, display_order = 904)]
+    pub command_config: Option<PathBuf>,
+}
+
+/// Reads the file of `--command-config`.
+pub(crate) fn security(file: Option<&Path>) -> Result<Dialer> {
+    let Some(file) = file else {
+        return Ok(Dialer::default());
+    };
+    let properties = pki::Properties::new(settings::read_file(file)?);
+    let dialer = pki::dialer(&properties).with_context(|| file.display().to_string())?;
+    for key in properties.unread() {
+        tracing::warn!(
+            "{key} in {} is ignored: only security settings count",
+            file.display()
+        );
+    }
+    Ok(dialer)
 }
 
 pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
@@ -74,8 +95,9 @@ pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
 
 impl Connect {
     pub(crate) fn options(&self) -> Result<ClientOptions> {
-        let options = ClientOptions::new(&self.bootstrap)
+        let mut options = ClientOptions::new(&self.bootstrap)
             .map_err(|error| Failure::usage(format!("--bootstrap: {error}")))?;
+        options.security = security(self.command_config.as_deref()).map_err(exit::configuration)?;
         Ok(options.client_id(&self.client_id).timeout(self.timeout))
     }
 

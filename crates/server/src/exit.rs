@@ -117,7 +117,16 @@ impl Failure {
                 };
                 (Exit::of_code(*code), Some(next))
             }
-            Error::Io { .. } | Error::Closed { .. } | Error::Timeout { .. } => {
+            Error::Denied { .. } => {
+                let next =
+                    "check the file of `--command-config`; the broker's log says why it refuses";
+                (Exit::NotAuthorised, Some(next.to_owned()))
+            }
+            Error::Closed { .. } => {
+                let next = "the broker's log says why; if its listener has SASL, add `--command-config FILE`";
+                (Exit::Unreachable, Some(next.to_owned()))
+            }
+            Error::Io { .. } | Error::Timeout { .. } => {
                 let next = "check that the broker runs and that clients can reach the address that it advertises; \
                             `--bootstrap HOST:PORT` names another broker, `--timeout 60s` waits longer";
                 (Exit::Unreachable, Some(next.to_owned()))
@@ -127,8 +136,7 @@ impl Failure {
                 (Exit::Failed, Some(next.to_owned()))
             }
             Error::Protocol { .. } => {
-                let next =
-                    "check that a Kafka-compatible broker listens at this address, without TLS";
+                let next = "check that a Kafka-compatible broker listens at this address; for TLS, add `--command-config FILE`";
                 (Exit::Failed, Some(next.to_owned()))
             }
             Error::Invalid(_) => (Exit::Usage, None),

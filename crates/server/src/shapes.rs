@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    check, cluster, config, explain, format, group, log, produce, serve, topic, txn, version,
+    acl, check, cluster, config, explain, format, group, log, produce, quota, serve, topic, txn,
+    user, version,
 };
 use crate::formats::json::JsonRecord;
 use crate::output::Shape;
@@ -45,6 +46,11 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["cluster", "quorum", "recover"] => cluster::Survivor::shape(),
         ["cluster", "upgrade"] => Vec::<cluster::Raised>::shape(),
         ["cluster", "remove"] => Vec::<cluster::Removed>::shape(),
+        ["user", "create" | "passwd"] => user::NewPassword::shape(),
+        ["user", "list" | "delete"] => Vec::<user::User>::shape(),
+        ["acl", "create" | "list" | "delete"] => Vec::<acl::Rule>::shape(),
+        ["acl", "check"] => acl::Decision::shape(),
+        ["quota", "set" | "describe" | "delete"] => Vec::<quota::Quota>::shape(),
         ["config", "get"] => Vec::<config::Setting>::shape(),
         ["config", "set" | "unset"] => Vec::<config::Changed>::shape(),
         ["config", "explain"] => Vec::<config::explain::KeyExplained>::shape(),

@@ -22,6 +22,9 @@ const CLUSTER: &str = "
 ottla topic create orders payments copy greetings -p 4
 echo hello | ottla produce greetings
 echo paid | ottla produce copy --txn billing-1
+ottla user create alice > password.txt
+ottla acl create alice read topic:orders
+ottla quota set --user alice producer_byte_rate=1000
 for partition in 0 1 2 3; do
     seq 300 | sed 's/.*/{\"amount\": &}/' | ottla produce orders -p $partition
 done
@@ -166,6 +169,12 @@ fn small(command: &mut Command) {
     command.env("OTTLA_OTTLA_DISK_RESERVE_BYTES", "0");
     command.env("OTTLA_OFFSETS_TOPIC_NUM_PARTITIONS", "1");
     command.env("OTTLA_TRANSACTION_STATE_LOG_NUM_PARTITIONS", "1");
+    // For the examples of `ottla acl`.
+    command.env(
+        "OTTLA_AUTHORIZER_CLASS_NAME",
+        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    );
+    command.env("OTTLA_SUPER_USERS", "User:ANONYMOUS");
 }
 
 /// With two replicas, the topic can do without any one node.

@@ -568,16 +568,16 @@ fn unsupported_settings_are_refused_with_the_reason() {
     let ran = run(&[
         "serve",
         "-X",
-        "ssl.keystore.location=/etc/kafka/key.jks",
+        "sasl.kerberos.service.name=kafka",
         "-X",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "principal.builder.class=com.example.Builder",
         "-X",
         "num.partitions=none",
     ]);
     assert_eq!(ran.code, 2, "{}", ran.stderr);
     for part in [
-        "ssl.keystore.location cannot be set to /etc/kafka/key.jks: Ottla has no TLS",
-        "authorizer.class.name cannot be set to",
+        "sasl.kerberos.service.name cannot be set to kafka: Ottla has no Kerberos",
+        "principal.builder.class cannot be set to",
         "Invalid value none for configuration num.partitions",
         "(from command line)",
     ] {

@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha1"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"flag"
 	"fmt"
@@ -19,6 +21,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 var (
@@ -31,6 +34,20 @@ var (
 	rate      = flags.Int("rate", 0, "")
 )
 
+func connect(options ...kgo.Opt) (*kgo.Client, error) {
+	if user := os.Getenv("CLIENT_USER"); user != "" {
+		authority, err := os.ReadFile(os.Getenv("CLIENT_CA"))
+		if err != nil {
+			return nil, err
+		}
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(authority)
+		login := scram.Auth{User: user, Pass: os.Getenv("CLIENT_PASSWORD")}
+		options = append(options, kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(login.AsSha512Mechanism()))
+	}
+	return kgo.NewClient(append(options, kgo.SeedBrokers(*bootstrap))...)
+}
+
 func produce() error {
 	codecs := map[string]kgo.CompressionCodec{
 		"none":   kgo.NoCompression(),
@@ -39,8 +56,7 @@ func produce() error {
 		"lz4":    kgo.Lz4Compression(),
 		"zstd":   kgo.ZstdCompression(),
 	}
-	client, err := kgo.NewClient(
-		kgo.SeedBrokers(*bootstrap),
+	client, err := connect(
 		kgo.DefaultProduceTopic(*topic),
 		kgo.ProducerBatchCompression(codecs[*codec]),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
@@ -89,8 +105,7 @@ func produce() error {
 func consume() error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	client, err := kgo.NewClient(
-		kgo.SeedBrokers(*bootstrap),
+	client, err := connect(
 		kgo.ConsumerGroup(*group),
 		kgo.ConsumeTopics(strings.Split(*topic, ",")...),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),

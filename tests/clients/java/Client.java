@@ -42,9 +42,23 @@ public final class Client {
         }
     }
 
-    private static void produce(Map<String, String> options) throws Exception {
+    private static Properties connection(Map<String, String> options) {
         Properties settings = new Properties();
         settings.put("bootstrap.servers", options.get("bootstrap"));
+        String user = System.getenv("CLIENT_USER");
+        if (user != null) {
+            settings.put("security.protocol", "SASL_SSL");
+            settings.put("ssl.truststore.type", "PEM");
+            settings.put("ssl.truststore.location", System.getenv("CLIENT_CA"));
+            settings.put("sasl.mechanism", "SCRAM-SHA-512");
+            settings.put("sasl.jaas.config", "org.apache.kafka.common.security.scram.ScramLoginModule required"
+                    + " username=\"" + user + "\" password=\"" + System.getenv("CLIENT_PASSWORD") + "\";");
+        }
+        return settings;
+    }
+
+    private static void produce(Map<String, String> options) throws Exception {
+        Properties settings = connection(options);
         settings.put("acks", "all");
         settings.put("enable.idempotence", "true");
         settings.put("compression.type", options.get("codec"));
@@ -101,8 +115,7 @@ public final class Client {
 
     private static void consume(Map<String, String> options) throws Exception {
         int rate = Integer.parseInt(options.getOrDefault("rate", "0"));
-        Properties settings = new Properties();
-        settings.put("bootstrap.servers", options.get("bootstrap"));
+        Properties settings = connection(options);
         settings.put("group.id", options.get("group"));
         settings.put("auto.offset.reset", "earliest");
         settings.put("isolation.level", "read_committed");

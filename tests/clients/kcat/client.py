@@ -6,18 +6,24 @@ import hashlib
 import signal
 import subprocess
 import sys
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from support.login import LOGIN  # noqa: E402
+
+KCAT = ["kcat", *(f"-X{key}={value}" for key, value in LOGIN.items())]
 
 
 def produce(options):
     """Sends the lines `key TAB value` of FILE."""
-    command = ["kcat", "-P", "-b", options.bootstrap, "-t", options.topic, "-K", "\t", "-z", options.codec]
+    command = [*KCAT, "-P", "-b", options.bootstrap, "-t", options.topic, "-K", "\t", "-z", options.codec]
     command += ["-X", "acks=all", "-X", "linger.ms=20", "-E", "-l", options.file]
     sys.exit(subprocess.run(command, check=False).returncode)
 
 
 def consume(options):
     """Reads as a member of GROUP until SIGTERM. Prints the process id of kcat, so that the test can kill it."""
-    command = ["kcat", "-b", options.bootstrap, "-u", "-q", "-X", "auto.offset.reset=earliest", "-X", "check.crcs=true"]
+    command = [*KCAT, "-b", options.bootstrap, "-u", "-q", "-X", "auto.offset.reset=earliest", "-X", "check.crcs=true"]
     command += ["-X", "session.timeout.ms=6000", "-X", "heartbeat.interval.ms=500", "-X", "auto.commit.interval.ms=500"]
     command += ["-f", "%t\t%p\t%o\t%k\t%S\t%s\n", "-G", options.group, *options.topic.split(",")]
     kcat = subprocess.Popen(command, stdout=subprocess.PIPE)

@@ -113,7 +113,9 @@ async function main() {
   const options = {};
   for (let at = 0; at < rest.length; at += 2) options[rest[at].replace(/^--/, '')] = rest[at + 1];
   await zstd.init();
+  const { CLIENT_USER: username, CLIENT_PASSWORD: password, CLIENT_CA: ca } = process.env;
   const kafka = new Kafka({
+    ...(username && { ssl: { ca: fs.readFileSync(ca) }, sasl: { mechanism: 'scram-sha-512', username, password } }),
     clientId: 'kafkajs',
     brokers: options.bootstrap.split(','),
     logLevel: logLevel.ERROR,

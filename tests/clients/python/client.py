@@ -6,8 +6,12 @@ import hashlib
 import signal
 import sys
 import time
+from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from support.login import LOGIN  # noqa: E402
 
 
 def produce(options):
@@ -16,6 +20,7 @@ def produce(options):
     producer = Producer(
         {
             "bootstrap.servers": options.bootstrap,
+            **LOGIN,
             "acks": "all",
             "enable.idempotence": True,
             "compression.type": options.codec,
@@ -52,6 +57,7 @@ def consume(options):
     consumer = Consumer(
         {
             "bootstrap.servers": options.bootstrap,
+            **LOGIN,
             "group.id": options.group,
             "auto.offset.reset": "earliest",
             "enable.auto.offset.store": False,

@@ -2,7 +2,7 @@
 //!
 //! SCRAM users are in the metadata log, and nodes must log in to each other before they have that
 //! log. So on a listener for nodes, a node also accepts the user and the password that it uses there
-//! itself, unless the metadata have that user.
+//! itself. That counts before a user of the same name, whose creation would lock the nodes out.
 
 use metadata::SecurityImage;
 use security::Secret;
@@ -71,7 +71,7 @@ impl Accounts for ListenerAccounts<'_> {
         let own = (self.guard.node_accounts.own.iter()).find(|(listener, name, it)| {
             listener == self.listener && name == user && it.hash == hash
         });
-        stored.map(|it| &**it).or(own.map(|(_, _, it)| it))
+        own.map(|(_, _, it)| it).or(stored.map(|it| &**it))
     }
 
     fn delegation_token(&self, id: &str) -> Option<(Secret, Grant)> {

@@ -8,6 +8,7 @@ mod cluster;
 mod heap;
 mod machine;
 mod nodes;
+mod secured;
 mod site;
 
 mod answers;
@@ -19,13 +20,17 @@ mod coordinator;
 mod full_disk;
 mod large_requests;
 mod log_dirs;
+mod logins;
 mod memory;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod open_files;
 mod opening;
 mod quorum;
+mod quotas;
 mod replication;
+mod rights;
 mod slow;
 mod snapshots;
+mod tenants;
 mod upgrade;

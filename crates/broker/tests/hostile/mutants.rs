@@ -49,6 +49,17 @@ fn each_planted_bug_shows() {
         quorum::start_with_an_emptied_disk(&mut Nodes::new(1, 3, founder), 2)
     });
     assert!(started.is_err());
+    for mutant in ["SEC-a", "SEC-b"] {
+        assert!(
+            with(mutant, || (0..5)
+                .any(|seed| !crate::tenants::run(seed).violations.is_empty())),
+            "{mutant}"
+        );
+    }
+    assert_eq!(
+        with("SEC-c", crate::rights::answer_after_losing_the_right),
+        ErrorCode::NONE
+    );
     let ended = with("STO-40/b", full_disk::told_when_there_is_room_again);
     assert_ne!(ended, ErrorCode::NONE);
 }

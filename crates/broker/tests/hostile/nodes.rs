@@ -134,10 +134,14 @@ impl Nodes {
         self.started.lock().unwrap().remove(&n);
     }
 
-    /// Cuts the power, and replaces the disk by an empty one.
-    pub fn destroy(&mut self, n: i32) {
+    pub fn lose_power(&mut self, n: i32) {
         self.world.lose_power(self.machines[&n]);
         self.started.lock().unwrap().remove(&n);
+    }
+
+    /// Cuts the power, and replaces the disk by an empty one.
+    pub fn destroy(&mut self, n: i32) {
+        self.lose_power(n);
         self.world.empty_disk(self.machines[&n]);
     }
 

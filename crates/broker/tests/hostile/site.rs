@@ -276,12 +276,25 @@ impl Wire {
     }
 
     pub async fn at(env: &SimEnv, host: &str, port: u16) -> Wire {
-        let connection = env.network().connect(host, port).await.expect("it listens");
-        let (reader, writer) = connection.split();
-        Wire {
+        Wire::try_at(env, host, port).await.expect("it listens")
+    }
+
+    pub async fn try_at(env: &SimEnv, host: &str, port: u16) -> Option<Wire> {
+        let (reader, writer) = env.network().connect(host, port).await.ok()?.split();
+        Some(Wire {
             env: env.clone(),
             reader,
             writer,
+        })
+    }
+
+    pub async fn log_in(&mut self, credentials: &channel::Credentials) -> std::io::Result<()> {
+        let login = credentials
+            .login(&self.env, "test")
+            .run(&mut self.reader, &mut self.writer);
+        match race(login, pause(&self.env, 5_000)).await {
+            Either::First(result) => result.map(drop),
+            Either::Second(()) => Err(std::io::ErrorKind::TimedOut.into()),
         }
     }
 

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use protocol::Str;
+use security::sasl::Mechanism;
 use types::ErrorCode;
 
 use super::key::{ConfigKey, Status, Update, Value};
@@ -223,12 +224,20 @@ fn ranges_of_times(values: &[(&'static ConfigKey, Value)]) -> Result<(), String>
     Ok(())
 }
 
-/// Removes the listener from a key: `listener.name.INTERNAL.ssl.key.password` becomes
-/// `ssl.key.password`.
-fn base_name(name: &str) -> &str {
-    (name.strip_prefix("listener.name."))
+/// Removes the listener and the mechanism from a key: `listener.name.internal.plain.sasl.jaas.config`
+/// becomes `sasl.jaas.config`.
+#[must_use]
+pub fn base_name(name: &str) -> &str {
+    let Some((_, base)) = name
+        .strip_prefix("listener.name.")
         .and_then(|rest| rest.split_once('.'))
-        .map_or(name, |(_, base)| base)
+    else {
+        return name;
+    };
+    match base.split_once('.') {
+        Some((first, rest)) if Mechanism::parse(first).is_ok() => rest,
+        _ => base,
+    }
 }
 
 /// Limits of group keys: the group key, the broker key with the limit, and whether it is a lower

@@ -14,11 +14,13 @@ use storage::StorageError;
 use storage::dir::LogDir;
 use types::{ClusterId, Uuid};
 
+use super::user::{read_password, user_name};
 use crate::connect;
 use crate::exit::{self, Exit, Failure};
 use crate::output::{self, Output, rows};
 use crate::settings::cluster::{VOTERS, address, is_wildcard};
 use crate::settings::machine::Machine;
+use crate::settings::security::{first_users, keep_new_files_private};
 use crate::settings::{FORMATTED_FILE, Sources, node};
 
 /// Format a data directory: store the ids of its cluster and its node.
@@ -51,6 +53,12 @@ pub(crate) struct Format {
     /// This node founds the cluster as its only voter, although controller.quorum.bootstrap.servers is set.
     #[arg(short, long, conflicts_with = "voters")]
     standalone: bool,
+    /// The first SCRAM user of a new cluster. Give all first voters the same user and password.
+    #[arg(long, value_name = "NAME", requires = "password_file", value_parser = user_name)]
+    user: Option<String>,
+    /// File with the password of that user, or - for stdin.
+    #[arg(long, value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
     /// Succeed if the directory is already formatted.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
@@ -107,10 +115,21 @@ pub(crate) fn run(args: &Format, output: Output) -> Result<Exit> {
         let next = "`--ignore-formatted` accepts that; to format it again, delete its files first";
         return Err(Failure::new(Exit::Precondition, text).next(next).into());
     }
+    keep_new_files_private();
+    let password = args
+        .password_file
+        .as_deref()
+        .map(read_password)
+        .transpose()?;
     if !before {
         store_voters(args, &config)?;
     }
     let formatted = connect::run(None, async |env, _| {
+        if let (false, Some(user), Some(password)) = (before, &args.user, &password) {
+            let stored = first_users::store(&dir, user, password, &fresh::<1>(&env)[0].0)
+                .map_err(StorageError::io(&dir));
+            stored.map_err(|error| Failure::storage("cannot store the first user", error))?;
+        }
         let opened = LogDir::open(
             env.disk(),
             dir.clone(),

@@ -1,5 +1,6 @@
 //! A file or folder for each command.
 
+pub(crate) mod acl;
 pub(crate) mod check;
 pub(crate) mod cluster;
 pub(crate) mod config;
@@ -9,10 +10,12 @@ pub(crate) mod format;
 pub(crate) mod group;
 pub(crate) mod log;
 pub(crate) mod produce;
+pub(crate) mod quota;
 pub(crate) mod serve;
 pub(crate) mod shell;
 #[cfg(feature = "simulator")]
 pub(crate) mod simulator;
 pub(crate) mod topic;
 pub(crate) mod txn;
+pub(crate) mod user;
 pub(crate) mod version;

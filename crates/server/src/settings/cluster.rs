@@ -28,9 +28,8 @@ pub(super) fn config(
     if roles != Roles::Controller && for_clients().next().is_none() {
         bail!("listeners: {name} is for controllers; add a listener for clients");
     }
-    let inter_broker_listener = (settings.get("inter.broker.listener.name"))
-        .filter(|_| roles != Roles::Controller)
-        .map(|name| name.trim().to_uppercase());
+    let inter_broker_listener =
+        inter_broker_listener(settings)?.filter(|_| roles != Roles::Controller);
     if let Some(name) = &inter_broker_listener
         && !for_clients().any(|listener| listener.name == *name)
     {
@@ -70,13 +69,27 @@ pub(super) fn config(
     })
 }
 
+/// The listener for other brokers, if the settings name one.
+pub(super) fn inter_broker_listener(settings: &Settings) -> Result<Option<String>> {
+    let name = |key| settings.get(key).map(|name| name.trim().to_uppercase());
+    match (
+        name("inter.broker.listener.name"),
+        name("security.inter.broker.protocol").filter(|it| it != "PLAINTEXT"),
+    ) {
+        (Some(_), Some(_)) => {
+            bail!("set inter.broker.listener.name or security.inter.broker.protocol, not both")
+        }
+        (name, protocol) => Ok(name.or(protocol)),
+    }
+}
+
 /// The name of the listener for controllers, whether the node has one or not.
 pub(super) fn controller_listener(settings: &Settings) -> String {
     let first = list(settings, CONTROLLER_LISTENERS).next();
     first.unwrap_or("CONTROLLER").to_uppercase()
 }
 
-fn list<'a>(settings: &'a Settings, key: &str) -> impl Iterator<Item = &'a str> {
+pub(super) fn list<'a>(settings: &'a Settings, key: &str) -> impl Iterator<Item = &'a str> {
     let items = settings.get(key).unwrap_or_default().split(',');
     items.map(str::trim).filter(|item| !item.is_empty())
 }

@@ -22,6 +22,7 @@ const NOT_SETTINGS_PREFIXES: &[&str] = &["KAFKA_JMX_", "KAFKA_LOG4J_", "OTTLA_TE
 const OPTIONS: &[&str] = &[
     "OTTLA_BIN",
     "OTTLA_CONFIG",
+    "OTTLA_COMMAND_CONFIG",
     "OTTLA_LOG",
     "OTTLA_LOG_FORMAT",
     "OTTLA_BOOTSTRAP",

@@ -9,6 +9,7 @@ pub(crate) mod environment;
 pub(crate) mod machine;
 pub(crate) mod node;
 pub(crate) mod properties;
+pub(crate) mod security;
 pub(crate) mod toml_file;
 
 use std::collections::BTreeMap;
@@ -186,13 +187,23 @@ impl Settings {
             }
             let text = self.describe(&problem);
             let origins = self.layers(&problem.key);
-            let is_environment =
-                |(origin, _): &(Origin, String)| matches!(origin, Origin::Environment(_));
-            if problem.is_unknown && (lenient || origins.into_iter().all(is_environment)) {
+            let may_ignore = !security::is_security_key(&problem.key);
+            let is_environment = |(origin, _): &(Origin, String)| matches!(origin, Origin::Environment(name) if may_ignore || !name.starts_with("OTTLA_"));
+            if problem.is_unknown
+                && ((lenient && may_ignore) || origins.into_iter().all(is_environment))
+            {
                 warnings.push(format!("ignored: {text}"));
             } else {
-                has_unknown |= problem.is_unknown;
+                has_unknown |= problem.is_unknown && may_ignore;
                 errors.push(text);
+            }
+        }
+        for key in settings.keys().filter(|key| security::is_secret(key)) {
+            if self
+                .layers(key)
+                .any(|(origin, _)| *origin == Origin::CommandLine)
+            {
+                errors.push(format!("{key} is a secret, and other users can see the command line: put it into the file of --config"));
             }
         }
         if !errors.is_empty() {
@@ -221,7 +232,7 @@ impl Settings {
     }
 }
 
-fn read_file(path: &Path) -> Result<Vec<(String, String)>> {
+pub(crate) fn read_file(path: &Path) -> Result<Vec<(String, String)>> {
     let text = std::fs::read_to_string(path)
         .with_context(|| format!("cannot read the configuration file {}", path.display()))?;
     let is_toml = path

@@ -1,10 +1,13 @@
 //! Turns settings into the configuration of the broker.
 
+use std::collections::BTreeMap;
+use std::net::{IpAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail};
 use broker::{BrokerConfig, Limits, ListenerConfig};
 use env::OpenMode;
+use security::quota::Rate;
 use types::{BrokerId, ClusterId, Uuid};
 
 use super::machine::{self, Machine};
@@ -23,7 +26,7 @@ const OWN_DEFAULTS: &[&str] = &[
 const DEFAULT_LISTENERS: &str = "PLAINTEXT://localhost:9092";
 const DEFAULT_DIR: &str = "data";
 
-/// The broker's configuration.
+/// The broker's configuration. To serve, it also needs [`super::security::configure`].
 ///
 /// # Errors
 /// A value cannot be used. The message names the key and what to write instead.
@@ -44,6 +47,12 @@ pub(crate) fn broker_config(
     let listeners = listeners(settings)?;
     let cluster = cluster::config(settings, node_id, &listeners)?;
     let mut static_configs = settings.effective();
+    // They become part of the image, which a failed assertion prints.
+    for (key, value) in &mut static_configs {
+        if super::security::is_secret(key) {
+            "[hidden]".clone_into(value);
+        }
+    }
     for key in OWN_DEFAULTS {
         if let Some((value, _)) = own_default(key, settings, machine) {
             static_configs.insert((*key).to_owned(), value);
@@ -87,6 +96,8 @@ pub(crate) fn broker_config(
                 .unwrap_or(Limits::default().queued_request_bytes_max),
             open_files,
             connections_per_ip_max: positive(broker.max_connections_per_ip),
+            connections_per_ip_overrides: connections_per_ip_overrides(settings)?,
+            connection_rate_max: connection_rate_max(settings)?,
             connection_idle_ms_max: broker.connections_max_idle_ms,
             fetch_bytes_max: positive(broker.fetch_max_bytes),
             fetch_sessions_max: positive(broker.max_incremental_fetch_session_cache_slots),
@@ -181,17 +192,7 @@ fn listeners(settings: &Settings) -> Result<Vec<ListenerConfig>> {
         .transpose()?;
     let mut out = Vec::new();
     for (name, host, port) in parse_listeners(text)? {
-        let unmapped = if name == controller {
-            "PLAINTEXT"
-        } else {
-            &name
-        };
-        let protocol = protocol_of(settings, &name).unwrap_or(unmapped);
-        if protocol != "PLAINTEXT" {
-            bail!(
-                "listeners={text}: the listener {name} uses {protocol}; this version supports only PLAINTEXT"
-            );
-        }
+        super::security::protocol_of(settings, &name)?;
         let own = advertised.iter().flatten().find(|(n, _, _)| *n == name);
         let advertised = match own {
             // Kafka reads an empty host as the name of the machine.
@@ -212,14 +213,34 @@ fn listeners(settings: &Settings) -> Result<Vec<ListenerConfig>> {
     Ok(out)
 }
 
-fn protocol_of<'a>(settings: &'a Settings, name: &str) -> Option<&'a str> {
-    let map = settings
-        .get("listener.security.protocol.map")
-        .unwrap_or_default();
-    map.split(',')
-        .filter_map(|pair| pair.trim().split_once(':'))
-        .find(|(listener, _)| listener.eq_ignore_ascii_case(name))
-        .map(|(_, protocol)| protocol)
+/// `host:count,...`. A name stands for the addresses that it has now.
+fn connections_per_ip_overrides(settings: &Settings) -> Result<BTreeMap<IpAddr, usize>> {
+    const KEY: &str = "max.connections.per.ip.overrides";
+    let mut overrides = BTreeMap::new();
+    for item in cluster::list(settings, KEY) {
+        let parsed = item.rsplit_once(':').and_then(|(host, count)| {
+            Some((
+                (host.trim_matches(['[', ']']), 0).to_socket_addrs().ok()?,
+                count.parse::<usize>().ok()?,
+            ))
+        });
+        let (addresses, count) = parsed
+            .with_context(|| format!("{KEY}: `{item}` is not HOST:NUMBER with a known host"))?;
+        overrides.extend(addresses.map(|it| (it.ip().to_canonical(), count)));
+    }
+    Ok(overrides)
+}
+
+fn connection_rate_max(settings: &Settings) -> Result<Option<Rate>> {
+    const KEY: &str = "max.connection.creation.rate";
+    let rate = |text: &str| {
+        text.trim()
+            .parse()
+            .ok()
+            .and_then(Rate::new)
+            .with_context(|| format!("{KEY}={text}: write a number above 0"))
+    };
+    settings.get(KEY).map(rate).transpose()
 }
 
 /// Parses `NAME://host:port,...`.
@@ -343,7 +364,7 @@ mod tests {
     #[test]
     fn errors_name_the_value() {
         for (key, value) in [
-            ("listeners", "SSL://:9092"),
+            ("listeners", "PUBLIC://:9092"),
             ("listeners", "9092"),
             ("listeners", "CONTROLLER://:9093"),
             ("log.dirs", "/a,/a/b"),

@@ -1,6 +1,6 @@
 //! Kafka's keys in TOML, as tables or dotted keys: `[log] dirs = ["a", "b"]` is `log.dirs=a,b`.
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, anyhow, bail};
 use toml::{Table, Value};
 
 /// Parses keys and values.
@@ -8,7 +8,15 @@ use toml::{Table, Value};
 /// # Errors
 /// The text is not valid TOML, or a value has a type that no setting has.
 pub(crate) fn parse(text: &str) -> Result<Vec<(String, String)>> {
-    let table: Table = text.parse().context("invalid TOML")?;
+    // The whole error quotes the line, which can have a secret.
+    let table: Table = text.parse().map_err(|error: toml::de::Error| {
+        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+        anyhow!(
+            "invalid TOML in line {}: {}",
+            1 + before.filter(|byte| *byte == b'\n').count(),
+            error.message()
+        )
+    })?;
     let mut out = Vec::new();
     flatten("", &table, &mut out)?;
     Ok(out)

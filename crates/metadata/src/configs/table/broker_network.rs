@@ -4,15 +4,15 @@ use super::prelude::*;
 
 keys! {
     "listeners" List "PLAINTEXT://:9092" [Any] High ReadOnly
-        "The addresses on which the broker listens, as LISTENER://host:port, separated by commas. An empty host means all addresses of the machine." Partly(PLAINTEXT);
+        "The addresses on which the broker listens, as LISTENER://host:port, separated by commas. An empty host means all addresses of the machine." Implemented;
     "advertised.listeners" List null [Any] High ReadOnly
         "The addresses that the broker gives to clients. By default each client gets the address that it has connected to." Implemented;
     "listener.security.protocol.map" String "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT" [Any] Low ReadOnly
-        "Which security protocol each listener name stands for." Partly(PLAINTEXT);
+        "Which security protocol each listener name stands for." Implemented;
     "inter.broker.listener.name" String null [Any] Medium ReadOnly
         "The listener that brokers use among themselves." Implemented;
     "security.inter.broker.protocol" String "PLAINTEXT" [OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"])] Medium ReadOnly
-        "The security protocol that brokers use among themselves." NoEffect("Nodes use inter.broker.listener.name, or the first listener for clients. All listeners are PLAINTEXT.");
+        "The security protocol that brokers use among themselves." Implemented;
     "early.start.listeners" List null [Any] High ReadOnly
         "Listeners that open before the broker has finished starting." NoEffect("All listeners open when the broker is ready.");
     "controller.listener.names" List required [Any] High ReadOnly
@@ -23,14 +23,14 @@ keys! {
         "How many connections the broker accepts in all; at most half of the files that the process may have open, which is also the default." Implemented;
     "max.connections.per.ip" Int "2147483647" [AtLeast(0)] Medium ReadOnly
         "How many connections the broker accepts from one address." Implemented;
-    "max.connections.per.ip.overrides" String "" [Any] Medium ClusterWide
-        "Exceptions to max.connections.per.ip, as address:number." Refused(LATER);
-    "max.connection.creation.rate" Int "2147483647" [AtLeast(0)] Medium ClusterWide
-        "How many connections a second the broker accepts." Refused(LATER);
+    "max.connections.per.ip.overrides" String "" [Any] Medium ReadOnly
+        "Exceptions to max.connections.per.ip, as address:number." Implemented;
+    "max.connection.creation.rate" Int "2147483647" [AtLeast(0)] Medium ReadOnly
+        "How many connections a second the broker accepts." Partly("In a cluster it leaves out the listeners that nodes use.");
     "connection.failed.authentication.delay.ms" Int "100" [AtLeast(0)] Low ReadOnly
-        "How long the broker waits before it closes a connection whose login failed." NoEffect(SEC);
+        "How long the broker waits before it closes a connection whose login failed." Implemented;
     "connections.max.reauth.ms" Long "0" [Any] Medium ReadOnly
-        "After how long a SASL connection has to log in again." Refused(SEC);
+        "After how long a SASL connection has to log in again." Implemented;
     "socket.listen.backlog.size" Int "50" [AtLeast(1)] Medium ReadOnly
         "How many connections may wait to be accepted." NoEffect("Ottla always asks for a long queue.");
     "socket.receive.buffer.bytes" Int "102400" [Any] High ReadOnly
@@ -76,13 +76,13 @@ keys! {
     "client.quota.callback.class" Class null [Any] Low ReadOnly
         "A Java class that decides quotas." Refused(JVM);
     "quota.window.num" Int "11" [AtLeast(1)] Low ReadOnly
-        "How many samples a client quota is averaged over." NoEffect(QUOTA);
+        "How many samples a client quota is averaged over." Implemented;
     "quota.window.size.seconds" Int "1" [AtLeast(1)] Low ReadOnly
-        "The length of a client quota's sample." NoEffect(QUOTA);
+        "The length of a client quota's sample." Implemented;
     "controller.quota.window.num" Int "11" [AtLeast(1)] Low ReadOnly
-        "How many samples the quota of topic changes is averaged over." NoEffect(QUOTA);
+        "How many samples the quota of topic changes is averaged over." Implemented;
     "controller.quota.window.size.seconds" Int "1" [AtLeast(1)] Low ReadOnly
-        "The length of a sample of the quota of topic changes." NoEffect(QUOTA);
+        "The length of a sample of the quota of topic changes." Implemented;
     hidden "unstable.api.versions.enable" Boolean "false" [Any] High ReadOnly
         "Whether API versions that may still change are offered." Refused("Ottla offers only versions that will not change.");
 }

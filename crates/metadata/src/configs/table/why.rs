@@ -1,17 +1,17 @@
 //! Why a key has no effect, or is refused.
 
 pub(super) const LATER: &str = "Ottla does not have this yet.";
-pub(super) const SEC: &str = "Ottla has no TLS, SASL or access control yet.";
+pub(super) const NODE_LOGIN: &str = "Nodes log in to each other with SCRAM, PLAIN or certificates.";
+pub(super) const PEM: &str =
+    "Ottla reads PEM without a password; `openssl pkcs12 -nodes` converts a store.";
 pub(super) const JVM: &str = "Ottla loads no Java classes.";
 pub(super) const THREADS: &str = "Ottla runs one shard per core.";
 pub(super) const PURGATORY: &str = "Ottla has no purgatory.";
-pub(super) const QUOTA: &str = "Ottla has no quotas yet.";
 pub(super) const METRICS: &str = "Ottla exports no metrics yet.";
 pub(super) const CHECKPOINT: &str = "Ottla writes this down whenever it changes.";
 pub(super) const METALOG: &str = "Ottla sizes its metadata log itself.";
 pub(super) const REPORTERS: &str = "Ottla loads no Java classes, and exports no metrics yet.";
 pub(super) const CONTROLLERS: &str = "The quorum uses only the first one.";
-pub(super) const PLAINTEXT: &str = "This version supports only PLAINTEXT.";
 pub(super) const TEST: &str = "It exists for the tests of Apache Kafka.";
 pub(super) const LOADBUF: &str = "Ottla sizes its buffers by what they hold.";
 pub(super) const SHARE: &str = "Share groups come later.";

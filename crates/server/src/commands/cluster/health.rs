@@ -15,6 +15,7 @@ use super::{MIN_ISR, STALE, START_VOTERS, Waiting, if_answered, nodes};
 use crate::connect::{self, Connect};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, counted, rows, tell};
+use crate::settings::security::OPEN_LISTENERS;
 
 /// How often `--watch` looks.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -56,7 +57,7 @@ rows! {
     }
     /// Something that is wrong.
     struct Finding {
-        /// `degraded`, `broken`, or `risk`: nothing has failed, but one failure would do more harm than it must.
+        /// `degraded`, `broken`, or `risk`: nothing has failed, but a failure or a stranger could do needless harm.
         severity: String,
         /// What is wrong.
         what: String,
@@ -145,8 +146,44 @@ async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
             what: format!("node {node} is drained, so the others do its work"),
             next: format!("when it is ready, run `ottla cluster undrain {node}`"),
         }));
+        health
+            .findings
+            .extend(open_listeners(admin, &described).await);
     }
     Ok(health)
+}
+
+async fn open_listeners(
+    admin: &mut Admin<TokioEnv>,
+    cluster: &ClusterDescription,
+) -> Option<Finding> {
+    let brokers: Vec<_> = cluster
+        .brokers
+        .iter()
+        .map(|(node, _)| Resource::broker(node.id))
+        .collect();
+    let keys = [Str::from_static(OPEN_LISTENERS)];
+    let described = if_answered(admin, async |admin| {
+        admin
+            .describe_configs(&brokers, Some(&keys), false, false)
+            .await
+    })
+    .await?;
+    let open: Vec<_> = (described.into_iter())
+        .filter_map(|(broker, entries)| {
+            Some(format!(
+                "{} of node {}",
+                entries.ok()?.pop()?.value?,
+                broker.name
+            ))
+        })
+        .collect();
+    let next = "use SASL_SSL: docs/operating/security.md shows how";
+    (!open.is_empty()).then(|| Finding {
+        severity: RISK.to_owned(),
+        what: format!("open to the network without a login: {}", some(&open)),
+        next: next.to_owned(),
+    })
 }
 
 /// Names up to three of `all`.

@@ -97,13 +97,13 @@ const ADVICE: &[Advice] = advice! {
         "Members join again.";
     TOPIC_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the topic.",
-        "Ask an administrator of the cluster for the permission.";
+        "Ask an administrator of the cluster for the permission (`ottla acl create`).";
     GROUP_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the group.",
         "Ask an administrator of the cluster for READ on the group.";
     CLUSTER_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the cluster.",
-        "Ask an administrator of the cluster for the permission.";
+        "Ask an administrator of the cluster for the permission (`ottla acl create`).";
     INVALID_TIMESTAMP:
         "A record's timestamp is too far from the broker's clock: see `message.timestamp.before.max.ms` and \
          `message.timestamp.after.max.ms`.",
@@ -141,6 +141,9 @@ const ADVICE: &[Advice] = advice! {
     KAFKA_STORAGE_ERROR:
         "The broker's disk failed: a write or a sync returned an error, or the disk is full.",
         "Look at the broker's log and its disk. `ottla log verify DIR` shows which logs are damaged.";
+    SECURITY_DISABLED:
+        "The broker has no authorizer, so everybody who gets in may do everything.",
+        "Set authorizer.class.name and super.users on all nodes: see docs/operating/security.md.";
     SASL_AUTHENTICATION_FAILED:
         "The user does not exist, or the password is wrong. The broker does not say which.",
         "Correct the user name and password.";

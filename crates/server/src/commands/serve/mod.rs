@@ -18,7 +18,7 @@ use crate::output::{self, Output, rows};
 use crate::progress::bytes;
 use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, address, is_loopback};
 use crate::settings::machine::Machine;
-use crate::settings::node;
+use crate::settings::{node, security};
 
 /// How long a stopping node may take to close its logs.
 const STOP_TIMEOUT_MS: i64 = 30_000;
@@ -27,6 +27,7 @@ pub(crate) use nodes::ClusterReady;
 
 /// `log` has the variables for the logs of further processes.
 pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) -> Result<Exit> {
+    security::keep_new_files_private();
     if let Some(count) = args.nodes {
         return nodes::run(args, count, output, log);
     }
@@ -60,8 +61,9 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     }
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     Machine::claim_descriptors();
-    let config =
+    let mut config =
         node::broker_config(&settings, cores, Machine::this()).map_err(exit::configuration)?;
+    security::configure(&settings, &mut config).map_err(exit::configuration)?;
     if config.log_dir.join("node-1/meta.properties").exists() {
         let text = format!("{} has the data of several nodes", config.log_dir.display());
         return Err(Failure::new(Exit::Precondition, text)

@@ -1,0 +1,226 @@
+//! What a listener with SASL does with the bytes of strangers, and when sessions end.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use channel::Credentials;
+use client::{Admin, ClientOptions};
+use protocol::{
+    ApiVersionsRequest, CreateDelegationTokenRequest, MetadataRequest, RenewDelegationTokenRequest,
+};
+use security::Secret;
+use types::ErrorCode;
+
+use crate::secured::{SCRAM, plain, secured};
+use crate::site::{Heard, Wire, head, pause};
+
+fn sized(bytes: &[u8]) -> Vec<u8> {
+    [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
+}
+
+fn request(key: i16, version: i16, body: &[u8]) -> Vec<u8> {
+    [&head(14 + body.len() as u32, key, version), body].concat()
+}
+
+fn handshake(version: i16, mechanism: &str) -> Vec<u8> {
+    request(17, version, &sized(mechanism.as_bytes())[2..])
+}
+
+fn authenticate(message: &[u8]) -> Vec<u8> {
+    request(36, 1, &sized(message))
+}
+
+/// Sends all frames at once, and a Metadata request behind them. Returns all answers, and whether
+/// the broker hangs up.
+fn answers(frames: &[Vec<u8>]) -> (Vec<Vec<u8>>, bool) {
+    let bytes = [frames.concat(), request(3, 0, &[0; 4])].concat();
+    secured(0).client(|env| async move {
+        let (mut wire, mut answers) = (Wire::connect(&env).await, Vec::new());
+        wire.send(&bytes).await;
+        loop {
+            match wire.hear(1_000).await {
+                Heard::Frame(frame) => answers.push(frame.to_vec()),
+                end => return (answers, end == Heard::Closed),
+            }
+        }
+    })
+}
+
+#[test]
+fn each_wrong_step_ends_the_connection() {
+    let (hello, good) = (|| handshake(1, "PLAIN"), || authenticate(b"\0bob\0bob"));
+    let cases: [(&str, Vec<Vec<u8>>, &[u8]); 15] = [
+        ("no login", vec![], &[]),
+        ("no handshake", vec![good()], &[]),
+        ("only a handshake", vec![hello()], &[0]),
+        ("two handshakes", vec![hello(), hello(), good()], &[0, 34]),
+        (
+            "another mechanism",
+            vec![handshake(1, "GSSAPI"), hello()],
+            &[33],
+        ),
+        (
+            "a second guess",
+            vec![hello(), authenticate(b"\0bob\0x"), good()],
+            &[0, 58],
+        ),
+        (
+            "no password",
+            vec![hello(), authenticate(b"\0nobody\0")],
+            &[0, 58],
+        ),
+        (
+            "for another",
+            vec![hello(), authenticate(b"admin\0bob\0bob")],
+            &[0, 58],
+        ),
+        (
+            "half of SCRAM",
+            vec![handshake(1, SCRAM.name()), authenticate(b"n,,n=a,r=b")],
+            &[0, 0],
+        ),
+        ("a large password", vec![hello(), head(8_193, 36, 1)], &[0]),
+        (
+            "a large token",
+            vec![handshake(1, "OAUTHBEARER"), head(524_289, 36, 1)],
+            &[0],
+        ),
+        ("a large request", vec![head(1 << 20, 0, 9)], &[]),
+        (
+            "an empty raw message",
+            vec![handshake(0, "PLAIN"), sized(b"")],
+            &[0],
+        ),
+        (
+            "endless ApiVersions",
+            vec![request(18, 0, b""); 20],
+            &[0; 8],
+        ),
+        (
+            "another principal later",
+            vec![hello(), good(), hello(), authenticate(b"\0admin\0admin")],
+            &[0, 0, 0, 58],
+        ),
+    ];
+    for (name, frames, expected) in cases {
+        let (answers, is_closed) = answers(&frames);
+        // The error code follows the correlation id.
+        let codes: Vec<u8> = answers.iter().map(|it| it[5]).collect();
+        assert_eq!((&codes[..], is_closed), (expected, true), "{name}");
+    }
+    for frames in [
+        [hello(), good()],
+        [handshake(0, "PLAIN"), sized(b"\0bob\0bob")],
+    ] {
+        let (answers, is_closed) = answers(&frames);
+        assert_eq!((answers.len(), is_closed), (3, false));
+    }
+}
+
+#[test]
+fn an_unknown_user_looks_like_a_wrong_password() {
+    let told = |message| answers(&[handshake(1, "PLAIN"), authenticate(message)]);
+    assert_eq!(told(b"\0bob\0x"), told(b"\0eve\0x"));
+}
+
+#[test]
+fn a_user_is_no_node_by_its_client_id() {
+    let hello = sized(b"\0\x11\0\x01\0\0\0\x07\0\x0aottla-node\0\x05PLAIN");
+    let is_closed = |message| answers(&[hello.clone(), authenticate(message)]).1;
+    assert!(is_closed(b"\0bob\0bob") && !is_closed(b"\0admin\0admin"));
+}
+
+#[test]
+fn a_stranger_has_fifteen_seconds() {
+    let took = secured(0).client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        wire.pause(10_000).await;
+        wire.call(&ApiVersionsRequest::default(), 0).await;
+        wire.closed_after(60_000).await.unwrap()
+    });
+    assert!((5_000..5_200).contains(&took), "{took} ms");
+}
+
+#[test]
+fn many_connections_do_not_guess_faster() {
+    let mut site = secured(0);
+    site.client(|env| async move {
+        let guess = async || {
+            let mut wire = Wire::connect(&env).await;
+            wire.send(&[handshake(1, "PLAIN"), authenticate(b"\0bob\0x")].concat())
+                .await;
+            wire.pause(2_000).await;
+        };
+        futures_util::future::join_all((0..200).map(|_| guess())).await;
+    });
+    let guesses = site.refused("authentication");
+    assert!((135..145).contains(&guesses), "{guesses}");
+}
+
+#[test]
+fn a_session_ends_unless_the_client_logs_in_again() {
+    let mut site = secured(10_000);
+    site.client(|env| async move {
+        let mut options = ClientOptions::new("broker").unwrap();
+        options.security.sasl = Some(plain("admin").into());
+        let (mut admin, mut wire) = (Admin::new(&env, options), Wire::of(&env, "bob").await);
+        for _ in 0..10 {
+            admin.list_acls().await.unwrap();
+            pause(&env, 4_000).await;
+        }
+        wire.log_in(&plain("bob")).await.unwrap();
+        for is_served in [true, false] {
+            wire.pause(6_000).await;
+            assert_eq!(
+                wire.ask(&MetadataRequest::default(), 9, 1_000)
+                    .await
+                    .is_some(),
+                is_served
+            );
+        }
+    });
+    site.refused_only("authentication", 1);
+}
+
+#[test]
+fn a_delegation_token_cannot_outlive_its_limit() {
+    secured(3_600_000).client(|env| async move {
+        let create = CreateDelegationTokenRequest {
+            max_lifetime_ms: 60_000,
+            ..Default::default()
+        };
+        let token = Wire::of(&env, "alice").await.call(&create, 3).await;
+        let renew = RenewDelegationTokenRequest {
+            hmac: token.hmac.clone(),
+            renew_period_ms: i64::MAX,
+        };
+        let renewed = Wire::of(&env, "alice").await.call(&renew, 2).await;
+        assert_eq!(
+            renewed.expiry_timestamp_ms,
+            token.issue_timestamp_ms + 60_000
+        );
+        let stolen = Wire::of(&env, "bob").await.call(&renew, 2).await;
+        assert_eq!(
+            stolen.error_code,
+            ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH.0
+        );
+
+        let mut login = Credentials::new(
+            SCRAM,
+            &token.token_id,
+            Secret::new(BASE64_STANDARD.encode(&token.hmac)),
+        );
+        login.is_delegated = true;
+        let mut wire = Wire::connect(&env).await;
+        wire.log_in(&login).await.unwrap();
+        assert_eq!(
+            wire.call(&create, 3).await.error_code,
+            ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED.0
+        );
+        assert!(
+            Wire::of(&env, "alice").await.log_in(&login).await.is_err(),
+            "it began with PLAIN"
+        );
+        wire.pause(60_000).await;
+        assert_eq!(wire.ask(&create, 3, 1_000).await, None);
+        assert!(Wire::connect(&env).await.log_in(&login).await.is_err());
+    });
+}

@@ -1,0 +1,136 @@
+//! Clients that ignore `throttle_time_ms` are slowed down all the same (Q1, Q2, Q5).
+
+use broker::Limits;
+use env::{Clock, Env};
+use protocol::{ApiVersionsRequest, CreateTopicsRequest, Str};
+use security::quota::{CLIENT_ID, IP, Kind, Rate, USER};
+use types::ErrorCode;
+
+use crate::answers::produce;
+use crate::secured::{add, quota};
+use crate::site::{Site, Wire, await_a_record, limits};
+
+const TOPIC: Str = Str::from_static("t");
+
+#[test]
+fn a_producer_waits_as_told_even_on_a_new_connection() {
+    for reconnects in [false, true] {
+        Site::new(limits(), &[]).client(|env| async move {
+            let mut wire = Wire::connect(&env).await;
+            wire.create(&TOPIC, 1).await;
+            wire.call(&quota((USER, ""), Kind::Produce, 10_000.0), 1)
+                .await;
+            let (began, mut told_ms) = (env.clock().mono(), 0);
+            for offset in 0..31 {
+                if reconnects {
+                    wire = Wire::connect(&env).await;
+                }
+                let sent = env.clock().mono();
+                let answer = wire.call(&produce(&TOPIC, 10_000), 9).await;
+                let took_ms = env.clock().mono().since(sent).as_millis() as i32;
+                assert!(
+                    took_ms.abs_diff(told_ms) < 100,
+                    "{took_ms} ms, not {told_ms}"
+                );
+                assert_eq!(
+                    answer.responses[0].partition_responses[0].base_offset,
+                    offset
+                );
+                told_ms = answer.throttle_time_ms;
+            }
+            // Ten seconds of the quota are free, and the last request pays later.
+            assert_eq!(env.clock().mono().since(began).as_secs(), 20);
+        });
+    }
+}
+
+#[test]
+fn a_consumer_gets_batches_that_are_larger_than_its_quota() {
+    Site::new(limits(), &[]).client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        wire.create(&TOPIC, 1).await;
+        wire.call(&quota((CLIENT_ID, "test"), Kind::Fetch, 1_000.0), 1)
+            .await;
+        for _ in 0..3 {
+            assert_eq!(
+                wire.call(&produce(&TOPIC, 20_000), 9)
+                    .await
+                    .throttle_time_ms,
+                0
+            );
+        }
+        let (began, mut fetch) = (env.clock().mono(), await_a_record(&TOPIC, 100));
+        (
+            fetch.max_bytes,
+            fetch.topics[0].partitions[0].partition_max_bytes,
+        ) = (1 << 20, 1 << 20);
+        for (offset, seconds) in [(0, 10), (1, 20), (2, 20)] {
+            fetch.topics[0].partitions[0].fetch_offset = offset;
+            let answer = wire.call(&fetch, 12).await;
+            assert_eq!(
+                answer.responses[0].partitions[0]
+                    .records
+                    .as_ref()
+                    .unwrap()
+                    .len()
+                    / 20_000,
+                1
+            );
+            assert_eq!(answer.throttle_time_ms / 1000, seconds);
+        }
+        assert_eq!(env.clock().mono().since(began).as_secs(), 30);
+    });
+}
+
+#[test]
+fn topics_above_the_quota_are_refused_for_a_while() {
+    Site::new(limits(), &[]).client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        wire.call(&quota((USER, "ANONYMOUS"), Kind::Mutations, 1.0), 1)
+            .await;
+        wire.create(&TOPIC, 15).await;
+        let mut request = CreateTopicsRequest::default();
+        let topic = add(&mut request.topics);
+        (topic.name, topic.num_partitions, topic.replication_factor) = ("next".into(), 1, 1);
+        let answer = wire.call(&request, 7).await;
+        assert_eq!(
+            answer.topics[0].error_code,
+            ErrorCode::THROTTLING_QUOTA_EXCEEDED.0
+        );
+        wire.pause(answer.throttle_time_ms.into()).await;
+        assert_eq!(wire.call(&request, 7).await.topics[0].error_code, 0);
+    });
+}
+
+/// How many of 30 connections are served, and in how many seconds.
+fn connect_often(site: &mut Site) -> (usize, u64) {
+    site.client(|env| async move {
+        let (began, mut served) = (env.clock().mono(), 0);
+        for _ in 0..30 {
+            let answer = Wire::connect(&env)
+                .await
+                .ask(&ApiVersionsRequest::default(), 0, 5_000)
+                .await;
+            served += usize::from(answer.is_some());
+        }
+        (served, env.clock().mono().since(began).as_secs())
+    })
+}
+
+#[test]
+fn new_connections_are_limited() {
+    let mut site = Site::new(limits(), &[]);
+    site.client(|env| async move {
+        Wire::connect(&env)
+            .await
+            .call(&quota((IP, ""), Kind::Connections, 1.0), 1)
+            .await
+    });
+    assert_eq!(connect_often(&mut site), (11, 0));
+    site.refused_only("connection_rate", 19);
+    let slow = Limits {
+        connection_rate_max: Rate::new(4.0),
+        ..limits()
+    };
+    assert_eq!(connect_often(&mut Site::new(slow, &[])), (30, 6));
+}

@@ -1,0 +1,138 @@
+//! The server's side of TLS.
+
+use std::io;
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use channel::{Handshake, Stream, TlsAcceptor};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::{ClientConnection, Connection, ServerConfig, ServerConnection};
+use security::Principal;
+
+use crate::names::{self, Rules};
+use crate::reloading::Reloading;
+use crate::stores::{Stores, handshake_error, provider};
+use crate::{Connector, Properties};
+
+#[derive(Debug)]
+pub struct Acceptor {
+    config: Reloading<ServerConfig>,
+    requires_certificate: bool,
+    /// `None` if SASL says who the client is.
+    rules: Option<Rules>,
+}
+
+impl Acceptor {
+    /// `properties` is the view of one listener.
+    pub fn new(properties: &Properties, has_sasl: bool) -> Result<Acceptor> {
+        // With SASL, only the listener's own setting counts (KIP-684).
+        let client_auth = match has_sasl {
+            true => properties.exactly(&properties.full_name("ssl.client.auth")),
+            false => properties.get("ssl.client.auth"),
+        };
+        let asks = client_auth.is_some_and(|it| it != "none");
+        let requires_certificate = asks && client_auth != Some("requested");
+        let provider = provider(properties)?;
+        let config = Stores::follow(properties, move |stores| {
+            let (chain, key) = stores
+                .identity()?
+                .context("TLS needs a key and a certificate: set ssl.keystore.location")?;
+            let verifier = match (asks, stores.roots()?) {
+                (false, _) => WebPkiClientVerifier::no_client_auth(),
+                (true, roots) => {
+                    let roots = roots.context("ssl.client.auth needs ssl.truststore.location")?;
+                    let verifier =
+                        WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+                    if requires_certificate {
+                        verifier.build()?
+                    } else {
+                        verifier.allow_unauthenticated().build()?
+                    }
+                }
+            };
+            let mut config = ServerConfig::builder_with_provider(provider.clone())
+                .with_safe_default_protocol_versions()?
+                .with_client_cert_verifier(verifier)
+                .with_single_cert(chain, key)
+                .context("the key store")?;
+            // A resumed session would outlast the client's certificate.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+            Ok(config)
+        })?;
+        let rules = || {
+            Rules::parse(
+                properties
+                    .get("ssl.principal.mapping.rules")
+                    .unwrap_or("DEFAULT"),
+            )
+        };
+        let rules = (!has_sasl)
+            .then(rules)
+            .transpose()
+            .context("ssl.principal.mapping.rules")?;
+        Ok(Acceptor {
+            config,
+            requires_certificate,
+            rules,
+        })
+    }
+
+    /// Tries a handshake in memory, and returns who the client would be.
+    pub fn rehearse(&self, client: &Connector, host: &str) -> Result<Principal> {
+        let mut client = Connection::from(ClientConnection::new(
+            client.config.get(),
+            host.to_owned().try_into()?,
+        )?);
+        let mut server = Connection::from(ServerConnection::new(self.config.get())?);
+        while client.wants_write() {
+            pass(&mut client, &mut server)?;
+            pass(&mut server, &mut client)?;
+        }
+        Ok(self.principal(&server)?)
+    }
+
+    fn principal(&self, connection: &rustls::CommonState) -> io::Result<Principal> {
+        let (Some(rules), Some([certificate, ..])) = (&self.rules, connection.peer_certificates())
+        else {
+            return Ok(Principal::ANONYMOUS);
+        };
+        let denied = |why: &str| io::Error::new(io::ErrorKind::PermissionDenied, why);
+        let subject =
+            names::subject(certificate).ok_or_else(|| denied("the certificate has no subject"))?;
+        let name = rules.apply(&subject).ok_or_else(|| {
+            denied(&format!(
+                "ssl.principal.mapping.rules gives no name for {subject}"
+            ))
+        })?;
+        Ok(Principal::user(&name))
+    }
+}
+
+fn pass(from: &mut Connection, to: &mut Connection) -> Result<()> {
+    let mut bytes = Vec::new();
+    while from.wants_write() {
+        from.write_tls(&mut bytes)?;
+    }
+    let mut rest = &bytes[..];
+    while !rest.is_empty() {
+        to.read_tls(&mut rest)?;
+        to.process_new_packets()?;
+    }
+    Ok(())
+}
+
+impl TlsAcceptor for Acceptor {
+    fn accept(&self, socket: Box<dyn Stream>) -> Handshake<'_, (Box<dyn Stream>, Principal)> {
+        Box::pin(async move {
+            let accepted = tokio_rustls::TlsAcceptor::from(self.config.get()).accept(socket);
+            let stream = accepted.await.map_err(handshake_error)?;
+            let principal = self.principal(stream.get_ref().1)?;
+            Ok((Box::new(stream) as Box<dyn Stream>, principal))
+        })
+    }
+
+    fn requires_certificate(&self) -> bool {
+        self.requires_certificate
+    }
+}

@@ -1,0 +1,220 @@
+//! Checks the tokens of OAUTHBEARER (RFC 7519, KIP-768).
+//!
+//! Issuer and audience must be configured. Otherwise a token for any other service of the same
+//! provider would get in.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use security::sasl::Grant;
+use security::sasl::oauthbearer::BearerVerifier;
+use serde_json::Value;
+use types::Wall;
+
+use crate::Properties;
+use crate::jwks::{self, Key, decode};
+use crate::reloading::Reloading;
+
+const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const MALFORMED: &str = "the token is not a signed JWT";
+/// The header is parsed before the signature is checked.
+const HEADER_BYTES_MAX: usize = 16 * 1024;
+
+#[derive(Debug)]
+pub struct JwtVerifier {
+    keys: Reloading<Vec<Key>>,
+    issuer: String,
+    audiences: Vec<String>,
+    subject_claim: String,
+    skew_ms: i64,
+}
+
+impl JwtVerifier {
+    /// Returns when it has the keys.
+    pub fn new(properties: &Properties) -> Result<JwtVerifier> {
+        let url = properties.required(URL)?.to_owned();
+        let audiences = properties.list("sasl.oauthbearer.expected.audience");
+        ensure!(
+            !audiences.is_empty(),
+            "sasl.oauthbearer.expected.audience is missing"
+        );
+        let period = Duration::from_millis(
+            properties.parsed_or("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?,
+        );
+        Ok(JwtVerifier {
+            issuer: properties
+                .required("sasl.oauthbearer.expected.issuer")?
+                .to_owned(),
+            audiences: audiences.into_iter().map(str::to_owned).collect(),
+            subject_claim: properties
+                .get("sasl.oauthbearer.sub.claim.name")
+                .unwrap_or("sub")
+                .to_owned(),
+            skew_ms: i64::from(properties.parsed_or("sasl.oauthbearer.clock.skew.seconds", 30u32)?)
+                * 1000,
+            keys: Reloading::new(
+                "keys for tokens",
+                period,
+                move || jwks::fetch(&url),
+                |json| Key::parse_all(json),
+            )
+            .context(URL)?,
+        })
+    }
+
+    fn signed_claims(&self, token: &str) -> Result<Value, &'static str> {
+        let json = |part| {
+            decode(part)
+                .and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok())
+                .ok_or(MALFORMED)
+        };
+        let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
+        let (header, claims) = signed
+            .split_once('.')
+            .filter(|it| it.0.len() <= HEADER_BYTES_MAX)
+            .ok_or(MALFORMED)?;
+        let (header, signature) = (json(header)?, decode(signature).ok_or(MALFORMED)?);
+        if !header["crit"].is_null() {
+            return Err("the token needs an extension of JWS");
+        }
+        let (algorithm, id, keys) = (
+            header["alg"].as_str().ok_or(MALFORMED)?,
+            &header["kid"],
+            self.keys.get(),
+        );
+        let mut candidates = keys
+            .iter()
+            .filter(|key| id.is_null() || key.id == *id)
+            .peekable();
+        if candidates.peek().is_none() {
+            // The provider may have a new key.
+            self.keys.hurry();
+            return Err("the key of the token is unknown");
+        }
+        match candidates.any(|key| key.has_signed(algorithm, signed.as_bytes(), &signature)) {
+            true => json(claims),
+            false => Err("the signature of the token is wrong"),
+        }
+    }
+}
+
+impl BearerVerifier for JwtVerifier {
+    fn verify(&self, token: &str, now: Wall) -> Result<Grant, &'static str> {
+        let claims = self.signed_claims(token)?;
+        let time_ms = |name: &str| {
+            claims[name]
+                .as_f64()
+                .map(|seconds| (seconds * 1000.0) as i64)
+        };
+        let expires = Wall(
+            time_ms("exp")
+                .ok_or("the token does not expire")?
+                .saturating_add(self.skew_ms),
+        );
+        if expires <= now {
+            return Err("the token has expired");
+        }
+        if !claims["nbf"].is_null()
+            && time_ms("nbf").is_none_or(|at| at.saturating_sub(self.skew_ms) > now.0)
+        {
+            return Err("the token is not valid yet");
+        }
+        if claims["iss"] != self.issuer {
+            return Err("the token has another issuer");
+        }
+        let audiences = claims["aud"]
+            .as_array()
+            .map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
+        if !audiences
+            .iter()
+            .any(|it| self.audiences.iter().any(|own| it == own))
+        {
+            return Err("the token is for another audience");
+        }
+        let subject = claims[&self.subject_claim]
+            .as_str()
+            .filter(|it| !it.trim().is_empty());
+        Ok(Grant {
+            expires: Some(expires),
+            ..Grant::user(subject.ok_or("the token has no subject")?)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
+    use ring::signature::{Ed25519KeyPair, KeyPair};
+    use serde_json::json;
+
+    use super::*;
+
+    fn key(seed: u8) -> Ed25519KeyPair {
+        Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap()
+    }
+
+    /// Checks a good token after `change`, at second 1,000.
+    fn check(signer: u8, change: Value) -> Result<String, &'static str> {
+        let set = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "k", "x": BASE64.encode(key(1).public_key())}]});
+        let verifier = JwtVerifier {
+            keys: Reloading::new(
+                "",
+                Duration::MAX,
+                || Ok(()),
+                move |()| Key::parse_all(set.to_string().as_bytes()),
+            )
+            .unwrap(),
+            issuer: "idp".into(),
+            audiences: vec!["ottla".into()],
+            subject_claim: "sub".into(),
+            skew_ms: 30_000,
+        };
+        let mut fields = json!({"alg": "EdDSA", "kid": "k", "iss": "idp", "aud": "ottla", "sub": "alice", "exp": 2000});
+        fields
+            .as_object_mut()
+            .unwrap()
+            .extend(change.as_object().unwrap().clone());
+        let signed = format!("{0}.{0}", BASE64.encode(fields.to_string()));
+        let token = format!(
+            "{signed}.{}",
+            BASE64.encode(key(signer).sign(signed.as_bytes()))
+        );
+        verifier
+            .verify(&token, Wall(1_000_000))
+            .map(|it| it.principal.to_string())
+    }
+
+    #[test]
+    fn each_flaw_of_a_token_is_refused() {
+        for good in [
+            json!({}),
+            json!({"aud": ["a", "ottla"], "kid": null}),
+            json!({"exp": 971, "nbf": 1030}),
+        ] {
+            assert_eq!(check(1, good).unwrap(), "User:alice");
+        }
+        assert_eq!(
+            check(2, json!({})),
+            Err("the signature of the token is wrong")
+        );
+        for (change, why) in [
+            (json!({"alg": "none"}), "signature"),
+            (json!({"alg": "HS256"}), "signature"),
+            (json!({"kid": "other"}), "unknown"),
+            (json!({"crit": ["b64"]}), "extension"),
+            (json!({"exp": 970}), "expired"),
+            (json!({"exp": "2000"}), "does not expire"),
+            (json!({"nbf": 1031}), "not valid yet"),
+            (json!({"nbf": "never"}), "not valid yet"),
+            (json!({"iss": null}), "issuer"),
+            (json!({"aud": ["a"]}), "audience"),
+            (json!({"aud": null}), "audience"),
+            (json!({"sub": ""}), "subject"),
+        ] {
+            assert!(
+                check(1, change.clone()).unwrap_err().contains(why),
+                "{change}"
+            );
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! TLS with rustls, and the signatures of OAUTHBEARER tokens, configured by Kafka's settings.
+//!
+//! A client gets its `ClientOptions::security` from [`dialer`]:
+//!
+//! ```
+//! let settings = [
+//!     ("security.protocol", "SASL_PLAINTEXT"),
+//!     ("sasl.mechanism", "SCRAM-SHA-512"),
+//!     ("sasl.username", "alice"),
+//!     ("sasl.password", "a long password"),
+//! ];
+//! let security = ottla_pki::dialer(&ottla_pki::Properties::new(settings))?;
+//! # anyhow::Ok(())
+//! ```
+//!
+//! Keys and certificates are PEM. Their files are read again while the program runs. No error
+//! contains a secret.
+
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    reason = "native: this crate uses the operating system"
+)]
+
+mod acceptor;
+mod connector;
+mod jaas;
+mod jwks;
+mod jwt;
+mod login;
+mod names;
+mod properties;
+mod reloading;
+mod stores;
+
+pub use acceptor::Acceptor;
+pub use connector::Connector;
+pub use jaas::Jaas;
+pub use jwt::JwtVerifier;
+pub use login::{Protocol, credentials, dialer};
+pub use properties::Properties;

@@ -1,0 +1,75 @@
+//! A value that follows its source. If the source becomes unusable, the last good value stays.
+
+use std::fmt;
+use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::Result;
+
+/// The least time between two looks at a source.
+pub(crate) const PAUSE: Duration = Duration::from_secs(2);
+
+pub(crate) struct Reloading<T> {
+    current: Arc<Mutex<Arc<T>>>,
+    /// The thread ends when this is dropped.
+    wake: SyncSender<()>,
+}
+
+impl<T: Send + Sync + 'static> Reloading<T> {
+    /// Reads now, and again after each `period`. Builds the value whenever the source has changed.
+    pub fn new<S: PartialEq + Send + 'static>(
+        what: &'static str,
+        period: Duration,
+        read: impl Fn() -> Result<S> + Send + 'static,
+        build: impl Fn(&S) -> Result<T> + Send + 'static,
+    ) -> Result<Reloading<T>> {
+        let mut source = read()?;
+        let current = Arc::new(Mutex::new(Arc::new(build(&source)?)));
+        let (shared, (wake, woken)) = (current.clone(), mpsc::sync_channel(1));
+        let mut reload = move || {
+            let new = read()?;
+            if new != source {
+                let value = Arc::new(build(&new)?);
+                *shared.lock().expect("no holder of this lock panics") = value;
+                source = new;
+                tracing::info!("loaded new {what}");
+            }
+            anyhow::Ok(())
+        };
+        std::thread::Builder::new()
+            .name("reload".into())
+            .spawn(move || {
+                let mut reported = None;
+                while woken.recv_timeout(period.saturating_sub(PAUSE))
+                    != Err(RecvTimeoutError::Disconnected)
+                {
+                    let error = reload().err().map(|error| format!("{error:#}"));
+                    if error.is_some() && error != reported {
+                        tracing::warn!(error, "cannot load new {what}; the old ones stay in use");
+                    }
+                    reported = error;
+                    std::thread::sleep(PAUSE);
+                }
+            })?;
+        Ok(Reloading { current, wake })
+    }
+
+    pub fn get(&self) -> Arc<T> {
+        self.current
+            .lock()
+            .expect("no holder of this lock panics")
+            .clone()
+    }
+
+    /// Reads the source soon. It does not wait for that.
+    pub fn hurry(&self) {
+        let _ = self.wake.try_send(());
+    }
+}
+
+impl<T> fmt::Debug for Reloading<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
+    }
+}

@@ -1,0 +1,281 @@
+#!/usr/bin/env python3
+"""Tests TLS, SASL and ACLs of the built program. README.md describes the parts."""
+
+import argparse
+import base64
+import contextlib
+import functools
+import http.server
+import json
+import re
+import shlex
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "clients"))
+from run import CLIENTS, Member, Missing, java  # noqa: E402
+from sandbox import GUIDE, Site, until  # noqa: E402
+from siege import besiege  # noqa: E402
+from support.broker import Results  # noqa: E402
+
+AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+SCRAM = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required"
+TRUST = "ssl.truststore.location=ca.pem"
+MEMORY_MAX_KB = 200_000
+results = Results("security")
+
+
+@contextlib.contextmanager
+def case(name):
+    try:
+        yield
+        results.ok(name)
+    except Missing as reason:
+        results.skip(name, str(reason))
+    except (AssertionError, subprocess.TimeoutExpired) as error:
+        results.fail(name, str(error))
+
+
+def guide(site):
+    more = {
+        "KAFKA_CONNECTIONS_MAX_REAUTH_MS": "12000",
+        "KAFKA_DELEGATION_TOKEN_SECRET_KEY": "the key of all tokens",
+        "KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS": "3",
+        "KAFKA_TRANSACTION_STATE_LOG_NUM_PARTITIONS": "3",
+    }
+    site.run("".join(GUIDE), "allowed: Allow User:alice to Read Topic orders", env=more)
+    site.env |= {"OTTLA_BOOTSTRAP": site.ports("localhost:9091"), "OTTLA_COMMAND_CONFIG": "admin.properties"}
+    with case("refusals and a transaction on the command line"):
+        alice = "--command-config alice.properties"
+        site.run(f"ottla user list {alice}", "CLUSTER_AUTHORIZATION_FAILED", 5)
+        site.run(f"seq 9 | ottla produce orders --txn t {alice}", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", 5)
+        site.run("ottla acl create alice write transactional-id:t")
+        site.eventually(f"seq 9 | ottla produce orders --txn t {alice}")
+        site.run("ottla user passwd alice")
+        site.eventually(f"ottla topic list {alice}", "cannot log in", 5)
+    with contextlib.ExitStack() as running:
+        members = {}
+        for name in sorted(CLIENTS.keys() - {"rust"}):
+            with case(f"{name} produces and consumes"):
+                members[name] = start_client(site, name, running)
+        with case("Kafka's tools"):
+            tools(site)
+        for name, member in members.items():
+            with case(f"{name} loses its rights"):
+                take_rights(site, name, member)
+    with case("secrets stay secret"):
+        shown = site.logs() + site.run("ottla config get --broker 1 --output json")
+        assert not [file for file in site.folder.glob("*.password") if site.read(file).strip() in shown]
+        assert "the key of all tokens" not in shown
+
+
+def start_client(site, name, running):
+    command, env = CLIENTS[name]()
+    user = f"{name}-client"
+    site.run(f"ottla user create {user} > {user}.password; ottla acl create {user} all topic:{name} group:{name}")
+    site.run(f"ottla topic create {name} -p 3")
+    password = site.read(f"{user}.password").strip()
+    env = env | {"CLIENT_USER": user, "CLIENT_PASSWORD": password, "CLIENT_CA": str(site.folder / "ca.pem")}
+    where = ["--bootstrap", site.env["OTTLA_BOOTSTRAP"], "--topic", name]
+    member = Member((command, env), ["consume", *where, "--group", name], site.folder / f"{name}.log")
+    running.callback(member.stop)
+    site.write("input", *(f"{number}\t{'v' * 500}" for number in range(300)))
+    site.run(shlex.join([*map(str, command), "produce", *where, "--codec", "none", "--file", "input"]), env=env)
+    until(f"{name} reads", lambda: len(set(member.seen)) == 300)
+    return member
+
+
+def take_rights(site, name, member):
+    site.run(f"echo still | ottla produce {name} -k allowed")
+    until(f"{name} still reads", lambda: len(set(member.seen)) == 301)
+    site.run(f"ottla acl create {name}-client read topic:{name} --deny")
+    refusal = rf'refused principal="User:{name}-client".* why="Deny User:{name}-client to Read'
+    until(f"{name} is refused", lambda: re.search(refusal, site.logs()))
+    until(f"{name} reports it", lambda: "authoriz" in site.read(member.log).lower())
+
+
+def tools(site):
+    jvm = shlex.join(java()[0][:-1])
+
+    def tool(name, arguments, says=""):
+        package = "kafka.admin" if name == "Config" else "org.apache.kafka.tools"
+        connection = "--bootstrap-server localhost:9092 --command-config admin.properties"
+        return site.run(f"{jvm} {package}.{name}Command {connection} {arguments}", says)
+
+    def login(name, options):
+        site.write(name, "security.protocol=SASL_SSL", TRUST, "sasl.mechanism=SCRAM-SHA-512", f"{SCRAM} {options};")
+
+    rule = "--allow-principal User:carol --operation Read --topic ord --resource-pattern-type prefixed"
+    tool("Acl", f"--add {rule}")
+    tool("Config", "--alter --user carol --add-config 'SCRAM-SHA-512=[iterations=8192,password=pw]'")
+    tool("Config", "--alter --user carol --add-config producer_byte_rate=1024")
+    assert "iterations=8192" in tool("Config", "--describe --user carol", "producer_byte_rate=1024")
+    tool("Acl", "--list --topic orders --resource-pattern-type match", "principal=User:carol")
+    login("carol", 'username="carol" password="pw"')
+    site.eventually("ottla topic list --command-config carol", "orders")
+
+    created = tool("DelegationToken", "--create --max-life-time-period -1 --owner-principal User:carol")
+    token, hmac = re.search(r"(\S{22}) +(\S{88}) +User:carol +User:admin", created).groups()
+    login("token", f'username="{token}" password="{hmac}" tokenauth=true')
+    site.eventually("ottla topic list --command-config token", "orders")
+    site.run("ottla user list --command-config token", "CLUSTER_AUTHORIZATION_FAILED", 5)
+    tool("DelegationToken", f"--expire --expiry-time-period -1 --hmac {hmac}")
+    site.eventually("ottla topic list --command-config token", "cannot log in", 5)
+    tool("Acl", f"--remove --force {rule}")
+    site.eventually("ottla acl check carol read topic:orders", "refused", 1)
+
+
+def certificates(site):
+    """A controller and a broker with mutual TLS."""
+    client = "$new -addext basicConstraints=CA:FALSE -keyout - -subj"
+    site.run(
+        f"""{GUIDE[0]}
+        {client} '/O=a, b/emailAddress=c/CN=shop' -CA ca.pem -CAkey ca.key > shop.pem
+        {client} /CN=node-1 > forged.pem"""
+    )
+    for n, role, listener in (1, "controller", "CONTROLLER"), (2, "broker", "SSL"):
+        site.write(
+            f"node-{n}.properties",
+            f"node.id={n}\nprocess.roles={role}\nlog.dirs=data-{n}\nlisteners={listener}://localhost:909{n}",
+            "controller.quorum.voters=1@localhost:9091\ncontroller.listener.names=CONTROLLER",
+            "listener.security.protocol.map=CONTROLLER:SSL,SSL:SSL",
+            f"ssl.keystore.location=node-{n}.pem\n{TRUST}\nssl.client.auth=required",
+            f"ssl.principal.mapping.rules=RULE:CN=(node)-./$1/,DEFAULT\n{AUTHORIZER}\nsuper.users=User:node",
+        )
+    site.serve(1, 2)
+    assert not site.run("find data-? -perm /077"), "others can read data files"
+
+    def create(*settings, host="localhost"):
+        site.write("client", "security.protocol=SSL", *settings)
+        return site.attempt(f"ottla topic create t{time.time_ns()} -b {host}:9092 --command-config client --timeout 5s")
+
+    node = "ssl.keystore.location=node-3.pem"
+    inline = site.read("node-3.pem").replace("\n", " ")
+    assert create(TRUST, f"ssl.keystore.key={inline}", "ssl.enabled.protocols=TLSv1.2")[0] == 0
+    assert "TOPIC_AUTHORIZATION_FAILED" in create(TRUST, "ssl.keystore.location=shop.pem")[1]
+    assert r"User:CN=shop,1.2.840.113549.1.9.1=#160163,O=a\\, b" in site.logs()
+    assert create(TRUST)[0] and create(TRUST, "ssl.keystore.location=forged.pem")[0]
+    until("the node has refused both", lambda: "no certificates" in site.logs() and "UnknownIssuer" in site.logs())
+    any_name = "ssl.endpoint.identification.algorithm="
+    assert "UnknownIssuer" in create(node, any_name)[1]
+    assert "not valid for name" in create(TRUST, node, host="127.0.0.1")[1]
+    assert create(TRUST, node, any_name, host="127.0.0.1")[0] == 0
+
+    shown = "openssl s_client -connect localhost:9092 -cert shop.pem 2>&1 | grep ^subject"
+    site.write("node-2.pem", "half a file")
+    until("the node warns", lambda: "the old ones stay in use" in site.logs())
+    site.run(shown, "node-2")
+    site.run("cp node-3.pem node-2.pem")
+    site.eventually(shown, "node-3")
+
+
+def encoded(data):
+    return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+
+def start_with_all_mechanisms(site):
+    """Returns the process id of the node. It gets the keys for tokens by HTTP."""
+    site.run(f"{GUIDE[0]} openssl genrsa -out idp.key 2048")
+    modulus = site.run("openssl rsa -in idp.key -noout -modulus").partition("=")[2]
+    key = {"kty": "RSA", "kid": "old", "e": "AQAB", "n": encoded(bytes.fromhex(modulus))}
+    site.write("jwks", json.dumps({"keys": [key]}))
+    quiet = type("Quiet", (http.server.SimpleHTTPRequestHandler,), {"log_message": lambda *_: None})
+    provider = http.server.HTTPServer(("127.0.0.1", 0), functools.partial(quiet, directory=site.folder))
+    threading.Thread(target=provider.serve_forever, daemon=True).start()
+    site.write(
+        "node-1.properties",
+        "listeners=SASL_SSL://localhost:9091\nssl.keystore.location=node-1.pem",
+        "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER",
+        "listener.name.sasl_ssl.plain.sasl.jaas.config="
+        'org.apache.kafka.common.security.plain.PlainLoginModule required user_bob="of bob";',
+        f"sasl.oauthbearer.jwks.endpoint.url=http://127.0.0.1:{provider.server_port}/jwks",
+        "sasl.oauthbearer.expected.issuer=idp\nsasl.oauthbearer.expected.audience=ottla",
+    )
+    site.run("echo of admin | ottla format --config node-1.properties --user admin --password-file -")
+    site.write("bob", "security.protocol=SASL_SSL", TRUST, "sasl.mechanism=PLAIN\nsasl.username=bob\nsasl.password=of bob")
+    site.env["OTTLA_BOOTSTRAP"] = site.ports("localhost:9091")
+    return site.serve(1)[0]
+
+
+def tokens(site):
+    start_with_all_mechanisms(site)
+    site.run("ottla topic create t --command-config bob; seq 3 | ottla produce t --txn t --command-config bob")
+    oauth = f"security.protocol=SASL_SSL\n{TRUST}\nssl.truststore.type=PEM\nsasl.mechanism=OAUTHBEARER"
+    url = f"file:{site.folder}/token"
+    site.write("oauth", oauth, f"sasl.oauthbearer.token.endpoint.url={url}")
+
+    def sign(key_id, audience):
+        claims = {"iss": "idp", "aud": audience, "sub": "dora", "exp": int(time.time()) + 3600}
+        signed = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": key_id}, claims))
+        signature = site.run(f"printf {signed} | openssl dgst -sha256 -sign idp.key -hex").split()[-1]
+        (site.folder / "token").write_text(f"{signed}.{encoded(bytes.fromhex(signature))}")
+
+    listing = "ottla topic list --command-config oauth"
+    for key_id, audience, code in ("old", "ottla", 0), ("old", "other", 5), ("new", "ottla", 5):
+        sign(key_id, audience)
+        site.run(listing, code=code)
+    site.run("""sed -i 's/"old"/"new"/' jwks""")
+    site.eventually(listing)
+    package = "org.apache.kafka.common.security.oauthbearer"
+    site.write(
+        "oauth",
+        site.read("oauth"),
+        f"sasl.jaas.config={package}.OAuthBearerLoginModule required;",
+        f"sasl.login.callback.handler.class={package}.OAuthBearerLoginCallbackHandler",
+    )
+    jvm = f"{shlex.join(java()[0][:-1])} -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}"
+    site.run(f"{jvm} org.apache.kafka.tools.TopicCommand --list --bootstrap-server localhost:9091 --command-config oauth")
+
+
+def siege(site):
+    node = start_with_all_mechanisms(site)
+    count = besiege(int(f"{site.prefix}1"), site.folder / "ca.pem", options.seconds)
+    assert "audit: logged in" not in site.logs() and "login failed" in site.logs()
+    site.run("ottla topic list --command-config bob")
+    peak = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{node}/status").read_text())[1])
+    print(f"{count} attacks; the node had at most {peak // 1024} MiB")
+    assert peak < MEMORY_MAX_KB
+
+
+def settings(site):
+    site.run(GUIDE[0] + GUIDE[1])
+    for change, says in {
+        "-X super.users=User:admin": "they are User:node there",
+        "-X super.users=admin": "such as User:alice",
+        "-X authorizer.class.name=": "super.users would have no effect",
+        "-X authorizer.class.name=a.B": "no Java classes",
+        "-X authorizer.class=a --lenient": "Unknown broker config",
+        "-X ssl.client.auth=required": "for SASL_SSL, write listener.name",
+        "-X listener.name.SASL_SSL.ssl.client.auth=required": "in lower case",
+        "-X listener.name.saslssl.ssl.client.auth=required": "the name of a listener",
+        "-X ssl.keystore.type=JKS": "only PEM",
+        "-X ssl.keystore.location=ca.pem": "no private key",
+        "-X ssl.truststore.location=node-2.pem": "from an authority in ssl.truststore.location",
+        "-X ssl.enabled.protocols=TLSv1.1": "TLSv1.3",
+        "-X sasl.enabled.mechanisms=GSSAPI": "not supported",
+        "-X sasl.enabled.mechanisms=OAUTHBEARER": "jwks.endpoint.url is missing",
+        "-X sasl.enabled.mechanisms=SCRAM-SHA-256": "add SCRAM-SHA-512",
+        "-X sasl.jaas.config=a": "is a secret",
+        "-X listeners=SASL_SSL://localhost:9091,CONTROLLER://localhost:9094": "add the listener CONTROLLER",
+        "-X listeners=SASL_SSL://localhost:9091,PLAINTEXT://:9094": "OPEN TO THE NETWORK",
+    }.items():
+        site.run(f"ottla serve --config node-1.properties {change}", says, 2)
+    site.run("chmod 644 node-1.pem; ottla serve --config node-1.properties", "chmod 600 node-1.pem", 2)
+    site.write("node-1.properties", "listeners=PLAINTEXT://:9091")
+    site.serve(1)
+    assert "OPEN TO THE NETWORK" in site.logs()
+    site.run("ottla cluster health -b localhost:9091", "open to the network")
+
+
+PARTS = {part.__name__: part for part in (settings, certificates, tokens, siege, guide)}
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("parts", nargs="*", default=PARTS, help=", ".join(PARTS))
+parser.add_argument("--seconds", type=int, default=3, help="how long the siege lasts")
+options = parser.parse_args()
+for part in options.parts:
+    with case(part), Site(part) as place:
+        PARTS[part](place)
+sys.exit(results.close())
