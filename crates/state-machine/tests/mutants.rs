@@ -27,7 +27,6 @@ fn a_refused_write_is_not_acknowledged() -> bool {
     world.answers().is_empty()
 }
 
-<<<<<<< Updated upstream
 fn a_new_epoch_loads_the_log_again() -> bool {
     let mut world = World::new();
     world.elect();
@@ -45,7 +44,8 @@ fn a_former_leader_decides_nothing() -> bool {
     world.elect();
     world.resign();
     world.runtime.core().is_none()
-=======
+}
+
 fn markers_count_live_and_during_a_load() -> bool {
     let mut world = World::new();
     let sum = |world: &World| world.runtime.core().map(|it| it.sum);
@@ -73,23 +73,19 @@ fn an_order_waits_for_its_commit_and_ends_with_its_core() -> bool {
     world.elect();
     world.commit();
     world.log.orders == [1]
->>>>>>> Stashed changes
 }
 
 /// One test, because only one bug can be switched on in a process.
 #[test]
 fn each_bug_breaks_its_promise() {
-    let promises: [(&str, fn() -> bool); 4] = [
-<<<<<<< Updated upstream
+    let promises: [(&str, fn() -> bool); 6] = [
         ("GRP-04", a_new_epoch_loads_the_log_again),
         ("GRP-18", a_former_leader_decides_nothing),
-=======
         ("TXN-27", markers_count_live_and_during_a_load),
         (
             "TXN-early-marker",
             an_order_waits_for_its_commit_and_ends_with_its_core,
         ),
->>>>>>> Stashed changes
         ("OTT-e", a_truncated_write_is_not_acknowledged),
         ("OTT-g", a_refused_write_is_not_acknowledged),
     ];

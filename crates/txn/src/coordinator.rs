@@ -23,7 +23,7 @@ pub struct TransactionConfig {
     pub timeout_ms_max: i32,
     pub id_expiration_ms: i64,
     pub expiration_check_ms: i64,
-    /// How long a request waits for the markers of the transaction before it.
+    /// How long a broker's request waits for the markers of the transaction before it.
     pub wait_ms_max: i64,
     /// The epoch of a new transactional id: 0, except in tests of the last epochs.
     pub first_epoch: ProducerEpoch,
@@ -112,7 +112,7 @@ impl StateMachine for TransactionCoordinator {
                     draft.fence();
                 }
                 Timer::Markers => draft.order_markers(),
-                Timer::Waiting => draft.refuse_waiting(),
+                Timer::Brokers | Timer::Producers => draft.refuse_waiting(timer),
             }
         }
         if soft.expire_at <= now.mono {

@@ -16,6 +16,9 @@ use crate::transaction::{State, Transaction};
 
 /// The most requests that wait for the markers of one transaction.
 const WAITING_MAX: usize = 256;
+/// Producers wait long, because some handle a refusal badly. kafkajs does not repeat AddOffsetsToTxn,
+/// and librdkafka fails if it aborts before it has repeated AddPartitionsToTxn.
+const PRODUCER_WAIT_MS: i64 = 3_000;
 
 pub(crate) struct Draft<'a> {
     pub with: With<'a>,
@@ -62,15 +65,20 @@ impl<'a> Draft<'a> {
             None => change.apply(self),
             Some(ending) if ending.waiting.len() >= WAITING_MAX => change.refuse(self.with.out),
             Some(ending) => {
+                let timer = change.timer();
+                let ms = match timer {
+                    Timer::Brokers => self.with.core.config.wait_ms_max,
+                    _ => PRODUCER_WAIT_MS,
+                };
                 ending.waiting.push(change);
-                self.set_timer(Timer::Waiting, self.with.core.config.wait_ms_max);
+                self.set_timer(timer, ms);
             }
         }
     }
 
-    pub fn refuse_waiting(&mut self) {
+    pub fn refuse_waiting(&mut self, timer: Timer) {
         if let Some(ending) = self.with.soft.ending.get_mut(&self.id) {
-            for change in ending.waiting.drain(..) {
+            for change in ending.waiting.extract_if(.., |it| it.timer() == timer) {
                 change.refuse(self.with.out);
             }
         }
@@ -133,7 +141,8 @@ impl<'a> Draft<'a> {
             txn.change_id(id);
         }
         self.write(txn);
-        self.with.soft.timers.cancel(Timer::Waiting, &self.id);
+        self.with.soft.timers.cancel(Timer::Brokers, &self.id);
+        self.with.soft.timers.cancel(Timer::Producers, &self.id);
         let ending = self.with.soft.ending.remove(&self.id).unwrap_or_default();
         for change in ending.waiting {
             self.submit(change);

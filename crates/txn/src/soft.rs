@@ -31,8 +31,10 @@ pub(crate) enum Timer {
     Timeout,
     /// The missing markers are ordered again.
     Markers,
-    /// The waiting requests are refused.
-    Waiting,
+    /// The waiting requests of brokers are refused. Other transactions queue behind them.
+    Brokers,
+    /// The waiting requests of producers are refused.
+    Producers,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

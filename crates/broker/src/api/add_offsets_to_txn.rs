@@ -36,6 +36,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: AddOffsetsToTxnRe
         transactional_id: id.clone(),
         producer: Producer::new(request.producer_id, request.producer_epoch),
         partitions: [(Str::from_static(OFFSETS_TOPIC), found.partition.0)].into(),
+        is_from_broker: false,
     };
     let asked = transactions::ask(call.context, &id, add).await;
     to.later(async move { respond(asked.await.err()) })

@@ -10,7 +10,8 @@ use types::ErrorCode;
 use super::Call;
 use crate::answer::Reply;
 use crate::guard::{ClusterAction, Topic, TransactionalId, Write, needs};
-use crate::transactions::{self, verification};
+use crate::transactions;
+use crate::transactions::verification::{self, Sender};
 
 needs!(AddPartitionsToTxnRequest: Write on TransactionalId, Write on Topic, ClusterAction on Cluster);
 
@@ -51,7 +52,7 @@ async fn from_producer<E: Env>(call: Call<'_, E>, request: AddPartitionsToTxnReq
         return call.to.now(&AddPartitionsToTxnResponse::default());
     }
     let check_topic = |name: &str| allowed.and_then(|()| call.access.check(Write, Topic, name));
-    let asked = verification::serve(call.context, question, check_topic).await;
+    let asked = verification::serve(call.context, question, Sender::Producer(&check_topic)).await;
     let knows_fenced = call.to.version >= 2;
     call.to.later(async move {
         let mut topics = asked.await.topic_results;
@@ -78,7 +79,7 @@ async fn from_broker<E: Env>(call: Call<'_, E>, request: AddPartitionsToTxnReque
     }
     let mut asked = Vec::new();
     for question in request.transactions {
-        asked.push(verification::serve(call.context, question, |_| Ok(())).await);
+        asked.push(verification::serve(call.context, question, Sender::Broker).await);
     }
     call.to.later(async move {
         AddPartitionsToTxnResponse {

@@ -132,7 +132,7 @@ pub(super) async fn verify<E: Env>(
     };
     let answer = match coordinator {
         Some(broker) if broker == context.config.node_id => {
-            Some(serve(context, question, |_| Ok(())).await.await)
+            Some(serve(context, question, Sender::Broker).await.await)
         }
         Some(broker) => lanes.call(broker, question).await,
         None => None,
@@ -160,17 +160,27 @@ pub(super) async fn verify<E: Env>(
     }
 }
 
-/// Puts the question into the queue of the coordinator on this node. If one partition is unknown, or
-/// `check_topic` refuses it, none is added.
+pub(crate) enum Sender<'a> {
+    /// The function checks that it may write to a topic.
+    Producer(&'a (dyn Fn(&str) -> Result<(), ErrorCode> + Sync)),
+    Broker,
+}
+
+/// Puts the question into the queue of the coordinator on this node. If one partition is unknown or
+/// forbidden, none is added.
 pub(crate) async fn serve<E: Env>(
     context: &Context<E>,
     question: AddPartitionsToTxnTransaction,
-    check_topic: impl Fn(&str) -> Result<(), ErrorCode>,
+    sender: Sender<'_>,
 ) -> BoxFuture<'static, AddPartitionsToTxnResult> {
     let (image, id) = (context.image(), question.transactional_id);
     let (mut partitions, mut refused) = (Partitions::new(), BTreeMap::new());
     for topic in question.topics {
-        let known = check_topic(&topic.name).map(|()| image.topic(&topic.name));
+        let allowed = match sender {
+            Sender::Producer(check) => check(&topic.name),
+            Sender::Broker => Ok(()),
+        };
+        let known = allowed.map(|()| image.topic(&topic.name));
         for index in topic.partitions {
             let found = known.and_then(|topic| {
                 topic
@@ -186,6 +196,7 @@ pub(crate) async fn serve<E: Env>(
         transactional_id: id.clone(),
         producer: Producer::new(question.producer_id, question.producer_epoch),
         partitions: partitions.clone(),
+        is_from_broker: matches!(sender, Sender::Broker),
     };
     let outside = if !refused.is_empty() {
         std::future::ready(Err(ErrorCode::OPERATION_NOT_ATTEMPTED)).boxed()

@@ -16,6 +16,8 @@ pub struct AddPartitions {
     pub transactional_id: Str,
     pub producer: Producer,
     pub partitions: Partitions,
+    /// Whether a leader asks on behalf of the producer.
+    pub is_from_broker: bool,
 }
 
 impl Ask<TransactionCoordinator> for AddPartitions {

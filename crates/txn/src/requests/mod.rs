@@ -14,6 +14,7 @@ use types::ErrorCode;
 
 use crate::coordinator::{Out, TransactionCoordinator};
 use crate::draft::Draft;
+use crate::soft::Timer;
 
 pub use add_partitions::{AddPartitions, VerifyPartitions};
 pub use end_transaction::EndTransaction;
@@ -60,6 +61,14 @@ impl Change {
                 let answer = request.apply(draft);
                 draft.with.out.answer(to, answer);
             }
+        }
+    }
+
+    /// The timer that limits its wait.
+    pub fn timer(&self) -> Timer {
+        match self {
+            Change::Add(request, _) if request.is_from_broker => Timer::Brokers,
+            _ => Timer::Producers,
         }
     }
 

@@ -1,0 +1,108 @@
+//! A real replica on a disk that syncs at once. M5 and M6 leave the disk to the other models.
+
+use partition::{
+    Acks, BatchMeta, Control, Durability, Effect, Fence, Input, LogState, Marker, Origin,
+    Recovered, Replica, ReplicaConfig,
+};
+use txn::Producer;
+use types::{
+    LeaderEpoch, Mono, Offset, PartitionEpoch, PartitionIndex, Sequence, TimestampMs,
+    TopicPartition, Uuid,
+};
+
+use crate::parts::{end, id};
+
+/// Opens a log in which each batch has one record.
+pub(crate) fn open(node: usize, batches: &[(LeaderEpoch, BatchMeta)]) -> Replica {
+    let mut log = LogState::default();
+    for (offset, (epoch, batch)) in (0..).zip(batches) {
+        log.apply(Mono(0), *epoch, Offset(offset), batch);
+    }
+    let config = ReplicaConfig {
+        me: id(node),
+        partition: TopicPartition {
+            topic_id: Uuid::ZERO,
+            partition: PartitionIndex(0),
+        },
+        durability: Durability::Synced,
+        min_insync_replicas: 1,
+        producer_id_expiration_ms: i64::MAX,
+    };
+    let log_end = end(batches.len());
+    Replica::new(
+        config,
+        Recovered {
+            fence: Fence(0),
+            log_start: Offset(0),
+            log_end,
+            durable_end: log_end,
+            high_watermark: None,
+            log,
+        },
+    )
+}
+
+pub(crate) fn step(replica: &mut Replica, input: Input) -> Vec<Effect> {
+    let mut effects = Vec::new();
+    replica.step(Mono(0), input, &mut effects);
+    let (fence, upto) = (replica.fence(), replica.log_end());
+    replica.step(Mono(0), Input::Synced { fence, upto }, &mut effects);
+    effects
+}
+
+/// All `nodes` are in sync.
+pub(crate) fn lead(replica: &mut Replica, epoch: i32, nodes: usize) {
+    let replicas: Vec<_> = (0..nodes).map(id).collect();
+    step(
+        replica,
+        Input::BecomeLeader {
+            leader_epoch: LeaderEpoch(epoch),
+            partition_epoch: PartitionEpoch(epoch),
+            isr: replicas.clone(),
+            replicas,
+        },
+    );
+}
+
+pub(crate) fn append(replica: &mut Replica, batch: BatchMeta) -> Vec<Effect> {
+    let token = replica.log_end().0.cast_unsigned();
+    let origin = batch
+        .control
+        .map_or(Origin::Client, |_| Origin::Coordinator);
+    step(
+        replica,
+        Input::Append {
+            token,
+            batch,
+            acks: Acks::All,
+            origin,
+            expected: None,
+        },
+    )
+}
+
+/// A record in a transaction.
+pub(crate) fn data(producer: Producer, base_sequence: Sequence) -> BatchMeta {
+    BatchMeta {
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        base_sequence,
+        transactional: true,
+        ..BatchMeta::plain(1, TimestampMs(0))
+    }
+}
+
+pub(crate) fn marker(producer: Producer, committed: bool, coordinator_epoch: i32) -> BatchMeta {
+    let marker = if committed {
+        Marker::Commit
+    } else {
+        Marker::Abort
+    };
+    BatchMeta {
+        control: Some(Control::EndTransaction {
+            marker,
+            coordinator_epoch,
+        }),
+        ..data(producer, Sequence::NONE)
+    }
+}
