@@ -198,10 +198,24 @@ impl<E: Env> Opened<E> {
         mut epochs: EpochCache,
         snapshot: Snapshot,
     ) -> Result<Opened<E>, StorageError> {
+        let damaged = |reason| StorageError::Damaged {
+            path: directory(logs.path()),
+            reason,
+        };
         let mut next = snapshot.id.end;
         if log.log_start_offset().is_before(next)
             && !contains(&epochs, log.log_end_offset(), snapshot.id)
         {
+            // Damage can hide the epoch of the snapshot. The records after it may be committed.
+            if let Some(range) = log.faulty().first()
+                && next < log.log_end_offset()
+                && !types::mutant!("OWN-435")
+            {
+                return Err(damaged(format!(
+                    "the records from offset {} to {} cannot be read: restore the directory from a copy",
+                    range.from, range.to
+                )));
+            }
             (log, epochs) = run_cut(
                 Cut::Restart {
                     at: next.position(),
@@ -212,10 +226,7 @@ impl<E: Env> Opened<E> {
             )
             .await?;
         }
-        let damaged = |reason| StorageError::Damaged {
-            path: directory(logs.path()),
-            reason,
-        };
+
         let (mut voters, mut failures) = (Vec::new(), 0);
         while next < log.log_end_offset() {
             let batches = match read(&log, next.position(), log.log_end_offset(), READ_BYTES).await
