@@ -215,7 +215,7 @@ pub(crate) fn profile(scenario: &Scenario) -> Profile {
     }
     let (disk, damage_shows) = (&mut profile.disk, allowed.damage && !allowed.damage_hides);
     // Sectors are rarely written again, so use a high rate.
-    disk.tail_garbage_ppm = if damage_shows { 300_000 } else { 0 };
+    disk.tail_garbage_ppm = if damage_shows { 600_000 } else { 0 };
     if damage_shows {
         (disk.misdirect_ppm, disk.stale_ppm) = (0, 0);
     }
@@ -225,6 +225,6 @@ pub(crate) fn profile(scenario: &Scenario) -> Profile {
     }
     profile.disk.capacity_bytes = 8 << 30;
     profile.disk.has_quota = scenario.schedule.is_multiple_of(4);
-    profile.limits.polls_max = 3_000_000;
+    profile.limits.polls_max = 1_500_000;
     profile
 }

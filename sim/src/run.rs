@@ -68,11 +68,23 @@ pub struct Outcome {
 /// Runs a scenario.
 #[must_use]
 pub fn run_scenario(scenario: &Scenario, trace: TraceOptions) -> (Outcome, World) {
-    let mut world = World::traced(scenario.schedule, profile(scenario), trace);
+    run(scenario, trace, &History::default())
+}
+
+/// Whether a run passes with exactly these events. It stops early if it does not.
+#[must_use]
+pub fn runs_like(scenario: &Scenario, expected: &Fingerprint) -> bool {
     let history = History::default();
-    let end = drive(&mut world, scenario, &history);
+    history.lock().expected = Some(expected.clone());
+    let (outcome, _) = run(scenario, TraceOptions::default(), &history);
+    outcome.failure.is_none() && outcome.fingerprint == *expected
+}
+
+fn run(scenario: &Scenario, trace: TraceOptions, history: &History) -> (Outcome, World) {
+    let mut world = World::traced(scenario.schedule, profile(scenario), trace);
+    let end = drive(&mut world, scenario, history);
     if let Err(failure) = end {
-        judge_failure(&failure, &history);
+        judge_failure(&failure, history);
     }
     let inner = history.lock();
     let outcome = Outcome {
@@ -297,6 +309,16 @@ fn turn(
     while world.now_ns() < until && !done(history) {
         let slice = (until - world.now_ns()).min(SLICE_MS * MS);
         world.run_for(Duration::from_nanos(slice))?;
+        if history
+            .lock()
+            .expected
+            .as_ref()
+            .is_some_and(|it| !it.checkpoints.starts_with(&world.fingerprint().checkpoints))
+        {
+            return Err(Failure::Violation(
+                "the events differ from the expected ones".to_owned(),
+            ));
+        }
         verdict(history)?;
     }
     Ok(())

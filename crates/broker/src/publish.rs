@@ -84,6 +84,7 @@ impl<D: Disk> Publisher<D> {
                     let is_trusted = registration.replicas.len() > 1
                         && registration.directory(me).is_some()
                         && registration.candidates().any(|id| id == me)
+                        && !(registration.last_known_elr.contains(&me) && mutant!("OWN-30"))
                         && !new.lacks_directory(&registration, me);
                     self.logs.set_owner(&topic.name, partition);
                     let install = Install {

@@ -191,6 +191,9 @@ impl Replica {
             Input::AppendFailed { token, error } => {
                 self.append_failed(last_append, token, error, out);
             }
+            Input::Written { fence, upto } if fence != self.fence && mutant!("OTT-f") => {
+                self.written(self.fence, upto, out)
+            }
             Input::Written { fence, upto } => self.written(fence, upto, out),
             Input::Synced { fence, upto } => self.synced(fence, upto, out),
             Input::IoFailed { fence, reason } => {

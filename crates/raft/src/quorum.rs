@@ -405,6 +405,13 @@ impl QuorumReplica {
     pub(crate) fn may_lead(&self) -> bool {
         // A restart forgets the high watermark. But every change before the last one is committed.
         let last_change = self.voters.latest_offset().map(Offset::end_before);
+        if mutant!("OWN-24e") {
+            return self.is_voter()
+                || self
+                    .voters
+                    .as_of(self.high_watermark)
+                    .contains(self.config.me);
+        }
         let committed = self
             .voters
             .as_of(self.high_watermark.max(last_change.unwrap_or_default()));

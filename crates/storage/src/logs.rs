@@ -100,7 +100,9 @@ impl<D: Disk> Logs<D> {
         let owners = self.owners.read().unwrap_or_else(PoisonError::into_inner);
         let name = identity.dir_name();
         match owners.get(&name) {
-            Some(owner) if *owner != identity.topic_id => Err(StorageError::Superseded { name }),
+            Some(owner) if *owner != identity.topic_id && !types::mutant!("OWN-256") => {
+                Err(StorageError::Superseded { name })
+            }
             _ => Ok(()),
         }
     }

@@ -60,6 +60,8 @@ pub struct Inner {
     pub journal: crate::oracles::journal::Journal,
     /// Topics of admin clients.
     pub admin: Topics,
+    /// The run ends soon after its events differ from these.
+    pub expected: Option<world::Fingerprint>,
     /// Whether all disks but one were destroyed. An operator may then have to elect the survivor, and
     /// nothing may be lost.
     pub has_one_survivor: bool,

@@ -8,7 +8,7 @@ use types::{BrokerId, TopicPartition, Uuid};
 
 use super::{History, Inner, TopicFacts, partition_of};
 use crate::damage::Hidden;
-use crate::oracles::producer::{Sequenced, judge_log};
+use crate::oracles::producer::{Sequenced, judge_first_batches, judge_log};
 use crate::oracles::reads::ReadBatch;
 use crate::oracles::teams::Generation;
 use crate::payload::{self, Stamp};
@@ -211,6 +211,13 @@ impl History {
             }
         }
         let mut inner = self.lock();
+        // Nothing tells such a log's batches from those of another.
+        if inner.harmed(answer.at).hides == Hidden::Anything {
+            return Got {
+                next: batches.last().map(|batch| batch.last + 1),
+                offsets: batches.iter().flat_map(|it| it.base..=it.last).collect(),
+            };
+        }
         let visible = inner.must_be_visible(answer.at, answer.asked);
         let changes = inner.changes(answer.at);
         let Inner {
@@ -324,6 +331,9 @@ impl History {
         let stable = |offset: i64| !ledger.is_lost(&at, offset);
         for (offset, stamp) in audit.records.iter().filter(|(offset, _)| stable(**offset)) {
             inner.reads.record(at, *offset, *stamp, &mut inner.judge);
+        }
+        if audit.log_start == 0 && !harmed.any && !inner.ledger.has_lost(&at) {
+            judge_first_batches(at, &audit.batches, &mut inner.judge);
         }
         if audit.reported.is_empty() {
             judge_log(at, &audit.batches, &mut inner.judge);

@@ -103,6 +103,22 @@ impl ProducerIds {
     }
 }
 
+/// Some producers begin here, so that their sequence numbers wrap around soon.
+pub const LATE_START: i32 = i32::MAX - 7;
+
+/// Checks that a log without deletions has the first batch of each of its producers.
+pub fn judge_first_batches(at: TopicPartition, batches: &[Sequenced], judge: &mut Judge) {
+    let mut known = std::collections::BTreeSet::new();
+    for batch in batches
+        .iter()
+        .filter(|it| it.producer_id >= 0 && known.insert(it.producer_id))
+    {
+        judge.check("P2", [0, LATE_START].contains(&batch.base_sequence), || {
+            format!("{at:?} lacks the batches before {batch:?}")
+        });
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -67,7 +67,13 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
             pause_ms_max: rng.magnitude(5, 100),
         });
     }
-    if rng.chance(size.pick(120_000, 300_000)) {
+    let reads_by_rack = scenario.cluster.configs.contains_key(SELECTOR)
+        && scenario.cluster.nodes[0].rack != scenario.cluster.nodes[1].rack;
+    if rng.chance(if reads_by_rack {
+        300_000
+    } else {
+        size.pick(80_000, 300_000)
+    }) {
         scenario.teams.push(team(rng, scenario));
     }
     // The checks of a table do not know of borrowed disks.
@@ -161,6 +167,15 @@ fn add_table(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         true => YEAR_MS,
         false => rng.magnitude(10, 3_000) - 10,
     };
+    if scenario.cluster.replicas() > 1 {
+        // Segments fill up that are not committed.
+        for _ in 0..2 {
+            scenario.faults.push(super::faults::at_an_append(
+                rng,
+                Fault::StallDisk { ms: 1_500 },
+            ));
+        }
+    }
     let ratio = ["0.0", "0.2", "0.5"][rng.index(3)];
     let mut configs = vec![
         ("min.cleanable.dirty.ratio", text(ratio)),

@@ -21,6 +21,9 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize, size: Size) -> Cluster {
         1 + rng.below(size.pick(1, 3)),
     );
     set("offsets.topic.replication.factor", 1);
+    set("transaction.state.log.num.partitions", 1);
+    set("transaction.state.log.replication.factor", 1);
+    set("transaction.state.log.min.isr", 1);
     if rng.coin() {
         // Snapshots are so frequent that nodes start from them, and fetch them.
         set(
@@ -76,10 +79,10 @@ fn replication(rng: &mut ChaCha8Rng, brokers: u64, configs: &mut BTreeMap<String
     let replicas = [1, 2, 2, 3, 3, 3, 3, 3, 3, 5][rng.index(10)].min(brokers);
     set("default.replication.factor", replicas);
     set("offsets.topic.replication.factor", replicas);
-    set(
-        "min.insync.replicas",
-        [1, 1, 2, 2, 2, 2, 2, 3][rng.index(8)].min(replicas),
-    );
+    set("transaction.state.log.replication.factor", replicas);
+    let min_isr = [1, 1, 2, 2, 2, 2, 2, 3][rng.index(8)].min(replicas);
+    set("min.insync.replicas", min_isr);
+    set("transaction.state.log.min.isr", min_isr);
     let lag_ms = rng.magnitude(700, 3_000);
     set("replica.lag.time.max.ms", lag_ms);
     set("replica.fetch.wait.max.ms", lag_ms / 3);

@@ -77,7 +77,11 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario, size: Size) -> Vec
                 fault: Fault::RollingRestart { down_ms: 10 },
             });
         }
-        if plan.rng.chance(150_000) {
+        if plan.rng.chance(if cluster.founders().len() == 1 {
+            300_000
+        } else {
+            80_000
+        }) {
             plan.dwindle(cluster);
         }
     }
@@ -97,6 +101,22 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario, size: Size) -> Vec
         }
     }
     plan.planned
+}
+
+/// The fault hits a node while it appends to a partition.
+pub(super) fn at_an_append(rng: &mut ChaCha8Rng, fault: Fault) -> Planned {
+    let ambush = Ambush {
+        cue: Cue::Append,
+        skip: rng.below(40) as u32,
+        hold_ms: 0,
+        victim: Victim::Actor,
+        fault: Some(Box::new(fault)),
+    };
+    Planned {
+        at_ms: 0,
+        on: Target::All,
+        fault: Fault::Ambush(ambush),
+    }
 }
 
 fn down(rng: &mut ChaCha8Rng) -> u64 {
@@ -156,6 +176,7 @@ impl Planner<'_> {
             }
             Fault::Kill { .. } | Fault::PowerLoss { .. } | Fault::Partition { .. } => 8,
             Fault::Isolate { .. } => 7,
+            Fault::NoSpaceIn { .. } => 14,
             _ => 6,
         };
         let first = rng.index(nodes);
@@ -211,7 +232,7 @@ impl Planner<'_> {
                 4 | 5 => (Cue::Truncation, 1),
                 6..9 => (Cue::VotersChange, 2),
                 9..11 => (Cue::Response(api), 3),
-                _ => (Cue::Request(api), 3),
+                _ => (Cue::Request(api), 2),
             };
             let (down_ms, ms) = (rng.magnitude(1, 500), rng.magnitude(300, 4_000));
             let fault = match rng.below(8) {
@@ -323,7 +344,7 @@ impl Planner<'_> {
         self.class(percent, 2, |rng| Fault::NoSpace {
             calls: 1 + rng.below(4) as u32,
         });
-        self.class(40, 2, |rng| Fault::NoSpaceIn {
+        self.class(50, 2, |rng| Fault::NoSpaceIn {
             topic: ["load", "load", "__cluster_metadata", "__consumer_offsets"][rng.index(4)]
                 .to_owned(),
         });
@@ -349,7 +370,7 @@ impl Planner<'_> {
         }
         self.class(100, 3, |rng| Fault::DamagedFile {
             ending: FILES[rng.index(FILES.len())].to_owned(),
-            unreadable: rng.coin(),
+            unreadable: rng.chance(700_000),
             down_ms: down(rng),
         });
         self.class(60, 4, |_| Fault::BitRot);

@@ -52,10 +52,10 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
     let nodes = usize::from(
         given
             .nodes
-            .unwrap_or([1, 1, 1, 2, 3, 3, 3, 3, 4, 5][rng.index(10)]),
+            .unwrap_or([1, 1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5][rng.index(16)]),
     );
     let has_pipeline = given.transactions;
-    let size = if rng.chance(60_000) {
+    let size = if rng.chance(40_000) {
         Size::Large
     } else {
         Size::Small
@@ -109,6 +109,9 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
     };
     scenario.faults = faults::draw(&mut stream("faults"), &scenario, size);
     clients::add(&mut stream("clients"), &mut scenario, size);
+    if nodes == 1 && damage {
+        expose_to_damage(rng, &mut scenario);
+    }
     if has_pipeline {
         pipeline::add(&mut stream("pipeline"), &mut scenario);
     }
@@ -129,6 +132,32 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
     }
     scenario.faults.sort_by_key(|planned| planned.at_ms);
     scenario
+}
+
+/// Gives damage something to hit.
+fn expose_to_damage(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let (cluster, hides) = (&mut scenario.cluster, scenario.world.damage_hides);
+    if hides {
+        // Logs with similar offsets, and several batches in a sector.
+        scenario.topics[scenario.producers[0].topic].partitions = 2;
+    } else {
+        // Closed segments, with their indexes and snapshots.
+        cluster.segment_bytes_max = cluster
+            .segment_bytes_max
+            .min(rng.between(2_000, 6_000) as u32);
+        scenario
+            .faults
+            .push(faults::at_an_append(rng, Fault::PowerLoss { down_ms: 10 }));
+    }
+    for producer in &mut scenario.producers {
+        producer.records = producer.records.max(60);
+        producer.pause_ms_max = producer.pause_ms_max.min(50);
+        producer.value_bytes_max = if hides {
+            200
+        } else {
+            u64::from(cluster.segment_bytes_max) / 5
+        };
+    }
 }
 
 /// Offsets expire so soon that a clock jump is enough.

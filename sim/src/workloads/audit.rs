@@ -30,6 +30,9 @@ pub async fn run(client: Client) {
     for topic in client.history.topics() {
         for partition in 0..topic.partitions {
             let at = partition_of(topic.id, partition);
+            if client.history.lock().harmed(at).hides == crate::damage::Hidden::Anything {
+                continue;
+            }
             let read = read_back(&client, &mut cluster, &topic, partition);
             let Some(audit) = client.unless_damaged(at, read).await.flatten() else {
                 // Damaged, and the broker has reported it.

@@ -65,7 +65,7 @@ pub(super) async fn make_keyless_topic(client: &Client, name: String) -> Option<
     let mut admin = Admin::new(&client.env, client.options());
     let topic = [NewTopic::new(name.as_str())
         .partitions(1)
-        .config("segment.ms", "200")];
+        .config("max.compaction.lag.ms", "200")];
     admin
         .create_topics(&topic, false)
         .await

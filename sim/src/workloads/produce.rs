@@ -20,7 +20,7 @@ use world::seed::Draw;
 use super::Client;
 use crate::damage::Hidden;
 use crate::history::{TopicFacts, partition_of};
-use crate::oracles::producer::{after, may_refuse};
+use crate::oracles::producer::{LATE_START, after, may_refuse};
 use crate::payload::{self, Stamp};
 use crate::scenario::{self, Sending};
 
@@ -253,7 +253,7 @@ async fn insist(
     let writer = client.history.lock().ledger.new_writer(topic.id, true);
     // Some start shortly before the sequence numbers wrap around, and some also send broken
     // batches.
-    let mut sequence = if id % 3 == 1 { i32::MAX - 7 } else { 0 };
+    let mut sequence = if id % 3 == 1 { LATE_START } else { 0 };
     let mut sent_so_far = 0;
     let mut recent: VecDeque<Sent> = VecDeque::new();
     let mut left = spec.records;

@@ -90,7 +90,7 @@ impl Identity {
         // A node with this file founds no cluster. So the file must wait until the founding is committed.
         let mut applied = context.applied.clone();
         if applied
-            .wait_for(|image| image.position().0.0 > 0)
+            .wait_for(|image| image.position().0.0 > 0 || types::mutant!("OWN-276"))
             .await
             .is_err()
         {

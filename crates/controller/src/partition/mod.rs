@@ -121,7 +121,7 @@ impl<'a> Change<'a> {
     /// The broker is back with one more directory. A sole replica that was too new to be reported
     /// when a directory failed may be there, and no other copy can suffer if it is not.
     pub fn regained_a_directory(&mut self, id: BrokerId) {
-        if self.after.directories == [DIRECTORY_LOST] {
+        if self.after.directories == [DIRECTORY_LOST] && !mutant!("OWN-6f") {
             self.set_directory(id, self.brokers.directory_for_new(id));
         }
     }

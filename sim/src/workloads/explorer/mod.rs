@@ -5,7 +5,7 @@
 mod arguments;
 
 use bytes::Bytes;
-use client::{Cluster, Lane};
+use client::Cluster;
 use env::{Connection, Either, Env, Network, race};
 use protocol::{ApiKey, Request};
 use tokio::io::AsyncWriteExt;
@@ -67,7 +67,7 @@ pub async fn run(client: Client, spec: scenario::Hostile) {
     for _ in (0..spec.operations).take_while(|_| !client.history.is_draining()) {
         client.pause(&mut dice, spec.pause_ms_max).await;
         let (broker, deadline) = (client.some_broker(&mut dice), cluster.deadline());
-        let Ok(connection) = cluster.node(Lane::Main, broker.0, deadline).await else {
+        let Ok(connection) = cluster.any(deadline).await else {
             continue;
         };
         let only_reads = dice.chance(300_000);
