@@ -99,6 +99,7 @@ fn without_syncs_a_crashed_replica_is_the_last_resort() {
 #[test]
 fn a_replica_that_was_out_of_sync_wins_only_with_proof() {
     for (outsider, winner) in [
+        ((0, 99, 99), 2),
         ((1, 7, 0), 2),
         ((1, 9, 0), 1),
         ((2, 9, 8), 2),
@@ -191,6 +192,9 @@ fn allowing_unclean_elections_holds_one() {
     );
     host.start(1);
     host.set(TOPIC, "t", "unclean.leader.election.enable", "true");
+    host.report(1, Unusable, CLOSED);
+    assert_eq!(host.state(), "leader -1 elr [2, 3]");
+    host.report(1, Sound, EMPTY);
     assert_eq!(host.state(), "leader 1 isr [1]");
 }
 
@@ -379,4 +383,31 @@ fn a_sole_replica_that_was_never_reported_returns_with_the_failed_directory() {
     assert_eq!(host.state(), "leader -1 last known [1]");
     host.start_with(1, |it| it.log_dirs = dirs.to_vec());
     assert_eq!(host.state(), "leader 1 isr [1]");
+}
+
+#[test]
+fn an_unclean_election_waits_for_a_running_replica_that_cannot_show_its_log() {
+    let mut host = Host::cluster(&[]);
+    host.alter_isr(1, &[1, 2]);
+    host.report(1, Unusable, CLOSED);
+    host.kill(&[2]);
+    host.report(1, Unusable, CLOSED);
+    host.report(3, Sound, (0, 1, 1));
+    assert_eq!(
+        host.elect(UNCLEAN),
+        ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE
+    );
+    host.kill(&[1]);
+    assert_eq!(host.elect(UNCLEAN), ErrorCode::NONE);
+}
+
+#[test]
+fn a_replica_without_its_log_waits_for_a_disk_that_is_only_absent() {
+    let mut host = Host::empty(&[("min.insync.replicas", "2")]);
+    (1..=2).for_each(|id| host.start(id));
+    host.create_on(&[1, 2]);
+    host.wait(10, &[1]);
+    host.start_with(2, |it| it.log_dirs = vec![NEW_DISK]);
+    host.report(1, Lost, CLOSED);
+    assert_eq!(host.state(), "leader -1 last known [2]");
 }

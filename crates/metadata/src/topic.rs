@@ -147,6 +147,12 @@ impl PartitionRegistration {
             .copied()
     }
 
+    /// Whether this replica has all committed records if its broker gets its old disk back.
+    #[must_use]
+    pub fn awaits_disk_of(&self, broker: BrokerId) -> bool {
+        self.last_known_elr.contains(&broker) && self.directory(broker).is_some()
+    }
+
     /// The replicas that remain when the reassignment is complete.
     pub fn target_replicas(&self) -> impl Iterator<Item = BrokerId> {
         let replicas = self.replicas.iter().copied();

@@ -49,13 +49,14 @@ impl<E: Env> Work<E> {
         } else {
             Standing::Outside
         };
+        let may_have_log =
+            |id| !image.lacks_directory(registration, id) || registration.awaits_disk_of(id);
         Membership {
             leader: registration.leader,
             leader_epoch: registration.leader_epoch,
             partition_epoch: registration.partition_epoch,
             standing,
-            has_other_copy: (registration.replicas.iter())
-                .any(|id| *id != me && !image.lacks_directory(registration, *id)),
+            has_other_copy: (registration.replicas.iter()).any(|id| *id != me && may_have_log(*id)),
             has_successor: eligible().any(|id| id != me && image.is_active(id)),
         }
     }

@@ -25,13 +25,14 @@ impl Change<'_> {
     /// Allows one unclean election.
     ///
     /// # Errors
-    /// The partition has a leader, all its brokers are fenced, or one has not reported its log yet.
+    /// The partition has a leader, all its brokers are fenced, or a running one does not show its log.
     pub fn elect_unclean(&mut self) -> Result<(), ErrorCode> {
         if self.after.has_leader() {
             return Err(ErrorCode::ELECTION_NOT_NEEDED);
         }
         self.rules.allows_unclean_election = true;
         self.unclean_leader()
+            .filter(|_| !self.has_hidden_log())
             .ok_or(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE)?;
         Ok(())
     }

@@ -59,7 +59,8 @@ impl Change<'_> {
     /// A replica without its log makes way for any replica that may have one.
     fn lose_log(&mut self, id: BrokerId) {
         let mut replicas = self.after.replicas.iter();
-        if replicas.any(|other| *other != id && !self.lacks_directory(*other)) {
+        let may_have_log = |id| !self.lacks_directory(id) || self.after.awaits_disk_of(id);
+        if replicas.any(|other| *other != id && may_have_log(*other)) {
             self.disqualify(id);
             self.set_directory(id, DIRECTORY_LOST);
         }
@@ -70,10 +71,10 @@ impl Change<'_> {
         let (after, is_allowed) = (&self.after, self.rules.allows_unclean_election);
         let mut running = after.replicas.clone();
         running.retain(|id| !self.brokers.is_fenced(*id));
-        if let [only] = running[..]
-            && (is_allowed || after.replicas.len() == 1 && !self.lacks_directory(only))
-        {
-            return Some(only);
+        if let [only] = after.replicas[..] {
+            return running
+                .pop()
+                .filter(|_| is_allowed || !self.lacks_directory(only));
         }
         let has_reported = |id: &BrokerId| self.reports.contains_key(id);
         let is_due = running.iter().all(has_reported) && (is_allowed || self.is_waiting_useless());
@@ -88,13 +89,21 @@ impl Change<'_> {
             false => after.last_known_elr.clone(),
         };
         awaited.retain(|id| !self.lacks_directory(*id));
-        let is_back = |id: &BrokerId| {
-            let health = self.reports.get(id).map(|it| it.health);
-            !self.brokers.is_fenced(*id) && health != Some(Health::Unusable)
-        };
+        let is_back = |id: &BrokerId| !self.brokers.is_fenced(*id) && self.extent(*id).is_some();
         (after.elr.is_empty() || mutant!("REP-23/b"))
             && awaited.iter().all(is_back)
-            && awaited.iter().any(|id| self.extent(*id).is_some())
+            && !awaited.is_empty()
+    }
+
+    /// Whether a running replica cannot show a log that a restart may bring back.
+    pub(super) fn has_hidden_log(&self) -> bool {
+        self.reports.iter().any(|(id, it)| {
+            let may_count = it.health == Health::Unusable || self.after.last_known_elr.contains(id);
+            may_count
+                && it.extent.is_none()
+                && !self.brokers.is_fenced(*id)
+                && !self.lacks_directory(*id)
+        })
     }
 
     fn best_log(&self, running: &[BrokerId]) -> Option<BrokerId> {
@@ -103,18 +112,29 @@ impl Change<'_> {
                 .iter()
                 .filter_map(|id| Some((*id, self.extent(*id)?)))
         };
-        let committed = logs().map(|(_, it)| it.high_watermark).max()?;
-        let may_be_complete = |it: &Extent| it.log_end >= committed;
+        let is_last_known = |id: &BrokerId| self.after.last_known_elr.contains(id);
+        let may_be_complete = |id: &BrokerId, it: &Extent| {
+            logs().all(|(_, other)| {
+                // An earlier unclean election may have given up what the older log calls committed.
+                let is_older = (LeaderEpoch(0)..it.last_epoch).contains(&other.last_epoch);
+                other.high_watermark <= it.log_end || is_older && is_last_known(id)
+            })
+        };
         // A later epoch outside the last known ELR can consist of records that a deposed leader wrote
         // in the place of committed ones (figure 8 of the Raft paper).
         let last_trusted = logs()
-            .filter(|(id, it)| self.after.last_known_elr.contains(id) && may_be_complete(it))
+            .filter(|(id, it)| is_last_known(id) && may_be_complete(id, it))
             .map(|(_, it)| it.last_epoch)
             .filter(|epoch| *epoch != LeaderEpoch::NONE)
             .max();
         let best = logs().min_by_key(|(id, it)| {
             let is_trusted = last_trusted.is_none_or(|epoch| it.last_epoch <= epoch);
-            let reach = (may_be_complete(it), is_trusted, it.last_epoch, it.log_end);
+            let reach = (
+                may_be_complete(id, it),
+                is_trusted,
+                it.last_epoch,
+                it.log_end,
+            );
             let reach = Reverse((!mutant!("OTT-shorter")).then_some(reach));
             (
                 reach,
