@@ -17,6 +17,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const USAGE: &str = "\
 Usage: ottla-specs [check [MODEL]...]        find nothing in the shipped cores
+       ottla-specs exhaust MODEL...          the same in every state, without a limit of time or memory
        ottla-specs hunt [MODEL]...           find every planted bug (needs --features mutants)
        ottla-specs explore MODEL [ADDRESS]   step through a model in a browser
 
@@ -30,6 +31,9 @@ fn main() -> ExitCode {
         ["check", names @ ..] => select(names).map(|it| check(&it)),
         #[cfg(feature = "mutants")]
         ["hunt", names @ ..] => select(names).map(|it| hunt(&it)),
+        ["exhaust", names @ ..] if !names.is_empty() => {
+            select(names).map(|it| check(&Vec::from_iter(it.into_iter().map(Scenario::exhaustive))))
+        }
         ["explore", name, address @ ..] if address.len() <= 1 => select(&[name]).map(|it| {
             let address = address.first().unwrap_or(&"localhost:3000");
             println!("Open http://{address} to explore {}.", it[0].name);

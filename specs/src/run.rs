@@ -37,25 +37,37 @@ pub struct Outcome {
 }
 
 /// Visits all states breadth first, so the way to a broken property is short.
-pub(crate) fn check<M>(model: M) -> Outcome
+/// Without a limit it goes depth first, which needs less memory, and uses all cores.
+pub(crate) fn check<M>(model: M, has_limit: bool) -> Outcome
 where
     M: Model + Send + Sync + 'static,
     M::State: Clone + Hash + PartialEq + Debug + Send + Sync,
     M::Action: Clone + PartialEq + Debug + Send + Sync,
 {
-    let (always, sometimes) = properties(&model);
-    let builder = model.checker().threads(1).target_state_count(STEPS_MAX);
-    let checker = builder
-        .finish_when(HasDiscoveries::AnyFailures)
-        .spawn_bfs()
-        .join();
+    let builder = model.checker().finish_when(HasDiscoveries::AnyFailures);
+    if has_limit {
+        judge(
+            &builder.target_state_count(STEPS_MAX).spawn_bfs().join(),
+            STEPS_MAX,
+        )
+    } else {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        judge(&builder.threads(cores).spawn_dfs().join(), usize::MAX)
+    }
+}
+
+fn judge<M>(checker: &impl Checker<M>, steps_max: usize) -> Outcome
+where
+    M: Model<State: Clone + PartialEq, Action: Clone + PartialEq + Debug>,
+{
+    let (always, sometimes) = properties(checker.model());
     let mut found = checker.discoveries();
     let failures = always
         .iter()
         .filter_map(|it| Some((it.name, found.remove(it.name)?.into_actions())));
     let verdict = match failures.min_by_key(|(_, actions)| actions.len()) {
         Some((property, actions)) => broken(property, &actions),
-        None if checker.state_count() >= STEPS_MAX => Verdict::GaveUp,
+        None if checker.state_count() >= steps_max => Verdict::GaveUp,
         None => {
             let missing = sometimes.iter().find(|it| !found.contains_key(it.name));
             missing.map_or(Verdict::Clean, |it| Verdict::NeverSeen(it.name))

@@ -13,6 +13,7 @@ pub struct Scenario {
     pub must_kill: &'static [&'static str],
     /// The number of random runs, if the bounds are too large to visit every state.
     pub walks: Option<u64>,
+    has_limit: bool,
     model: Box<dyn Subject>,
 }
 
@@ -35,6 +36,7 @@ impl Scenario {
             name,
             must_kill: &[],
             walks: None,
+            has_limit: true,
             model: Box::new(model),
         }
     }
@@ -50,6 +52,16 @@ impl Scenario {
         }
     }
 
+    /// Visits every state, however long that takes.
+    #[must_use]
+    pub fn exhaustive(self) -> Scenario {
+        Scenario {
+            walks: None,
+            has_limit: false,
+            ..self
+        }
+    }
+
     #[must_use]
     pub fn bounds(&self) -> String {
         self.model.to_string()
@@ -58,7 +70,7 @@ impl Scenario {
     /// Searches until a property is broken, or to the end.
     #[must_use]
     pub fn run(&self) -> Outcome {
-        self.model.run(self.walks)
+        self.model.run(self.walks, self.has_limit)
     }
 
     /// Serves stateright's explorer. Does not return.
@@ -69,7 +81,7 @@ impl Scenario {
 
 /// A model of any type. It displays its bounds.
 pub(crate) trait Subject: Display {
-    fn run(&self, walks: Option<u64>) -> Outcome;
+    fn run(&self, walks: Option<u64>, has_limit: bool) -> Outcome;
     fn explore(&self, address: &str);
 }
 
@@ -79,10 +91,10 @@ where
     M::State: Clone + Hash + PartialEq + Debug + Send + Sync,
     M::Action: Clone + PartialEq + Debug + Send + Sync,
 {
-    fn run(&self, walks: Option<u64>) -> Outcome {
+    fn run(&self, walks: Option<u64>, has_limit: bool) -> Outcome {
         match walks {
             Some(walks) => walk(self, walks),
-            None => check(self.clone()),
+            None => check(self.clone(), has_limit),
         }
     }
 

@@ -143,7 +143,8 @@ impl Replica {
             Ok(Readable::Diverging(_)) => mutant!("REP-10"),
             Err(_) => false,
         };
-        epoch_is_current && agrees && id != self.config.me && self.in_sync.replicas.contains(&id)
+        let is_replica = self.in_sync.replicas.contains(&id) || mutant!("REP-25");
+        epoch_is_current && agrees && id != self.config.me && is_replica
     }
 
     fn has_caught_up(&self, id: BrokerId, at: &FetchPosition) -> bool {

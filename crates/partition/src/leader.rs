@@ -37,7 +37,9 @@ impl Replica {
         self.role = Role::Leader;
         self.agreed = None;
         self.leader_epoch = leader_epoch;
-        self.partition_epoch = partition_epoch;
+        if new_epoch || !mutant!("REP-18") {
+            self.partition_epoch = partition_epoch;
+        }
         let replicas: BTreeSet<BrokerId> = replicas.into_iter().collect();
         // In a new epoch, a follower may have truncated its log. In the same epoch it can only have
         // more. Forget replicas that were removed.

@@ -117,11 +117,16 @@ impl QuorumReplica {
             return Outcome::Refused(Refusal::WrongVoter);
         }
         self.observe_epoch(now, epoch, BrokerId::NONE, out);
+        if mutant!("CON-26") && is_pre_vote {
+            self.observe_epoch(now, LeaderEpoch(epoch.0 + 1), BrokerId::NONE, out);
+        }
         // The candidate's log must be at least as complete as ours, because ours can contain
         // committed records (Raft §5.4.1).
         let is_up_to_date =
             candidate_end >= (self.last_epoch(), self.log_end) || mutant!("CON-07/b");
+        // An observer votes, too: it may not know yet that it is a voter.
         let granted = is_up_to_date
+            && (!mutant!("CON-19") || self.is_voter())
             && match self.role {
                 Role::Leader(_) | Role::Resigned => false,
                 Role::Follower { has_heard, .. } => is_pre_vote && !has_heard,

@@ -139,7 +139,10 @@ impl QuorumReplica {
     }
 
     fn count_votes(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        let voters = self.voters.latest();
+        let voters = match mutant!("CON-17") {
+            true => self.voters.as_of(self.high_watermark),
+            false => self.voters.latest(),
+        };
         let (Role::Prospective { ballot, .. } | Role::Candidate(ballot)) = &self.role else {
             return;
         };

@@ -82,7 +82,12 @@ impl QuorumReplica {
                 }
             }
             Request::EndEpoch { .. } => {}
-            Request::Fetch { .. } => {
+            Request::Fetch {
+                from, last_epoch, ..
+            } => {
+                if mutant!("CON-45") && !is_awaited && is_leaders_own {
+                    self.truncate(last_epoch, from, out);
+                }
                 // Ignore answers to fetches that were sent in another role or at another end of the
                 // log.
                 if is_awaited && self.asked.is_none() {

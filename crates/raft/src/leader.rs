@@ -305,11 +305,14 @@ impl QuorumReplica {
         };
         leadership.held.insert(me, own_end);
         let held = &leadership.held;
-        let Some(committed) = self
-            .voters
-            .latest()
-            .held_by_majority(|voter| held.get(&voter).copied())
-        else {
+        let voters = self.voters.latest();
+        let counts_itself = mutant!("CON-03") && !voters.contains(me);
+        let seat = voters.iter().next().filter(|_| counts_itself);
+        let end_of = |voter| {
+            held.get(&if seat == Some(voter) { me } else { voter })
+                .copied()
+        };
+        let Some(committed) = voters.held_by_majority(end_of) else {
             return;
         };
         let epoch_start = leadership.epoch_start;

@@ -415,7 +415,7 @@ impl QuorumReplica {
         let committed = self
             .voters
             .as_of(self.high_watermark.max(last_change.unwrap_or_default()));
-        self.is_voter() || committed.contains(self.config.me)
+        self.is_voter() || (committed.contains(self.config.me) && !mutant!("CON-47"))
     }
 
     #[must_use]

@@ -157,7 +157,7 @@ impl VoterHistory {
     /// The voters at this end of the log, for a snapshot.
     #[must_use]
     pub fn as_of(&self, end: NextOffset) -> &VoterSet {
-        let before = |entry: &&(Offset, VoterSet)| entry.0.is_before(end);
+        let before = |entry: &&(Offset, VoterSet)| entry.0.is_before(end) || mutant!("CON-16");
         self.sets
             .iter()
             .rev()

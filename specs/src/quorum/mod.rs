@@ -28,6 +28,8 @@ const COMMIT_RULE: &str = "K7: a commit ends in the leader's epoch and is durabl
 const ONE_CHANGE: &str = "K11: one change of the voters at a time";
 const VOTERS_OF_LOG: &str = "K12: the last voters in the log count";
 const ONLY_VOTERS: &str = "K13: only voters campaign, and a majority of them elects";
+const PRE_VOTE_HARMLESS: &str = "K14: a pre-vote starts no epoch";
+const TAKES_PART: &str = "V2: a replica votes and campaigns whenever the quorum may need it";
 const CLAIMS_DURABLE: &str = "K22: a replica claims only what is on its disk";
 
 /// Something that happens to one node, a bounded number of times.
@@ -203,6 +205,8 @@ impl Model for Quorum {
             ONE_CHANGE,
             VOTERS_OF_LOG,
             ONLY_VOTERS,
+            PRE_VOTE_HARMLESS,
+            TAKES_PART,
             CLAIMS_DURABLE
         ];
         all.push(Property::<Self>::sometimes(
@@ -277,7 +281,7 @@ impl State {
             ),
             Event::Timeout => match replica.role() {
                 Role::Leader(_) => self.run(n, Input::TimerFired(Timer::CheckQuorum)),
-                _ => self.run(n, Input::TimerFired(Timer::Election)),
+                _ => self.time_out(n),
             },
             Event::PowerLoss => self.restart(n),
             Event::Restart => self.resign_and_restart(n),

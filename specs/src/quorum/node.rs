@@ -13,9 +13,9 @@ use types::{BrokerId, LeaderEpoch, Mono, Offset, Uuid};
 use super::network::{Asked, Message};
 use super::{
     CLAIMS_DURABLE, COMMIT_RULE, COMMITTED_STAYS, LEADER_COMPLETE, ONE_CHANGE, ONE_LEADER,
-    ONLY_VOTERS, Start, State, VOTERS, VOTERS_OF_LOG, VOTES_DURABLE,
+    ONLY_VOTERS, PRE_VOTE_HARMLESS, Start, State, TAKES_PART, VOTERS, VOTERS_OF_LOG, VOTES_DURABLE,
 };
-use crate::parts::{Shared, agree, end, id};
+use crate::parts::{Broken, Shared, agree, end, id};
 
 /// An epoch has one leader, so epoch and offset identify an entry.
 #[derive(Clone, Debug, PartialEq, Hash)]
@@ -176,6 +176,18 @@ impl State {
         self.restart(n);
     }
 
+    pub(super) fn time_out(&mut self, n: usize) {
+        let (disk, committed) = (&self.nodes[n].disk, &self.committed.0);
+        let is_needed = disk.log.starts_with(committed)
+            && disk.voters(committed.len()).contains(disk.config.me);
+        self.run(n, Input::TimerFired(Timer::Election));
+        let waits = matches!(
+            self.nodes[n].replica.role(),
+            Role::Unattached | Role::Follower { .. }
+        );
+        self.broken.unless(!(is_needed && waits), TAKES_PART);
+    }
+
     pub(super) fn make_snapshot(&mut self, n: usize) {
         let Node { replica, disk, .. } = &mut *self.nodes[n];
         let count = replica.high_watermark().0 as usize;
@@ -204,11 +216,21 @@ impl State {
         let (mut inputs, mut answers) = (vec![input], Vec::new());
         while let Some(input) = inputs.pop() {
             let Node {
-                replica, outbox, ..
+                replica,
+                outbox,
+                disk,
+                ..
             } = &mut *self.nodes[n];
+            let request = match &input {
+                Input::Request { request, .. } => Some(request.clone()),
+                _ => None,
+            };
             let standing = |it: &QuorumReplica| (it.epoch(), discriminant(it.role()));
             let (before, mut effects) = (standing(replica), Vec::new());
             replica.step(Mono(0), input, &mut effects);
+            if let Some(request) = &request {
+                check_vote(request, before.0, replica, disk, &effects, &mut self.broken);
+            }
             if standing(replica) != before {
                 for (_, request) in outbox.drain(..) {
                     // The replica must hear of a lost fetch, or it would never send another.
@@ -432,6 +454,49 @@ impl State {
                 (0..=disk.log.len()).any(|count| disk.voters(count).contains(disk.config.me));
             self.broken.unless(was_voter, ONLY_VOTERS);
         }
+    }
+}
+
+/// The replica was in the epoch `before`, and has just got this request.
+fn check_vote(
+    request: &Request,
+    before: LeaderEpoch,
+    replica: &QuorumReplica,
+    disk: &Disk,
+    effects: &[Effect],
+    broken: &mut Broken,
+) {
+    let Request::Vote {
+        epoch,
+        candidate,
+        voter,
+        last_epoch,
+        log_end,
+        is_pre_vote,
+    } = *request
+    else {
+        return;
+    };
+    let is_complete = disk
+        .log
+        .last()
+        .is_none_or(|last| (last_epoch, log_end) >= (last.epoch, end(disk.log.len())));
+    if is_pre_vote {
+        broken.unless(replica.epoch() <= before.max(epoch), PRE_VOTE_HARMLESS);
+        let has_no_leader = matches!(
+            replica.role(),
+            Role::Follower {
+                has_heard: false,
+                ..
+            }
+        );
+        let refuses = |it: &Effect| matches!(it, Effect::Answer { reply, .. } if reply.outcome == Outcome::Vote { granted: false });
+        broken.unless(
+            !(has_no_leader && is_complete && effects.iter().any(refuses)),
+            TAKES_PART,
+        );
+    } else if epoch > before && voter == disk.config.me && is_complete {
+        broken.unless(replica.election().voted == Some(candidate), TAKES_PART);
     }
 }
 

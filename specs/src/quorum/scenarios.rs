@@ -24,7 +24,7 @@ fn model(nodes: usize, start: Start, bounds: Bounds<Event>) -> Quorum {
 pub(crate) fn all() -> Vec<Scenario> {
     vec![
         Scenario::new("m3-election", model(3, Leaderless, &[(2, Timeout)]))
-            .kills(&["CON-06", "CON-06/b"]),
+            .kills(&["CON-06", "CON-06/b", "CON-26"]),
         Scenario::new("m3-commit", model(3, Led, &[(1, Propose), (2, Timeout)]))
             .kills(&["CON-02", "CON-07", "CON-07/b", "CON-44", "CON-46"]),
         Scenario::new("m3-sync", model(3, Led, &[(1, Propose), (1, Timeout), (1, SlowDisk), (1, PowerLoss)]))
@@ -33,17 +33,21 @@ pub(crate) fn all() -> Vec<Scenario> {
             .kills(&["CON-12"]),
         Scenario::new("m3-late-request", model(3, Led, &[(1, Propose), (1, Timeout), (1, LateRequest)])),
         Scenario::new("m3-late-answer", model(3, Led, &[(1, Propose), (1, Timeout), (1, LateAnswer)]))
-            .kills(&["CON-40"]),
+            .kills(&["CON-40", "CON-45"]),
+        Scenario::new("m3-full", model(3, Led, &[(3, Propose), (2, Timeout), (1, SlowDisk), (1, PowerLoss), (1, LateRequest)]))
+            .by_walks(2_000),
         Scenario::new("m3-walks", model(3, Led, &EVERYTHING[..8])).by_walks(5_000),
         Scenario::new("m4-voters", model(4, Led, &[(1, AddVoter), (1, RemoveVoter)]))
-            .kills(&["CON-18"]),
+            .kills(&["CON-03", "CON-18"]),
         Scenario::new("m4-add", model(4, Led, &[(1, AddVoter), (1, Timeout)]))
-            .kills(&["CON-20", "CON-52/b"]),
+            .kills(&["CON-17", "CON-19", "CON-20", "CON-52/b"]),
         Scenario::new("m4-empty-disk", model(3, Led, &[(1, DiskLoss), (1, RemoveVoter), (1, AddVoter), (1, Timeout)]))
             .kills(&["CON-51/c"]),
         Scenario::new("m4-snapshot", model(3, Led, &[(1, RemoveVoter), (1, Snapshot), (1, Timeout), (1, PowerLoss)]))
-            .kills(&["CON-15"]),
+            .kills(&["CON-15", "CON-16", "CON-47"]),
         Scenario::new("m4-founding", model(3, Founding, &[(1, DiskLoss), (1, Timeout)])),
+        Scenario::new("m4-full", model(4, Led, &[(1, AddVoter), (1, RemoveVoter), (2, Timeout), (1, Snapshot), (1, DiskLoss)]))
+            .by_walks(2_000),
         Scenario::new("m4-walks", model(4, Led, EVERYTHING)).by_walks(5_000),
         Scenario::new("m4-walks-founding", model(3, Founding, EVERYTHING)).by_walks(5_000),
     ]

@@ -30,6 +30,8 @@ const AGREEMENT_TRUE: &str = "R14: a follower goes on only where the logs agree"
 const UNCLEAN_IS_LAST: &str = "R16: an unclean election takes min ISR lost copies";
 const BEST_LOG_LEADS: &str = "R2: an unclean election finds a complete last known replica";
 const FENCED_OUTSIDE: &str = "C3: no fenced broker is in the ISR";
+const METADATA_APPLIED: &str = "V3: a leader acts on new metadata at once";
+const ONLY_REPLICAS: &str = "R11: only the fetches of replicas count";
 const EPOCHS_GROW: &str = "C7: a replica never goes back to older metadata";
 
 /// Something that happens to one node, a bounded number of times.
@@ -222,6 +224,8 @@ impl Model for Replication {
             UNCLEAN_IS_LAST,
             BEST_LOG_LEADS,
             FENCED_OUTSIDE,
+            METADATA_APPLIED,
+            ONLY_REPLICAS,
             EPOCHS_GROW
         ];
         all.push(Property::<Self>::sometimes(

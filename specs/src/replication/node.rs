@@ -12,8 +12,8 @@ use types::{
 
 use super::control::{Metadata, Request};
 use super::{
-    AGREEMENT_TRUE, ANSWERS_TRUE, BEST_LOG_LEADS, COMMITTED_STAYS, EPOCHS_GROW, Message, NODES,
-    State,
+    AGREEMENT_TRUE, ANSWERS_TRUE, BEST_LOG_LEADS, COMMITTED_STAYS, EPOCHS_GROW, METADATA_APPLIED,
+    Message, NODES, ONLY_REPLICAS, State,
 };
 use crate::parts::{Shared, agree, end, id};
 
@@ -102,16 +102,33 @@ impl State {
             producer_id_expiration_ms,
             ..
         } = config(n, &metadata);
-        self.step(
-            n,
-            Input::ConfigChanged {
-                durability,
-                min_insync_replicas,
-                producer_id_expiration_ms,
-            },
-            None,
-        );
+        let settings = || Input::ConfigChanged {
+            durability,
+            min_insync_replicas,
+            producer_id_expiration_ms,
+        };
+        // As in the broker: a lower min ISR counts only after the new role, a higher one before.
+        let old = self.nodes[n].replica.config().min_insync_replicas;
+        if min_insync_replicas >= old {
+            self.step(n, settings(), None);
+        }
         self.take_role(n, &metadata);
+        if min_insync_replicas < old {
+            self.step(n, settings(), None);
+        }
+        if self.nodes[n].replica.is_leader() {
+            // The same settings make the leader compute its high watermark again.
+            let expected = (
+                self.nodes[n].replica.high_watermark(),
+                metadata.partition.partition_epoch,
+            );
+            self.step(n, settings(), None);
+            let replica = &self.nodes[n].replica;
+            self.broken.unless(
+                (replica.high_watermark(), replica.partition_epoch()) == expected,
+                METADATA_APPLIED,
+            );
+        }
         self.treat_damage(n);
     }
 
@@ -382,7 +399,14 @@ impl State {
                 };
                 self.broken.unless(is_true, ANSWERS_TRUE);
             }
-            Effect::ChangeIsr(change) => self.control.send(n, change),
+            Effect::ChangeIsr(change) => {
+                let replicas = &self.nodes[n].metadata.partition.replicas;
+                self.broken.unless(
+                    change.joining.is_none_or(|(id, _)| replicas.contains(&id)),
+                    ONLY_REPLICAS,
+                );
+                self.control.send(n, change);
+            }
             Effect::Cut(Cut::Truncate { to }) => self.reopen(n, to.0 as usize),
             other => panic!("no disk fails and no log start moves in this model: {other:?}"),
         }

@@ -34,7 +34,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         Scenario::new("m1-late-metadata", model(Synced, 3, 2, &[(1, Produce), (1, Elect), (1, LateMetadata)]))
             .kills(&["REP-35"]),
         Scenario::new("m1-isr", model(Synced, 2, 1, &[(1, Produce), (1, Elect), (1, Lag), (1, Timeout)]))
-            .kills(&["REP-15", "REP-16", "REP-45", "CTL-02"]),
+            .kills(&["REP-15", "REP-16", "REP-17", "REP-18", "REP-45", "CTL-02"]),
         Scenario::new("m1-epoch-start", model(Synced, 2, 2, &[(1, Produce), (1, Elect), (2, LateAnswer)]))
             .kills(&["REP-05"]),
         Scenario::new("m1-sync", model(Synced, 3, 2, &[(2, Produce), (1, SlowDisk), (1, PowerLoss)]))
@@ -44,7 +44,8 @@ pub(crate) fn all() -> Vec<Scenario> {
         Scenario::new("m1-repair", model(Synced, 3, 2, &[(2, Produce), (1, Damage), (1, LateFetch)]))
             .kills(&["OTT-repair"]),
         Scenario::new("m1-reassignment", model(Synced, 3, 2, &[(1, Produce), (2, Reassign), (1, LateFetch)]))
-            .kills(&["CTL-04"]),
+            .kills(&["REP-25", "CTL-04"]),
+        Scenario::new("m1-full", model(Replicated, 3, 2, &[(2, Produce), (3, Elect), (1, PowerLoss)])).by_walks(2_000),
         Scenario::new("m2-fencing", model(Synced, 3, 2, &[(1, Produce), (2, Fence)]))
             .kills(&["REP-22", "REP-22/kept", "TXN-45"]),
         Scenario::new("m2-lossy", model(Replicated, 2, 2, &[(1, Produce), (1, Fence), (1, PowerLoss)]))
@@ -55,6 +56,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         Scenario::new("m2-best-log", model(Replicated, 2, 2, &[(1, Produce), (1, WriteError), (1, PowerLoss)]))
             .kills(&["OTT-shorter"]),
         Scenario::new("m2-min-isr", model(Synced, 3, 1, &[(2, Produce), (1, Lag), (2, MinIsr)])),
+        Scenario::new("m2-full", model(Replicated, 3, 2, &[(1, Produce), (2, Fence), (2, PowerLoss)])).by_walks(2_000),
         Scenario::new("m2-walks-synced", model(Synced, 3, 2, EVERYTHING)).by_walks(10_000),
         Scenario::new("m2-walks-replicated", model(Replicated, 3, 2, EVERYTHING)).by_walks(10_000),
     ]

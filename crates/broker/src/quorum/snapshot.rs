@@ -154,10 +154,7 @@ impl Snapshots {
                 log.delete_records_before(image.position().0.position());
             }
             (self.is_busy, self.bytes) = (true, 0);
-            let voters = match mutant!("CON-16") {
-                true => voters.latest().clone(),
-                false => voters.as_of(image.position().0).clone(),
-            };
+            let voters = voters.as_of(image.position().0).clone();
             let (image, last) = (image.clone(), self.last);
             jobs.push(Box::pin(async move {
                 Job::Snapshot(write(&env, &dir, image, voters, last).await.map(Some))

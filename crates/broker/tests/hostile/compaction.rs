@@ -7,7 +7,7 @@ use protocol::{CreateTopicsRequest, IncrementalAlterConfigsRequest, ProduceReque
 use records::{BatchBuilder, Codec};
 use types::{ErrorCode, TimestampMs};
 
-use crate::site::{Site, Wire, limits};
+use crate::site::{Site, Wire, await_a_record, limits};
 
 const UPDATES: usize = 200;
 const KEYS: usize = 4;
@@ -112,6 +112,16 @@ fn settings_take_effect_at_runtime_or_are_refused() {
     });
     // One segment with the remaining records, and the active one.
     assert_eq!(segments(&site), 2);
+    // The removed records have left the memory, too.
+    let fetch = await_a_record(&"table".into(), 0);
+    let answer =
+        site.client(|env| async move { Wire::connect(&env).await.ask(&fetch, 12, 1_000).await });
+    let batches = answer.unwrap().responses[0].partitions[0].records.take();
+    let first = records::BatchHeader::parse(&batches.unwrap().into_bytes()).unwrap();
+    assert!(
+        first.base_offset.0 > 0 || first.records_count == 0,
+        "{first:?}"
+    );
 }
 
 #[test]
