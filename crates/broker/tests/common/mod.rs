@@ -272,7 +272,7 @@ pub async fn start_with_segments(
         features: ottla_broker::FEATURES,
         more_log_dirs: Vec::new(),
         shards: 2,
-        security: broker::SecurityConfig::default(),
+        security: ottla_broker::SecurityConfig::default(),
         open_mode: env::OpenMode::Buffered,
         limits: Limits {
             disk_reserve_bytes: RESERVE,
