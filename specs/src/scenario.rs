@@ -6,7 +6,7 @@ use std::hash::Hash;
 use stateright::Model;
 
 use crate::run::{Outcome, check, walk};
-use crate::{lone_voter, quorum, replication, single, stable_offset, transactions};
+use crate::{groups, lone_voter, quorum, replication, single, stable_offset, transactions};
 
 pub struct Scenario {
     pub name: &'static str,
@@ -27,6 +27,7 @@ impl Scenario {
             quorum::scenarios::all(),
             transactions::scenarios::all(),
             stable_offset::scenarios(),
+            groups::scenarios::all(),
         ];
         models.into_iter().flatten().collect()
     }

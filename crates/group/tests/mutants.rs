@@ -231,6 +231,7 @@ fn commit(
 /// The committed offset of partition 0 of `topic`.
 fn committed(world: &mut World, topic: &str) -> Option<i64> {
     let response = world.answer(Request::OffsetFetchGroup(OffsetFetchGroup {
+        member: None,
         version: 8,
         group_id: group_id(),
         topics: None,
