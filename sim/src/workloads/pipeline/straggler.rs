@@ -89,7 +89,17 @@ impl Straggler<'_> {
         actor.client.history.lock().journal.offer(&steps);
         let next = self.wire.end(self.current.clone(), true).await;
         actor.note(if next.is_ok() { Type::Ok } else { Type::Info }, &steps);
+        let ended = self.current.clone();
         self.advance(next?, true);
+        if actor.dice.chance(200_000) {
+            self.wire.end(ended, true).await.inspect_err(|error| {
+                actor.judge(
+                    "T11",
+                    error.code() != Some(ErrorCode::INVALID_TXN_STATE),
+                    || format!("a commit succeeded, and its repetition got {error}"),
+                );
+            })?;
+        }
         Ok(())
     }
 
@@ -118,6 +128,10 @@ impl Straggler<'_> {
             return;
         };
         if actor.dice.coin() {
+            if actor.dice.chance(200_000) {
+                // An epoch that nobody has got yet.
+                old.number = old.number.saturating_add(1_000);
+            }
             // The checker sees it if this ends the current transaction.
             _ = self.wire.end(old, commit).await;
             return actor.client.history.exercised("late-end-txn");
