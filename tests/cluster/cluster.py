@@ -10,6 +10,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / "clients"), str(HERE.parent / "tools")]
+import exactly_once  # noqa: E402
 import kafka_tools  # noqa: E402
 import ledger  # noqa: E402
 import network  # noqa: E402
@@ -21,6 +22,7 @@ from tools import Wrong  # noqa: E402
 
 NAMES = ("failover", "restart", "destroy", "recover", "grow", "strangers", "emptied", "partition")
 STORIES = {name: getattr(stories, name) for name in NAMES} | {"tools": kafka_tools.tools}
+STORIES["transactions"] = exactly_once.transactions
 PRODUCERS = {
     "librdkafka": lambda: clients.python(HERE / "producer.py"),
     "java": lambda: clients.java(HERE / "LedgerProducer.java"),
@@ -34,7 +36,7 @@ def run(name, producers, options, results):
     try:
         figures = (STORIES | {"upgrade": stories.upgrade})[name](cluster, notes, options)
         notes.flows()
-        lines = [notes.audit(), *(figures or [])]
+        lines = ([notes.audit()] if notes.producers else []) + (figures or [])
     except (Wrong, OSError, RuntimeError, subprocess.SubprocessError) as error:
         problems.append(f"{error} (logs: tests/.work/run/{cluster.name})")
     finally:
@@ -64,7 +66,7 @@ def main():
         except clients.Missing as missing:
             results.skip(name, str(missing))
     for name in ["failover"] if options.kafka else ["upgrade"] if options.upgrade_from else options.stories:
-        if not producers or (name == "tools" and "java" in results.skips):
+        if not producers or (name == "tools" and "java" in results.skips) or (name == "transactions" and "librdkafka" not in producers):
             results.skip(name, "its clients are not installed")
         elif name != "partition" or options.in_namespace:
             run(name, producers, options, results)
