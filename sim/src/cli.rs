@@ -619,9 +619,21 @@ fn scores(args: &Scoreboard) -> Result<Done, SimError> {
         return Err(SimError::NotBuiltIn);
     }
     let only = args.only.as_deref();
-    let board = scoreboard::run(args.seeds, args.start, args.given, only, |line| {
-        let _ = writeln!(io::stderr(), "{line}");
-    });
+    let board = scoreboard::run(
+        args.seeds,
+        args.start,
+        args.given,
+        only,
+        |line| {
+            let _ = writeln!(io::stderr(), "{line}");
+        },
+        |board| {
+            // A run that is interrupted leaves what it has found. The last write reports errors.
+            if let Some(path) = &args.write {
+                let _ = std::fs::write(path, board.to_markdown());
+            }
+        },
+    );
     if let Some(path) = &args.write {
         std::fs::write(path, board.to_markdown())
             .map_err(|error| SimError::File(path.clone(), error))?;

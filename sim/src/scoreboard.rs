@@ -1,13 +1,23 @@
 //! Runs the simulator with each planted bug, and reports which are found, how soon, and by which
 //! invariant. A seed counts only if it passes without the bug.
+//!
+//! A bug changes nothing in most seeds. So each seed first runs with nothing planted, which shows the
+//! bugs whose places it reaches. These run together, and are divided only if the events differ. A
+//! bug is found only by a run in which it is alone.
 
 use std::fmt::Write as _;
 
 use world::TraceOptions;
 
 use crate::mutants::{INVISIBLE, MUTANTS, Mutant};
-use crate::run::run_scenario;
+use crate::run::{run_scenario, runs_like};
+
 use crate::swarm;
+
+/// A bug is given up when it has changed so many runs unnoticed, unless it is a visible bug of the cluster.
+const UNNOTICED_MAX: u64 = 15;
+/// The same after so many seeds.
+const OTHER_SEEDS_MAX: u64 = 250;
 
 /// The result for a planted bug.
 #[derive(Clone, Debug)]
@@ -16,6 +26,18 @@ pub struct Row {
     pub mutant: Mutant,
     /// The number of seeds until it was found, and the broken invariant.
     pub found: Option<(u64, &'static str)>,
+    /// How many seeds have reached its place until then.
+    pub reached: u64,
+    /// How many of these runs it has changed.
+    pub changed: u64,
+}
+
+impl Row {
+    fn is_open(&self, seeds: u64) -> bool {
+        self.found.is_none()
+            && ((self.changed < UNNOTICED_MAX && seeds <= OTHER_SEEDS_MAX)
+                || self.mutant.is_visible_in_a_cluster())
+    }
 }
 
 /// The results for all planted bugs.
@@ -37,11 +59,21 @@ pub const fn is_built_in() -> bool {
     cfg!(feature = "mutants")
 }
 
-fn activate(name: Option<&'static str>) {
+fn activate(names: &[&str]) {
     #[cfg(feature = "mutants")]
-    types::mutants::activate(name);
-    #[cfg(not(feature = "mutants"))]
-    assert!(name.is_none(), "nothing is planted in this program");
+    types::mutants::activate_all(names);
+    assert!(
+        is_built_in() || names.is_empty(),
+        "nothing is planted in this program"
+    );
+}
+
+#[cfg(feature = "mutants")]
+use types::mutants::was_reached;
+
+#[cfg(not(feature = "mutants"))]
+fn was_reached(_: &str) -> bool {
+    false
 }
 
 /// Runs each planted bug until a seed finds it, with up to `seeds` seeds. `only` has parts of names,
@@ -52,51 +84,79 @@ pub fn run(
     given: swarm::Given,
     only: Option<&str>,
     mut tell: impl FnMut(&str),
+    mut after_seed: impl FnMut(&Board),
 ) -> Board {
-    let mut board = Board {
-        seeds,
-        start,
-        ..Board::default()
+    let is_wanted =
+        |it: &&Mutant| only.is_none_or(|only| only.split(',').any(|part| it.name.contains(part)));
+    let row = |mutant: &Mutant| Row {
+        mutant: *mutant,
+        found: None,
+        reached: 0,
+        changed: 0,
     };
-    for mutant in MUTANTS {
-        if only.is_some_and(|only| !only.split(',').any(|part| mutant.name.contains(part))) {
-            continue;
+    let mut board = Board {
+        seeds: 0,
+        start,
+        rows: MUTANTS.iter().filter(is_wanted).map(row).collect(),
+        control: Vec::new(),
+    };
+    for seed in start..start + seeds {
+        board.seeds += 1;
+        if board.rows.iter().any(|row| row.is_open(board.seeds)) {
+            board.try_seed(seed, given, &mut tell);
+            after_seed(&board);
         }
-        let found = (start..start + seeds).find_map(|seed| {
-            if board.control.iter().any(|(bad, _)| *bad == seed) {
-                return None;
-            }
-            activate(Some(mutant.name));
-            let violation = verdict(seed, given)?;
-            activate(None);
-            let Some(own) = verdict(seed, given) else {
-                return Some((seed - start + 1, violation));
-            };
-            tell(&format!("control: seed {seed}: {own}"));
-            board.control.push((seed, own.to_string()));
-            None
-        });
-        match &found {
-            Some((after, violation)) => {
-                tell(&format!("{}: after {after}: {violation}", mutant.name))
-            }
-            None => tell(&format!("{}: not found", mutant.name)),
-        }
-        board.rows.push(Row {
-            mutant: *mutant,
-            found: found.map(|(after, violation)| (after, violation.invariant)),
-        });
     }
-    activate(None);
+    activate(&[]);
     board
 }
 
-fn verdict(seed: u64, given: swarm::Given) -> Option<crate::oracles::Violation> {
-    let (outcome, _) = run_scenario(&swarm::draw_with(seed, given), TraceOptions::default());
-    outcome.failure.map(|failure| failure.violation)
-}
-
 impl Board {
+    fn try_seed(&mut self, seed: u64, given: swarm::Given, tell: &mut impl FnMut(&str)) {
+        let scenario = swarm::draw_with(seed, given);
+        activate(&[]);
+        let (control, _) = run_scenario(&scenario, TraceOptions::default());
+        if let Some(failure) = control.failure {
+            tell(&format!("control: seed {seed:#x}: {}", failure.violation));
+            return self.control.push((seed, failure.violation.to_string()));
+        }
+        let mut rows: Vec<_> = self
+            .rows
+            .iter_mut()
+            .filter(|row| row.is_open(self.seeds) && was_reached(row.mutant.name))
+            .collect();
+        for row in &mut rows {
+            row.reached += 1;
+        }
+        // A bug that often changes a run would spoil its group.
+        let (mut restless, mut quiet): (Vec<_>, Vec<_>) = rows
+            .into_iter()
+            .partition(|row| row.changed * 8 > row.reached);
+        quiet.sort_by_key(|row| std::cmp::Reverse(row.changed * 1_000 / row.reached));
+        let mut groups: Vec<_> = restless
+            .chunks_mut(1)
+            .chain(quiet.chunks_mut(usize::MAX))
+            .collect();
+        while let Some(group) = groups.pop() {
+            let names: Vec<_> = group.iter().map(|row| row.mutant.name).collect();
+            activate(&names);
+            if let [row] = group {
+                let (outcome, _) = run_scenario(&scenario, TraceOptions::default());
+                row.changed += u64::from(outcome.fingerprint != control.fingerprint);
+                if let Some(failure) = outcome.failure {
+                    tell(&format!(
+                        "{}: seed {seed:#x}: {}",
+                        names[0], failure.violation
+                    ));
+                    row.found = Some((seed - self.start + 1, failure.violation.invariant));
+                }
+            } else if !runs_like(&scenario, &control.fingerprint) {
+                let (likely, rest) = group.split_at_mut(names.len().div_ceil(4));
+                groups.extend([likely, rest]);
+            }
+        }
+    }
+
     /// Whether no seed failed without a planted bug.
     #[must_use]
     pub fn control_is_clean(&self) -> bool {
@@ -131,14 +191,16 @@ impl Board {
              Written by `ottla-sim scoreboard --write` of a program with the feature `mutants`.\n\n\
              * The simulator finds {found} of {} within {} seeds each, from seed {} on.\n\
              * Of the {visible} bugs of the cluster (REP, CON, CTL, OTT) that can be seen from outside, it finds {seen}.\n\
-             * Control, each seed that failed once more with nothing planted: {} failed.\n\
+             * Control, each seed with nothing planted: {} failed.\n\
              * Found by tests or models alone: {}.\n\
              * Missed, and no test is listed for them here (see `specs/README.md` for the models): {}.\n\n\
              \"Seeds\" counts up to the one that found it; \"broken\" is the invariant that it broke there, and \
              the next column whether that is one that it was expected to break. The last column names the \
-             crates whose own tests of planted bugs, or the models of `specs`, find it, too.\n\n\
-             | Bug | Crate | What is wrong | Seeds | Broken | As expected | Tests of |\n\
-             |---|---|---|---|---|---|---|\n",
+             crates whose own tests of planted bugs, or the models of `specs`, find it, too. \
+             \"Changed\" counts the runs that the bug changed, and those that reached its place. A bug is given up \
+             after {UNNOTICED_MAX} changed runs or {OTHER_SEEDS_MAX} seeds, unless it is a visible bug of the cluster.\n\n\
+             | Bug | Crate | What is wrong | Seeds | Changed | Broken | As expected | Tests of |\n\
+             |---|---|---|---|---|---|---|---|\n",
             self.rows.len(),
             self.seeds,
             self.start,
@@ -146,7 +208,13 @@ impl Board {
             missed(true),
             missed(false),
         );
-        for Row { mutant, found } in &self.rows {
+        for Row {
+            mutant,
+            found,
+            reached,
+            changed,
+        } in &self.rows
+        {
             let (seeds, broken, right) = match found {
                 Some((seeds, broken)) => {
                     let right = if mutant.expected.contains(broken) {
@@ -160,7 +228,7 @@ impl Board {
             };
             let _ = writeln!(
                 text,
-                "| {} | {} | {} | {seeds} | {broken} | {right} | {} |",
+                "| {} | {} | {} | {seeds} | {changed} of {reached} | {broken} | {right} | {} |",
                 mutant.name, mutant.at, mutant.what, mutant.tests
             );
         }

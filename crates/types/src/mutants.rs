@@ -21,22 +21,58 @@ pub const fn hash(name: &str) -> u64 {
 mod alive {
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    static ACTIVE: AtomicU64 = AtomicU64::new(0);
+    const ACTIVE: u64 = 1;
+    const REACHED: u64 = 2;
+    const FLAGS: u64 = ACTIVE | REACHED;
+
+    /// A hash table with linear probing. An entry is a bug's hash, with flags in its lowest bits.
+    static BUGS: [AtomicU64; 1024] = [const { AtomicU64::new(0) }; 1024];
+
+    /// The entry of a bug, or the empty one where it belongs.
+    fn entry(hash: u64) -> &'static AtomicU64 {
+        let mut place = hash as usize % BUGS.len();
+        while ![0, hash & !FLAGS].contains(&(BUGS[place].load(Ordering::Relaxed) & !FLAGS)) {
+            place = (place + 1) % BUGS.len();
+        }
+        &BUGS[place]
+    }
 
     /// Switches on the bug called `name` and switches off all others. `None` switches off all.
     pub fn activate(name: Option<&str>) {
-        ACTIVE.store(name.map_or(0, super::hash), Ordering::Relaxed);
+        activate_all(name.as_slice());
     }
 
-    #[inline]
+    /// The same for several bugs at once.
+    pub fn activate_all(names: &[&str]) {
+        for bug in &BUGS {
+            bug.fetch_and(!FLAGS, Ordering::Relaxed);
+        }
+        for hash in names.iter().map(|name| super::hash(name)) {
+            entry(hash).store(hash & !FLAGS | ACTIVE, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether the code has asked for this bug since the last activation of any bugs.
+    #[must_use]
+    pub fn was_reached(name: &str) -> bool {
+        entry(super::hash(name)).load(Ordering::Relaxed) & REACHED != 0
+    }
+
     #[must_use]
     pub fn is_active(hash: u64) -> bool {
-        ACTIVE.load(Ordering::Relaxed) == hash
+        let entry = entry(hash);
+        let state = entry.load(Ordering::Relaxed);
+        if state & REACHED == 0 {
+            let reached = hash & !FLAGS | state & ACTIVE | REACHED;
+            // If another thread has changed the entry, the next call notes it.
+            let _ = entry.compare_exchange(state, reached, Ordering::Relaxed, Ordering::Relaxed);
+        }
+        state & !REACHED == hash & !FLAGS | ACTIVE
     }
 }
 
 #[cfg(feature = "mutants")]
-pub use alive::{activate, is_active};
+pub use alive::{activate, activate_all, is_active, was_reached};
 
 /// Always false: the feature `mutants` is off.
 #[cfg(not(feature = "mutants"))]
