@@ -108,6 +108,13 @@ impl PendingOffsets {
         })
     }
 
+    /// The newest pending offset of each partition of each group.
+    pub fn newest(&self) -> impl Iterator<Item = (&Key, &OffsetAndMetadata)> {
+        self.offsets
+            .iter()
+            .filter_map(|(key, staged)| Some((key, &staged.last()?.1)))
+    }
+
     fn forget(&mut self, key: &Key, range: impl std::ops::RangeBounds<usize>) {
         let Some(staged) = self.offsets.get_mut(key) else {
             return;

@@ -91,6 +91,13 @@ pub struct OffsetAndMetadata {
     pub topic_id: Uuid,
 }
 
+impl OffsetAndMetadata {
+    /// Whether the offset can belong to this topic, and not to another one with the same name.
+    pub(crate) fn is_for(&self, topic_id: Uuid) -> bool {
+        self.topic_id.is_zero() || topic_id.is_zero() || self.topic_id == topic_id
+    }
+}
+
 impl Record {
     /// An upper bound of the size of the record in a batch.
     pub(crate) fn size_max(&self) -> usize {

@@ -276,15 +276,21 @@ impl GroupCoordinator {
         room: &mut usize,
         out: &mut Out,
     ) -> Option<Deletion> {
+        for ((group_id, topic, partition), offset) in self.pending.newest() {
+            if topics.get(topic).is_some_and(|id| offset.is_for(*id))
+                && !write(offset_tombstone(group_id, topic, *partition), room, out)
+            {
+                return Some(Deletion::Topics { to, topics, from });
+            }
+        }
         let start = from.as_ref().map_or(Bound::Unbounded, Bound::Included);
         for (group_id, stored) in self.groups.range::<Str, _>((start, Bound::Unbounded)) {
             for (topic, topic_id) in &topics {
                 for (partition, offset) in stored.offsets.get(topic).into_iter().flatten() {
-                    let is_of_another_topic = !offset.topic_id.is_zero()
-                        && !topic_id.is_zero()
-                        && offset.topic_id != *topic_id;
-                    // A pending offset can belong to a new topic with this name.
-                    if is_of_another_topic || self.pending.contains(group_id, topic, *partition) {
+                    // A pending offset is deleted above, or belongs to a new topic with this name.
+                    if !offset.is_for(*topic_id)
+                        || self.pending.contains(group_id, topic, *partition)
+                    {
                         continue;
                     }
                     debug!(%group_id, %topic, partition, "the offset of a deleted topic is deleted");

@@ -57,7 +57,8 @@ impl<P: Protocol> Group<P> {
             let too_early = mutant!("GRP-33") && old.state == MemberState::Unrevoked;
             return Some(Current {
                 epoch: if too_early { epoch } else { old.epoch },
-                previous_epoch: old.previous_epoch,
+                // A late heartbeat of an earlier epoch must not confirm this revocation.
+                previous_epoch: old.epoch,
                 state: MemberState::Unrevoked,
                 assigned,
                 revoking,

@@ -125,7 +125,7 @@ impl GroupCoordinator {
                         .map(|&partition| {
                             let offset = stored
                                 .and_then(|stored| stored.offset(&topic.name, partition))
-                                .filter(|offset| is_for(offset, topic));
+                                .filter(|offset| offset.is_for(topic.topic_id));
                             answer(&topic.name, partition, offset)
                         })
                         .collect(),
@@ -153,11 +153,6 @@ impl GroupCoordinator {
             error_code: ErrorCode::NONE.0,
         }
     }
-}
-
-/// Whether an offset belongs to this topic, and not to a deleted one with the same name.
-fn is_for(offset: &OffsetAndMetadata, topic: &OffsetFetchTopic) -> bool {
-    offset.topic_id.is_zero() || topic.topic_id.is_zero() || offset.topic_id == topic.topic_id
 }
 
 fn fetched(
