@@ -12,7 +12,7 @@ use env::Clock;
 use records::BatchHeader;
 use types::{Mono, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
 
-/// Beyond this number, the batches of the oldest producers are forgotten.
+/// Beyond this number, the older half of the batches is forgotten.
 const BATCHES_MAX: usize = 16_384;
 /// The batches that were sent behind a first one arrive within this time.
 const KEEP_MS: i64 = 30_000;
@@ -36,7 +36,10 @@ impl FirstBatches {
             let mut missing = self.lock();
             missing.insert(key(topic, index, batch), clock.mono().after_ms(KEEP_MS));
             if missing.len() > BATCHES_MAX {
-                missing.pop_first();
+                // By age, because clients choose the keys.
+                let mut ends: Vec<Mono> = missing.values().copied().collect();
+                let median = *ends.select_nth_unstable(BATCHES_MAX / 2).1;
+                missing.retain(|_, end| *end > median);
             }
         }
     }

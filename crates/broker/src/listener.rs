@@ -18,6 +18,8 @@ const PAUSE_MS_MIN: i64 = 50;
 const PAUSE_MS_MAX: i64 = 1_000;
 /// Failed accepts are logged once in this time.
 const REPORT_MS: i64 = 60_000;
+/// How many of the connections that are reserved for nodes one address can take. With all of them, it would stop the listener.
+const RESERVED_PER_ADDRESS_MAX: usize = 64;
 
 /// Counts the connections of each client address, over all listeners.
 #[derive(Clone, Default)]
@@ -70,6 +72,7 @@ pub(crate) async fn accept_loop<E: Env>(
 ) {
     let limits = &context.config.limits;
     let mut failures = Failures::default();
+    let reserved = PerAddress::default();
     loop {
         let connection = match listener.accept().await {
             Ok(connection) => connection,
@@ -112,9 +115,13 @@ pub(crate) async fn accept_loop<E: Env>(
             .ok()
             .and_then(|_| context.connection_slots.clone().try_acquire_owned().ok());
         let must_be_node = free.is_none() && is_for_nodes();
-        if let Err(reason) = counted
-            && !must_be_node
-        {
+        let counted = match must_be_node {
+            true => reserved
+                .count(peer.ip(), RESERVED_PER_ADDRESS_MAX)
+                .ok_or(Reason::Connections),
+            false => counted,
+        };
+        if let Err(reason) = counted {
             if context.rejections.count(reason) {
                 let reason = reason.label();
                 tracing::info!(%peer, reason, "refused: too many connections from this address");

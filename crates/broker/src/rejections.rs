@@ -4,9 +4,10 @@
 //! refusal gets a line, up to [`LINES_MAX`] for each reason and minute: clients must not be able to fill the disk with log
 //! lines. A summary each minute has the full counts.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use env::{Clock, Env};
 
@@ -14,8 +15,9 @@ use env::{Clock, Env};
 const REPORT_MS: i64 = 60_000;
 /// Lines for each reason between two summaries.
 const LINES_MAX: u64 = 20;
-/// The same for reasons that go to the audit log.
-const AUDIT_LINES_MAX: u64 = 1_000;
+/// The same for the audit log, and for one sender in it. So one sender cannot hide the others.
+const AUDIT_LINES_MAX: u64 = 5_000;
+const SENDER_LINES_MAX: u64 = 200;
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $label:literal,)*) => {
@@ -71,6 +73,8 @@ reasons! {
     Authentication = "authentication",
     /// The client lacked a right.
     Unauthorized = "unauthorized",
+    /// An allowed change was not logged, because there were too many.
+    AuditLine = "audit_line",
     /// A produce request with acks=0 failed. Closing the connection is the only way to tell its client.
     UnansweredProduce = "unanswered_produce",
     /// A request would have created too many topics at once.
@@ -105,6 +109,16 @@ struct Counter {
     total: AtomicU64,
     /// `total` at the last summary.
     reported: AtomicU64,
+    /// Since the last summary: all, and those of each sender.
+    audit_lines: Mutex<(u64, BTreeMap<String, u64>)>,
+}
+
+impl Counter {
+    fn audit_lines(&self) -> MutexGuard<'_, (u64, BTreeMap<String, u64>)> {
+        self.audit_lines
+            .lock()
+            .expect("no holder of this lock panics")
+    }
 }
 
 pub(crate) struct Rejections {
@@ -123,11 +137,35 @@ impl Rejections {
     pub fn count(&self, reason: Reason) -> bool {
         let counter = &self.counters[reason as usize];
         let before = counter.total.fetch_add(1, Ordering::Relaxed);
-        let lines_max = match reason {
-            Reason::Authentication | Reason::Unauthorized => AUDIT_LINES_MAX,
-            _ => LINES_MAX,
-        };
-        before.saturating_sub(counter.reported.load(Ordering::Relaxed)) < lines_max
+
+        before.saturating_sub(counter.reported.load(Ordering::Relaxed)) < LINES_MAX
+    }
+
+    /// The same for a line of the audit log about a principal or an address.
+    #[must_use]
+    pub fn count_of(&self, reason: Reason, sender: &str) -> bool {
+        let _ = self.count(reason);
+        self.has_room(reason, sender)
+    }
+
+    /// Whether an allowed change should be logged. If not, it is counted.
+    #[must_use]
+    pub fn may_log_change(&self, sender: &str) -> bool {
+        let has_room = self.has_room(Reason::AuditLine, sender);
+        if !has_room {
+            let _ = self.count(Reason::AuditLine);
+        }
+        has_room
+    }
+
+    fn has_room(&self, reason: Reason, sender: &str) -> bool {
+        let (all, by_sender) = &mut *self.counters[reason as usize].audit_lines();
+        if *all >= AUDIT_LINES_MAX || by_sender.get(sender) >= Some(&SENDER_LINES_MAX) {
+            return false;
+        }
+        *all += 1;
+        *by_sender.entry(sender.to_owned()).or_default() += 1;
+        true
     }
 
     /// Counts by label. Reasons that never occurred are left out.
@@ -145,6 +183,7 @@ impl Rejections {
         let mut text = String::new();
         for (reason, counter) in Reason::ALL.iter().zip(&self.counters) {
             let total = counter.total.load(Ordering::Relaxed);
+            *counter.audit_lines() = Default::default();
             let new = total - counter.reported.swap(total, Ordering::Relaxed);
             if new > 0 {
                 let comma = if text.is_empty() { "" } else { ", " };

@@ -4,6 +4,9 @@
 use env::Env;
 use futures_util::future::join_all;
 use protocol::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use protocol::add_partitions_to_txn_response::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
+};
 use protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use types::ErrorCode;
 
@@ -47,11 +50,20 @@ async fn from_producer<E: Env>(call: Call<'_, E>, request: AddPartitionsToTxnReq
     let allowed = call
         .access
         .check(Write, TransactionalId, &question.transactional_id);
-    if allowed.is_err() && question.topics.iter().all(|it| it.partitions.is_empty()) {
-        // No partition can carry the error, and the coordinator would begin a transaction.
-        return call.to.now(&AddPartitionsToTxnResponse::default());
+    let check_topic = |name: &str| {
+        allowed?;
+        call.access.check(Write, Topic, name)?;
+        // Sorting partitions by a very long name would keep the thread for minutes.
+        metadata::names::check(name).or(Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
+    };
+    let errors: Vec<_> = question
+        .topics
+        .iter()
+        .map(|it| check_topic(&it.name).err())
+        .collect();
+    if allowed.is_err() || errors.iter().any(Option::is_some) {
+        return call.to.now(&refusal(question, errors));
     }
-    let check_topic = |name: &str| allowed.and_then(|()| call.access.check(Write, Topic, name));
     let asked = verification::serve(call.context, question, Sender::Producer(&check_topic)).await;
     let knows_fenced = call.to.version >= 2;
     call.to.later(async move {
@@ -68,6 +80,31 @@ async fn from_producer<E: Env>(call: Call<'_, E>, request: AddPartitionsToTxnReq
             ..Default::default()
         }
     })
+}
+
+/// `errors` has one entry for each topic.
+fn refusal(
+    question: AddPartitionsToTxnTransaction,
+    errors: Vec<Option<ErrorCode>>,
+) -> AddPartitionsToTxnResponse {
+    let topics = question
+        .topics
+        .into_iter()
+        .zip(errors)
+        .map(|(topic, error)| {
+            let result = |partition_index| AddPartitionsToTxnPartitionResult {
+                partition_index,
+                partition_error_code: error.unwrap_or(ErrorCode::OPERATION_NOT_ATTEMPTED).0,
+            };
+            AddPartitionsToTxnTopicResult {
+                name: topic.name,
+                results_by_partition: topic.partitions.into_iter().map(result).collect(),
+            }
+        });
+    AddPartitionsToTxnResponse {
+        results_by_topic_v3_and_below: topics.collect(),
+        ..Default::default()
+    }
 }
 
 async fn from_broker<E: Env>(call: Call<'_, E>, request: AddPartitionsToTxnRequest) -> Reply {

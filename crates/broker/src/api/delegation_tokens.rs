@@ -23,6 +23,7 @@ use super::quorum::WithError;
 use crate::answer::Reply;
 use crate::forward::ToController;
 use crate::guard::{CreateTokens, DelegationToken, Describe, DescribeTokens, User, needs};
+use crate::wait::pause;
 
 needs!(CreateDelegationTokenRequest: CreateTokens on User);
 needs!(RenewDelegationTokenRequest, ExpireDelegationTokenRequest: nothing);
@@ -32,13 +33,15 @@ pub(crate) async fn create<E: Env>(
     call: Call<'_, E>,
     request: CreateDelegationTokenRequest,
 ) -> Reply {
+    wait_for_turn(&call).await;
     let (requester, version) = (&call.peer.identity.principal, call.to.version);
     let owner = delegation::owner(&request, requester);
     let decided = call.forward(key(&call).and_then(|_| {
         if owner != *requester {
             call.access.check(CreateTokens, User, owner.as_str())?;
         }
-        call.access.audit(format_args!("create a token of {owner}"));
+        call.access
+            .audit_some(format_args!("create a token of {owner}"));
         Ok(request)
     }));
     call.to.later(async move {
@@ -56,7 +59,8 @@ pub(crate) async fn set_expiry<E: Env, R: ToController<Response: WithError>>(
     call: Call<'_, E>,
     request: R,
 ) -> Reply {
-    let allowed = key(&call).inspect(|_| call.access.audit("change when a token expires"));
+    wait_for_turn(&call).await;
+    let allowed = key(&call).inspect(|_| call.access.audit_some("change when a token expires"));
     let decided = call.forward(allowed.map(|_| request));
     call.to
         .later(async move { decided.await.unwrap_or_else(WithError::with_error) })
@@ -100,6 +104,13 @@ pub(crate) async fn describe<E: Env>(
         tokens: tokens.collect(),
         ..Default::default()
     })
+}
+
+/// These requests need no right, and cost the controller work.
+async fn wait_for_turn<E: Env>(call: &Call<'_, E>) {
+    let (env, quotas) = (&call.context.env, &call.context.guard.quotas);
+    let wait_ms = quotas.count_token_change(env.clock().mono(), &call.peer.identity.principal);
+    pause(env, wait_ms.into()).await;
 }
 
 /// The key of all tokens, if this client may use these APIs.

@@ -24,7 +24,7 @@ use types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 use super::Call;
 use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
-use crate::guard::{TransactionalId, Write, needs, with_partition};
+use crate::guard::{Topic, TransactionalId, Write, needs, with_partition};
 use crate::policy;
 use crate::rejections::{Closing, Reason};
 use crate::shard::{Produce, Produced, ShardMessage};
@@ -57,11 +57,20 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
     let (mut accepted, mut named) = (Vec::new(), BTreeSet::new());
     // The result of each accepted batch, and its place in the response.
     let mut waiting = Vec::new();
+    let mut is_producer = None;
     for topic_data in request.topic_data {
         let topic = allowed.and_then(|()| match call.to.version {
             13.. => call.access.topic_by_id(Write, &image, topic_data.topic_id),
             _ => call.access.topic(Write, &image, &topic_data.name),
         });
+        let is_allowed = match topic {
+            Ok(_) | Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => true,
+            // Without a name, no rule could be checked.
+            Err(ErrorCode::UNKNOWN_TOPIC_ID) => {
+                *is_producer.get_or_insert_with(|| call.access.allows_any(Write, Topic))
+            }
+            Err(_) => false,
+        };
         let mut topic_response = TopicProduceResponse {
             name: topic_data.name,
             topic_id: topic_data.topic_id,
@@ -75,7 +84,15 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                 log_start_offset: -1,
                 ..Default::default()
             };
-            let judged = judge(&call, topic, data.index, data.records, acks, now);
+            let judged = judge(
+                &call,
+                topic,
+                is_allowed,
+                data.index,
+                data.records,
+                acks,
+                now,
+            );
             match judged {
                 // The same partition twice: the first is served, the second refused.
                 Ok((partition, _)) if !named.insert(partition) => {
@@ -213,16 +230,13 @@ impl From<ErrorCode> for Refusal {
 fn judge<E: Env>(
     call: &Call<'_, E>,
     topic: Result<&Arc<TopicImage>, ErrorCode>,
+    is_allowed: bool,
     index: i32,
     batch: Option<protocol::Records>,
     acks: Option<Acks>,
     now: types::Wall,
 ) -> Result<(TopicPartition, records::Validated), Refusal> {
     let bytes = batch.map(protocol::Records::into_bytes).unwrap_or_default();
-    let is_allowed = matches!(
-        topic,
-        Ok(_) | Err(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-    );
     if is_allowed && let Ok(header) = records::BatchHeader::parse(&bytes) {
         let (context, topic) = (call.context, topic.map_or(Uuid::ZERO, |topic| topic.id));
         (context.first_batches).arrived(context.env.clock(), topic, PartitionIndex(index), &header);

@@ -11,6 +11,7 @@ use protocol::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use rand_core::Rng;
+use security::Principal;
 use security::sasl::{Failure, Mechanism, Session, Step, scram};
 use types::{ErrorCode, Now};
 
@@ -151,9 +152,16 @@ pub(crate) async fn fail<E: Env>(
     peer: &mut Peer,
     Failure { user, why }: Failure,
 ) {
-    if context.rejections.count(Reason::Authentication) {
+    if context
+        .rejections
+        .count_of(Reason::Authentication, &peer.addr.ip().to_string())
+    {
         let listener = &context.config.listeners[peer.listener].name;
-        tracing::info!(target: AUDIT, user, address = %peer.addr.ip(), listener, why, "login failed");
+        // Only a connection that has logged in before has one.
+        let principal = Some(&peer.identity.principal)
+            .filter(|it| **it != Principal::ANONYMOUS)
+            .map(Principal::as_str);
+        tracing::info!(target: AUDIT, user, principal, address = %peer.addr.ip(), listener, why, "login failed");
     }
     peer.is_refused = true;
     pause(

@@ -95,11 +95,15 @@ impl Access {
         let name = &name[..name.floor_char_boundary(LOGGED_BYTES_MAX)];
         if verdict.allows() {
             if matches!(operation, Create | Delete | Alter | AlterConfigs) {
-                self.audit(format_args!("{operation} {resource} {name}"));
+                self.audit_some(format_args!("{operation} {resource} {name}"));
             }
             return Ok(());
         }
-        if subject.guard.rejections.count(Reason::Unauthorized) {
+        if subject
+            .guard
+            .rejections
+            .count_of(Reason::Unauthorized, subject.identity.principal.as_str())
+        {
             let (principal, address) = (
                 subject.identity.principal.as_str(),
                 subject.identity.address,
@@ -121,7 +125,7 @@ impl Access {
         name: &str,
     ) -> Result<(), ErrorCode> {
         if self.allows_cluster(operation) {
-            self.audit(format_args!(
+            self.audit_some(format_args!(
                 "{operation} {Topic} {name:.LOGGED_BYTES_MAX$}"
             ));
             return Ok(());
@@ -197,6 +201,17 @@ impl Access {
         match is_asked && !self.allows_cluster(super::Describe) {
             true => 0,
             false => self.operations(is_asked, Cluster, CLUSTER),
+        }
+    }
+
+    /// As [`Access::audit`] for what ordinary users can ask for. They must not be able to fill the disk.
+    pub fn audit_some(&self, change: impl Display) {
+        if self.subject.as_ref().is_some_and(|it| {
+            it.guard
+                .rejections
+                .may_log_change(it.identity.principal.as_str())
+        }) {
+            self.audit(change);
         }
     }
 

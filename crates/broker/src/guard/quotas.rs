@@ -12,6 +12,7 @@ use std::time::Duration;
 use env::{Clock, Env};
 use metadata::Image;
 use protocol::ApiKey;
+use security::Principal;
 use security::quota::{Buckets, Entity, Kind, Rate};
 use types::{ErrorCode, Mono};
 
@@ -21,12 +22,15 @@ use crate::context::Context;
 /// An address with more failed logins than this has to wait before each further try.
 const FAILED_LOGINS: Rate = Rate::new(20.0).expect("it is above zero");
 const FAILED_LOGINS_BURST: Duration = Duration::from_secs(5);
+const TOKEN_CHANGES: Rate = Rate::new(5.0).expect("it is above zero");
+const TOKEN_CHANGES_BURST: Duration = Duration::from_secs(10);
 /// Client ids that differ only later share a bucket.
 const CLIENT_ID_CHARS_MAX: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct Quotas {
-    used: Mutex<Buckets<(Kind, Entity)>>,
+    used: [Mutex<Buckets<Entity>>; Kind::ALL.len()],
+    token_changes: Mutex<Buckets<Principal>>,
     accepted: Mutex<Buckets<()>>,
     failed_logins: Mutex<Buckets<IpAddr>>,
 }
@@ -34,12 +38,27 @@ pub(crate) struct Quotas {
 /// Each method counts something, and returns how many milliseconds to wait.
 impl Quotas {
     pub fn count_failed_logins(&self, now: Mono, address: IpAddr, count: u8) -> i32 {
+        // One machine can have all addresses of a /64.
+        let address = match address.to_canonical() {
+            IpAddr::V6(it) => IpAddr::V6((it.to_bits() >> 64 << 64).into()),
+            other => other,
+        };
         lock(&self.failed_logins).spend(
             now,
             address,
             count.into(),
             FAILED_LOGINS,
             FAILED_LOGINS_BURST,
+        )
+    }
+
+    pub fn count_token_change(&self, now: Mono, principal: &Principal) -> i32 {
+        lock(&self.token_changes).spend(
+            now,
+            principal.clone(),
+            1.0,
+            TOKEN_CHANGES,
+            TOKEN_CHANGES_BURST,
         )
     }
 
@@ -82,7 +101,7 @@ impl Quotas {
                 .collect::<String>()
                 .into();
         }
-        lock(&self.used).spend(now, (kind, sharers), amount, rate, burst(image, kind))
+        lock(&self.used[kind as usize]).spend(now, sharers, amount, rate, burst(image, kind))
     }
 }
 

@@ -41,6 +41,19 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
             findings.push(format!("the listener {name} has no TLS, so others on the network can read and take over its connections: use SASL_SSL"));
         }
     }
+    let has_users = config
+        .listeners
+        .iter()
+        .any(|it| !is_local(&it.host) && config.security.listener(&it.name).authenticates());
+    if has_users
+        && config
+            .security
+            .authorizer
+            .as_ref()
+            .is_none_or(|it| it.allow_everyone_if_no_acl_found)
+    {
+        findings.push("a user needs no rule to act as a node or to set passwords: set authorizer.class.name, and not allow.everyone.if.no.acl.found".to_owned());
+    }
     for path in secret_files(settings) {
         if path
             .metadata()
