@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs transactions of other clients on three nodes. README.md describes the tests.
 
-  transactions.py [CLIENT]...
+  transactions.py [PATTERN]      only the tests whose names match
 """
 
 import os
@@ -82,6 +82,7 @@ class Story:
         until("the offset of the transaction", lambda: not has_offsets or self.offset() == 3)
         first("begin; send 0 Z; send 2 Z")
         self.producer()("begin; send 0 e; send 1 f; send 2 g; commit")
+        until("the markers", lambda: self.cluster.ask(f"txn describe {self.name}")["state"] == "CompleteCommit")
         try:
             first("commit")
         except Wrong as error:
@@ -117,12 +118,13 @@ class Story:
         self.read("ab", "c", "d")
 
     def kafka_tools(self):
+        clients.java()
         at = ("--bootstrap-server", self.node.address)
         self.producer()("begin; send 2 a")
-        want(tool("TransactionsCommand", *at, "describe", "--transactional-id", self.name), rf"Ongoing.*{self.name}-2")
+        want(tool("TransactionsCommand", *at, "describe", "--transactional-id", self.name, limit=300), rf"Ongoing.*{self.name}-2")
         log = ("--topic", "__transaction_state", "--from-beginning", "--max-messages", 2)
         formatter = ("--formatter", "org.apache.kafka.tools.consumer.TransactionLogMessageFormatter")
-        want(tool("consumer.ConsoleConsumer", *at, *log, *formatter), r'"transactionStatus":1,"transactionPartitions":\[\{"topic"')
+        want(tool("consumer.ConsoleConsumer", *at, *log, *formatter, limit=300), r'"transactionStatus":1,"transactionPartitions":\[\{"topic"')
 
     def coordinator_killed(self):
         producer = self.producer()
@@ -138,21 +140,21 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     results, cluster = Results("transactions"), Cluster("transactions")
     os.environ |= {"OTTLA_OFFSETS_TOPIC_NUM_PARTITIONS": "3", "OTTLA_TRANSACTION_STATE_LOG_NUM_PARTITIONS": "3"}
-    names = sys.argv[1:] or ["python", "node", "go", "java"]
-    stories = [(name, Story.commit_abort_fence) for name in names]
-    stories += [(names[0], Story.operator), (names[-1], Story.coordinator_killed)]
-    stories += [("java", Story.kafka_tools)] if "java" in names else []
+    stories = [(client, Story.commit_abort_fence) for client in ("python", "node", "go", "java")]
+    stories += [("python", Story.operator), ("java", Story.coordinator_killed), ("python", Story.kafka_tools)]
     try:
         cluster.found()
         for client, story in stories:
             name = f"{client}-{story.__name__.replace('_', '-')}"
+            if not re.search("|".join(sys.argv[1:]), name):
+                continue
             try:
                 with ExitStack() as cleanup:
                     story(Story(cluster, clients.CLIENTS[client](), name, cleanup))
                 results.ok(name)
             except clients.Missing as missing:
                 results.skip(name, str(missing))
-            except (Wrong, OSError, wire.Refused) as error:
+            except (Wrong, OSError, subprocess.SubprocessError, wire.Refused) as error:
                 results.fail(name, str(error)[:2000])
     finally:
         results.check("no panic in the logs", cluster.close())

@@ -108,6 +108,7 @@ impl<E: Env> Hosted<E> {
         match write {
             // In version 2 each transaction starts with sequence 0. So an unknown producer with
             // another sequence has sent its first batch to an earlier leader.
+            // `first_batches` covers a first batch that this node has refused, in both versions.
             Write::Batch(writer, produce)
                 if writer.adds
                     && produce.batch.header.base_sequence != Sequence(0)

@@ -4,12 +4,13 @@
 //! caller that has waited longest sends it.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use env::{Either, Env, race};
 use protocol::Request;
 use tokio::sync::{mpsc, oneshot};
-use types::BrokerId;
+use types::{BrokerId, ErrorCode};
 
 use crate::context::Context;
 use crate::peers::Peers;
@@ -26,7 +27,7 @@ pub(super) trait Batched: Request {
     type Result;
 
     fn of(items: Vec<Self::Item>) -> Self;
-    fn results(response: Self::Response) -> Vec<Self::Result>;
+    fn results(response: Self::Response) -> Result<Vec<Self::Result>, ErrorCode>;
 }
 
 type Waiting<R> = (
@@ -36,6 +37,8 @@ type Waiting<R> = (
 
 struct Lane<R: Batched> {
     queue: mpsc::UnboundedSender<Waiting<R>>,
+    /// The log gets only the first of several failures in a row.
+    is_failing: AtomicBool,
     /// Its holder sends a request.
     turn: tokio::sync::Mutex<mpsc::UnboundedReceiver<Waiting<R>>>,
 }
@@ -71,28 +74,35 @@ impl<E: Env, R: Batched> Lanes<E, R> {
             };
             let waiting = std::iter::from_fn(|| queue.try_recv().ok());
             let (items, replies): (Vec<_>, Vec<_>) = waiting.take(ITEMS_MAX).unzip();
-            let results = self.send(broker, R::of(items)).await.unwrap_or_default();
-            for (reply, result) in replies.into_iter().zip(results) {
+            let results = self.send(broker, R::of(items)).await;
+            if !lane.is_failing.swap(results.is_err(), Ordering::Relaxed)
+                && let Err(error) = &results
+            {
+                tracing::warn!(%broker, %error, "transactions wait, because requests to a broker fail");
+            }
+            for (reply, result) in replies.into_iter().zip(results.unwrap_or_default()) {
                 let _ = reply.send(result);
             }
         }
     }
 
-    async fn send(&self, broker: BrokerId, request: R) -> Option<Vec<R::Result>> {
+    async fn send(&self, broker: BrokerId, request: R) -> Result<Vec<R::Result>, String> {
         let image = self.context.image();
-        let endpoint = image
-            .broker(broker)?
-            .endpoint(self.context.config.inter_broker_listener())?;
+        let Some(known) = image.broker(broker) else {
+            // The partition has no leader.
+            return Ok(Vec::new());
+        };
+        let endpoint = known
+            .endpoint(self.context.config.inter_broker_listener())
+            .ok_or("it has no listener of the name in inter.broker.listener.name")?;
         let address = (endpoint.host.to_string(), endpoint.port);
         // A fenced broker has lost its partitions. Do not wait for its timeout.
         let mut images = self.context.image.clone();
         let fenced = images.wait_for(|image| image.broker(broker).is_none_or(|it| it.fenced));
         match race(fenced, self.peers.call(&address, &request, COMMIT_MS)).await {
-            Either::First(_) => None,
-            Either::Second(response) => response
-                .inspect_err(|error| tracing::debug!(%broker, %error, "a request about transactions has failed"))
-                .ok()
-                .map(R::results),
+            Either::First(_) => Ok(Vec::new()),
+            Either::Second(Ok(response)) => R::results(response).map_err(|it| it.to_string()),
+            Either::Second(Err(error)) => Err(error.to_string()),
         }
     }
 
@@ -102,6 +112,7 @@ impl<E: Env, R: Batched> Lanes<E, R> {
             let (queue, receiver) = mpsc::unbounded_channel();
             Arc::new(Lane {
                 queue,
+                is_failing: AtomicBool::new(false),
                 turn: receiver.into(),
             })
         });

@@ -33,8 +33,8 @@ impl Batched for WriteTxnMarkersRequest {
         WriteTxnMarkersRequest { markers }
     }
 
-    fn results(response: WriteTxnMarkersResponse) -> Vec<Self::Result> {
-        response.markers
+    fn results(response: WriteTxnMarkersResponse) -> Result<Vec<Self::Result>, ErrorCode> {
+        Ok(response.markers)
     }
 }
 

@@ -103,8 +103,11 @@ impl Batched for AddPartitionsToTxnRequest {
         }
     }
 
-    fn results(response: AddPartitionsToTxnResponse) -> Vec<Self::Result> {
-        response.results_by_transaction
+    fn results(response: AddPartitionsToTxnResponse) -> Result<Vec<Self::Result>, ErrorCode> {
+        match ErrorCode(response.error_code) {
+            ErrorCode::NONE => Ok(response.results_by_transaction),
+            error => Err(error),
+        }
     }
 }
 

@@ -97,6 +97,8 @@ pub(super) async fn hanging(
     let found = args.search.run(admin).await?;
     if !found.is_empty() {
         tell!("`ottla txn abort --hanging` aborts these transactions");
+    } else if args.search.older_than > 0 {
+        tell!("no transaction hangs; `--older-than 0s` checks recent ones, too");
     }
     print(&found, output)
 }
