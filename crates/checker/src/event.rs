@@ -7,6 +7,7 @@ use types::ErrorCode;
 
 /// The start or the end of an operation. An operation with several sends is a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Event {
     /// The client. It does one operation at a time.
     pub process: String,
@@ -18,6 +19,9 @@ pub struct Event {
     /// What the operation does. If an end has no steps, those of the start count.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,
+    /// Anything that helps people, such as a time. No check reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<serde_json::Value>,
 }
 
 /// What an event says about its operation.

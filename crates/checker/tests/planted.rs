@@ -114,6 +114,8 @@ fn a_malformed_history_names_its_line() {
         2
     );
     assert_eq!(anomalies("THREE; a ok jump x").unwrap_err().line, 3);
+    let misspelt = r#"{"process": "a", "type": "ok", "step": []}"#;
+    assert!(History::default().push_line(misspelt).is_err());
 }
 
 #[test]

@@ -39,6 +39,7 @@ impl Journal {
             r#type,
             error: None,
             steps: steps.to_vec(),
+            note: None,
         };
         self.lines += 1;
         tracing::debug!(target: "history", "line {}: {}", self.lines, serde_json::json!(event));
