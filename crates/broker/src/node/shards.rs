@@ -46,7 +46,7 @@ impl<E: Env> Shards<E> {
             retention_check_ms: settings.log_retention_check_interval_ms,
             producer_id_expiration_ms: i64::from(settings.producer_id_expiration_ms),
             decompressed_bytes_max: config.limits.decompressed_bytes_max,
-            group: Arc::new(group_config(settings)),
+            group: Arc::new(group_config(&image)),
             transactions: txn::TransactionConfig {
                 timeout_ms_max: settings.transaction_max_timeout_ms,
                 id_expiration_ms: settings.transactional_id_expiration_ms,
@@ -101,8 +101,15 @@ impl<E: Env> Shards<E> {
     }
 }
 
-fn group_config(config: &metadata::BrokerConfig) -> GroupConfig {
+fn group_config(image: &Image) -> GroupConfig {
+    let config = image.broker_config();
     GroupConfig {
+        // Whoever sets the delay expects members that start further apart.
+        initial_rebalance_quiet_ms: match image.layers().is_set("group.initial.rebalance.delay.ms")
+        {
+            true => config.group_initial_rebalance_delay_ms,
+            false => GroupConfig::default().initial_rebalance_quiet_ms,
+        },
         initial_rebalance_delay_ms: config.group_initial_rebalance_delay_ms,
         session_timeout_ms_min: config.group_min_session_timeout_ms,
         session_timeout_ms_max: config.group_max_session_timeout_ms,
