@@ -33,9 +33,11 @@ pub enum QuorumError {
     )]
     OtherQuorum(BrokerId),
     #[error(
-        "this node has founded a new cluster, but it is a voter of another one and has lost its disk: empty its directory again, and start it with --join; if the other cluster is the mistake, stop that, and delete the file founded-by-mistake"
+        "this node has founded a new cluster, but it is a voter of another one and has lost its disk: move its directory aside, which has what clients have written to it since, and start it with --join; if the other cluster is the mistake, stop that, and delete the file founded-by-mistake"
     )]
     LostDisk,
+    #[error("the quorum was recovered while this node ran: start it again")]
+    Recovered,
     #[error(
         "the cluster uses level {level} of {feature}, which this version does not support: run a newer one"
     )]

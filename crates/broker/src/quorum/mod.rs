@@ -392,6 +392,9 @@ impl<E: Env> QuorumTask<E> {
             Job::Published(end) => quorum.replay.published(end),
             Job::Called(call, result) => quorum.called(call, result)?,
             Job::Piece(Ok((download, is_last))) => quorum.piece_arrived(download, is_last),
+            Job::Downloaded(Ok(found)) if quorum.replay.has_missed_recovery(&found.1) => {
+                return Err(QuorumError::Recovered);
+            }
             Job::Downloaded(Ok(found)) => quorum.install(found.0, found.1),
             Job::Piece(Err(reason)) | Job::Downloaded(Err(reason)) => {
                 quorum.download_failed(&reason)

@@ -139,6 +139,13 @@ impl<E: Env> Replay<E> {
         apply(&mut self.image, batches, history).map(Some)
     }
 
+    /// Whether this broker has run while its quorum was recovered. It would delete the replicas that
+    /// `snapshot` lacks. After a restart it only renames them.
+    pub fn has_missed_recovery(&self, snapshot: &Image) -> bool {
+        let has_logs = self.publisher.incarnation_id.is_some() && !self.publisher.is_first();
+        has_logs && is_recovery(&self.image, snapshot)
+    }
+
     /// Goes on with the image of a snapshot, if that is newer.
     pub fn skip_to(&mut self, image: Image) {
         if image.position() > self.image.position() && !types::mutant!("CON-31") {

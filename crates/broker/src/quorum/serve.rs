@@ -98,7 +98,7 @@ impl<E: Env> Quorum<E> {
             if self.network.may_warn(now.mono) {
                 tracing::error!(its_cluster = ?asked.cluster_id,
                     "a node of another cluster takes this node for a controller; if this node has lost \
-                     its disk, empty its directory again and start it with --join");
+                     its disk, move its directory aside and start it with --join");
             }
             let _ = reply.send(Err(ErrorCode::INCONSISTENT_CLUSTER_ID));
             return;
@@ -123,7 +123,7 @@ impl<E: Env> Quorum<E> {
                     tracing::error!(
                         ?request,
                         "this node is the only voter, but another quorum has the same cluster id; if this node \
-                         has lost its disk, empty its directory again and start it with --join"
+                         has lost its disk, move its directory aside and start it with --join"
                     );
                 }
                 let _ = reply.send(Err(ErrorCode::INCONSISTENT_VOTER_SET));
