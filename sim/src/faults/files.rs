@@ -75,11 +75,11 @@ pub(super) fn misplace_block(world: &mut World, machine: NodeId) -> bool {
     let len = 1 + dice.index((sectors - 1).min(8));
     let to = dice.index(sectors - len);
     let from = to + dice.index(2);
-    // Recovery cannot tell a foreign batch after damage that ends just where a batch of the log
-    // begins (`docs/internals/found-bugs.md`).
-    let own: Vec<_> = batch_ends(&target).collect();
+    // Recovery cannot tell foreign batches that begin or end just where a batch of the log does
+    // (`docs/internals/found-bugs.md`).
+    let own: Vec<_> = boundaries(&target).collect();
     let mut foreign =
-        batch_ends(&source).filter(|end| (from * SECTOR..(from + len + 1) * SECTOR).contains(end));
+        boundaries(&source).filter(|end| (from * SECTOR..(from + len + 1) * SECTOR).contains(end));
     !foreign.any(|end| own.contains(&(end - (from - to) * SECTOR)))
         && world.misplace(
             machine,
@@ -89,12 +89,12 @@ pub(super) fn misplace_block(world: &mut World, machine: NodeId) -> bool {
         )
 }
 
-fn batch_ends(segment: &Bytes) -> impl Iterator<Item = usize> {
+fn boundaries(segment: &Bytes) -> impl Iterator<Item = usize> {
     let batches = records::Batches::new(segment.clone()).map_while(Result::ok);
-    batches.scan(0, |end, batch| {
+    [0].into_iter().chain(batches.scan(0, |end, batch| {
         *end += batch.bytes().len();
         Some(*end)
-    })
+    }))
 }
 
 /// The last file with this ending in each directory, and its content up to the last byte that is not zero.
