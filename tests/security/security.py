@@ -50,7 +50,7 @@ def guide(site):
     site.env |= {"OTTLA_BOOTSTRAP": site.ports("localhost:9091"), "OTTLA_COMMAND_CONFIG": "admin.properties"}
     with case("refusals and a transaction on the command line"):
         alice = "--command-config alice.properties"
-        site.run(f"ottla user list {alice}", "CLUSTER_AUTHORIZATION_FAILED", 5)
+        site.run(f"ottla cluster health {alice}", "CLUSTER_AUTHORIZATION_FAILED", 5)
         site.run(f"seq 9 | ottla produce orders --txn t {alice}", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", 5)
         site.run("ottla acl create alice write transactional-id:t")
         site.eventually(f"seq 9 | ottla produce orders --txn t {alice}")

@@ -117,6 +117,10 @@ impl Failure {
                 };
                 (Exit::of_code(*code), Some(next))
             }
+            Error::Denied { why, .. } if why.contains("invalid peer certificate") => {
+                let next = "check ssl.truststore.location, and connect to a name that the broker's certificate has";
+                (Exit::NotAuthorised, Some(next.to_owned()))
+            }
             Error::Denied { .. } => {
                 let next =
                     "check the file of `--command-config`; the broker's log says why it refuses";

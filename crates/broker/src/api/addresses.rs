@@ -12,8 +12,16 @@ impl<E: Env> Call<'_, E> {
         let config = &self.context.config;
         // All brokers must name the same address, or clients connect again at each change.
         let endpoint = broker.endpoint(&config.listeners[self.peer.listener].name);
+        // A certificate has the name of its node, and not each address.
+        let has_tls = || {
+            config
+                .security
+                .listener(&self.listener().name)
+                .tls
+                .is_some()
+        };
         if broker.id == config.node_id
-            && (endpoint.is_none() || !self.context.image().has_several_brokers())
+            && (endpoint.is_none() || !(self.context.image().has_several_brokers() || has_tls()))
         {
             return Some(self.endpoint());
         }

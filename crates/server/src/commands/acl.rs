@@ -34,11 +34,18 @@ enum Command {
     #[command(after_help = "\
 Examples:
   ottla acl list
-  ottla acl list '*' read topic:orders
+  ottla acl list alice
+  ottla acl list --on topic:orders
 
 Needs: Describe on the cluster
 Replaces: kafka-acls.sh --list")]
-    List(Selection),
+    List {
+        #[command(flatten)]
+        selection: Selection,
+        /// Only rules that apply to this resource, also by a prefix or *.
+        #[arg(long, value_name = "RESOURCE", value_parser = target)]
+        on: Option<Target>,
+    },
     /// Delete the rules of a principal, or some of them.
     #[command(mut_arg("principal", |it| it.required(true)), after_help = "\
 Examples:
@@ -151,7 +158,15 @@ pub(crate) fn run(args: &AclArgs, output: Output) -> Result<Exit> {
     args.connect.ask(async |admin, deadline| {
         let acls = match &args.command {
             Command::Create(args) => create(admin, args).await?,
-            Command::List(selection) => selection.of(list(admin).await?),
+            Command::List { selection, on } => {
+                let mut acls = selection.of(list(admin).await?);
+                acls.retain(|acl| {
+                    on.as_ref().is_none_or(|Target(resource, _, name)| {
+                        acl.resource == *resource && acl.covers(name)
+                    })
+                });
+                acls
+            }
             Command::Delete { selection, consent } => {
                 delete(admin, selection, consent, deadline).await?
             }
@@ -172,6 +187,11 @@ async fn list(admin: &mut Admin<TokioEnv>) -> Result<Vec<Acl>, Failure> {
 async fn create(admin: &mut Admin<TokioEnv>, args: &Create) -> Result<Vec<Acl>> {
     let mut acls = Vec::new();
     for Target(resource, pattern, name) in &args.resources {
+        if name != WILDCARD && name.contains(WILDCARD) {
+            return Err(
+                Failure::usage(format!("{name}: a * can stand only at the end of a name")).into(),
+            );
+        }
         for operation in &args.operations.0 {
             if *operation != Operation::All {
                 check_fit(*operation, *resource)?;
@@ -386,7 +406,8 @@ fn principal(text: &str) -> Result<Principal, String> {
         .filter(|(kind, _)| kind.eq_ignore_ascii_case("User"));
     match typed.map_or(text, |(_, name)| name) {
         "" => Err("write the name of a user".to_owned()),
-        name => Ok(Principal::user(name)),
+        _ if typed.is_none() && text.contains(':') && target(text).is_ok() => Err("this is a resource, and the principal comes first; `ottla acl list --on RESOURCE` needs none".to_owned()),
+name => Ok(Principal::user(name)),
     }
 }
 

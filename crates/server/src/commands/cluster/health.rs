@@ -119,7 +119,14 @@ async fn watch(env: &TokioEnv, options: client::ClientOptions, output: Output) -
 
 async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
     let failed = |error: client::Error| Failure::client("looking at the cluster", &error);
-    let quorum = if_answered(admin, Admin::describe_quorum).await;
+    // A refusal is no outage.
+    let quorum = if_answered(admin, async |admin| match admin.describe_quorum().await {
+        Err(error) if error.code() == Some(types::ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+            Ok(Err(error))
+        }
+        other => other.map(Ok),
+    });
+    let quorum = quorum.await.transpose().map_err(failed)?;
     let described = admin.describe_cluster(true).await.map_err(failed)?;
     let topics = admin.list_topics().await.map_err(failed)?;
     let resources: Vec<Resource> = topics
