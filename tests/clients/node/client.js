@@ -90,7 +90,7 @@ async function consume(kafka, options) {
 }
 
 async function transact(kafka, { topic, group }) {
-  const producer = kafka.producer({ transactionalId: group, idempotent: true, maxInFlightRequests: 1 });
+  const producer = kafka.producer({ transactionalId: group, transactionTimeout: 600000, idempotent: true, maxInFlightRequests: 1 });
   await producer.connect();
   let open;
   const commands = {
@@ -102,7 +102,14 @@ async function transact(kafka, { topic, group }) {
   };
   for await (const line of readline.createInterface({ input: process.stdin })) {
     const [command, ...rest] = line.split(' ');
-    await commands[command](...rest);
+    // kafkajs leaves it to the application to repeat some requests of a transaction.
+    const attempt = () =>
+      commands[command](...rest).catch(async (error) => {
+        if (!error.retriable || command === 'send') throw error;
+        await new Promise((done) => setTimeout(done, 100));
+        return attempt();
+      });
+    await attempt();
     console.log('OK');
   }
   await producer.disconnect();
