@@ -509,7 +509,7 @@ pub const MUTANTS: &[Mutant] = &[
         "a refused append changes the expected sequence number"),
     bug("TXN-early-marker", "state-machine", &["T1", "T10", "T11", "T12", "T17"], "state-machine",
         "markers are sent before the decision is committed"),
-    bug("TXN-lost-marker", "txn", &["T2", "T11", "V1", "V7"], "specs",
+    bug("TXN-lost-marker", "txn", &["T2", "T11", "T12", "V1", "V7"], "specs",
         "a marker that has failed is not sent again"),
     bug("TXN-old-coordinator", "partition", &["T13"], "specs",
         "a partition takes markers from a replaced coordinator"),

@@ -54,7 +54,7 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
             .nodes
             .unwrap_or([1, 1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5][rng.index(16)]),
     );
-    let has_pipeline = given.transactions;
+    let has_pipeline = given.transactions || seed % 16 == 15;
     let size = if rng.chance(40_000) {
         Size::Large
     } else {
