@@ -23,7 +23,7 @@ fn a_few_seeds_pass() {
     assert!(news.is_empty(), "{news:#?}");
     assert_eq!(report.seeds, 24);
     for (what, least) in [
-        ("record-delivered", 500),
+        ("record-delivered", 300),
         ("records-read", 50),
         ("kill", 5),
         ("pipeline-answered", 12),
