@@ -28,19 +28,20 @@ fn authenticate(message: &[u8]) -> Vec<u8> {
     request(36, 1, &sized(message))
 }
 
-/// Sends all frames at once, and a Metadata request behind them. Returns all answers, and whether
+/// Sends the frames one by one, and a Metadata request behind them. Returns all answers, and whether
 /// the broker hangs up.
 fn answers(frames: &[Vec<u8>]) -> (Vec<Vec<u8>>, bool) {
-    let bytes = [frames.concat(), request(3, 0, &[0; 4])].concat();
+    let frames = [frames, &[request(3, 0, &[0; 4])]].concat();
     secured(0).client(|env| async move {
         let (mut wire, mut answers) = (Wire::connect(&env).await, Vec::new());
-        wire.send(&bytes).await;
-        loop {
+        for frame in frames {
+            wire.send(&frame).await;
             match wire.hear(1_000).await {
                 Heard::Frame(frame) => answers.push(frame.to_vec()),
                 end => return (answers, end == Heard::Closed),
             }
         }
+        (answers, false)
     })
 }
 

@@ -274,10 +274,14 @@ async fn try_cases(
         Wire::of(env, "admin").await,
         Wire::of_at(env, "alice", port).await,
     );
-    let served = alice.call(&ApiVersionsRequest::default(), 3).await.api_keys;
+    let served = alice.call(&ApiVersionsRequest::default(), 0).await.api_keys;
     let mut wrong = Vec::new();
     for case in cases {
-        let api = served.iter().find(|it| it.api_key == case.key.0).unwrap();
+        let api = served.iter().find(|it| it.api_key == case.key.0);
+        let Some(api) = api else {
+            wrong.push(format!("{} is not served", case.key));
+            continue;
+        };
         for missing in case.rights.iter().map(Some).chain([None]) {
             let rules: Vec<_> = (case.rights.iter())
                 .filter(|it| Some(*it) != missing)
@@ -367,6 +371,7 @@ pub fn answer_after_losing_the_right() -> ErrorCode {
         let (mut admin, mut alice) = (Wire::of(&env, "admin").await, Wire::of(&env, "alice").await);
         admin.create(&TOPIC, 1).await;
         admin.set_acls(&[rule(Read, Topic)], true).await;
+        admin.pause(1_000).await;
         alice
             .send(&frame(&await_a_record(&TOPIC, 60_000), 12))
             .await;
