@@ -23,10 +23,22 @@ fn epochs_end_with_the_log() -> bool {
     transcript.contains("epochs 1@0 2@3;")
 }
 
+fn a_smaller_isr_commits_at_once() -> bool {
+    let script = "leader epoch=1 isr=1,2 replicas=1,2\nappend t=1\nsynced upto=1\nleader epoch=1 partition-epoch=1 isr=1 replicas=1,2\n";
+    script::run(script).contains("high watermark 1")
+}
+
+fn a_write_of_an_older_log_does_not_count() -> bool {
+    let script = "recover fence=5\nleader epoch=1 isr=1 replicas=1\nappend t=1\nwritten upto=1 fence=4\nstate\n";
+    script::run(script).contains("written 0")
+}
+
 // One test, because only one bug can be switched on in a process.
 #[test]
 fn each_planted_bug_shows() {
-    let stories: [(&str, fn() -> bool); 2] = [
+    let stories: [(&str, fn() -> bool); 4] = [
+        ("REP-17", a_smaller_isr_commits_at_once),
+        ("OTT-f", a_write_of_an_older_log_does_not_count),
         ("STO-19", the_end_can_be_read_from),
         ("REP-30", epochs_end_with_the_log),
     ];

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod cluster;
+mod script;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -55,5 +56,10 @@ fn every_planted_bug_is_caught() {
         }
     }
     let _ = std::panic::take_hook();
+    // A leader that does not resign breaks no promise of safety, but changes a transcript.
+    let story = || script::run(include_str!("transcripts/voter_changes.txt"));
+    let right = story();
+    types::mutants::activate(Some("CON-37"));
+    missed.extend((story() == right).then_some("CON-37"));
     assert!(missed.is_empty(), "not found: {missed:?}");
 }

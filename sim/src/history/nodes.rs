@@ -78,7 +78,7 @@ impl Inner {
     }
 
     /// How often a replica was opened, truncated, or had records deleted.
-    pub(super) fn changes(&self, at: TopicPartition) -> u64 {
+    pub(crate) fn changes(&self, at: TopicPartition) -> u64 {
         self.nodes.values().map(|node| node.logs.changes(&at)).sum()
     }
 

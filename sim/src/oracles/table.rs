@@ -64,7 +64,7 @@ pub struct Rows {
     pub young: Vec<Offset>,
     /// The last offset of each producer whose last update was acknowledged.
     pub last_offsets: Vec<Offset>,
-    horizons: BTreeMap<Offset, TimestampMs>,
+    horizons: BTreeMap<(u64, Offset), TimestampMs>,
     /// The last read was slow, and found these values without their deletions.
     outdated: BTreeSet<Offset>,
 }
@@ -87,13 +87,13 @@ impl Rows {
         self.acked.keys().next_back().copied()
     }
 
-    /// Checks the batches of a whole read. Replicas compact at different times, so delete horizons are
-    /// compared only if there is one.
+    /// Checks the batches of a whole read. Replicas compact at different times, and a crash can undo a
+    /// pass. So delete horizons are compared only within one `life` of the only replica.
     pub fn judge_batches(
         &mut self,
         batches: &[Batch],
         log_start: Offset,
-        is_shared: bool,
+        life: Option<u64>,
         judge: &mut Judge,
     ) {
         for last in self.last_offsets.iter().filter(|it| **it >= log_start) {
@@ -105,10 +105,13 @@ impl Rows {
         for header in batches
             .iter()
             .map(Batch::header)
-            .filter(|it| !is_shared && it.records_count > 0)
+            .filter(|it| it.records_count > 0)
         {
-            if let Some(horizon) = header.delete_horizon() {
-                let first = *self.horizons.entry(header.base_offset).or_insert(horizon);
+            if let Some((life, horizon)) = life.zip(header.delete_horizon()) {
+                let first = *self
+                    .horizons
+                    .entry((life, header.base_offset))
+                    .or_insert(horizon);
                 judge.check("X3", first == horizon, || {
                     format!(
                         "the delete horizon at {} has moved from {first:?} to {horizon:?}",

@@ -292,6 +292,9 @@ impl<'a> Keeper<'a> {
     /// Reads the batches of the topic and checks them. Returns the records if it got them all.
     async fn inspect(&self) -> Option<Vec<Found>> {
         let began = self.client.env.clock().mono();
+        let changes = self
+            .partition()
+            .map(|at| self.client.history.lock().changes(at));
         let batches = read_batches(self.client, &self.spec.topic)
             .await
             .inspect_err(|error| self.client.judge(error))
@@ -307,7 +310,7 @@ impl<'a> Keeper<'a> {
         let end = batches
             .last()
             .map(|batch| batch.header().next_offset().position());
-        self.judge(&records, end, Some(&batches), began)
+        self.judge(&records, end, Some((&batches, changes)), began)
             .then_some(records)
     }
 
@@ -358,12 +361,13 @@ impl<'a> Keeper<'a> {
         Ok((records, end.offset))
     }
 
-    /// Checks a read up to `end`. Returns false if it cannot be checked.
+    /// Checks a read up to `end`. `batches` comes with the number of changes of the log before the
+    /// read. Returns false if it cannot be checked.
     fn judge(
         &self,
         records: &[Found],
         end: Option<Offset>,
-        batches: Option<&[records::Batch]>,
+        batches: Option<(&[records::Batch], Option<u64>)>,
         began: env::Mono,
     ) -> bool {
         let Some(at) = self.partition() else {
@@ -399,10 +403,15 @@ impl<'a> Keeper<'a> {
             // A compaction pass takes time, too.
             is_slow: jumps || took * 4 >= Duration::from_millis(retention_ms),
         };
-        let is_shared = inner.is_shared(at);
+        let life = (!inner.is_shared(at)).then(|| inner.changes(at));
         let rows = inner.tables.entry(self.spec.topic.clone()).or_default();
-        if let Some(batches) = batches {
-            rows.judge_batches(batches, terms.log_start, is_shared, &mut inner.judge);
+        if let Some((batches, changes)) = batches {
+            rows.judge_batches(
+                batches,
+                terms.log_start,
+                life.filter(|it| Some(*it) == changes),
+                &mut inner.judge,
+            );
         }
         rows.judge(records, terms, &mut inner.judge);
         true

@@ -63,6 +63,8 @@ const WRITING: &[Api] = apis! {
 /// Sends as many requests as `spec` says.
 pub async fn run(client: Client, spec: scenario::Hostile) {
     let (mut dice, mut cluster) = (client.dice(), Cluster::new(&client.env, client.options()));
+    // An internal topic that is made before all brokers have registered gets fewer replicas.
+    client.topic(&client.scenario.topics[0].name).await;
     let mut open = None;
     for _ in (0..spec.operations).take_while(|_| !client.history.is_draining()) {
         client.pause(&mut dice, spec.pause_ms_max).await;
