@@ -11,6 +11,8 @@ mod guest;
 mod on_madsim;
 #[cfg(feature = "turmoil")]
 mod on_turmoil;
+#[cfg(any(feature = "madsim", feature = "turmoil"))]
+mod tcp;
 
 use std::collections::BTreeMap;
 

@@ -1,13 +1,11 @@
 //! Time, tasks and TCP of madsim.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use env::{Connection, Listener, Network};
-use madsim::net::{TcpListener, TcpStream};
+use madsim::net::TcpStream;
 use madsim::time::TimeHandle;
 use tokio::io::{AsyncWrite, ReadHalf, WriteHalf};
 
@@ -31,53 +29,11 @@ impl Host for Madsim {
     }
 }
 
-impl Network for Madsim {
-    type Connection = Stream;
-    type Listener = Socket;
+crate::tcp::network!(Madsim, madsim, split => (ReadHalf<TcpStream>, Flushing));
 
-    async fn listen(&self, _host: &str, port: u16) -> io::Result<Socket> {
-        TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
-            .await
-            .map(Socket)
-    }
-
-    async fn connect(&self, host: &str, port: u16) -> io::Result<Stream> {
-        TcpStream::connect((host, port)).await.map(Stream)
-    }
-}
-
-pub struct Socket(TcpListener);
-
-impl Listener for Socket {
-    type Connection = Stream;
-
-    async fn accept(&mut self) -> io::Result<Stream> {
-        self.0.accept().await.map(|(stream, _)| Stream(stream))
-    }
-
-    fn local_addr(&self) -> SocketAddr {
-        self.0.local_addr().expect("it is bound")
-    }
-}
-
-pub struct Stream(TcpStream);
-
-impl Connection for Stream {
-    type Reader = ReadHalf<TcpStream>;
-    type Writer = Flushing;
-
-    fn peer_addr(&self) -> SocketAddr {
-        self.0.peer_addr().expect("it is connected")
-    }
-
-    fn local_addr(&self) -> SocketAddr {
-        self.0.local_addr().expect("it is connected")
-    }
-
-    fn split(self) -> (Self::Reader, Self::Writer) {
-        let (reader, writer) = tokio::io::split(self.0);
-        (reader, Flushing(writer))
-    }
+fn split(stream: TcpStream) -> (ReadHalf<TcpStream>, Flushing) {
+    let (reader, writer) = tokio::io::split(stream);
+    (reader, Flushing(writer))
 }
 
 /// Flushes every write, because madsim sends nothing before a flush.

@@ -1,13 +1,10 @@
 //! Time, tasks and TCP of turmoil.
 
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use env::{Connection, Listener, Network};
 use tokio::time::Instant;
+use turmoil::net::TcpStream;
 use turmoil::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use turmoil::net::{TcpListener, TcpStream};
 
 use crate::Host;
 
@@ -46,50 +43,4 @@ impl Host for Turmoil {
     }
 }
 
-impl Network for Turmoil {
-    type Connection = Stream;
-    type Listener = Socket;
-
-    async fn listen(&self, _host: &str, port: u16) -> io::Result<Socket> {
-        TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
-            .await
-            .map(Socket)
-    }
-
-    async fn connect(&self, host: &str, port: u16) -> io::Result<Stream> {
-        TcpStream::connect((host, port)).await.map(Stream)
-    }
-}
-
-pub struct Socket(TcpListener);
-
-impl Listener for Socket {
-    type Connection = Stream;
-
-    async fn accept(&mut self) -> io::Result<Stream> {
-        self.0.accept().await.map(|(stream, _)| Stream(stream))
-    }
-
-    fn local_addr(&self) -> SocketAddr {
-        self.0.local_addr().expect("it is bound")
-    }
-}
-
-pub struct Stream(TcpStream);
-
-impl Connection for Stream {
-    type Reader = OwnedReadHalf;
-    type Writer = OwnedWriteHalf;
-
-    fn peer_addr(&self) -> SocketAddr {
-        self.0.peer_addr().expect("it is connected")
-    }
-
-    fn local_addr(&self) -> SocketAddr {
-        self.0.local_addr().expect("it is connected")
-    }
-
-    fn split(self) -> (Self::Reader, Self::Writer) {
-        self.0.into_split()
-    }
-}
+crate::tcp::network!(Turmoil, turmoil, TcpStream::into_split => (OwnedReadHalf, OwnedWriteHalf));
