@@ -565,8 +565,7 @@ impl<'a, D: Disk> Walk<'a, D> {
                 if hole.from >= self.plan.from {
                     break;
                 }
-                let position = find_in(bytes, self.position, hole.to.position());
-                let Some(position) = position else {
+                let Some(position) = self.end_of(hole, bytes) else {
                     let read = self.span.start as usize + bytes.len();
                     if read < self.plan.row.size as usize {
                         let more = (read + bytes.len()).min(self.plan.row.size as usize);
@@ -659,6 +658,22 @@ impl<'a, D: Disk> Walk<'a, D> {
         faulty
             .filter(|_| self.started)
             .find(|range| range.from <= self.next && self.next.is_before(range.to))
+    }
+
+    /// Where the log continues after `hole`, if `bytes` reach that far. A misdirected write can have
+    /// left a valid batch with the same offset inside the hole. Recovery starts an interval at the
+    /// right one, so that place is tried first.
+    fn end_of(&self, hole: &FaultyRange, bytes: &Bytes) -> Option<usize> {
+        let mut from = self.position;
+        if let Some((end, _)) = self.span.intervals.get(self.interval)
+            && *end < self.plan.row.size
+        {
+            let at = (end - self.span.start) as usize;
+            if *bytes.get(at..)?.first_chunk()? == hole.to.0.to_be_bytes() {
+                from = at;
+            }
+        }
+        find_in(bytes, from, hole.to.position())
     }
 
     /// Whether the rest is not needed.

@@ -289,3 +289,28 @@ fn what_a_mark_showed_is_remembered_without_it() {
         assert_eq!(read_all(&log, Offset(9), 900).unwrap(), all[9].2);
     }
 }
+
+/// Found by the simulator (`sim/seeds/45f.toml`).
+#[test]
+fn a_read_after_damage_starts_where_recovery_went_on() {
+    let config = LogConfig {
+        segment_bytes: 1 << 20,
+        ..config()
+    };
+    let disk = common::MemDisk::default();
+    let mut log = common::create(&disk, &config);
+    let all: Vec<_> = (0..10)
+        .map(|i| append(&mut log, &batch(i, 2, 300, 100), 0))
+        .collect();
+    flush(&mut log, true).unwrap();
+    append(&mut log, &batch(10, 2, 300, 100), 0);
+    flush(&mut log, true).unwrap();
+    let (base, next, stored) = &all[4];
+    let foreign = common::stored(&batch(1234, 2, 20, 100), *base, 0);
+    disk.damage(&segment(0), |bytes| {
+        bytes[position(&all, 3) + 100..][..foreign.len()].copy_from_slice(&foreign);
+    });
+    let (log, _) = open(&disk, &config).unwrap();
+    let read = log.read(*base, *next, 1, true).unwrap();
+    assert_eq!(now(read.run()).unwrap().chunks.concat(), *stored);
+}
