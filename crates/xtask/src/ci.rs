@@ -81,24 +81,17 @@ pub(crate) fn run(root: &Path, extent: Extent) -> Result<()> {
 /// Checks that the tests of each crate, and the models, find the planted bugs.
 fn mutants(root: &Path) -> Result<()> {
     hunters_are_known(root)?;
-    let packages: Vec<String> = HUNTERS.iter().map(|name| format!("-p {name}")).collect();
-    let features: Vec<String> = HUNTERS
-        .iter()
-        .map(|name| format!("{name}/mutants"))
+    // The same packages in both commands, so that their dependencies are built once.
+    let packages = HUNTERS.iter().chain(&["ottla-broker"]);
+    let packages: String = packages
+        .map(|name| format!("-p {name} --features {name}/mutants "))
         .collect();
-    let (packages, features) = (packages.join(" "), features.join(","));
-    words(
-        root,
-        &format!("test --quiet {packages} --features {features} --test mutants"),
-    )?;
     for target in [
-        "-p ottla-client --features mutants --lib",
-        "-p ottla-broker --features mutants --test hostile",
+        &format!("{packages} --test mutants"),
+        &format!("{packages} --test hostile each_planted_bug_shows"),
+        "-p ottla-client --features mutants --lib each_planted_bug_shows",
     ] {
-        words(
-            root,
-            &format!("test --quiet {target} each_planted_bug_shows"),
-        )?;
+        words(root, &format!("test --quiet {target}"))?;
     }
     let models = "run --quiet --profile sim -p ottla-specs --features mutants --";
     words(root, &format!("{models} check"))?;

@@ -89,7 +89,9 @@ impl Tree {
 
 fn rust(file: &str, text: &str, problems: &mut Vec<String>) {
     let generated = file.contains("/generated/");
-    if !text.starts_with("//!") && !generated && !file.ends_with("build.rs") {
+    // These files are included in the examples of a crate's documentation.
+    let is_excerpt = file.starts_with("crates/client/examples/invoicer/");
+    if !text.starts_with("//!") && !generated && !is_excerpt && !file.ends_with("build.rs") {
         let first = text.lines().next().unwrap_or_default();
         problems.push(format!(
             "{file}: starts with `{first}`, not with a module doc"

@@ -17,8 +17,9 @@ const SYSTEM: &[&str] = &[
     "disallowed_types",
     "fs",
     "iter_over_hash_type",
-    "process",
+    "process::",
     "std::env",
+    "std::process",
     "thread",
     "thread_local",
 ];
