@@ -80,7 +80,14 @@ pub fn runs_like(scenario: &Scenario, expected: &Fingerprint) -> bool {
     outcome.failure.is_none() && outcome.fingerprint == *expected
 }
 
+/// The library for regular expressions looks names up in a hash map. Its order is never seen, but the
+/// first map of a thread asks the operating system for keys, and a task must not do that.
+pub(crate) fn draw_hash_keys() {
+    std::hint::black_box(std::hash::RandomState::new());
+}
+
 fn run(scenario: &Scenario, trace: TraceOptions, history: &History) -> (Outcome, World) {
+    draw_hash_keys();
     let mut world = World::traced(scenario.schedule, profile(scenario), trace);
     let end = drive(&mut world, scenario, history);
     if let Err(failure) = end {

@@ -173,7 +173,8 @@ def silence(group):
 
 def static(group):
     """Static members restart and keep their partitions. They subscribe by a regular expression."""
-    names, pattern = ("java-0", "python-0", "go-0"), "^stat.*"
+    # franz-go 1.22 leaves without its instance id. Kafka refuses that, and so does Ottla.
+    names, pattern = ("java-0", "python-0", "python-1"), "^stat.*"
     group.start(*names, static=True, topic=pattern)
     before = group.settle()
     group.stop(*names)

@@ -108,6 +108,7 @@ fn every_key_of_kafka_is_there_as_it_is_there() {
                 kafka[3] = "[org.apache.kafka.common.replica.RackAwareReplicaSelector]".to_owned()
             }
             // Kafka describes these ranges in other words, or not at all.
+            "group.consumer.assignors" => kafka[3] = key.valid.to_string(),
             "authorizer.class.name" => kafka[3] = String::new(),
             "controller.quorum.voters" | "controller.quorum.bootstrap.servers" => {
                 kafka[3] = String::new();

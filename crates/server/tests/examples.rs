@@ -116,7 +116,7 @@ const NEEDS: &[(&str, Need)] = &[
 ];
 
 /// Lines of documents that begin with these words are for people: they install something or need another program.
-const NOT_RUN: &[&str] = &["cargo ", "kcat ", "git "];
+const NOT_RUN: &[&str] = &["cargo ", "kcat ", "git ", "ottla-bench "];
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")

@@ -3,7 +3,7 @@
 
 mod common;
 
-use common::{Add, Counter, DAY_MS, Request, World};
+use common::{Add, DAY_MS, Request, World};
 use ottla_state_machine::Unavailable;
 use proptest::prelude::*;
 use types::Wall;
@@ -77,7 +77,7 @@ fn a_refused_decision_never_happened() {
     assert!(world.log.reads.is_empty());
     world.later(1);
     world.read(true);
-    assert_eq!(world.runtime.core(), Some(&Counter { sum: 1 }));
+    assert_eq!(world.runtime.core().map(|it| it.sum), Some(1));
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn what_another_leader_wrote_is_read() {
     world.log.batches = other.log.batches;
     world.elect();
     while world.read(true) {}
-    assert_eq!(world.runtime.core(), Some(&Counter { sum: 20 }));
+    assert_eq!(world.runtime.core().map(|it| it.sum), Some(20));
 }
 
 #[test]
