@@ -54,6 +54,7 @@ mod wired {
     }
 
     #[inline]
+    #[cfg_attr(test, allow(dead_code, reason = "see `libc_calls`"))]
     pub(super) fn touch(call: &'static str) {
         // Thread-local values do not exist any more while a thread ends.
         if POLLING.try_with(Cell::get).unwrap_or(false) {
@@ -81,7 +82,8 @@ mod wired {
 #[cfg(feature = "tripwire")]
 pub use wired::{Armed, switch_off, take};
 
-#[cfg(feature = "tripwire")]
+// The unit tests link this crate a second time, as a dependency. Each symbol may exist only once.
+#[cfg(all(feature = "tripwire", not(test)))]
 #[allow(unsafe_code, reason = "stands in for functions of the C library")]
 #[allow(missing_docs, reason = "the C library's functions, documented there")]
 mod libc_calls {
