@@ -277,7 +277,7 @@ pub const MUTANTS: &[Mutant] = &[
         "a consumer ignores the preferred replica"),
     bug("OTT-o", "broker", &["V1"], "",
         "a node gives up while the session of its last process lives"),
-    bug("OTT-overtake", "broker", &["P4", "P2"], "broker",
+    bug("OTT-overtake", "partition", &["P4", "P2"], "broker",
         "the second batch of a new producer overtakes its refused first one"),
     bug("OTT-repair", "partition", &["R14"], "specs",
         "a damaged replica cuts its log without leaving the ISR"),

@@ -1,4 +1,4 @@
-//! Connections to controllers. Each carries one request at a time, so that a vote or a heartbeat
+//! Connections to other nodes. Each carries one request at a time, so that a vote or a heartbeat
 //! never waits behind another request.
 
 use std::collections::BTreeMap;

@@ -17,6 +17,9 @@ pub enum Acks {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Origin {
     Client,
+    /// A client that is known to have begun with sequence 0. If the log does not know its producer,
+    /// a batch with another sequence would overtake the first one.
+    ClientFromZero,
     /// A coordinator of this broker.
     Coordinator,
 }

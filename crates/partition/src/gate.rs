@@ -104,7 +104,8 @@ impl<W> Gate<W> {
     /// Call this before a marker is appended. `is_bumped` says that the records of its transaction
     /// have a lower epoch.
     ///
-    /// **Errors**: as [`Replica::check_leader`], and 47 for a marker of an earlier transaction.
+    /// **Errors**: as [`Replica::check_leader`], and `INVALID_PRODUCER_EPOCH` for a marker of an
+    /// earlier transaction.
     pub fn admit_marker(
         &mut self,
         replica: &Replica,

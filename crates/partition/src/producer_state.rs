@@ -202,19 +202,24 @@ impl ProducerState {
     /// transaction during an open one, 52 for a marker of an old coordinator, 87 for a control
     /// batch from a client.
     pub fn check(&self, batch: &BatchMeta, origin: Origin) -> Result<Verdict, ErrorCode> {
-        if origin == Origin::Client && batch.control.is_some() {
+        let is_client = origin != Origin::Coordinator;
+        if is_client && batch.control.is_some() {
             return Err(ErrorCode::INVALID_RECORD);
         }
         if !batch.has_producer() {
             return Ok(Verdict::New);
         }
         let Some(entry) = self.producers.get(&batch.producer_id) else {
+            let overtakes = origin == Origin::ClientFromZero && batch.base_sequence != Sequence(0);
+            if overtakes && !mutant!("OTT-overtake") {
+                return Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+            }
             // The producer is new, or retention has deleted all of its records. Accept any
             // sequence.
             return Ok(Verdict::New);
         };
         if batch.control.is_none()
-            && origin == Origin::Client
+            && is_client
             && batch.producer_epoch == entry.producer_epoch
             && let Some(span) = entry.find(batch.base_sequence, batch.last_sequence())
         {
@@ -233,7 +238,7 @@ impl ProducerState {
             }
             Some(Control::Other) => {}
             None => {
-                if origin == Origin::Client {
+                if is_client {
                     check_sequence(entry, batch)?;
                 }
                 if entry.current_txn_first_offset.is_some() && !batch.transactional {

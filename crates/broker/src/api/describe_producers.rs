@@ -16,21 +16,35 @@ use crate::shard::ShardMessage;
 
 needs!(DescribeProducersRequest: Read on Topic);
 
-pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeProducersRequest) -> Reply {
+/// The memory for the answer about a partition without producers.
+const PARTITION_BYTES: usize = 128;
+
+pub(crate) async fn handle<E: Env>(
+    mut call: Call<'_, E>,
+    request: DescribeProducersRequest,
+) -> Reply {
+    let counts = request.topics.iter().map(|it| it.partition_indexes.len());
+    call.reserve_answer(counts.sum::<usize>() * PARTITION_BYTES)
+        .await;
     let image = call.context.image();
     let mut response = DescribeProducersResponse::default();
     // A partition may be asked for more than once.
     let mut places: BTreeMap<TopicPartition, Vec<(usize, usize)>> = BTreeMap::new();
-    let mut named = Repeats::new();
+    let mut named = BTreeMap::new();
     for topic in request.topics {
         let found = call.access.topic(Read, &image, &topic.name);
         let invalid = metadata::names::check(&topic.name).err();
+        // The message contains the name, which can be long. So only the first partition gets it.
+        let mut message = invalid
+            .as_ref()
+            .map(|it| Str::from(format!("{:.400}", it.to_string())));
+        let named = named.entry(topic.name.clone()).or_insert_with(Repeats::new);
         let mut out = TopicResponse {
             name: topic.name,
             ..Default::default()
         };
         let indexes = topic.partition_indexes.into_iter();
-        for index in indexes.filter(|index| named.admit((out.name.clone(), *index))) {
+        for index in indexes.filter(|index| named.admit(*index)) {
             let mut answer = PartitionResponse {
                 partition_index: index,
                 ..Default::default()
@@ -51,9 +65,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: DescribeProducers
                         error
                     };
                     answer.error_code = error.0;
-                    answer.error_message = invalid
-                        .as_ref()
-                        .map(|invalid| Str::from(invalid.to_string()));
+                    answer.error_message = message.take();
                 }
             }
             out.partitions.push(answer);

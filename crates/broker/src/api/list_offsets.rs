@@ -1,7 +1,7 @@
 //! ListOffsets (key 2): the start and the end of logs, and the first record at or after a
 //! timestamp.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use env::Env;
 use protocol::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -30,16 +30,16 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
     let mut response = ListOffsetsResponse::default();
     let mut places = Vec::new();
     let mut queries = Vec::new();
-    let mut seen = BTreeSet::new();
-    let mut twice = BTreeSet::new();
+    // A name can be long, so it is not compared again for each partition.
+    let mut counts: BTreeMap<_, BTreeMap<i32, usize>> = BTreeMap::new();
     for topic in &request.topics {
+        let counts = counts.entry(&topic.name).or_default();
         for partition in &topic.partitions {
-            if !seen.insert((topic.name.clone(), partition.partition_index)) {
-                twice.insert((topic.name.clone(), partition.partition_index));
-            }
+            *counts.entry(partition.partition_index).or_default() += 1;
         }
     }
     for topic in &request.topics {
+        let counts = &counts[&topic.name];
         let found = call.access.topic(Describe, &image, &topic.name);
         let mut out = ListOffsetsTopicResponse {
             name: topic.name.clone(),
@@ -48,7 +48,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
         let mut answered = BTreeSet::new();
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            let is_twice = twice.contains(&(topic.name.clone(), index));
+            let is_twice = counts[&index] > 1;
             if is_twice && !answered.insert(index) {
                 // A partition that is requested twice gets one answer.
                 continue;

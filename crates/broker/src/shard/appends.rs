@@ -14,16 +14,15 @@ use super::waiting::Request;
 use super::work::Work;
 
 impl<E: Env> Partition<E> {
-    pub fn produce(&mut self, work: &mut Work<E>, produce: Produce) {
+    pub fn produce(&mut self, work: &mut Work<E>, produce: Produce, mut origin: Origin) {
         let (topic, index, header) = (self.id.topic_id, self.id.partition, produce.batch.header);
         let is_known =
             |replica: &Replica| replica.producers().producer(header.producer_id).is_some();
-        if self.replica.is_leader()
-            && !is_known(&self.replica)
-            && (work.config.first_batches).would_overtake(work.env.clock(), topic, index, &header)
-            && !types::mutant!("OTT-overtake")
+        let first_batches = &work.config.first_batches;
+        if !is_known(&self.replica)
+            && first_batches.would_overtake(work.env.clock(), topic, index, &header)
         {
-            return produce.refuse(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+            origin = Origin::ClientFromZero;
         }
         let Produce {
             batch, acks, reply, ..
@@ -39,7 +38,7 @@ impl<E: Env> Partition<E> {
             token,
             batch: batch_meta::of_batch(&batch.header, &batch.bytes),
             acks,
-            origin: Origin::Client,
+            origin,
             expected: None,
         };
         self.step(work, input, Some((&batch.bytes, &header)));

@@ -6,7 +6,7 @@ use records::control::end_transaction_batch;
 use records::{BatchHeader, EndTransactionMarker, TransactionResult};
 use storage::batch_meta;
 use txn::Producer;
-use types::{ErrorCode, Sequence, TopicPartition};
+use types::{ErrorCode, TopicPartition};
 
 use super::coordinator::{Event, Question};
 use super::message::{Produce, Reply};
@@ -46,7 +46,7 @@ impl<E: Env> Hosted<E> {
     pub fn produce(&mut self, work: &mut Work<E>, mut produce: Produce) {
         match produce.writer.take() {
             Some(writer) => self.admit(work, Write::Batch(writer, produce)),
-            None => self.partition.produce(work, produce),
+            None => self.partition.produce(work, produce, Origin::Client),
         }
     }
 
@@ -106,22 +106,12 @@ impl<E: Env> Hosted<E> {
 
     fn write(&mut self, work: &mut Work<E>, write: Write) {
         match write {
-            // In version 2 each transaction starts with sequence 0. So an unknown producer with
-            // another sequence has sent its first batch to an earlier leader.
-            // `first_batches` covers a first batch that this node has refused, in both versions.
-            Write::Batch(writer, produce)
-                if writer.adds
-                    && produce.batch.header.base_sequence != Sequence(0)
-                    && self
-                        .partition
-                        .replica
-                        .producers()
-                        .producer(writer.producer.id)
-                        .is_none() =>
-            {
-                produce.refuse(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
+            // In version 2 each transaction starts with sequence 0.
+            Write::Batch(writer, produce) if writer.adds => {
+                self.partition
+                    .produce(work, produce, Origin::ClientFromZero)
             }
-            Write::Batch(_, produce) => self.partition.produce(work, produce),
+            Write::Batch(_, produce) => self.partition.produce(work, produce, Origin::Client),
             Write::Question(_, question) => self.tell_coordinator(work, Event::Asked(question)),
         }
     }

@@ -1,21 +1,22 @@
 //! Sends the items of many transactions to another broker in one request.
 //!
-//! One request is under way to each broker. Items that arrive meanwhile form the next one, and the
-//! caller that has waited longest sends it.
+//! A few requests can be under way to each broker, so an item that waits there does not hold up all
+//! others. Further items form the next request, and the caller that has waited longest sends it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use env::{Either, Env, race};
 use protocol::Request;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, oneshot};
 use types::{BrokerId, ErrorCode};
 
 use crate::context::Context;
 use crate::peers::Peers;
 
 const ITEMS_MAX: usize = 256;
+const REQUESTS_MAX: usize = 4;
 /// The time for connecting, and for the way there and back.
 const NETWORK_MS: i64 = 2_000;
 /// How long the other broker may wait for a commit.
@@ -27,6 +28,8 @@ pub(super) trait Batched: Request {
     type Result;
 
     fn of(items: Vec<Self::Item>) -> Self;
+    /// Such items have a lane of their own, with one request at a time.
+    fn must_keep_order(item: &Self::Item) -> bool;
     fn results(response: Self::Response) -> Result<Vec<Self::Result>, ErrorCode>;
 }
 
@@ -36,17 +39,40 @@ type Waiting<R> = (
 );
 
 struct Lane<R: Batched> {
-    queue: mpsc::UnboundedSender<Waiting<R>>,
+    queue: Mutex<Queue<R>>,
     /// The log gets only the first of several failures in a row.
     is_failing: AtomicBool,
-    /// Its holder sends a request.
-    turn: tokio::sync::Mutex<mpsc::UnboundedReceiver<Waiting<R>>>,
+    /// Each holder sends a request.
+    turns: Semaphore,
+}
+
+struct Queue<R: Batched> {
+    waiting: VecDeque<Waiting<R>>,
+    /// How many items have left the queue.
+    taken: usize,
+}
+
+impl<R: Batched> Queue<R> {
+    /// Returns the number of the item.
+    fn add(&mut self, waiting: Waiting<R>) -> usize {
+        self.waiting.push_back(waiting);
+        self.taken + self.waiting.len()
+    }
+
+    /// The items of the next request, unless the item with this number was sent already.
+    fn take_for(&mut self, number: usize) -> Option<Vec<Waiting<R>>> {
+        (self.taken < number).then(|| {
+            let count = self.waiting.len().min(ITEMS_MAX);
+            self.taken += count;
+            self.waiting.drain(..count).collect()
+        })
+    }
 }
 
 pub(super) struct Lanes<E: Env, R: Batched> {
     context: Arc<Context<E>>,
     peers: Peers<E>,
-    lanes: Mutex<BTreeMap<BrokerId, Arc<Lane<R>>>>,
+    lanes: Mutex<BTreeMap<(BrokerId, bool), Arc<Lane<R>>>>,
 }
 
 impl<E: Env, R: Batched> Lanes<E, R> {
@@ -64,16 +90,19 @@ impl<E: Env, R: Batched> Lanes<E, R> {
 
     /// `None` if the outcome is unknown.
     pub async fn call(&self, broker: BrokerId, item: R::Item) -> Option<R::Result> {
-        let lane = self.lane(broker);
+        let lane = self.lane(broker, R::must_keep_order(&item));
         let (reply, mut answer) = oneshot::channel();
-        lane.queue.send((item, reply)).ok()?;
+        let number = lock(&lane.queue).add((item, reply));
         loop {
-            let mut queue = match race(&mut answer, lane.turn.lock()).await {
+            let turn = match race(&mut answer, lane.turns.acquire()).await {
                 Either::First(result) => return result.ok(),
-                Either::Second(queue) => queue,
+                Either::Second(turn) => turn,
             };
-            let waiting = std::iter::from_fn(|| queue.try_recv().ok());
-            let (items, replies): (Vec<_>, Vec<_>) = waiting.take(ITEMS_MAX).unzip();
+            let Some(waiting) = lock(&lane.queue).take_for(number) else {
+                drop(turn);
+                return answer.await.ok();
+            };
+            let (items, replies): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
             let results = self.send(broker, R::of(items)).await;
             if !lane.is_failing.swap(results.is_err(), Ordering::Relaxed)
                 && let Err(error) = &results
@@ -106,16 +135,22 @@ impl<E: Env, R: Batched> Lanes<E, R> {
         }
     }
 
-    fn lane(&self, broker: BrokerId) -> Arc<Lane<R>> {
-        let mut lanes = self.lanes.lock().expect("no holder of this lock panics");
-        let lane = lanes.entry(broker).or_insert_with(|| {
-            let (queue, receiver) = mpsc::unbounded_channel();
+    fn lane(&self, broker: BrokerId, keeps_order: bool) -> Arc<Lane<R>> {
+        let mut lanes = lock(&self.lanes);
+        let lane = lanes.entry((broker, keeps_order)).or_insert_with(|| {
             Arc::new(Lane {
-                queue,
+                queue: Mutex::new(Queue {
+                    waiting: VecDeque::new(),
+                    taken: 0,
+                }),
                 is_failing: AtomicBool::new(false),
-                turn: receiver.into(),
+                turns: Semaphore::new(if keeps_order { 1 } else { REQUESTS_MAX }),
             })
         });
         lane.clone()
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no holder of this lock panics")
 }

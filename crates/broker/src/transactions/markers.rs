@@ -33,6 +33,10 @@ impl Batched for WriteTxnMarkersRequest {
         WriteTxnMarkersRequest { markers }
     }
 
+    fn must_keep_order(marker: &Self::Item) -> bool {
+        marker.transaction_version < 2
+    }
+
     fn results(response: WriteTxnMarkersResponse) -> Result<Vec<Self::Result>, ErrorCode> {
         Ok(response.markers)
     }

@@ -103,6 +103,10 @@ impl Batched for AddPartitionsToTxnRequest {
         }
     }
 
+    fn must_keep_order(_: &Self::Item) -> bool {
+        false
+    }
+
     fn results(response: AddPartitionsToTxnResponse) -> Result<Vec<Self::Result>, ErrorCode> {
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => Ok(response.results_by_transaction),

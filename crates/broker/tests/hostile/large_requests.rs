@@ -1,10 +1,12 @@
 //! Very large requests that name the same things again and again. Each must be answered quickly.
 
+use protocol::describe_producers_request::TopicRequest;
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::{
-    FindCoordinatorRequest, ListOffsetsRequest, OffsetCommitRequest, OffsetDeleteRequest, Str,
+    DescribeProducersRequest, FindCoordinatorRequest, ListOffsetsRequest, OffsetCommitRequest,
+    OffsetDeleteRequest, Str,
 };
 use types::ErrorCode;
 
@@ -36,6 +38,25 @@ fn partitions_that_are_all_named_twice() {
     assert_eq!(partitions.len(), MANY / 2);
     let refused = ErrorCode::INVALID_REQUEST.0;
     assert!(partitions.iter().all(|it| it.error_code == refused));
+}
+
+#[test]
+fn a_long_invalid_name_is_not_repeated_for_each_partition() {
+    let mut site = Site::new(limits(), &[]);
+    let answer = site.client(|env| async move {
+        let topics = vec![TopicRequest {
+            name: Str::from("!".repeat(32_767)),
+            partition_indexes: (0..2_000).collect(),
+        }];
+        let (mut wire, request) = (
+            Wire::connect(&env).await,
+            DescribeProducersRequest { topics },
+        );
+        wire.ask(&request, 0, 60_000).await.expect("an answer")
+    });
+    let partitions = &answer.topics[0].partitions;
+    let messages = partitions.iter().filter_map(|it| it.error_message.as_ref());
+    assert_eq!((partitions.len(), messages.count()), (2_000, 1));
 }
 
 /// Half of the names do not exist, and the other half are the same topic.
