@@ -160,6 +160,10 @@ fn concerns_one_connection(error: &io::Error) -> bool {
     )
 }
 
+/// For a peer on this machine, the kernel's larger buffer is slower (docs/decisions/0022-hot-path.md).
+/// Other peers may be far away, so the kernel sizes their buffers.
+const LOCAL_SEND_BUFFER_BYTES: usize = 512 << 10;
+
 /// A TCP connection with `TCP_NODELAY`, and with `SO_KEEPALIVE` to notice a dead peer, as in Kafka.
 #[derive(Debug)]
 pub struct TokioConnection {
@@ -172,10 +176,15 @@ impl TokioConnection {
     fn new(stream: TcpStream) -> io::Result<TokioConnection> {
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_keepalive(true)?;
+        let peer_addr = canonical(stream.peer_addr()?);
+        let local_addr = canonical(stream.local_addr()?);
+        if peer_addr.ip() == local_addr.ip() {
+            SockRef::from(&stream).set_send_buffer_size(LOCAL_SEND_BUFFER_BYTES)?;
+        }
         Ok(TokioConnection {
-            peer_addr: canonical(stream.peer_addr()?),
-            local_addr: canonical(stream.local_addr()?),
             stream,
+            peer_addr,
+            local_addr,
         })
     }
 }

@@ -112,7 +112,7 @@ impl<D: Disk> ReadAhead<D> {
             // The node is short of file descriptors, and each piece would take one.
             return Ok(chunks);
         }
-        let ahead = plan.max_bytes.saturating_mul(2).min(AHEAD_BYTES_MAX) as u32;
+        let ahead = plan.max_bytes.saturating_mul(4).min(AHEAD_BYTES_MAX) as u32;
         for number in end / self.piece_bytes..=end.saturating_add(ahead) / self.piece_bytes {
             self.begin(plan, &index, number);
         }

@@ -114,6 +114,15 @@ pub(crate) static ROWS: &[Row] = &[
         load: Load::Produce(BULK),
     },
     Row {
+        name: "produce-all-32",
+        what: "1 KiB records, 64 KiB batches, 4 partitions, 32 connections x 5, acks=all",
+        durability: Durability::Default,
+        load: Load::Produce(Shape {
+            connections: 32,
+            ..BULK
+        }),
+    },
+    Row {
         name: "produce-unsynced-1k",
         what: "1 KiB records, 64 KiB batches, 4 partitions, 4 connections x 5, acks=all, not synced",
         durability: Durability::Replicated,

@@ -66,7 +66,7 @@ impl Default for DiskOptions {
             inline_write_bytes_max: 256 << 10,
             inline_read_bytes_max: 256 << 10,
             syncfs_files_min: Some(8),
-            buffers_kept_bytes_max: 8 << 20,
+            buffers_kept_bytes_max: 32 << 20,
         }
     }
 }
