@@ -143,15 +143,15 @@ async fn create<E: Env>(
 fn new_topic(name: &Str, image: &Image) -> CreatableTopic {
     let config = image.broker_config();
     let short = |factor: i32| i16::try_from(factor).unwrap_or(i16::MAX);
+    // As in Kafka, what is set on this broker counts before the defaults of the controller.
+    let if_set = |key, value| {
+        if image.layers().is_set(key) {
+            value
+        } else {
+            -1
+        }
+    };
     if !matches!(&**name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC) {
-        // As in Kafka, what is set on this broker counts before the defaults of the controller.
-        let if_set = |key, value| {
-            if image.layers().is_set(key) {
-                value
-            } else {
-                -1
-            }
-        };
         return CreatableTopic {
             name: name.clone(),
             num_partitions: if_set("num.partitions", config.num_partitions),
@@ -170,7 +170,10 @@ fn new_topic(name: &Str, image: &Image) -> CreatableTopic {
         return CreatableTopic {
             name: name.clone(),
             num_partitions: config.transaction_state_log_num_partitions,
-            replication_factor: short(config.transaction_state_log_replication_factor),
+            replication_factor: short(if_set(
+                "transaction.state.log.replication.factor",
+                config.transaction_state_log_replication_factor,
+            )),
             configs: vec![
                 setting("cleanup.policy", "compact"),
                 setting("compression.type", "uncompressed"),
@@ -190,8 +193,10 @@ fn new_topic(name: &Str, image: &Image) -> CreatableTopic {
     CreatableTopic {
         name: name.clone(),
         num_partitions: config.offsets_topic_num_partitions,
-        // The controller lowers it in a small cluster.
-        replication_factor: short(config.offsets_topic_replication_factor),
+        replication_factor: short(if_set(
+            "offsets.topic.replication.factor",
+            config.offsets_topic_replication_factor,
+        )),
         configs: vec![
             setting("cleanup.policy", "compact"),
             setting("compression.type", "producer"),

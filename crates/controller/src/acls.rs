@@ -28,6 +28,7 @@ impl Controller {
         let (mut ids, mut decided, mut created) =
             (self.fresh_ids(), Decided::default(), BTreeSet::new());
         let mut create = |creation| {
+            self.check_security_level()?;
             let acl = validate(creation).map_err(Refused::request)?;
             let exists =
                 (self.image.security().acls.covering(acl.resource, &acl.name)).any(|it| *it == acl);

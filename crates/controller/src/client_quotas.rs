@@ -22,6 +22,7 @@ impl Controller {
         let mut decided = Decided::default();
         let entries = request.entries.iter().map(|entry| {
             let records = records(entry).map_err(Refused::request);
+            let records = self.check_security_level().and(records);
             let (error_code, error_message) = fields(records.and_then(|it| decided.take(it)));
             let entity = entry.entity.iter().map(|it| response::EntityData {
                 entity_type: it.entity_type.clone(),

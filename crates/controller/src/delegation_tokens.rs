@@ -107,6 +107,7 @@ impl Controller {
         now: Wall,
     ) -> Result<(Token, Secret), ErrorCode> {
         let (key, settings) = (self.token_key()?, self.image.broker_config());
+        self.check_security_level().map_err(|it| it.code)?;
         let expires_max = after(
             now,
             within(

@@ -32,8 +32,10 @@ impl Controller {
     ) -> AlterUserScramCredentialsResponse {
         let deletions =
             (request.deletions.iter()).map(|it| (&it.name, it.mechanism, self.deletion(it)));
-        let upsertions =
-            (request.upsertions.iter()).map(|it| (&it.name, it.mechanism, upsertion(it)));
+        let upsertions = request.upsertions.iter().map(|it| {
+            let record = self.check_security_level().and_then(|()| upsertion(it));
+            (&it.name, it.mechanism, record)
+        });
         let mut users: BTreeMap<&Str, BTreeMap<i8, _>> = BTreeMap::new();
         for (user, mechanism, change) in deletions.chain(upsertions) {
             let why = "A user credential cannot be altered twice in the same request";

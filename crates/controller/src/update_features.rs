@@ -4,6 +4,7 @@
 //! controller raises a level only if every broker and voter supports it, and from then on refuses
 //! brokers that do not. No level can be lowered: the log may contain records that need it.
 
+use metadata::features::METADATA_VERSION;
 use protocol::update_features_request::FeatureUpdateKey;
 use protocol::update_features_response::UpdatableFeatureResult;
 use protocol::{FeatureLevelRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -63,6 +64,19 @@ impl Controller {
             results,
             ..Default::default()
         }
+    }
+
+    /// Refuses records of ACLs, users, tokens and quotas while a node may run that cannot read them.
+    ///
+    /// Such versions know no feature but `metadata.version`, so a level of any other keeps them out.
+    pub(crate) fn check_security_level(&self) -> Result<(), Refused> {
+        let mut features = self.image.features().iter();
+        if features.any(|(name, level)| **name != *METADATA_VERSION && *level > 0) {
+            return Ok(());
+        }
+        let why = "Nodes of an older version cannot read this change. Restart all nodes with this \
+                   version, and run `ottla cluster upgrade`.";
+        Err(Refused::new(ErrorCode::UNSUPPORTED_VERSION, why))
     }
 
     fn update(&self, update: &FeatureUpdateKey) -> Result<(), Refused> {

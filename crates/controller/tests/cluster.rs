@@ -76,7 +76,7 @@ fn defaults_grow_with_the_cluster_and_do_not_shrink_while_a_broker_is_down() {
     host.start(3);
     host.kill(&[3]);
     assert_eq!(created(&mut host, "three", -1), (3, 2));
-    assert_eq!(created(&mut host, "__consumer_offsets", 3), (3, 2));
+    assert_eq!(created(&mut host, "__consumer_offsets", -1), (3, 2));
     host.set(BROKER, "", "min.insync.replicas", "1");
     assert_eq!(created(&mut host, "told", -1), (3, 1));
 }
@@ -91,10 +91,64 @@ fn a_cluster_that_is_still_starting_makes_no_unsafe_topics() {
         ErrorCode::INVALID_REPLICATION_FACTOR
     );
     assert_eq!(
-        host.create("__consumer_offsets", 1, 3),
+        host.create("__consumer_offsets", 1, -1),
         ErrorCode::INVALID_REPLICATION_FACTOR
     );
     assert_eq!(created(&mut host, "told", 2), (2, 1));
+}
+
+#[test]
+fn only_the_default_of_an_internal_topic_is_lowered() {
+    for (topic, key) in [
+        ("__consumer_offsets", "offsets.topic.replication.factor"),
+        (
+            "__transaction_state",
+            "transaction.state.log.replication.factor",
+        ),
+    ] {
+        let refused = ErrorCode::INVALID_REPLICATION_FACTOR;
+        assert_eq!(Host::new(&[(key, "3")]).create(topic, 1, -1), refused);
+        assert_eq!(Host::new(&[]).create(topic, 1, 3), refused);
+        assert_eq!(created(&mut Host::new(&[]), topic, -1), (1, 1));
+    }
+}
+
+#[test]
+fn records_of_security_wait_for_the_upgrade() {
+    let mut host = Host::empty(&[]);
+    // An older version has written only `metadata.version`.
+    host.log.truncate(1);
+    host.restart(&BTreeMap::new());
+    let are_refused = |host: &mut Host| {
+        let acls = host.call(protocol::CreateAclsRequest {
+            creations: vec![Default::default()],
+        });
+        let users = host.call(protocol::AlterUserScramCredentialsRequest {
+            upsertions: vec![Default::default()],
+            ..Default::default()
+        });
+        let quotas = host.call(protocol::AlterClientQuotasRequest {
+            entries: vec![Default::default()],
+            ..Default::default()
+        });
+        [
+            acls.results[0].error_code,
+            users.results[0].error_code,
+            quotas.entries[0].error_code,
+        ]
+        .map(|it| it == ErrorCode::UNSUPPORTED_VERSION.0)
+    };
+    assert_eq!(are_refused(&mut host), [true; 3]);
+    let feature_updates = vec![FeatureUpdateKey {
+        feature: "group.version".into(),
+        max_version_level: 1,
+        ..Default::default()
+    }];
+    host.call(UpdateFeaturesRequest {
+        feature_updates,
+        ..Default::default()
+    });
+    assert_eq!(are_refused(&mut host), [false; 3]);
 }
 
 #[test]

@@ -26,7 +26,7 @@ keys! {
     "offsets.topic.num.partitions" Int "50" [AtLeast(1)] High ReadOnly
         "The number of partitions of the topic for committed offsets. Do not change it after the topic was created." Implemented;
     "offsets.topic.replication.factor" Short "3" [AtLeast(1)] High ReadOnly
-        "Replicas of the offsets topic. With fewer than three voters, at most the number of brokers." Implemented;
+        "Replicas of the offsets topic. If it is not set, a cluster with fewer than three voters uses at most the number of brokers." Implemented;
     "offsets.topic.segment.bytes" Int "104857600" [AtLeast(1)] High ReadOnly
         "The segment size of the offsets topic." Implemented;
     "group.coordinator.threads" Int "4" [AtLeast(1)] High ReadOnly

@@ -26,7 +26,7 @@ keys! {
     "transaction.state.log.num.partitions" Int "50" [AtLeast(1)] High ReadOnly
         "Partitions of the transaction topic." Implemented;
     "transaction.state.log.replication.factor" Short "3" [AtLeast(1)] High ReadOnly
-        "Replicas of the transaction topic. With fewer than three voters, at most the number of brokers." Implemented;
+        "Replicas of the transaction topic. If it is not set, a cluster with fewer than three voters uses at most the number of brokers." Implemented;
     "transaction.state.log.segment.bytes" Int "104857600" [AtLeast(1)] High ReadOnly
         "The segment size of the transaction topic." Implemented;
     "add.partitions.to.txn.retry.backoff.ms" Int "20" [AtLeast(1)] High ReadOnly
