@@ -529,8 +529,8 @@ impl<E: Env> Admin<E> {
                 resources: wanted.clone(),
                 validate_only,
             };
-            // Safe to repeat, because a list contains a value only once.
-            let repeat = Repeat::Always;
+            // A try without an answer can still arrive, and undo the caller's next change.
+            let repeat = Repeat::WhenNotDone;
             let check = |r: &protocol::IncrementalAlterConfigsResponse| {
                 controller_moved(r.responses.iter().map(|t| t.error_code))
             };

@@ -16,6 +16,9 @@ struct Expected {
     id: Option<Uuid>,
     partitions: Vec<usize>,
     settings: BTreeMap<String, Vec<String>>,
+    /// Keys and values of changes without an answer. Such a request can arrive at any later time, also
+    /// for a new topic of this name. Kafka's protocol has nothing that would tell it from a new one.
+    unanswered: Vec<(String, String)>,
 }
 
 /// A topic as the broker describes it.
@@ -90,13 +93,21 @@ impl Topics {
             if values.is_empty() {
                 values.push(default.to_owned());
             }
-            values.push(value.to_owned());
+            topic.unanswered.push((key.to_owned(), value.to_owned()));
+        }
+    }
+
+    /// The last change of a setting certainly had no effect.
+    pub fn not_set(&mut self, name: &str) {
+        if let Some(topic) = self.topics.get_mut(name) {
+            topic.unanswered.pop();
         }
     }
 
     /// The setting was changed.
     pub fn set(&mut self, name: &str, key: &str, value: &str) {
         if let Some(topic) = self.topics.get_mut(name) {
+            topic.unanswered.pop();
             let values = vec![value.to_owned()];
             topic.settings.insert(key.to_owned(), values);
         }
@@ -139,10 +150,12 @@ impl Topics {
                 )
             });
             for (key, values) in &expected.settings {
+                let late = expected.unanswered.iter().filter(|(of, _)| of == key);
+                let values: Vec<_> = values.iter().chain(late.map(|(_, it)| it)).collect();
                 let value = found.settings.get(key);
                 judge.check(
                     "C6",
-                    value.is_none_or(|value| values.contains(value)),
+                    value.is_none_or(|value| values.contains(&value)),
                     || format!("topic {name} has {key} = {value:?}, not one of {values:?}"),
                 );
             }
@@ -193,6 +206,22 @@ mod tests {
         assert_eq!(verdict(&topics, None), None);
         topics.deleted("a");
         assert_eq!(verdict(&topics, Some((3, "1"))), Some("C6"));
+    }
+
+    #[test]
+    fn only_a_change_without_an_answer_can_come_late() {
+        let mut topics = Topics::default();
+        topics.creating("a", 1);
+        topics.setting("a", "k", "unanswered", "0");
+        topics.setting("a", "k", "refused", "0");
+        topics.not_set("a");
+        for value in ["older", "last"] {
+            topics.setting("a", "k", value, "0");
+            topics.set("a", "k", value);
+        }
+        let passes = ["unanswered", "last", "refused", "older", "0"]
+            .map(|value| verdict(&topics, Some((1, value))).is_none());
+        assert_eq!(passes, [true, true, false, false, false]);
     }
 
     #[test]

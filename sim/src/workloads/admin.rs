@@ -273,26 +273,24 @@ async fn set(client: &Client, admin: &mut Admin<SimEnv>, dice: &mut ChaCha8Rng, 
         .setting(&topic.name, SETTING, &value, DEFAULT);
     let resource = Resource::topic(topic.name.as_str());
     let change = (SETTING.to_owned(), ConfigChange::Set(value.clone()));
-    match admin
+    let answers = admin
         .alter_configs(&[(resource, vec![change])], false)
-        .await
-    {
-        Ok(answers) => {
-            for (_, answer) in answers {
-                match answer {
-                    Ok(()) => {
-                        client.history.exercised("setting-changed");
-                        client
-                            .history
-                            .lock()
-                            .admin
-                            .set(&topic.name, SETTING, &value);
-                    }
-                    Err(error) => client.judge(&error),
-                }
+        .await;
+    match answers.and_then(|all| all.into_iter().try_for_each(|(_, answer)| answer)) {
+        Ok(()) => {
+            client.history.exercised("setting-changed");
+            client
+                .history
+                .lock()
+                .admin
+                .set(&topic.name, SETTING, &value);
+        }
+        Err(error) => {
+            client.judge(&error);
+            if error.outcome() == Outcome::NotDone {
+                client.history.lock().admin.not_set(&topic.name);
             }
         }
-        Err(error) => client.judge(&error),
     }
 }
 
