@@ -151,6 +151,9 @@ pub struct ClusterConfig {
     /// The host that other nodes are told for a listener that binds every address and advertises none. Without
     /// it such a node cannot be part of a cluster of several.
     pub host_name: Option<String>,
+    /// Nodes on other machines can call this node. If it founds a cluster alone, it then waits for their calls before
+    /// it serves clients: it may be their voter, with an emptied disk.
+    pub is_reachable: bool,
 }
 
 /// A node's configuration.

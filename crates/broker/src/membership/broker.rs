@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use env::{Clock, Env, race, watch};
-use metadata::Image;
+use metadata::{BrokerRegistration, Image};
 use protocol::broker_registration_request::{Feature, Listener};
 use protocol::{BrokerHeartbeatRequest, BrokerRegistrationRequest, Str};
 use types::{ErrorCode, Uuid, mutant};
@@ -22,6 +22,9 @@ const RETRY_MS: i64 = 100;
 /// A late registration of a dead process can replace that of this one. If it happens more often, a
 /// copy of this directory is in use.
 const REGISTRATIONS_MAX: usize = 4;
+/// How long a process waits for the session of another one with its id and its addresses. That is most
+/// likely its dead predecessor, and each heartbeat that is still in the network renews the session.
+const PREDECESSOR_MS: i64 = 60_000;
 /// After its leaders have moved, a broker still answers for so long, to tell clients the new ones.
 const LINGER_MS: i64 = 100;
 
@@ -48,7 +51,7 @@ impl<E: Env> Lifecycle<E> {
             let _ = self.context.applied.clone().wait_for(knows).await;
             match self.context.applied.borrow().broker(me) {
                 None => return Err(QuorumError::Removed(me)),
-                Some(other) if other.log_dirs.first() != self.log_dirs.first() => break,
+                Some(other) if !may_be_predecessor(other, &request) => break,
                 Some(_) => {}
             }
         }
@@ -104,11 +107,6 @@ impl<E: Env> Lifecycle<E> {
             config,
             ..
         } = &*self.context;
-        let session_ms = self
-            .context
-            .image()
-            .broker_config()
-            .broker_session_timeout_ms;
         // Each new controller gives the earlier process a new session.
         let mut refused = None;
         loop {
@@ -121,15 +119,27 @@ impl<E: Env> Lifecycle<E> {
                 }
                 let leader = controller.quorum.status.borrow().leader.clone();
                 refused.take_if(|(by, _)| *by != leader);
+                let patience_ms = self.patience_ms(request);
                 let (_, since) = refused.get_or_insert_with(|| {
-                    self.warn_of_duplicate(session_ms * 3 / 2_000);
+                    self.warn_of_duplicate(patience_ms / 1_000);
                     (leader, env.clock().mono())
                 });
-                if asked_at > since.after_ms(session_ms * 3 / 2) || mutant!("OTT-o") {
+                if asked_at > since.after_ms(patience_ms) || mutant!("OTT-o") {
                     return Err(QuorumError::IdTaken(config.node_id));
                 }
             }
             pause(env, RETRY_MS).await;
+        }
+    }
+
+    /// How long the id may be refused before it counts as taken.
+    fn patience_ms(&self, request: &BrokerRegistrationRequest) -> i64 {
+        let image = self.context.applied.borrow();
+        let sessions_ms = image.broker_config().broker_session_timeout_ms * 3 / 2;
+        match image.broker(image.node_id()) {
+            Some(other) if !has_same_addresses(other, request) => sessions_ms,
+            _ if mutant!("OWN-1b9fb") => sessions_ms,
+            _ => sessions_ms.max(PREDECESSOR_MS),
         }
     }
 
@@ -195,6 +205,16 @@ impl<E: Env> Lifecycle<E> {
             .await;
         }
     }
+}
+
+/// A node can get another disk or another address between two starts.
+fn may_be_predecessor(other: &BrokerRegistration, own: &BrokerRegistrationRequest) -> bool {
+    other.log_dirs.first() == own.log_dirs.first() || has_same_addresses(other, own)
+}
+
+fn has_same_addresses(other: &BrokerRegistration, own: &BrokerRegistrationRequest) -> bool {
+    let theirs = other.endpoints.iter().map(|it| (&*it.host, it.port));
+    theirs.eq(own.listeners.iter().map(|it| (&*it.host, it.port)))
 }
 
 /// Asks the controller to move the leaders away, and waits until this node knows the new ones.

@@ -1,10 +1,14 @@
-//! Learns the id of the cluster from a running node, before an empty directory is formatted.
+//! Asks the controllers in the settings before a node starts: for the id of the cluster, and whether
+//! this node would be a second quorum.
+
+use std::collections::BTreeMap;
 
 use env::Env;
+use metadata::Image;
 use protocol::DescribeClusterRequest;
 use storage::dir::LogDir;
 use storage::error::StorageError;
-use types::{BrokerId, ClusterId};
+use types::{BrokerId, ClusterId, mutant};
 
 use crate::api::describe_cluster::CONTROLLERS;
 use crate::config::BrokerConfig;
@@ -36,7 +40,7 @@ pub(crate) async fn cluster_id<E: Env>(
     loop {
         for address in controllers(config) {
             match ask(&peers, address).await {
-                Ok((id, _)) => return Ok(Some(id)),
+                Ok(view) => return Ok(Some(view.cluster_id)),
                 Err(reason) if round % ROUNDS_PER_WARNING == 0 => {
                     let (host, port) = address;
                     tracing::warn!(
@@ -55,27 +59,46 @@ pub(crate) async fn cluster_id<E: Env>(
 }
 
 /// Checks that the controllers in the settings belong to no other cluster or quorum, if they answer.
-/// A single voter needs this, because it never fetches from them.
+/// A single voter needs this, because it never fetches from them. `is_new`: it has never voted.
 pub(crate) async fn check_cluster<E: Env>(
     env: &E,
     config: &BrokerConfig,
-    ours: ClusterId,
+    empty: &Image,
+    is_new: bool,
 ) -> Result<(), QuorumError> {
     let peers = Peers::new(env.clone(), &config.security.to_controllers, TIMEOUT_MS);
+    let ours = empty.cluster_id();
     for address @ (host, port) in controllers(config) {
-        let Ok((theirs, leader)) = ask(&peers, address).await else {
+        let Ok(view) = ask(&peers, address).await else {
             continue;
         };
-        if theirs == ours
-            && let Some(leader) = leader.filter(|id| *id != config.node_id)
-        {
-            return Err(QuorumError::OtherQuorum(leader));
+        let address = format!("{host}:{port}");
+        if view.cluster_id != ours {
+            let ours = ours.to_string();
+            return Err(QuorumError::OtherCluster { address, ours });
         }
-        if theirs != ours {
-            return Err(QuorumError::OtherCluster {
-                address: format!("{host}:{port}"),
-                ours: ours.to_string(),
-            });
+        if is_new && !view.voters.is_empty() {
+            return Err(QuorumError::OtherQuorum { address });
+        }
+        let Some((leader, at)) = view.leader().filter(|(id, _)| *id != config.node_id) else {
+            continue;
+        };
+        // The view can be from before the other voters were removed. So the leader must confirm it,
+        // and again after the time in which a leader without a majority resigns.
+        let leads = || async {
+            let own = ask(&peers, at).await;
+            own.is_ok_and(|own| own.leader().is_some_and(|(id, _)| id == leader))
+        };
+        let stays = async {
+            pause(
+                env,
+                empty.broker_config().controller_quorum_fetch_timeout_ms * 2,
+            )
+            .await;
+            leads().await
+        };
+        if (leads().await && stays.await) || mutant!("OWN-1a4cb") {
+            return Err(QuorumError::OtherQuorum { address });
         }
     }
     Ok(())
@@ -93,11 +116,21 @@ fn controllers(config: &BrokerConfig) -> impl Iterator<Item = &Address> {
         .chain(others.map(|(_, address)| address))
 }
 
-/// The cluster of a controller, and the voter that leads it.
-async fn ask<E: Env>(
-    peers: &Peers<E>,
-    address: &Address,
-) -> Result<(ClusterId, Option<BrokerId>), String> {
+/// What a controller knows. It can be out of date.
+struct View {
+    cluster_id: ClusterId,
+    voters: BTreeMap<BrokerId, Address>,
+    leader_id: BrokerId,
+}
+
+impl View {
+    /// The leader, if it is a voter.
+    fn leader(&self) -> Option<(BrokerId, &Address)> {
+        Some((self.leader_id, self.voters.get(&self.leader_id)?))
+    }
+}
+
+async fn ask<E: Env>(peers: &Peers<E>, address: &Address) -> Result<View, String> {
     let request = DescribeClusterRequest {
         endpoint_type: CONTROLLERS,
         ..Default::default()
@@ -111,12 +144,13 @@ async fn ask<E: Env>(
         .parse()
         .ok()
         .filter(|_| response.error_code == 0);
-    let leader = response
-        .brokers
-        .iter()
-        .find(|it| it.broker_id == response.controller_id);
-    Ok((
-        id.ok_or("this is not a controller listener")?,
-        leader.map(|it| BrokerId(it.broker_id)),
-    ))
+    let voters = response.brokers.iter().filter_map(|it| {
+        let address = (it.host.to_string(), u16::try_from(it.port).ok()?);
+        Some((BrokerId(it.broker_id), address))
+    });
+    Ok(View {
+        cluster_id: id.ok_or("this is not a controller listener")?,
+        voters: voters.collect(),
+        leader_id: BrokerId(response.controller_id),
+    })
 }

@@ -40,7 +40,7 @@ use crate::replication::{Replication, send_isr_changes};
 use crate::shard::{Tally, log_recovery};
 use crate::surplus::SurplusReports;
 use crate::transactions::{Errands, run_errands};
-use crate::wait::within;
+use crate::wait::{pause, within};
 
 /// Fetch sessions can use one eighth of the memory limit for clients, and so can reading ahead.
 const SESSIONS_PART: usize = 8;
@@ -62,8 +62,17 @@ impl<E: Env> Node<E> {
     pub async fn start(env: E, config: BrokerConfig) -> Result<Node<E>, StartError> {
         config.check().map_err(StartError::Settings)?;
         let (ready, is_ready) = watch::channel(false);
-        let node = Box::pin(Node::launch(env, config, is_ready)).await?;
-        match race(node.failed(), node.admitted()).await {
+        let (node, wait_ms) = Box::pin(Node::launch(env, config, is_ready)).await?;
+        let admitted = async {
+            if wait_ms > 0 {
+                tracing::info!(
+                    "founding a new cluster, unless an older one calls this address within {wait_ms} ms"
+                );
+                pause(&node.context.env, wait_ms).await;
+            }
+            node.admitted().await;
+        };
+        match race(node.failed(), admitted).await {
             Either::First(error) => {
                 node.stop(CLOSE_MS).await;
                 Err(StartError::Stopped(error))
@@ -75,11 +84,12 @@ impl<E: Env> Node<E> {
         }
     }
 
+    /// Also returns how long the node must wait before it serves clients.
     async fn launch(
         env: E,
         config: BrokerConfig,
         is_ready: watch::Receiver<bool>,
-    ) -> Result<Node<E>, StartError> {
+    ) -> Result<(Node<E>, i64), StartError> {
         let began = env.clock().mono();
         let mut random = env.entropy().stream("node", 0);
         let [incarnation_id, fresh_replica, fresh_ids @ ..] =
@@ -107,10 +117,17 @@ impl<E: Env> Node<E> {
             .await
             .map_err(crate::QuorumError::from)?;
         if found.is_only_voter() || (found.is_empty() && config.founds_alone()) {
-            join::check_cluster(&env, &config, empty.cluster_id())
+            join::check_cluster(&env, &config, &empty, found.is_new())
                 .await
                 .map_err(|error| StartError::Stopped(Arc::new(error)))?;
         }
+        let may_be_missed =
+            found.is_empty() && config.founds_alone() && config.cluster.is_reachable;
+        let wait_ms = if may_be_missed {
+            missed::wait_ms(empty.broker_config())
+        } else {
+            0
+        };
         let (identity, tally) = (found.identity.clone(), found.tally);
         let (listeners, bound_ports) = listen(&env, &config.listeners).await?;
         let endpoint = config.quorum_endpoint(&bound_ports);
@@ -217,7 +234,7 @@ impl<E: Env> Node<E> {
             .spawn("evidence", evidence::watch_brokers(context));
         node.tasks
             .spawn("identity", identity.follow(node.context.clone()));
-        Ok(node)
+        Ok((node, wait_ms))
     }
 
     fn serve(&mut self, listeners: Vec<<E::Network as Network>::Listener>) {

@@ -29,11 +29,11 @@ pub enum QuorumError {
     )]
     OtherCluster { address: String, ours: String },
     #[error(
-        "this node would be the only voter, but node {0} leads a quorum with the same cluster id: if this node has lost its disk, empty its directory and join that quorum"
+        "this node would be the only voter, but the controller at {address} knows another quorum with the same cluster id: if this node has lost its disk, empty its directory and join that quorum"
     )]
-    OtherQuorum(BrokerId),
+    OtherQuorum { address: String },
     #[error(
-        "this node has founded a new cluster, but it is a voter of another one and has lost its disk: move its directory aside, which has what clients have written to it since, and start it with --join; if the other cluster is the mistake, stop that, and delete the file founded-by-mistake"
+        "this node has founded a new cluster, but it is a voter of another one and has lost its disk: move its directory aside, which has anything that clients have written since, and start it with --join, or recover the quorum if it was the only voter; if the other cluster is the mistake, stop that, and delete the file founded-by-mistake"
     )]
     LostDisk,
     #[error("the quorum was recovered while this node ran: start it again")]

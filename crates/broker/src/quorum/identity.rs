@@ -25,6 +25,8 @@ pub(crate) struct Identity {
     pub voters: Vec<Address>,
     /// Whether the file exists.
     pub is_stored: bool,
+    /// Whether this node may have seen a founding committed. Then it founds no cluster.
+    pub(super) was_member: bool,
     path: PathBuf,
 }
 
@@ -33,6 +35,9 @@ pub(crate) struct Identity {
 struct Form {
     directory_id: String,
     voters: Vec<Address>,
+    /// The replica lost its log before it had seen a founding committed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    may_found: bool,
 }
 
 impl Identity {
@@ -51,14 +56,19 @@ impl Identity {
             key,
             voters: Vec::new(),
             is_stored: bytes.is_some(),
+            was_member: bytes.is_some(),
             path,
         };
         let Some(bytes) = bytes else {
             return Ok(identity);
         };
         let form = serde_json::from_slice::<Form>(&bytes).ok();
-        match form.and_then(|form| Some((form.directory_id.parse().ok()?, form.voters))) {
-            Some(found) => (identity.key.directory_id, identity.voters) = found,
+        match form.and_then(|form| Some((form.directory_id.parse().ok()?, form))) {
+            Some((directory_id, form)) => {
+                identity.key.directory_id = directory_id;
+                identity.voters = form.voters;
+                identity.was_member = !form.may_found;
+            }
             None => identity.renew(disk, fresh).await?,
         }
         Ok(identity)
@@ -78,6 +88,7 @@ impl Identity {
         let form = Form {
             directory_id: self.key.directory_id.to_string(),
             voters: self.voters.clone(),
+            may_found: !self.was_member,
         };
         let text = serde_json::to_vec(&form).expect("numbers and texts always print");
         files::replace_durably(disk, &self.path, text.into())
@@ -87,7 +98,7 @@ impl Identity {
 
     /// Keeps the addresses in the file up to date.
     pub async fn follow<E: Env>(mut self, context: Arc<Context<E>>) {
-        // A node with this file founds no cluster. So the file must wait until the founding is committed.
+        // A member founds no cluster. So the file must wait until the founding is committed.
         let mut applied = context.applied.clone();
         if applied
             .wait_for(|image| image.position().0.0 > 0 || types::mutant!("OWN-276"))
@@ -96,6 +107,7 @@ impl Identity {
         {
             return;
         }
+        self.was_member = true;
         let mut status = context.controller.quorum.status.clone();
         loop {
             let all = status.borrow_and_update().voters.clone();

@@ -1,14 +1,17 @@
 //! Stops a node that has founded a second cluster because it lost its disk.
 //!
 //! The first node of a grown cluster has no setting that names the others. With an empty disk it
-//! cannot know of them, so they tell it: the leader keeps announcing itself to silent voters.
+//! cannot know of them, so they tell it: the leader keeps announcing itself to silent voters, and nodes
+//! without a leader keep asking. The node waits for these calls before it serves clients.
 
 use std::path::Path;
 
 use env::{Disk, Env, OpenOptions};
 use raft::Request;
-use types::Mono;
+use types::{LeaderEpoch, Mono, NextOffset};
 
+use super::log::MetadataLog;
+use super::wire::Asked;
 use super::{Quorum, QuorumError};
 
 /// An empty file in the log directory. It stops every later start, too.
@@ -16,61 +19,88 @@ const MARK: &str = "founded-by-mistake";
 /// Clients of the old cluster can create topics at once. For so long, these do not keep the node running.
 const YOUNG_MS: i64 = 30_000;
 
+/// A running cluster with the same settings calls a voter that it misses within this time.
+pub(crate) fn wait_ms(settings: &metadata::BrokerConfig) -> i64 {
+    settings.controller_quorum_fetch_timeout_ms / 2
+}
+
 impl<E: Env> Quorum<E> {
-    /// This needs no timer, because a leader gets fetches all the time.
-    pub(super) fn remind_silent_voters(&mut self, now: Mono) {
-        let is_due = self.next_reminder <= now;
-        let Some(log) = self
-            .log
-            .as_ref()
-            .filter(|log| is_due && log.replica.is_leader())
-        else {
-            return;
+    /// Returns when to call this again.
+    pub(super) fn remind_silent_voters(&mut self, now: Mono) -> Option<Mono> {
+        let log = self.log.as_ref().filter(|log| log.replica.is_leader())?;
+        // A running voter fetches twice in this time.
+        let wait_ms = wait_ms(&self.settings).max(4);
+        let due_at = |voter| {
+            let last = log.served.last_fetch(voter);
+            last.map_or(now, |at| at.after_ms(wait_ms * 3 / 4))
+                .max(self.next_reminder)
         };
-        let silence_ms = self.settings.controller_quorum_fetch_timeout_ms / 2;
-        self.next_reminder = now.after_ms(silence_ms / 4);
-        let is_silent = |voter: &_| {
-            let last = log.served.last_fetch(*voter);
-            *voter != self.me && last.is_none_or(|at| at.after_ms(silence_ms) <= now)
+        let others = || {
+            log.replica
+                .voters()
+                .latest()
+                .iter()
+                .filter(|it| *it != self.me)
         };
-        let silent: Vec<_> = log
-            .replica
-            .voters()
-            .latest()
-            .iter()
-            .filter(is_silent)
-            .collect();
+        let silent: Vec<_> = others().filter(|it| due_at(*it) <= now).collect();
+        if silent.is_empty() {
+            return others().map(due_at).min();
+        }
         let (epoch, leader) = (log.replica.epoch(), self.me.id);
         for voter in silent {
-            self.send(
-                Some(voter.id),
-                Request::BeginEpoch {
-                    epoch,
-                    leader,
-                    voter,
-                },
-            );
+            let request = Request::BeginEpoch {
+                epoch,
+                leader,
+                voter,
+            };
+            self.send(Some(voter.id), request);
         }
+        self.next_reminder = now.after_ms(wait_ms / 4);
+        Some(self.next_reminder)
     }
 
-    /// Whether another quorum misses this node, and its own cluster is new or has no topics.
-    pub(super) fn is_missed(&self, request: &Request) -> bool {
-        let (Request::Vote { voter, .. } | Request::BeginEpoch { voter, .. }) = request else {
+    /// Whether the request shows that this node has founded its cluster by mistake.
+    ///
+    /// The caller can also be a forgotten node of an earlier cluster at this address. So a caller with
+    /// another cluster id does not stop a cluster that is in use.
+    pub(super) fn is_missed(&self, asked: &Asked) -> bool {
+        let Some(MetadataLog {
+            replica, served, ..
+        }) = &self.log
+        else {
             return false;
         };
-        let Some(replica) = self.log.as_ref().map(|log| &log.replica) else {
+        if !self.founders.keys().eq([&self.me.id]) || !replica.voters().latest().is_only(self.me) {
             return false;
-        };
+        }
+        let image = &self.replay.image;
+        let has_our_id = asked.cluster_id.as_deref() == Some(image.cluster_id().as_str());
         let is_young = self
             .started_empty
             .is_some_and(|at| self.now().mono < at.after_ms(YOUNG_MS));
-        let is_unused = replica.log_end() == self.replay.published
-            && self.replay.image.topics().next().is_none();
-        voter.id == self.me.id
-            && *voter != self.me
-            && self.founders.keys().eq([&self.me.id])
-            && replica.voters().latest().is_only(self.me)
-            && (is_young || is_unused)
+        let is_unused =
+            replica.log_end() == self.replay.published && image.topics().next().is_none();
+        match asked.request {
+            Request::Vote { voter, .. } | Request::BeginEpoch { voter, .. } => {
+                voter.id == self.me.id && voter != self.me && (has_our_id || is_young || is_unused)
+            }
+            Request::Fetch { from, .. } if from <= NextOffset(0) => false,
+            // The caller has records that are not from this node. An answer would make it cut its log,
+            // or continue it with records of the new cluster.
+            Request::Fetch {
+                replica: caller,
+                from,
+                last_epoch,
+                ..
+            } if has_our_id => {
+                let knows_all_readers =
+                    self.started_empty.is_some() && replica.epoch() == LeaderEpoch(1);
+                (last_epoch, from) > (replica.epoch(), replica.log_end())
+                    || (knows_all_readers && !served.has_met(caller.id))
+            }
+            Request::Fetch { .. } => is_young && asked.cluster_id.is_some(),
+            Request::EndEpoch { .. } => false,
+        }
     }
 }
 

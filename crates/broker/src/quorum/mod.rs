@@ -246,7 +246,7 @@ impl<E: Env> QuorumTask<E> {
             let now = self.quorum.now();
             replay::check_features(&self.quorum.replay.image, self.quorum.features)?;
             self.quorum.tick(now.mono);
-            self.quorum.remind_silent_voters(now.mono);
+            let reminder = self.quorum.remind_silent_voters(now.mono);
             if let Some(controller) = self.controller.core_mut() {
                 controller.set_voters(self.quorum.voter_ids());
             }
@@ -256,6 +256,7 @@ impl<E: Env> QuorumTask<E> {
                 .start()?
                 .into_iter()
                 .chain(self.controller.deadline())
+                .chain(reminder)
                 .min();
             self.jobs.extend(self.quorum.jobs.drain(..));
             self.publish_status();
@@ -271,7 +272,7 @@ impl<E: Env> QuorumTask<E> {
                 Either3::First(Either::First(job) | Either::Second(job)) => self.finish(job)?,
                 Either3::Second(Either::First(message)) => match message {
                     Some(Message::Raft(asked, reply)) => {
-                        if self.quorum.is_missed(&asked.request) {
+                        if self.quorum.is_missed(&asked) {
                             let Quorum { env, logs, .. } = &self.quorum;
                             return Err(missed::mark(env.disk(), logs.path()).await);
                         }

@@ -185,8 +185,7 @@ impl<E: Env> Quorum<E> {
         let backoff_ms = match call.request {
             Request::Fetch { .. } if network.searches <= QUICK_SEARCHES => 0,
             Request::EndEpoch { .. } => 0,
-            Request::Fetch { .. } | Request::Vote { .. } => wait_ms / 2,
-            Request::BeginEpoch { .. } => wait_ms * 2,
+            _ => wait_ms / 2,
         };
         let job = Box::pin(async move {
             if env.buggify("quorum: late request") {

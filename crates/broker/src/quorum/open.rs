@@ -73,7 +73,7 @@ impl<E: Env> Found<E> {
                     reason: reason.into(),
                 });
             }
-            identity.renew(disk, fresh).await?;
+            renew(&mut identity, disk, logs.path(), fresh).await?;
         }
         let found = Found::read(env, logs, empty, identity.clone())
             .await
@@ -90,7 +90,7 @@ impl<E: Env> Found<E> {
             });
         let found = match found {
             Err(error @ StorageError::Damaged { .. }) if has_others => {
-                identity.renew(disk, fresh).await?;
+                renew(&mut identity, disk, logs.path(), fresh).await?;
                 let to = storage::log_dir::set_aside(disk, &path, Some(fresh)).await?;
                 env.observe(Seen::Truncated {
                     partition: METADATA_PARTITION,
@@ -155,6 +155,11 @@ impl<E: Env> Found<E> {
         self.opened.log.log_end_offset() == NextOffset(0)
     }
 
+    /// Whether this replica has no records and has never voted.
+    pub fn is_new(&self) -> bool {
+        self.is_empty() && self.election == ElectionState::NONE
+    }
+
     /// Whether this node will lead without asking anybody.
     pub fn is_only_voter(&self) -> bool {
         let (voters, me) = (self.opened.latest_voters(), self.identity.key);
@@ -170,7 +175,7 @@ impl<E: Env> Found<E> {
         endpoint: Option<&Endpoint>,
     ) -> BTreeMap<BrokerId, Vec<Endpoint>> {
         let me = self.identity.key;
-        if self.identity.is_stored || config.cluster.roles == Roles::Broker {
+        if self.identity.was_member || config.cluster.roles == Roles::Broker {
             return BTreeMap::new();
         }
         let has_met_nobody =
@@ -283,6 +288,17 @@ pub(super) fn contains(epochs: &EpochCache, log_end: NextOffset, snapshot: Snaps
 
 pub(super) fn directory(log_dir: &Path) -> PathBuf {
     log_dir.join(format!("{METADATA_TOPIC}-0"))
+}
+
+/// Makes a replica that has lost its log a new one.
+async fn renew(
+    identity: &mut Identity,
+    disk: &impl Disk,
+    log_dir: &Path,
+    fresh: Uuid,
+) -> Result<(), StorageError> {
+    identity.was_member |= has_partitions(disk, log_dir).await? || types::mutant!("OWN-1a254");
+    identity.renew(disk, fresh).await
 }
 
 async fn has_partitions(disk: &impl Disk, log_dir: &Path) -> Result<bool, StorageError> {

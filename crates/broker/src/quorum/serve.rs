@@ -8,7 +8,7 @@ use env::{Clock, Env};
 use protocol::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use protocol::{DescribeQuorumResponse, Str};
 use raft::{ChangeRefusal, Input, Outcome, ReplicaKey, Request, VoterChange};
-use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, TimestampMs};
+use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, Now, TimestampMs};
 
 use super::handle::Reply;
 use super::replay::{READ_BYTES, read};
@@ -64,6 +64,10 @@ impl Served {
 
     pub fn last_fetch(&self, replica: ReplicaKey) -> Option<Mono> {
         self.contacts.get(&replica)?.at
+    }
+
+    pub fn has_met(&self, node: BrokerId) -> bool {
+        self.contacts.keys().any(|it| it.id == node)
     }
 
     fn next_token(&mut self) -> u64 {

@@ -17,6 +17,7 @@ mod bad_input;
 mod compaction;
 mod connections;
 mod coordinator;
+mod founding;
 mod full_disk;
 mod large_requests;
 mod log_dirs;

@@ -311,20 +311,7 @@ fn only_a_node_with_other_voters_starts_without_its_metadata_log() {
 }
 
 #[test]
-fn a_crash_at_any_time_of_the_founding_only_delays_it() {
-    for ms in (0..120).step_by(2) {
-        let mut cluster = Nodes::new(ms, 0, founder);
-        (1..=3).for_each(|n| cluster.add(n, founder(n)));
-        cluster.pause(ms);
-        cluster.world.lose_power(cluster.machines[&1]);
-        cluster.kill(1);
-        cluster.start(1);
-        assert_eq!(cluster.ready(1), Ok(()), "after {ms} ms");
-    }
-}
-
-#[test]
-fn a_removed_voter_leads_if_only_it_has_its_removal() {
+pub fn a_removed_voter_leads_if_only_it_has_its_removal() {
     let mut cluster = Nodes::new(1, 2, |n| if n == 1 { single(1) } else { joiner(2, 1) });
     cluster.pause(3_000);
     let remove = RemoveRaftVoterRequest {
@@ -534,6 +521,33 @@ fn a_voter_is_removed_only_if_a_majority_of_the_rest_runs() {
         .world
         .block_on(cluster.client, async move { node.failed().await });
     assert!(matches!(*failed.unwrap(), broker::QuorumError::Removed(_)));
+}
+
+#[test]
+pub fn a_late_heartbeat_of_its_predecessor_only_delays_a_node() {
+    let mut cluster = Nodes::new(1, 2, |n| {
+        let mut config = if n == 1 { single(1) } else { joiner(2, 1) };
+        config.cluster.roles = if n == 1 {
+            Roles::Controller
+        } else {
+            Roles::Broker
+        };
+        config
+    });
+    cluster.pause(1_000);
+    cluster.destroy(2);
+    cluster.start(2);
+    cluster.pause(6_000);
+    let is_accepted = (0..20).any(|broker_epoch| {
+        let late = BrokerHeartbeatRequest {
+            broker_id: 2,
+            broker_epoch,
+            ..Default::default()
+        };
+        cluster.ask(1, late).error_code == 0
+    });
+    assert!(is_accepted);
+    cluster.ready(2).unwrap();
 }
 
 #[test]

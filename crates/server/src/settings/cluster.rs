@@ -57,7 +57,13 @@ pub(super) fn config(
     }
     // A broker has no such listener itself, but finds the controllers by its name.
     let is_named = roles == Roles::Broker && settings.get(CONTROLLER_LISTENERS).is_some();
+    // Brokers cannot use a node that tells them to connect to `localhost`.
+    let is_reachable = listeners
+        .iter()
+        .filter(|it| roles == Roles::Controller || it.name != name)
+        .any(|it| !is_loopback(it.advertised.as_ref().map_or(&it.host, |(host, _)| host)));
     Ok(ClusterConfig {
+        is_reachable,
         roles,
         voters,
         bootstrap_servers,

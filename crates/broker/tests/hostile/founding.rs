@@ -1,0 +1,126 @@
+//! A cluster is founded in spite of faults, and only once.
+
+use broker::{BrokerConfig, QuorumError, Roles};
+use futures_util::FutureExt;
+use protocol::RemoveRaftVoterRequest;
+
+use crate::nodes::{Nodes, founder, joiner, single};
+
+#[test]
+pub fn a_crash_at_any_time_of_the_founding_only_delays_it() {
+    for ms in (0..120).step_by(2) {
+        let mut cluster = Nodes::new(ms, 0, founder);
+        (1..=3).for_each(|n| cluster.add(n, founder(n)));
+        cluster.pause(ms);
+        cluster.lose_power(1);
+        cluster.start(1);
+        assert_eq!(cluster.ready(1), Ok(()), "after {ms} ms");
+    }
+}
+
+fn damage_the_vote(cluster: &mut Nodes, n: i32) {
+    cluster.damage(n, "/data/__cluster_metadata-0/quorum-state".into(), 0);
+    cluster.kill(n);
+}
+
+#[test]
+pub fn damage_allows_a_founding_only_before_the_first_one() {
+    let controller = |n| {
+        let mut config = founder(n);
+        config.cluster.roles = Roles::Controller;
+        config
+    };
+    let mut cluster = Nodes::new(1, 0, controller);
+    cluster.add(1, controller(1));
+    cluster.pause(500);
+    damage_the_vote(&mut cluster, 1);
+    cluster.start(1);
+    cluster.pause(500);
+    cluster.kill(1);
+    cluster.start(1);
+    (2..=3).for_each(|n| cluster.add(n, controller(n)));
+    cluster.ready(1).unwrap();
+
+    cluster.pause(1_000);
+    (1..=3).for_each(|n| damage_the_vote(&mut cluster, n));
+    (1..=3).for_each(|n| cluster.start(n));
+    assert_eq!(cluster.ready(1).unwrap_err(), "still starting");
+}
+
+/// Node 1 founds a cluster alone, and two nodes join it.
+fn grown(joiners: Roles, has_id: bool) -> Nodes {
+    let config = |n| {
+        let mut config = if n == 1 { single(1) } else { joiner(n, 1) };
+        config.cluster.roles = if n == 1 { Roles::Combined } else { joiners };
+        config.cluster.is_reachable = true;
+        BrokerConfig {
+            cluster_id: founder(1).cluster_id.filter(|_| has_id),
+            ..config
+        }
+    };
+    let mut cluster = Nodes::new(1, 3, config);
+    cluster.pause(2_000);
+    cluster
+}
+
+#[test]
+fn an_emptied_founder_serves_no_client() {
+    for joiners in [Roles::Combined, Roles::Broker] {
+        for has_id in [false, true] {
+            let mut cluster = grown(joiners, has_id);
+            // If there are other voters, one of them leads afterwards.
+            cluster.kill(1);
+            cluster.pause(1_000);
+            cluster.start(1);
+            cluster.ready(1).unwrap();
+            for down_ms in [0, 100, 700, 20_000] {
+                cluster.kill(1);
+                cluster.world.empty_disk(cluster.machines[&1]);
+                cluster.pause(down_ms);
+                cluster.start(1);
+                let expected = Err(QuorumError::LostDisk.to_string());
+                assert_eq!(
+                    cluster.ready(1),
+                    expected,
+                    "{joiners:?}, {has_id}, {down_ms} ms"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn only_its_own_cluster_id_stops_a_founder_that_has_long_been_in_use() {
+    for has_id in [false, true] {
+        let mut cluster = grown(Roles::Combined, has_id);
+        (2..=3).for_each(|n| cluster.kill(n));
+        crate::quorum::start_with_an_emptied_disk(&mut cluster, 1).unwrap();
+        // Its new log is longer than the old one.
+        (0..10).for_each(|n| cluster.create(1, &format!("topic-{n}"), 1));
+        cluster.pause(40_000);
+        (2..=3).for_each(|n| cluster.start(n));
+        cluster.pause(5_000);
+        assert_eq!(cluster.take(1).failed().now_or_never().is_some(), has_id);
+    }
+}
+
+#[test]
+pub fn the_last_voter_starts_although_a_node_names_an_old_leader() {
+    let mut cluster = Nodes::new(1, 3, founder);
+    let voters = cluster.voters(1);
+    assert_eq!(cluster.quorum(1).leader_id, 1);
+    cluster
+        .world
+        .cut_link(cluster.machines[&1], cluster.machines[&3]);
+    for voter_id in [3, 1] {
+        let remove = RemoveRaftVoterRequest {
+            cluster_id: None,
+            voter_id,
+            voter_directory_id: voters[&voter_id],
+        };
+        assert_eq!(cluster.ask(1, remove).error_code, 0);
+    }
+    cluster.kill(2);
+    cluster.start(2);
+    cluster.ready(2).unwrap();
+}
