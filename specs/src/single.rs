@@ -400,7 +400,7 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
             model(Bounds::SMALL, true, Acks::All),
         )
         .kills(&["TXN-35"]),
-        Scenario::new("single-acks-1", model(Bounds::SMALL, false, Acks::Leader)),
+        Scenario::new("single-acks-1", model(Bounds::SMALL, false, Acks::Leader)).kills(&["OTT-f"]),
     ]
 }
 

@@ -251,6 +251,9 @@ impl Session {
             if wanted.current_leader_epoch != cached.wanted.current_leader_epoch {
                 cached.high_watermark = -1;
             }
+            if types::mutant!("REP-13") {
+                wanted.current_leader_epoch = -1;
+            }
             cached.wanted = wanted;
             return;
         }

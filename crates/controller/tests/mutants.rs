@@ -95,10 +95,31 @@ fn a_resignation_can_end() -> bool {
     host.partition().elr == [BrokerId(2)]
 }
 
+fn a_partition_below_its_min_isr_starts_with_an_elr() -> bool {
+    let mut host = Host::empty(&[]);
+    (1..=3).for_each(|id| host.start(id));
+    host.kill(&[2, 3]);
+    host.create_on(&[1, 2, 3]);
+    host.partition().elr.len() == 2
+}
+
+fn a_sole_replica_returns_with_its_directory() -> bool {
+    let mut host = Host::empty(&[]);
+    let dirs = [1, 2].map(|n| Uuid([n; 16]));
+    host.start_with(1, |it| it.log_dirs = dirs.to_vec());
+    host.create_on(&[1]);
+    for online in [&dirs[..1], &dirs] {
+        host.start_with(1, |it| it.log_dirs = online.to_vec());
+    }
+    host.partition().has_leader()
+}
+
 /// One test, because only one bug can be switched on in a process.
 #[test]
 fn each_bug_breaks_its_promise() {
-    let promises: [(&str, fn() -> bool); 6] = [
+    let promises: [(&str, fn() -> bool); 8] = [
+        ("OWN-43d", a_partition_below_its_min_isr_starts_with_an_elr),
+        ("OWN-6f", a_sole_replica_returns_with_its_directory),
         ("OTT-forgotten", a_resignation_can_end),
         ("CTL-01", a_retry_keeps_the_epoch),
         ("CTL-12", an_unknown_record_is_refused),

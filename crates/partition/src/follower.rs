@@ -75,11 +75,12 @@ impl Replica {
     pub fn fetch_position(&self) -> Option<FetchPosition> {
         let is_held = self.held_end() == self.log_end || mutant!("OTT-i");
         let is_ready = self.is_follower() && is_held && self.log_start >= self.log_start_asked;
+        let skips_check = mutant!("REP-12") || (self.agreed.is_some() && mutant!("REP-06"));
         is_ready.then(|| FetchPosition {
             leader_epoch: self.leader_epoch,
             log_start: self.log_start,
             log_end: self.log_end,
-            last_epoch: self.last_epoch().filter(|_| !mutant!("REP-12")),
+            last_epoch: self.last_epoch().filter(|_| !skips_check),
         })
     }
 
@@ -101,7 +102,8 @@ impl Replica {
         if self.has_ended() || (leader_epoch, partition_epoch) <= self.registration() {
             return;
         }
-        if leader_epoch != self.leader_epoch {
+        let keeps_agreement = self.role == (Role::Follower { leader }) && mutant!("REP-06");
+        if leader_epoch != self.leader_epoch && !keeps_agreement {
             self.agreed = None;
         }
         self.role = Role::Follower { leader };
@@ -146,7 +148,8 @@ impl Replica {
             }
             LeaderAnswer::OutOfRange { log_start } => {
                 // An empty log can end after the leader's, if the election was unclean.
-                let is_useless = self.log_end.position() < log_start || self.is_empty();
+                let is_useless =
+                    self.log_end.position() < log_start || self.is_empty() || mutant!("REP-28");
                 let is_news = log_start >= Offset(0) && log_start != self.log_start;
                 if is_useless && is_news && !mutant!("REP-29") {
                     self.end_with(Cut::Restart { at: log_start }, out);
@@ -168,7 +171,7 @@ impl Replica {
             return;
         };
         let epochs = self.last_epoch().unwrap_or(LeaderEpoch::NONE)..=self.leader_epoch;
-        if !epochs.contains(&leader_epoch) || !batch.fits_at(base_offset) {
+        if (!epochs.contains(&leader_epoch) && !mutant!("REP-32")) || !batch.fits_at(base_offset) {
             return;
         }
         // The leader's log can start inside its first batch.

@@ -30,7 +30,8 @@ impl Replica {
         out: &mut Vec<Effect>,
     ) {
         let stale = (leader_epoch, partition_epoch) <= self.registration() && !mutant!("REP-35");
-        if self.has_ended() || stale {
+        let is_repeated = (leader_epoch, partition_epoch) == self.registration();
+        if self.has_ended() || (stale && !(is_repeated && mutant!("CTL-06"))) {
             return;
         }
         let new_epoch = leader_epoch != self.leader_epoch || !self.is_leader();
@@ -47,7 +48,7 @@ impl Replica {
         if new_epoch && !mutant!("REP-44") {
             followers.clear();
         }
-        followers.retain(|broker, _| replicas.contains(broker));
+        followers.retain(|broker, _| replicas.contains(broker) || mutant!("REP-34"));
         self.in_sync = InSync {
             isr: isr.into_iter().collect(),
             is_changing: false,

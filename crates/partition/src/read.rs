@@ -111,6 +111,7 @@ impl Replica {
     pub fn end_for(&self, isolation: Isolation) -> NextOffset {
         match isolation {
             Isolation::LogEnd => self.log_end,
+            Isolation::HighWatermark if types::mutant!("REP-37") => self.written_end,
             Isolation::HighWatermark => self.high_watermark,
             Isolation::LastStable if types::mutant!("TXN-05") => self.high_watermark,
             Isolation::LastStable => self.last_stable_offset(),

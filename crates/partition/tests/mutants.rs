@@ -33,10 +33,61 @@ fn a_write_of_an_older_log_does_not_count() -> bool {
     script::run(script).contains("written 0")
 }
 
+fn repeated_metadata_leaves_an_isr_change_pending() -> bool {
+    let script = "
+        leader epoch=1 isr=1 replicas=1,2
+        fetched from=2 epoch=1 at=0
+        leader epoch=1 isr=1 replicas=1,2
+        append t=1
+        synced upto=1";
+    !script::run(script).contains("high watermark 1")
+}
+
+fn a_follower_keeps_a_log_that_the_leader_continues() -> bool {
+    let script = "
+        recover end=5 epochs=1@0
+        follower leader=2 epoch=2
+        answered epoch=2 at=5 last=1 out-of-range leader-start=2";
+    !script::run(script).contains("restart at")
+}
+
+fn a_batch_of_a_later_epoch_is_not_copied() -> bool {
+    let script = "
+        follower leader=2 epoch=1
+        answered epoch=1 at=0 hw=0
+        replicate epoch=1 at=0 of=2";
+    std::panic::catch_unwind(|| script::run(script)).is_ok_and(|it| !it.contains("copy at"))
+}
+
+fn a_removed_replica_holds_nothing_back() -> bool {
+    let script = "
+        leader epoch=1 isr=1 replicas=1,2
+        fetched from=2 epoch=1 at=0
+        fetched from=2 epoch=1 at=0
+        leader epoch=1 partition-epoch=1 isr=1 replicas=1
+        append t=1
+        synced upto=1";
+    script::run(script).contains("high watermark 1")
+}
+
+fn written_records_are_not_visible_yet() -> bool {
+    let script = "
+        leader epoch=1 isr=1,2 replicas=1,2
+        append t=1 acks=1
+        written upto=1
+        read at=0";
+    script::run(script).contains("up to 0")
+}
+
 // One test, because only one bug can be switched on in a process.
 #[test]
 fn each_planted_bug_shows() {
-    let stories: [(&str, fn() -> bool); 4] = [
+    let stories: [(&str, fn() -> bool); _] = [
+        ("CTL-06", repeated_metadata_leaves_an_isr_change_pending),
+        ("REP-28", a_follower_keeps_a_log_that_the_leader_continues),
+        ("REP-32", a_batch_of_a_later_epoch_is_not_copied),
+        ("REP-34", a_removed_replica_holds_nothing_back),
+        ("REP-37", written_records_are_not_visible_yet),
         ("REP-17", a_smaller_isr_commits_at_once),
         ("OTT-f", a_write_of_an_older_log_does_not_count),
         ("STO-19", the_end_can_be_read_from),

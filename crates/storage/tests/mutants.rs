@@ -47,6 +47,8 @@ const MUTANTS: &[(&str, Check)] = &[
     ("CMP-18", what_was_deleted_is_not_replaced),
     ("CMP-19", compacted_histories),
     ("CMP-20", crashes_while_deleting),
+    ("OWN-256", a_deleted_topic_is_not_opened_late),
+    ("OWN-854", a_vote_that_is_being_written_stays),
     ("REP-30/b", follower::crashes_while_truncating),
     ("STO-01", torn_tails_of_unsynced_writes),
     ("STO-01/b", garbage_in_the_last_acknowledged_batch),
@@ -786,4 +788,25 @@ fn refused_batches_do_not_come_back() {
     flush(&mut log, false).unwrap();
     let (log, _) = open(&disk, &large()).unwrap();
     assert_eq!(log.log_end_offset(), NextOffset(2));
+}
+
+fn a_deleted_topic_is_not_opened_late() {
+    let disk = MemDisk::default();
+    now(disk.create_dir_all("/data".as_ref())).unwrap();
+    let logs = Logs::new(disk, "/data".into(), 1000);
+    let successor = LogIdentity {
+        topic_id: Uuid([99; 16]),
+        ..identity()
+    };
+    logs.set_owner(&successor.topic, successor.topic_partition());
+    assert!(now(logs.open(identity(), config(), Wall(0))).is_err());
+}
+
+fn a_vote_that_is_being_written_stays() {
+    let disk = MemDisk::default();
+    drop(create(&disk, &config()));
+    let vote = dir().join("quorum-state.tmp");
+    now(disk.open(&vote, OpenOptions::CREATE)).unwrap();
+    open(&disk, &config()).unwrap();
+    assert!(now(disk.open(&vote, OpenOptions::READ)).is_ok());
 }

@@ -26,7 +26,7 @@ fn model(durability: Durability, isr: usize, min_isr: usize, bounds: Bounds<Even
 pub(crate) fn all() -> Vec<Scenario> {
     vec![
         Scenario::new("m1-truncation", model(Synced, 3, 2, &[(3, Produce), (2, Elect)]))
-            .kills(&["REP-01", "REP-03", "REP-10", "REP-12", "REP-44", "OTT-m"]),
+            .kills(&["REP-01", "REP-03", "REP-06", "REP-10", "REP-12", "REP-44", "OTT-m"]),
         Scenario::new("m1-late-fetch", model(Synced, 3, 2, &[(2, Produce), (2, Elect), (1, LateFetch)]))
             .kills(&["REP-04"]),
         Scenario::new("m1-late-answer", model(Synced, 3, 2, &[(2, Produce), (2, Elect), (1, LateAnswer)]))

@@ -257,6 +257,10 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
     }
 
     fn begin(&mut self) -> (M, Offset) {
+        assert!(
+            self.partition.replica.has_min_isr(),
+            "a coordinator loads only if its writes can commit"
+        );
         let core = M::new(&self.work.env, &self.work.config, self.partition.id);
         (core, self.partition.replica.log_start())
     }
@@ -289,6 +293,10 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
     }
 
     fn append(&mut self, proposal: Proposal) -> Result<NextOffset, Refused> {
+        // Asked twice, because the core rests after each refusal.
+        if (0..2).all(|_| self.work.env.buggify("coordinator's append is refused")) {
+            return Err(Refused);
+        }
         self.partition.propose(self.work, proposal)
     }
 

@@ -8,7 +8,7 @@ use types::ErrorCode;
 use crate::connections::waits_after_resets;
 use crate::coordinator::{told_of_a_commit_under_way, told_of_the_last_commit};
 use crate::nodes::{Nodes, founder};
-use crate::{full_disk, quorum, replication, snapshots};
+use crate::{founding, full_disk, quorum, replication, snapshots};
 
 /// Runs a test with an active bug.
 fn with<T>(mutant: &str, told: impl FnOnce() -> T) -> T {
@@ -18,8 +18,28 @@ fn with<T>(mutant: &str, told: impl FnOnce() -> T) -> T {
     told
 }
 
+/// Bugs that Ottla once had, and the tests that fail with them.
+#[rustfmt::skip]
+const OWN: &[(&str, fn())] = &[
+    ("OWN-1a254", founding::damage_allows_a_founding_only_before_the_first_one),
+    ("OWN-1a4cb", founding::the_last_voter_starts_although_a_node_names_an_old_leader),
+    ("OWN-1b9fb", quorum::a_late_heartbeat_of_its_predecessor_only_delays_a_node),
+    ("OWN-24e", quorum::a_removed_voter_leads_if_only_it_has_its_removal),
+    ("OWN-276", founding::a_crash_at_any_time_of_the_founding_only_delays_it),
+    ("OWN-30", replication::the_last_eligible_replica_without_its_log_does_not_lead),
+    // The coordinator's own check fails.
+    ("OTT-l", replication::a_coordinator_rests_while_its_isr_is_too_small),
+];
+
 #[test]
 fn each_planted_bug_shows() {
+    let unnoticed = OWN
+        .iter()
+        .filter(|(mutant, test)| with(mutant, || std::panic::catch_unwind(test).is_ok()));
+    assert_eq!(
+        unnoticed.map(|(mutant, _)| *mutant).collect::<Vec<_>>(),
+        [""; 0]
+    );
     let lost = with("GRP-08", told_of_the_last_commit);
     assert_eq!(lost, [Ok(-1), Ok(-1)]);
     let early = with("GRP-21", told_of_a_commit_under_way);
@@ -32,8 +52,6 @@ fn each_planted_bug_shows() {
     assert_ne!(listed, ErrorCode::NONE);
     let removed = with("OTT-a", replication::answer_of_a_removed_leader);
     assert_ne!(removed, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    let (refused, _) = with("OTT-l", replication::answers_around_a_small_isr);
-    assert_ne!(refused, ErrorCode::COORDINATOR_NOT_AVAILABLE);
     assert!(!with("OTT-d/b", replication::survives_a_missing_directory));
     assert!(!with(
         "OTT-hidden-epoch",

@@ -285,8 +285,15 @@ fn a_replica_without_its_log_does_not_lead() {
 }
 
 #[test]
-fn the_last_eligible_replica_without_its_log_does_not_lead() {
+pub fn the_last_eligible_replica_without_its_log_does_not_lead() {
+    lose_the_last_eligible_log("synced");
+    // After a crash, such a replica is only the last known one.
+    lose_the_last_eligible_log("replicated");
+}
+
+fn lose_the_last_eligible_log(durability: &str) {
     let (mut cluster, topic) = with_cold_topic(&[1, 2]);
+    cluster.set(Some(&topic), "ottla.durability", durability);
     let (node, dir) = (cluster.nodes[1], format!("/data/{topic}-0"));
     cluster.world.kill(cluster.nodes[2]);
     cluster.wait(15_000);
@@ -305,7 +312,6 @@ fn the_last_eligible_replica_without_its_log_does_not_lead() {
     assert!(has_records(&cluster.fetch(2, &topic, 9, "")));
 }
 
-/// The answer to ListGroups of a broker that coordinates only some groups.
 /// The way out that `docs/operating/cluster.md` describes.
 #[test]
 fn an_unclean_election_chooses_the_longest_log_and_replaces_a_damaged_one() {
@@ -335,6 +341,7 @@ fn an_unclean_election_chooses_the_longest_log_and_replaces_a_damaged_one() {
     assert!(has_records(&cluster.fetch(3, &topic, 11, "")));
 }
 
+/// The answer to ListGroups of a broker that coordinates only some groups.
 pub fn answer_to_list_groups() -> ErrorCode {
     let mut cluster = Cluster::new(&[("offsets.topic.num.partitions", "3")]);
     cluster.ask(1, FindCoordinatorRequest::default(), 3);
@@ -391,7 +398,7 @@ fn the_second_batch_of_a_producer_does_not_overtake_the_first() {
 }
 
 /// The answers to a commit below min ISR, and to a fetch of the offset when the ISR is back.
-pub fn answers_around_a_small_isr() -> (ErrorCode, Result<i64, ErrorCode>) {
+fn answers_around_a_small_isr() -> (ErrorCode, Result<i64, ErrorCode>) {
     let mut cluster = Cluster::new(&[("offsets.topic.num.partitions", "1")]);
     cluster.create("orders", &[1]);
     let find = FindCoordinatorRequest {
@@ -418,7 +425,7 @@ pub fn answers_around_a_small_isr() -> (ErrorCode, Result<i64, ErrorCode>) {
 }
 
 #[test]
-fn a_coordinator_rests_while_its_isr_is_too_small() {
+pub fn a_coordinator_rests_while_its_isr_is_too_small() {
     assert_eq!(
         answers_around_a_small_isr(),
         (ErrorCode::COORDINATOR_NOT_AVAILABLE, Ok(1))
