@@ -1,7 +1,6 @@
 //! ConsumerGroupHeartbeat and ConsumerGroupDescribe (keys 68, 69), for groups of KIP-848.
 
 use env::Env;
-use futures_util::future::join_all;
 use group::{ConsumerGroupHeartbeat, DescribeConsumerGroup, TopicFilter};
 use metadata::features::GROUP_VERSION;
 use protocol::consumer_group_describe_response::DescribedGroup;
@@ -9,15 +8,13 @@ use protocol::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse, Str,
 };
-use types::ErrorCode;
 
 use super::Call;
-use super::describe_groups::shows_cause;
+use super::describe_groups::{Description, describe_all};
 use super::group_membership::{client_host, screen_heartbeat};
-use super::repeats::Repeats;
 use crate::answer::Reply;
 use crate::coordinators;
-use crate::guard::{Describe, Group, Read, Topic, needs};
+use crate::guard::{Describe, Read, Topic, needs};
 
 needs!(ConsumerGroupHeartbeatRequest: Read on Group, Describe on Topic);
 needs!(ConsumerGroupDescribeRequest: Describe on Group, Describe on Topic);
@@ -52,46 +49,34 @@ pub(crate) async fn describe<E: Env>(
     call: Call<'_, E>,
     request: ConsumerGroupDescribeRequest,
 ) -> Reply {
-    let (shows_cause, access) = (shows_cause(&call), call.access.clone());
-    let mut waiting = Vec::new();
-    let mut named = Repeats::new();
-    for group_id in request
-        .group_ids
-        .into_iter()
-        .filter(|id| named.admit(id.clone()))
-    {
-        waiting.push(coordinators::ask(&call, Describe, DescribeConsumerGroup { group_id }).await);
-    }
+    let ask = |group_id| DescribeConsumerGroup { group_id };
+    let groups = describe_all(
+        &call,
+        request.group_ids,
+        request.include_authorized_operations,
+        ask,
+    )
+    .await;
     call.to.later(async move {
-        let mut groups = join_all(waiting).await;
-        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
-            group.error_message.take_if(|_| !shows_cause);
-            group.authorized_operations = access.operations(
-                request.include_authorized_operations,
-                Group,
-                &group.group_id,
-            );
-            if !topics_of(group).all(|topic| access.allows(Describe, Topic, topic)) {
-                *group = DescribedGroup {
-                    group_id: group.group_id.clone(),
-                    error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
-                    ..Default::default()
-                };
-            }
-        }
         ConsumerGroupDescribeResponse {
-            groups,
+            groups: groups.await,
             ..Default::default()
         }
     })
 }
 
-fn topics_of(group: &DescribedGroup) -> impl Iterator<Item = &Str> {
-    let assignments = group
-        .members
-        .iter()
-        .flat_map(|it| [&it.assignment, &it.target_assignment]);
-    assignments
-        .flat_map(|it| &it.topic_partitions)
-        .map(|it| &it.topic_name)
+impl Description for DescribedGroup {
+    fn found(&mut self) -> Option<(&mut Option<Str>, &mut i32)> {
+        (self.error_code == 0).then_some((&mut self.error_message, &mut self.authorized_operations))
+    }
+
+    fn topics(&self) -> impl Iterator<Item = &Str> {
+        let assignments = self
+            .members
+            .iter()
+            .flat_map(|it| [&it.assignment, &it.target_assignment]);
+        assignments
+            .flat_map(|it| &it.topic_partitions)
+            .map(|it| &it.topic_name)
+    }
 }

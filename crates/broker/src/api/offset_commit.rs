@@ -1,9 +1,13 @@
 //! OffsetCommit (key 8): stores the offsets of a group.
 
+use std::sync::Arc;
+
 use env::Env;
 use group::OffsetCommit;
+use metadata::TopicImage;
 use protocol::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use protocol::{OffsetCommitRequest, OffsetCommitResponse};
+use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
@@ -33,9 +37,8 @@ pub(super) fn take_refused<E: Env>(
 ) -> Vec<OffsetCommitResponseTopic> {
     let image = call.context.image();
     let allowed = call.access.check(Read, Group, &request.group_id);
-    let mut refused: Vec<OffsetCommitResponseTopic> = Vec::new();
-    let mut known = Vec::new();
-    for mut topic in std::mem::take(&mut request.topics) {
+    let mut refused = Vec::new();
+    request.topics.retain_mut(|topic| {
         let found = allowed.and_then(|()| match by_id {
             true => call.access.topic_by_id(Read, &image, topic.topic_id),
             false => call.access.topic(Read, &image, &topic.name),
@@ -44,29 +47,41 @@ pub(super) fn take_refused<E: Env>(
             topic.name = found.name.clone();
             topic.topic_id = found.id;
         }
-        let mut unknown = OffsetCommitResponseTopic {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            ..Default::default()
+        let refusal = |partition_index, error_code| OffsetCommitResponsePartition {
+            partition_index,
+            error_code,
         };
-        topic.partitions.retain(|partition| {
-            let found = with_partition(found, partition.partition_index);
-            if let Err(error) = found {
-                unknown.partitions.push(OffsetCommitResponsePartition {
-                    partition_index: partition.partition_index,
-                    error_code: error.0,
-                });
-            }
-            found.is_ok()
-        });
-        if !unknown.partitions.is_empty() {
-            refused.push(unknown);
+        let partitions = take_unknown(
+            found,
+            &mut topic.partitions,
+            |it| it.partition_index,
+            refusal,
+        );
+        if !partitions.is_empty() {
+            refused.push(OffsetCommitResponseTopic {
+                name: topic.name.clone(),
+                topic_id: topic.topic_id,
+                partitions,
+            });
         }
-        if !topic.partitions.is_empty() {
-            known.push(topic);
-        }
-    }
-    request.topics = known;
+        !topic.partitions.is_empty()
+    });
+    refused
+}
+
+/// Removes the partitions that `topic` does not have, and returns their answers.
+pub(super) fn take_unknown<P, A>(
+    topic: Result<&Arc<TopicImage>, ErrorCode>,
+    partitions: &mut Vec<P>,
+    index: impl Fn(&P) -> i32,
+    refusal: impl Fn(i32, i16) -> A,
+) -> Vec<A> {
+    let mut refused = Vec::new();
+    partitions.retain(|partition| {
+        let error = with_partition(topic, index(partition)).err();
+        refused.extend(error.map(|error| refusal(index(partition), error.0)));
+        error.is_none()
+    });
     refused
 }
 

@@ -6,40 +6,34 @@ use protocol::OffsetDeleteRequest;
 use protocol::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 
 use super::Call;
+use super::offset_commit::take_unknown;
 use crate::answer::Reply;
 use crate::coordinators;
-use crate::guard::{Delete, Read, needs, with_partition};
+use crate::guard::{Delete, Read, needs};
 
 needs!(OffsetDeleteRequest: Delete on Group, Read on Topic);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: OffsetDeleteRequest) -> Reply {
     let image = call.context.image();
-    let mut refused: Vec<OffsetDeleteResponseTopic> = Vec::new();
-    let mut known = Vec::new();
-    for mut topic in std::mem::take(&mut request.topics) {
+    let mut refused = Vec::new();
+    request.topics.retain_mut(|topic| {
         let found = call.access.topic(Read, &image, &topic.name);
-        let mut unknown = OffsetDeleteResponseTopic {
-            name: topic.name.clone(),
-            ..Default::default()
+        let refusal = |partition_index, error_code| OffsetDeleteResponsePartition {
+            partition_index,
+            error_code,
         };
-        topic.partitions.retain(|partition| {
-            let found = with_partition(found, partition.partition_index);
-            if let Err(error) = found {
-                unknown.partitions.push(OffsetDeleteResponsePartition {
-                    partition_index: partition.partition_index,
-                    error_code: error.0,
-                });
-            }
-            found.is_ok()
-        });
-        if !unknown.partitions.is_empty() {
-            refused.push(unknown);
+        let partitions = take_unknown(
+            found,
+            &mut topic.partitions,
+            |it| it.partition_index,
+            refusal,
+        );
+        if !partitions.is_empty() {
+            let name = topic.name.clone();
+            refused.push(OffsetDeleteResponseTopic { name, partitions });
         }
-        if !topic.partitions.is_empty() {
-            known.push(topic);
-        }
-    }
-    request.topics = known;
+        !topic.partitions.is_empty()
+    });
     let asked = coordinators::ask(&call, Delete, OffsetDelete { request }).await;
     call.to.later(async move {
         let mut response = asked.await;

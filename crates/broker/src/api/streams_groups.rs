@@ -1,7 +1,6 @@
 //! StreamsGroupHeartbeat and StreamsGroupDescribe (keys 88, 89), for groups of KIP-1071.
 
 use env::Env;
-use futures_util::future::join_all;
 use group::{DescribeStreamsGroup, StreamsAnswer, StreamsGroupHeartbeat};
 use metadata::features::STREAMS_VERSION;
 use protocol::streams_group_describe_response::DescribedGroup;
@@ -12,13 +11,12 @@ use protocol::{
 use types::ErrorCode;
 
 use super::Call;
-use super::describe_groups::shows_cause;
+use super::describe_groups::{Description, describe_all};
 use super::group_membership::{client_host, screen_heartbeat};
-use super::repeats::Repeats;
 use crate::answer::Reply;
 use crate::context::Context;
 use crate::coordinators;
-use crate::guard::{Access, Create, Describe, Group, Meter, Read, Topic, needs};
+use crate::guard::{Access, Create, Meter, Read, needs};
 
 needs!(StreamsGroupHeartbeatRequest: Read on Group, Describe on Topic, Create on Topic, Create on Cluster);
 needs!(StreamsGroupDescribeRequest: Describe on Group, Describe on Topic);
@@ -133,54 +131,42 @@ pub(crate) async fn describe<E: Env>(
     call: Call<'_, E>,
     request: StreamsGroupDescribeRequest,
 ) -> Reply {
-    let (shows_cause, access) = (shows_cause(&call), call.access.clone());
-    let mut waiting = Vec::new();
-    let mut named = Repeats::new();
-    for group_id in request
-        .group_ids
-        .into_iter()
-        .filter(|id| named.admit(id.clone()))
-    {
-        waiting.push(coordinators::ask(&call, Describe, DescribeStreamsGroup { group_id }).await);
-    }
+    let ask = |group_id| DescribeStreamsGroup { group_id };
+    let groups = describe_all(
+        &call,
+        request.group_ids,
+        request.include_authorized_operations,
+        ask,
+    )
+    .await;
     call.to.later(async move {
-        let mut groups = join_all(waiting).await;
-        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
-            group.error_message.take_if(|_| !shows_cause);
-            group.authorized_operations = access.operations(
-                request.include_authorized_operations,
-                Group,
-                &group.group_id,
-            );
-            if !topics_of(group).all(|topic| access.allows(Describe, Topic, topic)) {
-                *group = DescribedGroup {
-                    group_id: group.group_id.clone(),
-                    error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.0,
-                    ..Default::default()
-                };
-            }
-        }
         StreamsGroupDescribeResponse {
-            groups,
+            groups: groups.await,
             ..Default::default()
         }
     })
 }
 
-fn topics_of(group: &DescribedGroup) -> impl Iterator<Item = &Str> {
-    let subtopologies = group
-        .topology
-        .iter()
-        .flat_map(|it| &it.subtopologies)
-        .flatten();
-    subtopologies.flat_map(|it| {
-        let internal = it
-            .repartition_source_topics
+impl Description for DescribedGroup {
+    fn found(&mut self) -> Option<(&mut Option<Str>, &mut i32)> {
+        (self.error_code == 0).then_some((&mut self.error_message, &mut self.authorized_operations))
+    }
+
+    fn topics(&self) -> impl Iterator<Item = &Str> {
+        let subtopologies = self
+            .topology
             .iter()
-            .chain(&it.state_changelog_topics);
-        internal
-            .map(|topic| &topic.name)
-            .chain(&it.source_topics)
-            .chain(&it.repartition_sink_topics)
-    })
+            .flat_map(|it| &it.subtopologies)
+            .flatten();
+        subtopologies.flat_map(|it| {
+            let internal = it
+                .repartition_source_topics
+                .iter()
+                .chain(&it.state_changelog_topics);
+            internal
+                .map(|topic| &topic.name)
+                .chain(&it.source_topics)
+                .chain(&it.repartition_sink_topics)
+        })
+    }
 }

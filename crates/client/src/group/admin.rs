@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use env::Env;
 use protocol::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
-    DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest, OffsetDeleteRequest, Str,
-    StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
+    OffsetDeleteRequest, Request, Str, StreamsGroupDescribeRequest,
 };
 use types::{ErrorCode, Mono};
 
@@ -153,24 +152,33 @@ impl<E: Env> Admin<E> {
         }
     }
 
+    /// Sends a request that can be repeated to the coordinator. `error` finds the group's code and message.
+    async fn ask_about<R: Request<Response: Send> + Clone + Sync>(
+        &mut self,
+        id: &Str,
+        deadline: Mono,
+        request: R,
+        error: impl Fn(&R::Response) -> Option<(i16, &Option<Str>)> + Sync,
+    ) -> Result<R::Response> {
+        let (kind, build) = (CoordinatorKind::Group, |_| request.clone());
+        let check = |response: &R::Response| {
+            error(response).map_or(Ok(()), |(code, text)| Error::check(code, text.as_deref()))
+        };
+        self.cluster()
+            .call_coordinator(kind, id, Repeat::Always, deadline, build, check)
+            .await
+    }
+
     async fn describe_classic(&mut self, id: &Str, deadline: Mono) -> Result<GroupDescription> {
-        let build = |_| DescribeGroupsRequest {
+        let request = DescribeGroupsRequest {
             groups: vec![id.clone()],
             ..Default::default()
         };
-        let check = |r: &DescribeGroupsResponse| {
+        let call = self.ask_about(id, deadline, request, |r| {
             r.groups
-                .iter()
-                .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-        };
-        let call = self.cluster().call_coordinator(
-            CoordinatorKind::Group,
-            id,
-            Repeat::Always,
-            deadline,
-            build,
-            check,
-        );
+                .first()
+                .map(|it| (it.error_code, &it.error_message))
+        });
         let group = call
             .await?
             .groups
@@ -201,23 +209,15 @@ impl<E: Env> Admin<E> {
     }
 
     async fn describe_consumer(&mut self, id: &Str, deadline: Mono) -> Result<GroupDescription> {
-        let build = |_| ConsumerGroupDescribeRequest {
+        let request = ConsumerGroupDescribeRequest {
             group_ids: vec![id.clone()],
             ..Default::default()
         };
-        let check = |r: &ConsumerGroupDescribeResponse| {
+        let call = self.ask_about(id, deadline, request, |r| {
             r.groups
-                .iter()
-                .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-        };
-        let call = self.cluster().call_coordinator(
-            CoordinatorKind::Group,
-            id,
-            Repeat::Always,
-            deadline,
-            build,
-            check,
-        );
+                .first()
+                .map(|it| (it.error_code, &it.error_message))
+        });
         let group = call.await?.groups.pop().ok_or_else(|| not_found(id))?;
         let members = group.members.into_iter().map(|m| MemberDescription {
             id: m.member_id,
@@ -248,23 +248,15 @@ impl<E: Env> Admin<E> {
 
     /// The assignment of a member is the input of its active tasks.
     async fn describe_streams(&mut self, id: &Str, deadline: Mono) -> Result<GroupDescription> {
-        let build = |_| StreamsGroupDescribeRequest {
+        let request = StreamsGroupDescribeRequest {
             group_ids: vec![id.clone()],
             ..Default::default()
         };
-        let check = |r: &StreamsGroupDescribeResponse| {
+        let call = self.ask_about(id, deadline, request, |r| {
             r.groups
-                .iter()
-                .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-        };
-        let call = self.cluster().call_coordinator(
-            CoordinatorKind::Group,
-            id,
-            Repeat::Always,
-            deadline,
-            build,
-            check,
-        );
+                .first()
+                .map(|it| (it.error_code, &it.error_message))
+        });
         let group = call.await?.groups.pop().ok_or_else(|| not_found(id))?;
         let subtopologies = group
             .topology
@@ -365,15 +357,11 @@ impl<E: Env> Admin<E> {
                     .collect(),
             })
             .collect();
-        let build = |_| OffsetDeleteRequest {
+        let request = OffsetDeleteRequest {
             group_id: group.clone(),
-            topics: topics.clone(),
+            topics,
         };
-        let check = |r: &protocol::OffsetDeleteResponse| Error::check(r.error_code, None);
-        let kind = CoordinatorKind::Group;
-        let call =
-            self.cluster()
-                .call_coordinator(kind, group, Repeat::Always, deadline, build, check);
+        let call = self.ask_about(group, deadline, request, |r| Some((r.error_code, &None)));
         let mut results = BTreeMap::new();
         for topic in call.await?.topics {
             for p in topic.partitions {

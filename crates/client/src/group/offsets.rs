@@ -107,20 +107,11 @@ impl<E: Env> Cluster<E> {
             let tried =
                 self.fetch_offsets_once(group, &topics, require_stable, version_min, deadline);
             let result = tried.await;
-            let error = match &result {
-                Err(error) => error.clone(),
-                Ok(found) => {
-                    let mut errors = found.values().filter_map(|r| r.as_ref().err());
-                    // An open transaction can change these offsets. Wait until it ends.
-                    match errors.find(|e| e.code() == Some(ErrorCode::UNSTABLE_OFFSET_COMMIT)) {
-                        Some(error) => error.clone(),
-                        None => return result,
-                    }
-                }
-            };
-            if !error.is_retriable() {
+            // An open transaction can change these offsets. Wait until it ends.
+            let is_unstable = |it: &Error| it.code() == Some(ErrorCode::UNSTABLE_OFFSET_COMMIT);
+            let Some(error) = reason_to_retry(&result, is_unstable) else {
                 return result;
-            }
+            };
             self.note_coordinator_error(CoordinatorKind::Group, group, &error);
             self.pause(&mut backoff, error).await?;
         }
@@ -180,23 +171,9 @@ impl<E: Env> Cluster<E> {
         let mut backoff = Backoff::new(deadline);
         loop {
             let result = self.commit_offsets_once(committer, offsets, deadline).await;
-            let error = match &result {
-                Err(error) => error.clone(),
-                Ok(results) => {
-                    let passes = |e: &&Error| e.is_retriable();
-                    match results
-                        .values()
-                        .filter_map(|r| r.as_ref().err())
-                        .find(passes)
-                    {
-                        Some(error) => error.clone(),
-                        None => return result,
-                    }
-                }
-            };
-            if !error.is_retriable() {
+            let Some(error) = reason_to_retry(&result, Error::is_retriable) else {
                 return result;
-            }
+            };
             self.note_coordinator_error(CoordinatorKind::Group, group, &error);
             self.pause(&mut backoff, error).await?;
         }
@@ -261,6 +238,20 @@ impl<E: Env> Cluster<E> {
             results.entry(at.clone()).or_insert_with(missing);
         }
         Ok(results)
+    }
+}
+
+/// A retriable error of the request, or an error of a partition that `passes`.
+fn reason_to_retry<T>(
+    result: &Result<BTreeMap<TopicPartition, Result<T>>>,
+    passes: impl Fn(&Error) -> bool,
+) -> Option<Error> {
+    match result {
+        Err(error) => error.is_retriable().then(|| error.clone()),
+        Ok(partitions) => {
+            let mut errors = partitions.values().filter_map(|it| it.as_ref().err());
+            errors.find(|error| passes(error)).cloned()
+        }
     }
 }
 

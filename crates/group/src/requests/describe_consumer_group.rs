@@ -10,6 +10,7 @@ use protocol::consumer_group_describe_response::{
 use state_machine::{Ask, ReplyTo};
 use types::ErrorCode;
 
+use super::describe_group::{find, message};
 use super::{GroupRequest, With};
 use crate::consumer::Consumer;
 use crate::coordinator::GroupCoordinator;
@@ -26,13 +27,11 @@ impl Ask<GroupCoordinator> for DescribeConsumerGroup {
     type Answer = DescribedGroup;
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let mut answer = match with.core.groups.get(&self.group_id).and_then(Consumer::of) {
-            Some(group) => describe(group, &self.group_id, &with.core.image),
-            None if self.group_id.is_empty() => self.refusal()(ErrorCode::INVALID_GROUP_ID),
-            None => self.refusal()(ErrorCode::GROUP_ID_NOT_FOUND),
+        let mut answer = match find(&with, &self.group_id) {
+            Ok(group) => describe(group, &self.group_id, &with.core.image),
+            Err(error) => self.refusal()(error),
         };
-        answer.error_message =
-            super::describe_group::message(&with, &self.group_id, Consumer::NAME);
+        answer.error_message = message(&with, &self.group_id, Consumer::NAME);
         with.out.answer(to, answer);
     }
 }

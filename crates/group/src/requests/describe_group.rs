@@ -8,6 +8,7 @@ use types::ErrorCode;
 use super::{GroupRequest, With};
 use crate::cause::short;
 use crate::coordinator::GroupCoordinator;
+use crate::incremental::{Group, Protocol};
 
 /// Since this version, an unknown group is an error. Before, it is a group in the state `Dead`.
 const VERSION_GROUP_ID_NOT_FOUND: i16 = 6;
@@ -52,6 +53,18 @@ impl GroupRequest for DescribeGroup {
             error_code: error.0,
             ..Default::default()
         }
+    }
+}
+
+/// Finds a consumer group or a streams group.
+pub(super) fn find<'a, P: Protocol>(
+    with: &With<'a>,
+    group_id: &Str,
+) -> Result<&'a Group<P>, ErrorCode> {
+    match with.core.groups.get(group_id).and_then(P::of) {
+        Some(group) => Ok(group),
+        None if group_id.is_empty() => Err(ErrorCode::INVALID_GROUP_ID),
+        None => Err(ErrorCode::GROUP_ID_NOT_FOUND),
     }
 }
 

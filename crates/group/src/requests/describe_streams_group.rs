@@ -9,6 +9,7 @@ use protocol::streams_group_describe_response::{
 use state_machine::{Ask, ReplyTo};
 use types::ErrorCode;
 
+use super::describe_group::{find, message};
 use super::{GroupRequest, With};
 use crate::coordinator::GroupCoordinator;
 use crate::incremental::{AnyGroup, Group, Protocol};
@@ -25,12 +26,11 @@ impl Ask<GroupCoordinator> for DescribeStreamsGroup {
     type Answer = DescribedGroup;
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let mut answer = match with.core.groups.get(&self.group_id).and_then(Streams::of) {
-            Some(group) => describe(group, &self.group_id, &with.core.image),
-            None if self.group_id.is_empty() => self.refusal()(ErrorCode::INVALID_GROUP_ID),
-            None => self.refusal()(ErrorCode::GROUP_ID_NOT_FOUND),
+        let mut answer = match find(&with, &self.group_id) {
+            Ok(group) => describe(group, &self.group_id, &with.core.image),
+            Err(error) => self.refusal()(error),
         };
-        answer.error_message = super::describe_group::message(&with, &self.group_id, Streams::NAME);
+        answer.error_message = message(&with, &self.group_id, Streams::NAME);
         with.out.answer(to, answer);
     }
 }
