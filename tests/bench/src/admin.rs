@@ -19,7 +19,7 @@ use types::ErrorCode;
 
 use crate::peer::Peer;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 fn ask<R: Request>(address: SocketAddr, request: &R, version: i16) -> Result<R::Response> {
     let mut stream = TcpStream::connect(address)?;

@@ -27,30 +27,9 @@ pub(crate) struct Produce {
 
 impl Produce {
     pub(crate) fn new(topic: &str, partition: i32, shape: Shape, acks: i16) -> Result<Produce> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
-        let now = TimestampMs(i64::try_from(now)?);
-        let value = text(shape.record_bytes);
-        let mut batch = BatchBuilder::new(Codec::None);
-        loop {
-            batch.append(now, None, Some(&value), &[]);
-            if batch.size_with(now, None, Some(&value), &[]) > shape.batch_bytes {
-                break;
-            }
-        }
+        let batch = batch(shape)?;
         let records = usize::try_from(batch.count())?;
-        let request = ProduceRequest {
-            transactional_id: None,
-            acks,
-            timeout_ms: 30_000,
-            topic_data: vec![TopicProduceData {
-                name: Str::from(topic),
-                partition_data: vec![PartitionProduceData {
-                    index: partition,
-                    records: Some(Records::from(batch.build())),
-                }],
-                ..Default::default()
-            }],
-        };
+        let request = produce(topic, partition, batch, acks);
         let chunks = encode_request(7, Some("ottla-bench"), &request, PRODUCE_VERSION)?;
         Ok(Produce {
             request: Bytes::from(chunks.concat()),
@@ -76,6 +55,40 @@ impl Produce {
             bail!("a produce request was refused: {}", types::ErrorCode(error));
         }
         Ok(Some(size))
+    }
+}
+
+pub(crate) fn batch(shape: Shape) -> Result<BatchBuilder> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
+    let now = TimestampMs(i64::try_from(now)?);
+    let value = text(shape.record_bytes);
+    let mut batch = BatchBuilder::new(Codec::None);
+    loop {
+        batch.append(now, None, Some(&value), &[]);
+        if batch.size_with(now, None, Some(&value), &[]) > shape.batch_bytes {
+            return Ok(batch);
+        }
+    }
+}
+
+pub(crate) fn produce(
+    topic: &str,
+    partition: i32,
+    batch: BatchBuilder,
+    acks: i16,
+) -> ProduceRequest {
+    ProduceRequest {
+        transactional_id: None,
+        acks,
+        timeout_ms: 30_000,
+        topic_data: vec![TopicProduceData {
+            name: Str::from(topic),
+            partition_data: vec![PartitionProduceData {
+                index: partition,
+                records: Some(Records::from(batch.build())),
+            }],
+            ..Default::default()
+        }],
     }
 }
 

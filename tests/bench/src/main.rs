@@ -5,6 +5,8 @@
 //! | `rows` | the workloads |
 //! | `frames` | requests that are encoded once |
 //! | `produce`, `steady`, `fetch` | the load: as fast as possible, at a fixed rate, reading |
+//! | `transactions`, `groups` | the load of the coordinators |
+//! | `rounds`, `connection` | what these two share |
 //! | `admin` | creates and deletes topics |
 //! | `peer` | starts and stops brokers |
 //! | `usage` | CPU time and memory of a process |
@@ -18,13 +20,17 @@
 )]
 
 mod admin;
+mod connection;
 mod fetch;
 mod frames;
+mod groups;
 mod peer;
 mod produce;
 mod report;
+mod rounds;
 mod rows;
 mod steady;
+mod transactions;
 mod usage;
 
 use std::net::SocketAddr;

@@ -86,6 +86,9 @@ impl Peer {
             }
             let child = command
                 .args(["serve", "-Xcluster.id=MkU3OEVBNTcwNTJENDM2Qk"])
+                // As `tests/peers/kafka.sh` sets them.
+                .arg("-Xgroup.initial.rebalance.delay.ms=0")
+                .arg("-Xgroup.consumer.assignment.interval.ms=0")
                 .arg(format!("-Xcontroller.quorum.voters={voters}"))
                 .arg(format!("--node-id={id}"))
                 .arg("--data")
@@ -106,6 +109,12 @@ impl Peer {
     pub(crate) fn kafka(libs: &Path, data: &Path, nodes: u16) -> Result<Peer> {
         let dir = fresh_dir(data, "kafka")?;
         let mut peer = Peer::new(Kind::Kafka, &dir, nodes)?;
+        let settings = [
+            // Delete the files of deleted topics soon, as Ottla does.
+            "log.segment.delete.delay.ms=1000".to_owned(),
+            format!("offsets.topic.replication.factor={}", nodes.min(3)),
+            format!("transaction.state.log.replication.factor={}", nodes.min(3)),
+        ];
         let status = Command::new(script())
             .arg("start")
             .arg(&dir)
@@ -114,8 +123,7 @@ impl Peer {
             .env("KAFKA_LIBS", libs)
             .env("HEAP", "1g")
             .env("JVM", JVM)
-            // Delete the files of deleted topics soon, as Ottla does.
-            .env("EXTRA", "log.segment.delete.delay.ms=1000")
+            .env("EXTRA", settings.join("\n"))
             .stdout(Stdio::null())
             .status()
             .context("tests/peers/kafka.sh")?;

@@ -22,7 +22,7 @@ pub(crate) fn print_rows() -> Result<()> {
     for row in ROWS {
         let (ottla, kafka) = row.durability.sides();
         println!(
-            "{:<18} {} [Ottla {ottla}, Kafka {kafka}]",
+            "{:<23} {} [Ottla {ottla}, Kafka {kafka}]",
             row.name, row.what
         );
     }
@@ -71,6 +71,14 @@ fn columns(row: &Row) -> [Column; 2] {
         Load::Produce(_) | Load::Fetch { .. } | Load::ReadBack { .. } => [
             ("MB/s", Sample::megabytes_per_second, 0),
             ("CPU s/GB", Sample::cpu_per_gigabyte, 2),
+        ],
+        Load::Transactions(_) => [
+            ("txn/s", Sample::per_second, 0),
+            ("CPU us/txn", Sample::cpu_us_per_request, 0),
+        ],
+        Load::Group(..) => [
+            ("p50 ms", |sample| sample.latency_us[0] / 1e3, 1),
+            ("CPU ms/round", |it| it.cpu_us_per_request() / 1e3, 1),
         ],
         Load::Steady { .. } => [
             ("p99 us", |sample| sample.latency_us[1], 0),
@@ -130,7 +138,7 @@ impl Report {
             println!("{line}");
         } else {
             eprintln!(
-                "{:<18} {peer:<6} {:>8.0}/s {:>6.0} MB/s, p50 {p50:.0} p99 {p99:.0} p99.9 {p999:.0} max {max:.0} us, \
+                "{:<23} {peer:<6} {:>8.0}/s {:>6.0} MB/s, p50 {p50:.0} p99 {p99:.0} p99.9 {p999:.0} max {max:.0} us, \
                  {:.2} s/GB, {:.1} us/request, cores: broker {:.2}, load {:.2}",
                 row.name,
                 sample.per_second(),

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use crate::groups::Protocol;
 use crate::peer::{Kind, Peer};
+use crate::rounds::block_on;
 use crate::usage::Usage;
-use crate::{admin, fetch, produce, steady};
+use crate::{admin, fetch, groups, produce, steady, transactions};
 
 /// When a record is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,10 @@ pub(crate) enum Load {
     Fetch { shape: Shape, bytes: usize },
     /// One connection reads `bytes` once, right after they were produced.
     ReadBack { shape: Shape, bytes: usize },
+    /// Each connection commits one batch after the other.
+    Transactions(Shape),
+    /// In each round, one of so many members leaves, and a new one joins.
+    Group(Protocol, i32),
 }
 
 /// A workload.
@@ -197,6 +203,57 @@ pub(crate) static ROWS: &[Row] = &[
         durability: Durability::Synced,
         load: LIGHT,
     },
+    Row {
+        name: "txn-1",
+        what: "one 1 KiB record per transaction, 1 producer",
+        durability: Durability::Default,
+        load: Load::Transactions(ONE_BY_ONE),
+    },
+    Row {
+        name: "txn-64",
+        what: "one 1 KiB record per transaction, 64 producers, 1 partition",
+        durability: Durability::Default,
+        load: Load::Transactions(Shape {
+            connections: 64,
+            ..ONE_BY_ONE
+        }),
+    },
+    Row {
+        name: "join-classic",
+        what: "a member connects to an empty classic group and gets its assignment",
+        durability: Durability::Default,
+        load: Load::Group(Protocol::Classic, 1),
+    },
+    Row {
+        name: "join-consumer",
+        what: "a member connects to an empty consumer group and gets its assignment",
+        durability: Durability::Default,
+        load: Load::Group(Protocol::Consumer, 1),
+    },
+    Row {
+        name: "rebalance-100-classic",
+        what: "the 100th member joins a classic group, and all get their assignments",
+        durability: Durability::Default,
+        load: Load::Group(Protocol::Classic, 100),
+    },
+    Row {
+        name: "rebalance-100-consumer",
+        what: "the 100th member joins a consumer group, and all get their assignments",
+        durability: Durability::Default,
+        load: Load::Group(Protocol::Consumer, 100),
+    },
+    Row {
+        name: "rebalance-1k-classic",
+        what: "the 1,000th member joins a classic group, and all get their assignments",
+        durability: Durability::Default,
+        load: Load::Group(Protocol::Classic, 1000),
+    },
+    Row {
+        name: "rebalance-1k-consumer",
+        what: "the 1,000th member joins a consumer group, and all get their assignments",
+        durability: Durability::Default,
+        load: Load::Group(Protocol::Consumer, 1000),
+    },
 ];
 
 impl Durability {
@@ -286,14 +343,16 @@ impl<'a> Meter<'a> {
 }
 
 pub(crate) fn run(row: &Row, peer: &Peer, times: Times) -> Result<Sample> {
-    let shape = match row.load {
+    let partitions = match row.load {
         Load::Produce(shape)
+        | Load::Transactions(shape)
         | Load::Steady { shape, .. }
         | Load::Fetch { shape, .. }
-        | Load::ReadBack { shape, .. } => shape,
+        | Load::ReadBack { shape, .. } => shape.partitions,
+        Load::Group(_, size) => size,
     };
     let settings = row.durability.topic_settings(peer.kind());
-    let topic = admin::create_topic(peer, row.name, shape.partitions, settings)?;
+    let topic = admin::create_topic(peer, row.name, partitions, settings)?;
     let acks = row.durability.acks();
     let sample = match row.load {
         Load::Produce(shape) => produce::run(peer, &topic, shape, acks, times),
@@ -302,6 +361,8 @@ pub(crate) fn run(row: &Row, peer: &Peer, times: Times) -> Result<Sample> {
         }
         Load::Fetch { shape, bytes } => fetch::again(peer, &topic, shape, bytes, times),
         Load::ReadBack { shape, bytes } => fetch::once(peer, &topic, shape, bytes),
+        Load::Transactions(shape) => block_on(transactions::run(peer, &topic, shape, times)),
+        Load::Group(protocol, size) => block_on(groups::run(peer, &topic, protocol, size, times)),
     };
     admin::delete_topic(peer.leader(0), &topic)?;
     sample
