@@ -60,6 +60,13 @@ pub struct Soft {
     pub(crate) deletions: VecDeque<Deletion>,
 }
 
+/// A group of any type.
+#[allow(clippy::large_enum_variant, reason = "it is never stored")]
+pub(crate) enum Found<'a> {
+    Classic(Cow<'a, ClassicGroup>),
+    Incremental(AnyGroup<'a>),
+}
+
 impl GroupCoordinator {
     /// An empty coordinator. The host replays the log and then activates it. `rng` generates member
     /// ids. If it always has the same seed, as in a simulation, the ids also depend on the time and
@@ -167,6 +174,15 @@ impl GroupCoordinator {
             <= self.config.batch_bytes_max
     }
 
+    /// Decides whether a group exists, and of which type it is. Offsets alone make a classic group,
+    /// also those of an open transaction.
+    pub(crate) fn find<'a>(&'a self, soft: &'a Soft, group_id: &Str) -> Option<Found<'a>> {
+        match self.incremental(group_id) {
+            Some(group) => Some(Found::Incremental(group)),
+            None => self.view(soft, group_id).map(Found::Classic),
+        }
+    }
+
     /// The current state of a classic group, or its state in the log.
     pub(crate) fn view<'a>(&self, soft: &'a Soft, group_id: &Str) -> Option<Cow<'a, ClassicGroup>> {
         if let Some(group) = soft.groups.get(group_id) {
@@ -182,9 +198,9 @@ impl GroupCoordinator {
         Some(Cow::Owned(group))
     }
 
-    /// Calls `act` for a group with soft state. Afterwards drops the soft state if it is no longer
+    /// Calls `act` for a classic group with soft state. Afterwards drops the soft state if it is no longer
     /// needed.
-    pub(crate) fn with_live<T>(
+    pub(crate) fn with_classic<T>(
         &self,
         soft: &mut Soft,
         now: Now,
@@ -209,15 +225,15 @@ impl GroupCoordinator {
     fn timer_fired(&self, soft: &mut Soft, now: Now, timer: &Timer, out: &mut Out) {
         match timer {
             Timer::Join { group_id } => {
-                self.with_live(soft, now, group_id, out, ClassicGroup::join_timer_fired)
+                self.with_classic(soft, now, group_id, out, ClassicGroup::join_timer_fired)
             }
             Timer::Sync { group_id } => {
-                self.with_live(soft, now, group_id, out, ClassicGroup::sync_timer_fired)
+                self.with_classic(soft, now, group_id, out, ClassicGroup::sync_timer_fired)
             }
             Timer::Session {
                 group_id,
                 member_id,
-            } => self.with_live(soft, now, group_id, out, |group, turn| {
+            } => self.with_classic(soft, now, group_id, out, |group, turn| {
                 group.session_timer_fired(turn, member_id)
             }),
             Timer::Member {
@@ -329,7 +345,7 @@ impl StateMachine for GroupCoordinator {
                 continue;
             }
             soft.groups.insert(group_id.clone(), group);
-            self.with_live(soft, now, group_id, out, |group, turn| {
+            self.with_classic(soft, now, group_id, out, |group, turn| {
                 group.start_sessions(turn);
                 if group.size() > turn.config.size_max {
                     // The limit was lowered. The rebalance lets members commit before some of them

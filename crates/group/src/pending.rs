@@ -108,6 +108,11 @@ impl PendingOffsets {
         })
     }
 
+    /// The groups with pending offsets. One can appear several times.
+    pub fn group_ids(&self) -> impl Iterator<Item = &Str> {
+        self.offsets.keys().map(|(group_id, ..)| group_id)
+    }
+
     /// The newest pending offset of each partition of each group.
     pub fn newest(&self) -> impl Iterator<Item = (&Key, &OffsetAndMetadata)> {
         self.offsets

@@ -7,7 +7,7 @@ use protocol::Str;
 use types::TimestampMs;
 
 use crate::classic::{ClassicGroup, GroupState};
-use crate::coordinator::{GroupCoordinator, Soft};
+use crate::coordinator::{Found, GroupCoordinator, Soft};
 use crate::incremental::AnyGroup;
 use crate::subscription::{CONSUMER, SubscribedTopics};
 
@@ -30,10 +30,10 @@ pub(crate) enum UnusedSince {
 
 impl GroupCoordinator {
     pub(crate) fn usage<'a>(&'a self, soft: &'a Soft, group_id: &Str) -> Option<Usage<'a>> {
-        match self.incremental(group_id) {
-            Some(group) => Some(Usage::Incremental(group, group.topics())),
-            None => self.view(soft, group_id).map(Usage::Classic),
-        }
+        Some(match self.find(soft, group_id)? {
+            Found::Classic(group) => Usage::Classic(group),
+            Found::Incremental(group) => Usage::Incremental(group, group.topics()),
+        })
     }
 }
 

@@ -134,11 +134,11 @@ proptest! {
 fn an_expensive_expression_is_matched_over_several_heartbeats() {
     let mut world = cluster([1; 3]);
     (0..20).for_each(|number| world.topic(&format!("{number:x<200}"), 1));
-    let assigned = [(); 4].map(|()| {
+    let assigned = [(); 5].map(|()| {
         join(&mut world, 0, |it| {
             it.subscribed_topic_regex = Some(r"\d+x+|(y{50}){50}".into())
         });
         owners(&world).len()
     });
-    assert_eq!(assigned, [3, 3, 3, 23]);
+    assert_eq!(assigned, [3, 3, 3, 3, 23]);
 }

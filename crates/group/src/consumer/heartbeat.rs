@@ -56,14 +56,18 @@ impl Draft<'_, Consumer> {
         let old = self.admit(caller, owned.as_ref())?;
         let new = updated(old.as_deref(), heartbeat);
         let pattern = Consumer::shared_key(&new).cloned();
+        let mut names_come_first = false;
         if let Some(pattern) = &pattern
             && old.as_deref().and_then(Consumer::shared_key) != Some(pattern)
         {
             patterns::compile(pattern)?;
+            // Kafka matches in the background, so named topics are assigned first. librdkafka's
+            // tests rely on that order.
+            names_come_first = !new.subscribed_topic_names.is_empty();
         }
         self.subscribe(member_id, old.as_deref(), new);
-        let is_scanning =
-            pattern.is_some_and(|pattern| self.scan(&pattern, &heartbeat.may_describe));
+        let is_scanning = names_come_first
+            || pattern.is_some_and(|pattern| self.scan(&pattern, &heartbeat.may_describe));
         self.update_targets();
         let is_behind = caller.epoch != self.group.current(member_id).epoch;
         let has_changed = self.reconcile(member_id, owned.as_ref());

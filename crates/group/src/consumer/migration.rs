@@ -192,7 +192,7 @@ impl Consumer {
         let group = ClassicGroup::from_log(group_id.detached(), Some(&metadata));
         with.soft.groups.insert(group_id.detached(), group);
         with.core
-            .with_live(with.soft, with.now, group_id, with.out, |group, turn| {
+            .with_classic(with.soft, with.now, group_id, with.out, |group, turn| {
                 group.start_sessions(turn);
                 // The leader must learn that it is the leader.
                 group.prepare_rebalance(turn, "the last member of the consumer protocol left");

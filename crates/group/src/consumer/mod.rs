@@ -14,6 +14,7 @@ pub(crate) mod records;
 
 use std::collections::BTreeSet;
 
+use protocol::offset_commit_request::OffsetCommitRequestTopic;
 use protocol::{ConsumerGroupMemberMetadataValue, ConsumerGroupRegularExpressionValue, Str};
 use types::Uuid;
 
@@ -68,13 +69,10 @@ impl Protocol for Consumer {
         group.owners(*unit).all(|owner| owner == member_id)
     }
 
-    fn unit_of(
+    fn committers(
         _: &Group<Consumer>,
-        _: &Str,
-        topic_id: Uuid,
-        partition: i32,
-    ) -> Option<(Uuid, i32)> {
-        Some((topic_id, partition))
+    ) -> impl Fn(&OffsetCommitRequestTopic, i32) -> Option<(Uuid, i32)> {
+        |topic, partition| Some((topic.topic_id, partition))
     }
 
     fn topics(group: &Group<Consumer>) -> Option<BTreeSet<&Str>> {

@@ -6,8 +6,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use metadata::Image;
 use protocol::{ConsumerGroupRegularExpressionValue, Str};
-use types::{ErrorCode, NextOffset};
+use types::ErrorCode;
 
 use super::Consumer;
 use crate::incremental::{Change, Draft, Refusal, refuse};
@@ -50,8 +51,8 @@ impl PartialEq for TopicFilter {
 /// A pass of one expression over all topics.
 #[derive(Clone, Debug)]
 pub(crate) struct Scan {
-    /// The metadata offset at its start. Topics and ACLs change only with it.
-    version: NextOffset,
+    /// The metadata at its start.
+    image: Arc<Image>,
     /// `None` when the pass is complete.
     next: Option<Str>,
     matched: Vec<Str>,
@@ -70,19 +71,24 @@ impl Draft<'_, Consumer> {
     /// Brings the topics of an expression up to date. Returns whether work is left.
     pub(super) fn scan(&mut self, pattern: &Str, filter: &TopicFilter) -> bool {
         let image = &self.core.image;
-        let fresh = Scan {
-            version: image.position().0,
+        let mut scan = Scan {
+            image: image.clone(),
             next: Some(Str::new()),
             matched: Vec::new(),
         };
-        let scan = self
-            .live
-            .scans
-            .entry(pattern.clone())
-            .or_insert_with(|| fresh.clone());
-        if scan.next.is_none() && scan.version != fresh.version {
-            *scan = fresh;
+        match self.notes.scans.get(pattern) {
+            Some(last) if last.next.is_some() => scan = Scan::clone(last),
+            Some(last) if last.image.position() == image.position() => return false,
+            // Most changes are those of leaders and ISRs.
+            Some(last) if have_same_names_and_acls(&last.image, image) => scan.next = None,
+            _ => {}
         }
+        let is_unfinished = self.advance(&mut scan, pattern, filter);
+        self.notes.scans.insert(pattern.clone(), Arc::new(scan));
+        is_unfinished
+    }
+
+    fn advance(&mut self, scan: &mut Scan, pattern: &Str, filter: &TopicFilter) -> bool {
         let Some(first) = scan.next.take() else {
             return false;
         };
@@ -91,7 +97,7 @@ impl Draft<'_, Consumer> {
             return false;
         };
         let mut work = 0;
-        for topic in image.topics_from(&first) {
+        for topic in scan.image.topics_from(&first) {
             if work >= WORK_MAX {
                 scan.next = Some(topic.name.clone());
                 return true;
@@ -103,7 +109,7 @@ impl Draft<'_, Consumer> {
         }
         let new = ConsumerGroupRegularExpressionValue {
             topics: std::mem::take(&mut scan.matched),
-            version: scan.version.0,
+            version: scan.image.position().0.0,
             timestamp: self.now.wall.0,
         };
         if self
@@ -117,4 +123,9 @@ impl Draft<'_, Consumer> {
         }
         false
     }
+}
+
+fn have_same_names_and_acls(old: &Image, new: &Image) -> bool {
+    let [old_names, new_names] = [old, new].map(|image| image.topics().map(|it| &it.name));
+    old_names.eq(new_names) && old.security().acls == new.security().acls
 }

@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use protocol::leave_group_request::MemberIdentity;
 use protocol::leave_group_response::MemberResponse;
 use protocol::{OffsetCommitRequest, Str};
-use state_machine::With;
 use types::{ErrorCode, TimestampMs};
 
 use super::{Group, Protocol, Refusal};
 use crate::consumer::Consumer;
-use crate::coordinator::GroupCoordinator;
 use crate::record::Record;
+use crate::requests::{Commit, With};
 use crate::streams::Streams;
 
 #[derive(Clone, Copy)]
@@ -32,8 +31,6 @@ macro_rules! forward {
     )*};
 }
 
-type Turn<'a> = With<'a, GroupCoordinator>;
-
 impl<'a> AnyGroup<'a> {
     forward! {
         fn type_name() -> &'static str;
@@ -42,11 +39,11 @@ impl<'a> AnyGroup<'a> {
         fn assigned_at() -> TimestampMs;
         fn topics() -> Option<BTreeSet<&'a Str>>;
         fn deletion(group_id: &Str) -> Vec<Record>;
-        fn validate_commit(request: &OffsetCommitRequest, version: Option<i16>) -> Result<(), ErrorCode>;
+        fn validate_commit(request: &OffsetCommitRequest, commit: Commit) -> Result<(), ErrorCode>;
         fn validate_fetch(member_id: &str, epoch: i32) -> Result<(), ErrorCode>;
-        fn activate(with: &mut Turn<'_>, group_id: &Str);
-        fn expire(with: &mut Turn<'_>, group_id: &Str, member_id: &Str);
-        fn leave(with: &mut Turn<'_>, group_id: &Str, who: &[MemberIdentity]) -> Result<Vec<MemberResponse>, Refusal>;
+        fn activate(with: &mut With<'_>, group_id: &Str);
+        fn expire(with: &mut With<'_>, group_id: &Str, member_id: &Str);
+        fn leave(with: &mut With<'_>, group_id: &Str, who: &[MemberIdentity]) -> Result<Vec<MemberResponse>, Refusal>;
         fn check();
     }
 

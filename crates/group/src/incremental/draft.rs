@@ -9,9 +9,9 @@ use std::sync::Arc;
 use protocol::Str;
 use state_machine::With;
 use tracing::{info, warn};
-use types::{ErrorCode, Mono, Now};
+use types::{ErrorCode, Now};
 
-use super::live::Deadlines;
+use super::live::{Deadlines, Notes};
 use super::{
     Change, Group, Live, MemberState, Protocol, Rebalance, Refusal, Settings, Targets, refuse,
 };
@@ -23,13 +23,18 @@ use crate::record::Record;
 /// The heartbeat interval of a member that waits for something. Kafka lets it wait a full interval.
 const WAITING_INTERVAL_MS: i32 = 250;
 
+const TOO_LARGE: &str =
+    "The change of the group is too large for one batch. Raise message.max.bytes.";
+const TOO_LARGE_PAUSE_MS: i64 = 5_000;
+
 pub(crate) struct Draft<'a, P: Protocol> {
     pub core: &'a GroupCoordinator,
     pub now: Now,
     pub group_id: &'a Str,
     pub group: Cow<'a, Group<P>>,
     pub settings: Settings<'a>,
-    pub live: &'a mut Live,
+    live: &'a Live,
+    pub notes: Notes,
     /// The classic group with this id, if there is one.
     pub classic: Option<Cow<'a, ClassicGroup>>,
     pub records: Vec<Record>,
@@ -39,22 +44,31 @@ pub(crate) struct Draft<'a, P: Protocol> {
 }
 
 impl<P: Protocol> Draft<'_, P> {
-    /// Writes what `act` decides, unless it refuses or its records do not fit into a batch.
+    /// Writes what `act` decides, unless it refuses or its records do not fit into a batch. In that
+    /// case it decides again without a new assignment, so that the members can go on.
     pub fn decide<T>(
         with: &mut With<'_, GroupCoordinator>,
         group_id: &Str,
-        act: impl FnOnce(&mut Draft<'_, P>) -> Result<T, Refusal>,
+        act: impl Fn(&mut Draft<'_, P>) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        Self::run(with, group_id, |draft| {
+        let attempt = |draft: &mut Draft<'_, P>| {
             let result = act(draft)?;
-            if draft.core.fits(&draft.records) {
-                return Ok(result);
+            match draft.core.fits(&draft.records) {
+                true => Ok(result),
+                false => refuse(ErrorCode::UNKNOWN_SERVER_ERROR, TOO_LARGE),
             }
-            let message =
-                "The change of the group is too large for one batch. Raise message.max.bytes.";
-            warn!(%group_id, "{message}");
-            refuse(ErrorCode::UNKNOWN_SERVER_ERROR, message)
-        })
+        };
+        let result = Self::run(with, group_id, attempt);
+        if result.as_ref().is_err_and(|it| it.message == TOO_LARGE) {
+            warn!(%group_id, "{TOO_LARGE}");
+            if let Some(live) = with.soft.live.get_mut(group_id)
+                && live.too_large_until <= with.now.mono
+            {
+                live.too_large_until = with.now.mono.after_ms(TOO_LARGE_PAUSE_MS);
+                return Self::run(with, group_id, attempt);
+            }
+        }
+        result
     }
 
     /// For small decisions that nobody has asked for.
@@ -89,7 +103,8 @@ impl<P: Protocol> Draft<'_, P> {
                 protocol: P::NAME,
                 group_id: &group_id,
             },
-            live: &mut live,
+            live: &live,
+            notes: live.notes.clone(),
             classic: core.view(with.soft, &group_id),
             records: Vec::new(),
             deadlines: Vec::new(),
@@ -104,11 +119,13 @@ impl<P: Protocol> Draft<'_, P> {
             mut records,
             deadlines,
             cause,
+            notes,
             ..
         } = draft;
         if result.is_ok() {
+            live.notes = notes;
             if is_created {
-                core.with_live(with.soft, now, &group_id, with.out, ClassicGroup::dissolve);
+                core.with_classic(with.soft, now, &group_id, with.out, ClassicGroup::dissolve);
             }
             with.out.records.append(&mut records);
             for (member_id, new) in deadlines {
@@ -118,10 +135,6 @@ impl<P: Protocol> Draft<'_, P> {
                 info!(%group_id, epoch, cause = %cause.text, "the group rebalances");
                 live.cause = Some(cause);
             }
-        } else if !records.is_empty() {
-            // These notes may assume the records.
-            (live.refreshed, live.assign_from) = (None, Mono(0));
-            live.scans.clear();
         }
         if !live.deadlines.is_empty() {
             with.soft.live.insert(group_id, live);
@@ -187,7 +200,7 @@ impl<P: Protocol> Draft<'_, P> {
 
     /// Whether the cluster or the group has changed since the last [`Draft::refresh`].
     pub fn needs_refresh(&self) -> bool {
-        self.live.refreshed != Some((self.core.image.position().0, self.group.epoch()))
+        self.notes.refreshed != Some((self.core.image.position().0, self.group.epoch()))
     }
 
     /// Rebalances if the hash of the group's topics is new.
@@ -198,14 +211,17 @@ impl<P: Protocol> Draft<'_, P> {
             }
             self.write(Change::Epoch(Some((self.group.epoch(), hash))));
         }
-        self.live.refreshed = Some((self.core.image.position().0, self.group.epoch()));
+        self.notes.refreshed = Some((self.core.image.position().0, self.group.epoch()));
     }
 
     /// Runs the assignor if the group has changed. Members that join in a crowd share one run
     /// (KIP-1263).
     pub fn assign(&mut self, assignor: impl FnOnce(&Self) -> Targets<P>) {
+        // A new member gets a new epoch or a refusal: see `remove`.
+        let has_grown = self.group.members.len() > self.live.deadlines.len();
         if self.group.epoch() == self.group.assignment_epoch()
-            || self.now.mono < self.live.assign_from
+            || (self.now.mono < self.live.too_large_until && !has_grown)
+            || self.now.mono < self.notes.assign_from
         {
             return;
         }
@@ -222,7 +238,7 @@ impl<P: Protocol> Draft<'_, P> {
         self.finish_assignment();
         // An assignment of nothing is cheap, and usually waits for a topic that is being created.
         if self.group.targets.values().any(|target| !target.is_empty()) {
-            self.live.assign_from = self
+            self.notes.assign_from = self
                 .now
                 .mono
                 .after_ms(self.settings.int("assignment.interval.ms").into());

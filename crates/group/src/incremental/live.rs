@@ -1,7 +1,9 @@
 //! The soft state of a group with members: deadlines, and results that can be computed again.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use metadata::SharedMap;
 use protocol::Str;
 use state_machine::With;
 use types::{Mono, NextOffset};
@@ -15,12 +17,20 @@ use crate::timers::{Timer, Timers};
 pub(crate) struct Live {
     /// Each member has one timer, at the earlier of its deadlines.
     pub deadlines: BTreeMap<Str, Deadlines>,
+    pub cause: Option<Cause>,
+    /// An assignment did not fit into a batch. Until then, the members keep their old targets.
+    pub too_large_until: Mono,
+    pub notes: Notes,
+}
+
+/// What decisions note for the next ones. A draft changes a copy, which a refusal drops.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Notes {
     /// Until then, new members wait for the next assignment.
     pub assign_from: Mono,
     /// The metadata offset and the group epoch at which the group's topics were last looked up.
     pub refreshed: Option<(NextOffset, i32)>,
-    pub cause: Option<Cause>,
-    pub scans: BTreeMap<Str, crate::consumer::Scan>,
+    pub scans: SharedMap<Str, Arc<crate::consumer::Scan>>,
     pub streams: crate::streams::Notes,
 }
 
@@ -95,8 +105,9 @@ impl<P: Protocol> Group<P> {
         group_id: &Str,
         member_id: &Str,
     ) {
+        let live = with.soft.live.get_mut(group_id);
+        let deadlines = live.and_then(|live| live.deadlines.remove(member_id));
         super::Draft::<P>::carry_out(with, group_id, |draft| {
-            let deadlines = draft.live.deadlines.remove(member_id);
             let why = if deadlines.is_some_and(|it| it.next() < it.session) {
                 "did not finish its rebalance in time"
             } else {

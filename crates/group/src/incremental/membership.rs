@@ -19,6 +19,9 @@ pub(crate) const LEAVE_EPOCH: i32 = -1;
 /// A static member leaves for a while. It keeps its assignment until its session ends.
 pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
+/// Each record about a member repeats its id. Clients use UUIDs.
+const MEMBER_ID_BYTES_MAX: usize = 2_048;
+
 /// Who a request says that it is from.
 #[derive(Clone, Copy)]
 pub(crate) struct Caller<'a> {
@@ -37,6 +40,10 @@ impl Caller<'_> {
     ) -> Result<(), Refusal> {
         let is_set = |text: &str| !text.trim().is_empty();
         require(is_set(self.member_id), "MemberId can't be empty.")?;
+        require(
+            self.member_id.len() <= MEMBER_ID_BYTES_MAX,
+            "MemberId is too long.",
+        )?;
         require(is_set(group_id), "GroupId can't be empty.")?;
         require(
             self.instance_id.is_none_or(|it| is_set(it)),
@@ -173,7 +180,7 @@ impl<P: Protocol> Draft<'_, P> {
                 "member {member_id} (client {client}) changed its {changed}"
             ));
             // The old target can contain topics that the member no longer wants.
-            self.live.assign_from = Mono(0);
+            self.notes.assign_from = Mono(0);
         }
     }
 
@@ -197,7 +204,7 @@ impl<P: Protocol> Draft<'_, P> {
         self.rebalance(&format!("member {member_id} {why}"));
         // If the member came back before the next assignment, it would get its old epoch again, and
         // its old commits would count.
-        self.live.assign_from = Mono(0);
+        self.notes.assign_from = Mono(0);
         if self.group.members.is_empty() && !mutant!("GRP-14") {
             self.finish_assignment();
         }
@@ -212,7 +219,7 @@ impl<P: Protocol> Draft<'_, P> {
                 .values()
                 .all(|member| P::shared_key(member) != Some(key))
         {
-            self.live.scans.remove(key);
+            self.notes.scans.remove(key);
             if self.group.shared.contains_key(key) {
                 self.write(Change::Shared(key.clone(), None));
             }

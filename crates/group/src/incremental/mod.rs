@@ -33,6 +33,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use protocol::Str;
+use protocol::offset_commit_request::OffsetCommitRequestTopic;
 use types::ErrorCode;
 
 use crate::record::Record;
@@ -78,13 +79,10 @@ pub trait Protocol: Clone + Debug + Eq + 'static {
     /// Whether other members own nothing that keeps this member from owning `unit`.
     fn is_free(group: &Group<Self>, member_id: &Str, unit: &Self::Unit) -> bool;
 
-    /// The unit whose owner commits the offsets of a partition.
-    fn unit_of(
+    /// Returns a function that finds the unit whose owner commits the offsets of a partition.
+    fn committers(
         group: &Group<Self>,
-        topic: &Str,
-        topic_id: types::Uuid,
-        partition: i32,
-    ) -> Option<Self::Unit>;
+    ) -> impl Fn(&OffsetCommitRequestTopic, i32) -> Option<Self::Unit>;
 
     /// The topics that the members read. `None` while this is unknown.
     fn topics(group: &Group<Self>) -> Option<BTreeSet<&Str>>;

@@ -9,6 +9,7 @@ use protocol::{OffsetCommitRequest, Str};
 use types::{ErrorCode, mutant};
 
 use super::{Change, Current, Draft, Group, MemberState, Protocol, Rebalance, Units};
+use crate::requests::Commit;
 
 /// Since this version, OffsetCommit has a member epoch.
 const VERSION_MEMBER_EPOCH: i16 = 9;
@@ -84,11 +85,11 @@ impl<P: Protocol> Group<P> {
             .then_some(new)
     }
 
-    /// Checks whether a commit is allowed. `version` is `None` in a transaction.
+    /// Checks whether a commit is allowed.
     pub(crate) fn validate_commit(
         &self,
         request: &OffsetCommitRequest,
-        version: Option<i16>,
+        commit: Commit,
     ) -> Result<(), ErrorCode> {
         let epoch = request.generation_id_or_member_epoch;
         if epoch < 0 && self.members.is_empty() {
@@ -98,11 +99,11 @@ impl<P: Protocol> Group<P> {
             .members
             .get(&request.member_id)
             .ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        let stale = match version {
+        let stale = match commit {
             _ if P::classic_session_timeout_ms(member).is_some() => ErrorCode::ILLEGAL_GENERATION,
-            None => ErrorCode::ILLEGAL_GENERATION,
-            Some(VERSION_MEMBER_EPOCH..) => ErrorCode::STALE_MEMBER_EPOCH,
-            Some(_) => return Err(ErrorCode::UNSUPPORTED_VERSION),
+            Commit::InTransaction => ErrorCode::ILLEGAL_GENERATION,
+            Commit::Version(VERSION_MEMBER_EPOCH..) => ErrorCode::STALE_MEMBER_EPOCH,
+            Commit::Version(_) => return Err(ErrorCode::UNSUPPORTED_VERSION),
         };
         let current = self.current(&request.member_id);
         if !(0..=current.epoch).contains(&epoch) {
@@ -113,9 +114,10 @@ impl<P: Protocol> Group<P> {
         }
         // A heartbeat has overtaken the commit. That is harmless for units that the member has
         // owned ever since.
+        let unit_of = P::committers(self);
         for topic in &request.topics {
             for partition in &topic.partitions {
-                let unit = P::unit_of(self, &topic.name, topic.topic_id, partition.partition_index);
+                let unit = unit_of(topic, partition.partition_index);
                 let since = unit
                     .and_then(|unit| current.assigned.get(&unit).or(current.revoking.get(&unit)));
                 if since.is_none_or(|since| *since > epoch) {

@@ -5,6 +5,7 @@ use state_machine::{Ask, ReplyTo};
 use types::ErrorCode;
 
 use super::{GroupRequest, With};
+use crate::cause::short;
 use crate::consumer::{Consumer, TopicFilter};
 use crate::coordinator::GroupCoordinator;
 use crate::incremental::{Draft, JOIN_EPOCH};
@@ -28,7 +29,7 @@ impl Ask<GroupCoordinator> for ConsumerGroupHeartbeat {
             && self.request.member_epoch == JOIN_EPOCH
             && self.request.member_id.is_empty()
         {
-            self.request.member_id = with.soft.new_member_id(&self.client_id);
+            self.request.member_id = with.soft.new_member_id(&short(&self.client_id));
         }
         let decided = Draft::<Consumer>::decide(&mut with, &self.request.group_id, |draft| {
             draft.heartbeat(&self)

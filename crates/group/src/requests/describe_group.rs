@@ -7,7 +7,7 @@ use types::ErrorCode;
 
 use super::{GroupRequest, With};
 use crate::cause::short;
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{Found, GroupCoordinator};
 use crate::incremental::{Group, Protocol};
 
 /// Since this version, an unknown group is an error. Before, it is a group in the state `Dead`.
@@ -71,17 +71,17 @@ pub(super) fn find<'a, P: Protocol>(
 /// The message for a client that asks about a group of the type `wanted`: why there is none, or why
 /// it has last rebalanced.
 pub(super) fn message(with: &With<'_>, group_id: &Str, wanted: &str) -> Option<Str> {
-    let classic = with.core.view(with.soft, group_id);
-    let (found, cause) = match (&classic, with.core.incremental(group_id)) {
-        (Some(group), _) => ("classic", group.cause()),
-        (_, Some(group)) => (
+    let group = with.core.find(with.soft, group_id);
+    let (found, cause) = match &group {
+        Some(Found::Classic(group)) => ("classic", group.cause()),
+        Some(Found::Incremental(group)) => (
             group.type_name(),
             with.soft
                 .live
                 .get(group_id)
                 .and_then(|live| live.cause.as_ref()),
         ),
-        (None, None) => return Some(short(&format!("Group {group_id} not found."))),
+        None => return Some(short(&format!("Group {group_id} not found."))),
     };
     if found != wanted {
         return Some(short(&format!("Group {group_id} is not a {wanted} group.")));

@@ -29,7 +29,7 @@ impl Ask<GroupCoordinator> for Heartbeat {
             })
             .unwrap_or_else(|refusal| refusal.code)
         } else {
-            let live = with.core.with_live(
+            let live = with.core.with_classic(
                 with.soft,
                 with.now,
                 &request.group_id,

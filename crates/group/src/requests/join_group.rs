@@ -74,7 +74,7 @@ impl JoinGroup {
             .rng
             .take()
             .expect("activate comes before the first request");
-        core.with_live(with.soft, with.now, group_id, with.out, |group, turn| {
+        core.with_classic(with.soft, with.now, group_id, with.out, |group, turn| {
             group.join(turn, &mut rng, &join);
         });
         with.soft.rng = Some(rng);

@@ -47,7 +47,7 @@ impl Ask<GroupCoordinator> for LeaveGroup {
             Some(Ok(members)) => members,
             Some(Err(refusal)) => return with.out.answer(to, refused(refusal.code)),
             None => core
-                .with_live(with.soft, with.now, group_id, with.out, |group, turn| {
+                .with_classic(with.soft, with.now, group_id, with.out, |group, turn| {
                     group.leave(turn, &leaving)
                 })
                 .unwrap_or_else(|| leaving.iter().map(unknown).collect()),

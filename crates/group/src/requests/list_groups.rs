@@ -8,7 +8,7 @@ use state_machine::{Ask, ReplyTo};
 use types::ErrorCode;
 
 use super::{GroupRequest, With};
-use crate::coordinator::{GroupCoordinator, Soft};
+use crate::coordinator::{Found, GroupCoordinator, Soft};
 
 /// ListGroups (key 16) for one partition.
 #[derive(Clone, Debug, PartialEq)]
@@ -50,24 +50,26 @@ impl GroupCoordinator {
         let passes = |filter: &BTreeSet<String>, name: &str| {
             filter.is_empty() || filter.contains(&name.to_ascii_lowercase())
         };
-        let group_ids: BTreeSet<&Str> = self.groups.keys().chain(soft.groups.keys()).collect();
+        let group_ids: BTreeSet<&Str> = self
+            .groups
+            .keys()
+            .chain(soft.groups.keys())
+            .chain(self.pending.group_ids())
+            .collect();
         group_ids
             .into_iter()
             .filter_map(|group_id| {
-                let (group_type, state, protocol_type) = match self.incremental(group_id) {
-                    Some(group) => (
+                let (group_type, state, protocol_type) = match self.find(soft, group_id)? {
+                    Found::Incremental(group) => (
                         group.type_name(),
                         group.state_name(&self.image),
                         Str::from_static(group.type_name()),
                     ),
-                    None => {
-                        let group = self.view(soft, group_id)?;
-                        (
-                            "classic",
-                            group.state().name(),
-                            group.protocol_type().cloned().unwrap_or_default(),
-                        )
-                    }
+                    Found::Classic(group) => (
+                        "classic",
+                        group.state().name(),
+                        group.protocol_type().cloned().unwrap_or_default(),
+                    ),
                 };
                 (passes(&types, group_type) && passes(&states, state)).then(|| ListedGroup {
                     group_id: group_id.clone(),

@@ -45,6 +45,7 @@ pub use heartbeat::Heartbeat;
 pub use join_group::JoinGroup;
 pub use leave_group::LeaveGroup;
 pub use list_groups::ListGroups;
+pub(crate) use offset_commit::Commit;
 pub use offset_commit::OffsetCommit;
 pub use offset_delete::OffsetDelete;
 pub use offset_fetch::{
@@ -78,7 +79,7 @@ state_machine::requests! {
 }
 
 pub(crate) type Out = Decision<Record, Response>;
-type With<'a> = state_machine::With<'a, GroupCoordinator>;
+pub(crate) type With<'a> = state_machine::With<'a, GroupCoordinator>;
 
 pub trait GroupRequest: Kind<Response> + Into<Request> {
     /// The error if a coordinator got the request but did not answer it. Its records may be in the

@@ -7,7 +7,7 @@ use types::{ErrorCode, LeaderEpoch, Now, Offset, TimestampMs, Uuid};
 
 use super::{GroupRequest, Out, With};
 use crate::classic::{GroupState, Turn};
-use crate::coordinator::{GroupCoordinator, Soft};
+use crate::coordinator::{Found, GroupCoordinator, Soft};
 use crate::record::{OffsetAndMetadata, Record};
 
 /// Since this version, there is a special error for unknown groups.
@@ -18,6 +18,14 @@ pub struct OffsetCommit {
     pub version: i16,
     /// Without unknown topics and partitions. Topics have their name and, if it is known, their id.
     pub request: OffsetCommitRequest,
+}
+
+/// How offsets are committed. This decides which errors the client knows.
+#[derive(Clone, Copy)]
+pub(crate) enum Commit {
+    /// With this version of OffsetCommit.
+    Version(i16),
+    InTransaction,
 }
 
 impl Ask<GroupCoordinator> for OffsetCommit {
@@ -31,7 +39,7 @@ impl Ask<GroupCoordinator> for OffsetCommit {
             out,
         } = with;
         let request = &self.request;
-        let response = match core.validate_commit(soft, Some(self.version), request) {
+        let response = match core.validate_commit(soft, Commit::Version(self.version), request) {
             Ok(()) => {
                 if let Some(group) = soft.groups.get_mut(&request.group_id)
                     && group.state() != GroupState::Empty
@@ -77,26 +85,23 @@ pub(super) fn refusal(
 }
 
 impl GroupCoordinator {
-    /// `version` is `None` in a transaction.
     pub(super) fn validate_commit(
         &self,
         soft: &Soft,
-        version: Option<i16>,
+        commit: Commit,
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
-        if let Some(group) = self.incremental(&request.group_id) {
-            return group.validate_commit(request, version);
-        }
         let generation_id = request.generation_id_or_member_epoch;
-        match self.view(soft, &request.group_id) {
-            Some(group) => group.validate_commit(
+        match self.find(soft, &request.group_id) {
+            Some(Found::Incremental(group)) => group.validate_commit(request, commit),
+            Some(Found::Classic(group)) => group.validate_commit(
                 &request.member_id,
                 request.group_instance_id.as_ref(),
                 generation_id,
             ),
             // The first commit of a group without members.
             None if generation_id < 0 => Ok(()),
-            None if version >= Some(VERSION_GROUP_ID_NOT_FOUND) => {
+            None if matches!(commit, Commit::Version(VERSION_GROUP_ID_NOT_FOUND..)) => {
                 Err(ErrorCode::GROUP_ID_NOT_FOUND)
             }
             None => Err(ErrorCode::ILLEGAL_GENERATION),

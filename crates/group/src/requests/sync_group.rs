@@ -35,7 +35,7 @@ impl Ask<GroupCoordinator> for SyncGroup {
                 Err(refusal) => refusal.code,
             }
         } else {
-            let live = with.core.with_live(
+            let live = with.core.with_classic(
                 with.soft,
                 with.now,
                 &sync.group_id,

@@ -4,7 +4,7 @@ use protocol::{OffsetCommitRequest, OffsetCommitResponse, Str};
 use state_machine::{Ask, Producer, ReplyTo};
 use types::{ErrorCode, mutant};
 
-use super::offset_commit::{refusal, refused};
+use super::offset_commit::{Commit, refusal, refused};
 use super::{GroupRequest, With};
 use crate::coordinator::GroupCoordinator;
 
@@ -36,7 +36,7 @@ impl Ask<GroupCoordinator> for TxnOffsetCommit {
         } else if is_anonymous || mutant!("TXN-41") {
             Ok(())
         } else {
-            core.validate_commit(soft, None, request)
+            core.validate_commit(soft, Commit::InTransaction, request)
         };
         let response = match valid {
             // Between JoinGroup and SyncGroup. A producer would take this error for a fatal one.

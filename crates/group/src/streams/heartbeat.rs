@@ -8,10 +8,10 @@ use protocol::streams_group_heartbeat_response::{
 };
 use protocol::{
     Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
-    streams_group_member_metadata_value as logged,
+    streams_group_heartbeat_request as sent, streams_group_member_metadata_value as logged,
 };
 
-use super::layout::{SHUTDOWN_APPLICATION, status};
+use super::layout::{INPUT_PARTITIONS_MAX, SHUTDOWN_APPLICATION, status};
 use super::{Member, Role, Streams, Task, Topology, assignor, by_role, topology};
 use crate::incremental::{Caller, Change, Draft, Fingerprint, JOIN_EPOCH, Refusal, Units, require};
 use crate::requests::{StreamsAnswer, StreamsGroupHeartbeat};
@@ -57,7 +57,7 @@ impl Draft<'_, Streams> {
 
         let (current, notes, response) = (
             self.group.current(member_id),
-            &self.live.streams,
+            &self.notes.streams,
             &mut answer.response,
         );
         let lacks_tasks = owned.is_some_and(|owned| !owned.iter().eq(current.assigned.keys()));
@@ -117,7 +117,7 @@ impl Draft<'_, Streams> {
     ) -> Result<(), Refusal> {
         if self.group.members.is_empty() {
             let delay_ms = self.settings.int("initial.rebalance.delay.ms");
-            self.live.assign_from = self.now.mono.after_ms(delay_ms.into());
+            self.notes.assign_from = self.now.mono.after_ms(delay_ms.into());
         }
         let blank = Member {
             rack_id: None,
@@ -143,7 +143,7 @@ impl Draft<'_, Streams> {
 
     fn note_shutdown(&mut self, request: &StreamsGroupHeartbeatRequest) {
         if request.shutdown_application {
-            self.live
+            self.notes
                 .streams
                 .stopped_by
                 .get_or_insert_with(|| request.member_id.detached());
@@ -160,16 +160,16 @@ impl Draft<'_, Streams> {
             for topic in layout.tasks.values().flat_map(|tasks| &tasks.inputs) {
                 hash.add(&layout.sizes[topic].to_be_bytes());
             }
-            self.live.streams.layout = Arc::new(layout);
+            self.notes.streams.layout = Arc::new(layout);
             self.refresh(hash.finish());
         }
-        self.assign(|draft| assignor::assign(&draft.group, &draft.live.streams.layout, standbys));
+        self.assign(|draft| assignor::assign(&draft.group, &draft.notes.streams.layout, standbys));
     }
 
     /// Where the state of each partition is, for interactive queries. It follows the targets, so it
     /// changes only with the assignment epoch.
     fn endpoints(&self) -> Vec<EndpointToPartitions> {
-        let layout = &self.live.streams.layout;
+        let layout = &self.notes.streams.layout;
         let mut hosted: BTreeMap<(&Str, u16), Units<Streams>> = BTreeMap::new();
         for (id, member) in self.group.members.iter() {
             if let Some(at) = &member.user_endpoint {
@@ -221,15 +221,10 @@ fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<Option<Units<Strea
         &request.standby_tasks,
         &request.warmup_tasks,
     ] {
-        [Some(active), Some(standby), Some(warmup)] => Some(
-            Role::label([active, standby, warmup])
-                .flat_map(|(role, ids)| {
-                    ids.partitions
-                        .iter()
-                        .map(move |index| Task::new(role, &ids.subtopology_id, *index))
-                })
-                .collect(),
-        ),
+        [Some(active), Some(standby), Some(warmup)] => {
+            require(warmup.is_empty(), "WarmupTasks are not supported yet.")?;
+            Some(tasks([active, standby, warmup])?)
+        }
         lists => {
             require(
                 lists.iter().all(|it| it.is_none()),
@@ -248,6 +243,21 @@ fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<Option<Units<Strea
         "Topology must be sent when (re-)joining, and only then.",
     )?;
     Ok(owned)
+}
+
+/// Refuses lists that no topology can have, before it sorts them.
+fn tasks(lists: [&Vec<sent::TaskIds>; 3]) -> Result<Units<Streams>, Refusal> {
+    let (mut tasks, mut count) = (Vec::new(), 0);
+    for (role, ids) in Role::label(lists) {
+        let id = &ids.subtopology_id;
+        count += ids.partitions.len() as i64;
+        require(
+            id.len() <= topology::ID_BYTES_MAX && count <= INPUT_PARTITIONS_MAX,
+            "The member reports too many tasks, or a subtopology id is too long.",
+        )?;
+        tasks.extend(ids.partitions.iter().map(|it| Task::new(role, id, *it)));
+    }
+    Ok(tasks.into_iter().collect())
 }
 
 /// A heartbeat leaves out what has not changed.

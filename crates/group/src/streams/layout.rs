@@ -19,7 +19,7 @@ const MISSING_INTERNAL_TOPICS: i8 = 3;
 pub(super) const SHUTDOWN_APPLICATION: i8 = 4;
 
 /// Bounds the memory and the time of an assignment.
-const INPUT_PARTITIONS_MAX: i64 = 100_000;
+pub(super) const INPUT_PARTITIONS_MAX: i64 = 100_000;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Layout {

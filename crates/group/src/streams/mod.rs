@@ -12,14 +12,14 @@ pub(crate) mod layout;
 
 pub(crate) mod records;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use metadata::Image;
+use protocol::offset_commit_request::OffsetCommitRequestTopic;
 use protocol::{
     Str, StreamsGroupMemberMetadataValue as Member, StreamsGroupTopologyValue as Topology,
 };
-use types::Uuid;
 
 use crate::incremental::codec::runs;
 use crate::incremental::{Change, Group, Protocol};
@@ -96,10 +96,23 @@ impl Protocol for Streams {
         })
     }
 
-    fn unit_of(group: &Group<Streams>, topic: &Str, _: Uuid, partition: i32) -> Option<Task> {
-        let mut subtopologies = group.topology()?.subtopologies.iter();
-        let reader = subtopologies.find(|it| topology::inputs(it).any(|input| input == topic))?;
-        Some(Task::new(Role::Active, &reader.subtopology_id, partition))
+    fn committers(
+        group: &Group<Streams>,
+    ) -> impl Fn(&OffsetCommitRequestTopic, i32) -> Option<Task> {
+        let subtopologies = group
+            .topology()
+            .into_iter()
+            .flat_map(|it| &it.subtopologies);
+        let readers: BTreeMap<&Str, &Str> = subtopologies
+            .flat_map(|it| topology::inputs(it).map(|topic| (topic, &it.subtopology_id)))
+            .collect();
+        move |topic, partition| {
+            Some(Task::new(
+                Role::Active,
+                readers.get(&topic.name)?,
+                partition,
+            ))
+        }
     }
 
     fn topics(group: &Group<Streams>) -> Option<BTreeSet<&Str>> {

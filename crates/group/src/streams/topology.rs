@@ -12,7 +12,7 @@ use super::Topology;
 use crate::incremental::{Refusal, refuse, require};
 
 /// Each task repeats the id of its subtopology. Kafka Streams uses small numbers.
-const ID_BYTES_MAX: usize = 255;
+pub(super) const ID_BYTES_MAX: usize = 255;
 
 /// The topics that a subtopology reads.
 pub(super) fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
@@ -67,7 +67,7 @@ pub(super) fn from_request(sent: &request::Topology) -> Result<Topology, Refusal
 }
 
 fn flaw(subtopologies: &[Subtopology]) -> Option<String> {
-    let mut ids = BTreeSet::new();
+    let (mut ids, mut read) = (BTreeSet::new(), BTreeSet::new());
     for it in subtopologies {
         let id = &it.subtopology_id;
         if !ids.insert(id) || id.len() > ID_BYTES_MAX {
@@ -77,6 +77,11 @@ fn flaw(subtopologies: &[Subtopology]) -> Option<String> {
         }
         if inputs(it).next().is_none() {
             return Some(format!("Subtopology {id} reads no topic."));
+        }
+        // A group has one offset for a partition. This also keeps it from having more tasks than
+        // the cluster has partitions.
+        if let Some(topic) = inputs(it).find(|topic| !read.insert(*topic)) {
+            return Some(format!("The topology reads topic {topic} twice."));
         }
         if let Some(topic) = it
             .state_changelog_topics
