@@ -5,6 +5,8 @@
 //!                                              +--> Stale --new epoch--> Ready
 //! ```
 //!
+//! A commit that was certainly refused goes from Stale back to Ending, as an abort.
+//!
 //! Invariants:
 //! * The result of a transaction is chosen once. A commit that may have arrived is never followed
 //!   by an abort.
@@ -63,6 +65,8 @@ pub(super) struct Driver<E: Env> {
     is_started: bool,
     /// Whether a sequence number may be missing, or a batch can still arrive.
     has_lost_batch: bool,
+    /// [`Coordinators::doubts`] when the transaction began.
+    old_doubts: u64,
 }
 
 impl<E: Env> Driver<E> {
@@ -79,6 +83,7 @@ impl<E: Env> Driver<E> {
             failure: Failure::default(),
             is_started: false,
             has_lost_batch: false,
+            old_doubts: 0,
         }
     }
 
@@ -124,7 +129,7 @@ impl<E: Env> Driver<E> {
         self.state = State::Open;
         self.failure = Failure::default();
         self.is_started = false;
-        self.coordinators.has_doubt = false;
+        self.old_doubts = self.coordinators.doubts();
         let id = self.coordinators.transactional_id().clone();
         let open = Open::new(id, self.identity, self.failure.clone(), orders);
         let sent = self.sender.send(Command::Begin(Box::new(open))).await;
@@ -167,12 +172,13 @@ impl<E: Env> Driver<E> {
 
     async fn commit(&mut self) -> Result<(), TransactionError> {
         self.stop_writing(true).await;
+        let doubts = self.coordinators.doubts();
         let cause = match self.failure.get().cloned() {
             Some(cause) => cause,
             None => match self.end().await {
                 Ok(()) => return Ok(()),
                 // An `Ending` transaction is tried again, so it can still commit.
-                Err(error) if self.coordinators.last_has_doubt || error.is_retriable() => {
+                Err(error) if self.coordinators.doubts() > doubts || error.is_retriable() => {
                     return Err(TransactionError::Unknown(error));
                 }
                 Err(error) => {
@@ -227,7 +233,7 @@ impl<E: Env> Driver<E> {
         };
         match self.coordinators.end(self.identity, commit).await {
             Ok(next) => {
-                let is_spent = self.has_lost_batch || self.coordinators.has_doubt;
+                let is_spent = self.has_lost_batch || self.coordinators.doubts() > self.old_doubts;
                 self.state = if is_spent && next == self.identity {
                     State::Stale
                 } else {

@@ -36,10 +36,7 @@ pub(crate) struct Identity {
 pub(super) struct Coordinators<E: Env> {
     cluster: Cluster<E>,
     options: TransactionOptions,
-    /// Whether a failed try of the last request may have taken effect, or may still do so.
-    pub last_has_doubt: bool,
-    /// The same for all requests since the caller cleared it.
-    pub has_doubt: bool,
+    doubts: u64,
 }
 
 impl<E: Env> Coordinators<E> {
@@ -48,9 +45,13 @@ impl<E: Env> Coordinators<E> {
         Coordinators {
             cluster: Cluster::new(env, client),
             options,
-            last_has_doubt: false,
-            has_doubt: false,
+            doubts: 0,
         }
+    }
+
+    /// How many failed tries may have taken effect, or may still do so. It never goes down.
+    pub fn doubts(&self) -> u64 {
+        self.doubts
     }
 
     pub fn transactional_id(&self) -> &Str {
@@ -204,7 +205,6 @@ impl<E: Env> Coordinators<E> {
         };
         let deadline = self.cluster.deadline();
         let mut backoff = Backoff::new(deadline);
-        self.last_has_doubt = false;
         loop {
             let mut is_sent = false;
             let tried = async {
@@ -224,8 +224,7 @@ impl<E: Env> Coordinators<E> {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
-            self.last_has_doubt |= is_sent && may_take_effect(&error);
-            self.has_doubt |= self.last_has_doubt;
+            self.doubts += u64::from(is_sent && may_take_effect(&error));
             if !error.is_retriable() {
                 return Err(error);
             }
