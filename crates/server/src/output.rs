@@ -337,9 +337,8 @@ pub(crate) fn value<T: Serialize>(output: Output, value: &T, text: &str) -> Resu
     match output {
         Output::Yaml => out.write_all(yaml::document(&serde_json::to_value(value)?).as_bytes())?,
         Output::Table | Output::Wide | Output::Help => {
-            out.write_all(text.as_bytes())?;
-            if !text.is_empty() && !text.ends_with('\n') {
-                out.write_all(b"\n")?;
+            for line in text.lines() {
+                writeln!(out, "{}", printable(line))?;
             }
         }
         Output::Json => pretty(&mut out, value)?,
@@ -415,16 +414,29 @@ fn line<T: Serialize>(out: &mut impl Write, value: &T) -> io::Result<()> {
     out.write_all(b"\n")
 }
 
+/// Escapes control characters. Clients choose names, and must not write lines or steer the terminal with them.
+pub(crate) fn printable(text: &str) -> String {
+    let mut printable = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character.is_control() && character != '\t' {
+            true => printable.extend(character.escape_default()),
+            false => printable.push(character),
+        }
+    }
+    printable
+}
+
 /// A table. It is never cut off and has no colours, so that programs can read it, too.
 pub(crate) fn table<R: Row>(output: Output, rows: &[R]) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
+    let escape = |cells: Vec<String>| cells.into_iter().map(|it| printable(&it));
     if output == Output::Wide {
         table.set_header(R::wide_columns());
-        table.add_rows(rows.iter().map(Row::wide_cells));
+        table.add_rows(rows.iter().map(Row::wide_cells).map(escape));
     } else {
         table.set_header(R::columns());
-        table.add_rows(rows.iter().map(Row::cells));
+        table.add_rows(rows.iter().map(Row::cells).map(escape));
     }
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
@@ -518,6 +530,12 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_name_cannot_steer_the_terminal() {
+        let text = table(Output::Table, &[thing("a\nb\x1b[2J", None)]);
+        assert_eq!(text.lines().last(), Some(r"a\nb\u{1b}[2J  -"));
     }
 
     #[test]
