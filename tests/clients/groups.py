@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Groups whose members use different clients and protocols.
 
-  groups.py [STORY ...]
+  groups.py [all | STORY ...]      without arguments: the stories that CI runs
 
 A member is a program with the arguments BOOTSTRAP GROUP TOPIC NAME consumer|eager|cooperative INSTANCE. A topic that
 starts with ^ is a regular expression. All members of a group append to one file, so their events have one order:
@@ -43,10 +43,16 @@ def go():
     return [clients.cached("go-member", [HERE / "go" / "member" / "main.go", HERE / "go" / "go.sum"], build) / "member"]
 
 
+def node():
+    command, variables = clients.CLIENTS["node"]()
+    return ["env", f"NODE_PATH={variables['NODE_CLIENT_MODULES']}/node_modules", command[0], HERE / "node" / "member.js"]
+
+
 PROGRAMS = {
     "java": lambda: clients.java(HERE / "java" / "Member.java")[0],
     "python": lambda: clients.python(HERE / "python" / "member.py")[0],
     "go": go,
+    "node": node,
 }
 
 
@@ -143,20 +149,45 @@ class Group:
         return self.replay()[0]
 
 
-def churn(group):
+def type_of(protocol):
+    return "consumer" if protocol == "consumer" else "classic"
+
+
+def churn(group, protocol="consumer"):
     """From 1 member to 20 and back. The broker is killed in between."""
-    group.start("java-0")
-    group.settle()
+    group_type = type_of(protocol)
+    group.start("java-0", protocol=protocol)
+    group.settle(group_type)
     crowd = [f"go-{n}" for n in range(15)] + [f"python-{n}" for n in range(4)]
-    group.start(*crowd)
-    group.settle()
+    group.start(*crowd, protocol=protocol)
+    group.settle(group_type)
     group.stop(*crowd[1:-1])
-    group.settle()
-    want(group.ottla("group", "describe", group.name), r"^rebalanced: +\d+ s ago: member \S+ left")
+    group.settle(group_type)
+    # The last cause of a cooperative group can be its second round.
+    if protocol != "cooperative":
+        want(group.ottla("group", "describe", group.name), r"^rebalanced: +\d+ s ago: member \S+ left")
     group.broker.kill()
     group.broker.start()
     group.stop("java-0")
-    group.settle()
+    group.settle(group_type)
+
+
+def churn_eager(group):
+    churn(group, "eager")
+
+
+def churn_cooperative(group):
+    churn(group, "cooperative")
+
+
+def kafkajs(group):
+    """From 1 member to 20 and back. kafkajs has only an eager assignor of its own, and no static members."""
+    crowd = [f"node-{n}" for n in range(20)]
+    for names in (crowd[:1], crowd[1:]):
+        group.start(*names, protocol="eager")
+        group.settle("classic")
+    group.stop(*crowd[:-1])
+    group.settle("classic")
 
 
 def silence(group):
@@ -174,12 +205,24 @@ def silence(group):
 def static(group):
     """Static members restart and keep their partitions. They subscribe by a regular expression."""
     # franz-go 1.22 leaves without its instance id. Kafka refuses that, and so does Ottla.
-    names, pattern = ("java-0", "python-0", "python-1"), "^stat.*"
-    group.start(*names, static=True, topic=pattern)
-    before = group.settle()
+    restart(group, ("java-0", "python-0", "python-1"), "consumer", "^stat.c")
+
+
+def static_eager(group):
+    restart(group, ("java-0", "python-0", "go-0"), "eager")
+
+
+def static_cooperative(group):
+    # After its restart, a leader of franz-go asks for a rebalance itself.
+    restart(group, ("java-0", "python-0", "python-1"), "cooperative")
+
+
+def restart(group, names, protocol, topic=None):
+    group.start(*names, protocol=protocol, static=True, topic=topic)
+    before = group.settle(type_of(protocol))
     group.stop(*names)
-    group.start(*names, static=True, topic=pattern)
-    if group.settle() != before:
+    group.start(*names, protocol=protocol, static=True, topic=topic)
+    if group.settle(type_of(protocol)) != before:
         raise Wrong("partitions have moved")
 
 
@@ -218,17 +261,21 @@ def tools(group):
     want(records, '"subscribedTopicNames":."tools"', '"assignmentEpoch":2', '"assignmentEpochs":.2,2,')
 
 
+USUAL = (churn, silence, static, eager, cooperative, tools)
+MORE = (churn_eager, churn_cooperative, static_eager, static_cooperative, kafkajs)
+
+
 def main():
     results = Results("groups")
     broker = Broker("groups", free_port(), SETTINGS).start()
     try:
-        for story in (churn, silence, static, eager, cooperative, tools):
+        for story in USUAL + MORE if sys.argv[1:] else USUAL:
             name = story.__name__
-            if sys.argv[1:] and name not in sys.argv[1:]:
+            if sys.argv[1:] and not {name, "all"} & set(sys.argv[1:]):
                 continue
             try:
-                for install in PROGRAMS.values():
-                    install()
+                for client in ("node",) if story is kafkajs else ("java", "python", "go"):
+                    PROGRAMS[client]()
                 with closing(Group(broker, name)) as group:
                     story(group)
                 results.check(name, broker.panics())
