@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs Kafka Streams, Kafka Connect and MirrorMaker 2 from their published jars. README.md describes the stories."""
+"""Runs Kafka Streams, Kafka Connect, MirrorMaker 2, Flink and Spark from their published jars. README.md describes the stories."""
 
 import argparse
 import json
@@ -11,6 +11,7 @@ import time
 import urllib.request
 from collections import Counter
 from contextlib import ExitStack
+from glob import glob
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -24,11 +25,20 @@ from tools import PEERS, Wrong  # noqa: E402
 CONNECT = "org.apache.kafka.connect"
 nodes.LIMIT = 400  # a worker of Connect can need minutes to start on a busy machine
 
+# What a story needs: a file of Maven, its profile, and our job.
+KAFKA = (PEERS / "pom.xml", "ecosystem", HERE / "WordCount.java")
+FLINK = (HERE / "pom.xml", "flink", HERE / "FlinkCount.java")
+SPARK = (HERE / "pom.xml", "spark", HERE / "SparkWords.java")
+STORIES = {"streams": KAFKA, "connect": KAFKA, "mirror": KAFKA, "flink": FLINK, "spark": SPARK}
 
-def install(folder):
-    fetch = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}"]
-    clients.run([clients.program("mvn", "maven"), "-q", "-B", "-f", PEERS / "pom.xml", "-P", "ecosystem", *fetch])
-    clients.run([clients.program("javac", "openjdk-17-jdk-headless"), "-d", folder, "-cp", f"{folder}/*", HERE / "WordCount.java"])
+
+def install(pom, profile, job):
+    def build(folder):
+        fetch = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}"]
+        clients.run([clients.program("mvn", "maven"), "-q", "-B", "-f", pom, "-P", profile, *fetch])
+        clients.run([clients.program("javac", "openjdk-17-jdk-headless"), "-proc:none", "-d", folder, "-cp", f"{folder}/*", job])
+
+    return clients.cached(profile, [pom, job], build)
 
 
 def until(what, look):
@@ -67,46 +77,56 @@ class Program:
         self.process.kill()
         self.process.wait()
 
-    def lines(self):
-        if self.process.poll() is not None:
+    def check(self):
+        if self.process.poll() not in (None, -signal.SIGKILL):
             raise Wrong(f"{self.path.stem} has ended: {clients.tail(self.path.with_suffix('.log'))}")
+
+    def lines(self):
+        self.check()
         return self.path.read_text().split("\n")[:-1]
 
 
 class Stories:
     def __init__(self, cluster, jars, options, cleanup):
         self.cluster, self.jars, self.options, self.cleanup = cluster, jars, options, cleanup
-        self.folder = cluster.nodes[1].folder
+        self.folder, self.jobs = cluster.nodes[1].folder, []
         events = (clients.real_input() or clients.stand_in())[: options.records]
         self.paths = [path for _, event in events for path in json.loads(event)["files"]]
+        self.words = Counter(word for path in self.paths for word in path.split("/"))
 
     def java(self, name, main, settings):
         file = self.folder / f"{name}.properties"
         file.write_text(lines(f"{key}={value}" for key, value in settings.items()))
-        flags = ["-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", f"-Djava.io.tmpdir={self.folder}"]
+        flags = ["-Xmx640m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", f"-Djava.io.tmpdir={self.folder}"]
+        flags += [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in ("java.nio", "java.util", "sun.nio.ch")]
         flags += [f"-Dlog4j2.configurationFile={PEERS / 'log4j2.xml'}", "-cp", f"{self.jars}:{self.jars}/*"]
-        return Program(["java", *flags, main, file], file.with_suffix(".out"), self.cleanup)
+        self.jobs.append(Program(["java", *flags, main, file], file.with_suffix(".out"), self.cleanup))
+        return self.jobs[-1]
 
     def reader(self, cluster, topic, form="%v\\n"):
         until(f"the topic {topic}", lambda: topic in [row["topic"] for row in cluster.ask("topic list")])
         command = [binary(), "consume", topic, "--from-beginning", "--read-committed", "-f", form]
         return Program([*command, "--bootstrap", cluster.bootstrap], self.folder / f"{topic}.out", self.cleanup)
 
-    def kill_in_transactions(self, topic, feed, programs):
-        """Feeds all paths. Meanwhile it kills programs and brokers in turn, each when `topic` has a new open transaction."""
+    def open_transactions(self, topic):
+        return {(row["partition"], row["open_from"]) for row in self.cluster.ask(f"txn producers {topic} --open")}
+
+    def kill_at_work(self, unfinished, feed, programs):
+        """Feeds all paths. Meanwhile it kills programs and brokers in turn, each when `unfinished` returns something new."""
         left, seen = list(self.paths), set()
 
         def is_open():
+            for job in self.jobs:
+                job.check()
             size = len(left) // (20 * self.options.kills) + 1
             feed(left[:size])
             del left[:size]
-            rows = self.cluster.ask(f"txn producers {topic} --open")
-            new = {(row["partition"], row["open_from"]) for row in rows} - seen
+            new = unfinished() - seen
             seen.update(new)
             return new
 
         for number in range(self.options.kills):
-            until("an open transaction", is_open)
+            until("unfinished work", is_open)
             if number % 2:
                 node = self.cluster.nodes[number // 2 % 3 + 1]
                 node.kill()
@@ -121,6 +141,15 @@ class Stories:
 
     def aborted(self, topic, committed):
         return len(self.cluster.run("consume", topic, "-o", ":end", "-f", "%o\\n").splitlines()) - committed
+
+    def count_words(self, programs):
+        counts, words = self.reader(self.cluster, "counts", "%k\\t%v\\n"), self.words
+        self.kill_at_work(lambda: self.open_transactions("counts"), lambda some: produce(self.cluster, "paths", some), programs)
+        until("all counts", lambda: len(counts.lines()) >= words.total())
+        until("the end of all transactions", lambda: not self.cluster.ask("txn producers --open"))
+        found = sorted(counts.lines(), key=lambda line: line.split("\t")[0])
+        same("counts", found, [f"{word}\t{n + 1}" for word in sorted(words) for n in range(words[word])])
+        return f"{len(found)} counts of {len(words)} words are exact; {self.aborted('counts', len(found))} were aborted"
 
     def streams(self):
         self.cluster.run("topic", "create", "paths", "counts", "--partitions", 3)
@@ -137,14 +166,70 @@ class Stories:
         if self.options.group_protocol == "classic":
             settings["consumer.session.timeout.ms"] = 10000
         apps = [self.java(f"app-{n}", "WordCount", settings | {"state.dir": self.folder / f"state-{n}"}) for n in (0, 1)]
-        counts = self.reader(self.cluster, "counts", "%k\\t%v\\n")
-        self.kill_in_transactions("counts", lambda some: produce(self.cluster, "paths", some), lambda n: apps[n % 2])
-        words = Counter(word for path in self.paths for word in path.split("/"))
-        until("all counts", lambda: len(counts.lines()) >= words.total())
-        until("the end of all transactions", lambda: not self.cluster.ask("txn producers --open"))
-        found = sorted(counts.lines(), key=lambda line: line.split("\t")[0])
-        same("counts", found, [f"{word}\t{n + 1}" for word in sorted(words) for n in range(words[word])])
-        return f"{len(found)} counts of {len(words)} words are exact; {self.aborted('counts', len(found))} were aborted"
+        return self.count_words(lambda number: apps[number % 2])
+
+    def flink(self):
+        self.cluster.run("topic", "create", "paths", "counts", "--partitions", 3)
+        checkpoints = self.folder / "checkpoints"
+        settings = {
+            "bootstrap.servers": self.cluster.bootstrap,
+            "checkpoints": checkpoints,
+            "naming": self.options.flink_naming,
+            "execution.checkpointing.interval": "3s",
+            "execution.checkpointing.externalized-checkpoint-retention": "RETAIN_ON_CANCELLATION",
+            "restart-strategy.type": "none",
+        }
+        job = self.java("flink", "FlinkCount", settings)
+
+        def victim(number):
+            # Right after a checkpoint, the next process must commit the open transactions. Otherwise it must abort them.
+            if number % 2 == 0:
+                old = set(glob(f"{checkpoints}/*/*/_metadata"))
+                nodes.until("a checkpoint", lambda: set(glob(f"{checkpoints}/*/*/_metadata")) - old)
+            return job
+
+        return self.count_words(victim)
+
+    def spark(self):
+        self.cluster.run("topic", "create", "paths", "words", "--partitions", 3)
+        checkpoints, files = self.folder / "checkpoints", self.folder / "files"
+        settings = {
+            "bootstrap.servers": self.cluster.bootstrap,
+            "files": files,
+            "spark.driver.host": "127.0.0.1",
+            "spark.ui.enabled": "false",
+            "spark.sql.streaming.checkpointLocation": checkpoints,
+            # Each micro-batch keeps a list of its own files.
+            "spark.sql.streaming.fileSink.log.compactInterval": 1_000_000,
+        }
+        job = self.java("spark", "SparkWords", settings)
+
+        def feed(some):
+            """Commits `some`. This aborts the transaction before it, which Spark must skip."""
+            command = [binary(), "produce", "paths", "--txn", "feed", "--bootstrap", self.cluster.bootstrap]
+            nodes.until("the markers", lambda: not self.open_transactions("paths"))
+            with subprocess.Popen(command, stdin=subprocess.PIPE, text=True) as zombie:
+                print("aborted", file=zombie.stdin, flush=True)
+                nodes.until("a record to abort", lambda: self.open_transactions("paths"))
+                zombie.kill()
+            subprocess.run(command, input=lines(some), text=True, capture_output=True, check=True)
+
+        def unfinished():
+            """Micro-batches that have begun. The first is left out, so that a restart finds a checkpoint."""
+            begun, ended = ({it.name for it in checkpoints.glob(f"files/{log}/[1-9]*")} for log in ("offsets", "commits"))
+            return begun - ended
+
+        def written():
+            """The sink's log names the files that count."""
+            entries = [json.loads(line) for log in files.glob("_spark_metadata/[0-9]*") for line in log.read_text().splitlines()[1:]]
+            return [line for entry in entries for line in (files / Path(entry["path"]).name).read_text().splitlines()]
+
+        topic = self.reader(self.cluster, "words")
+        self.kill_at_work(unfinished, feed, lambda _: job)
+        until("all words", lambda: min(len(set(written())), len(set(topic.lines()))) >= self.words.total())
+        same("words in files", sorted(line.split("\t")[0] for line in written()), sorted(self.words.elements()))
+        same("words in the topic", sorted(set(topic.lines())), sorted(written()))
+        return f"the files have {len(written())} words, each once; the topic has them all, and {len(topic.lines()) - len(written())} repeats"
 
     def connect(self):
         source, sink = self.folder / "source.txt", self.folder / "sink.txt"
@@ -184,7 +269,7 @@ class Stories:
         config = {"connector.class": "FileStreamSource", "file": str(source), "topic": "lines", "exactly.once.support": "required"}
         config |= {"transaction.boundary": "interval", "transaction.boundary.interval.ms": "3000"}
         until("the source", lambda: rest("source/config", config))
-        self.kill_in_transactions("lines", feed, lambda _: workers[task()["worker_id"]])
+        self.kill_at_work(lambda: self.open_transactions("lines"), feed, lambda _: workers[task()["worker_id"]])
         # The file sink writes at least once, so it starts after the kills.
         until("the sink", lambda: rest("sink/config", {"connector.class": "FileStreamSink", "file": str(sink), "topics": "lines"}))
         # Connect ends a transaction only when its source has more records.
@@ -225,18 +310,21 @@ class Stories:
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("stories", nargs="*", default=["streams", "connect", "mirror"])
+    parser.add_argument("stories", nargs="*", default=list(STORIES), help=", ".join(STORIES))
     parser.add_argument("--kills", type=int, default=6, help="of programs and brokers in turn")
     parser.add_argument("--records", type=int, help="only the first so many events of the input")
     parser.add_argument("--group-protocol", default="classic", help="of Kafka Streams")
+    parser.add_argument("--flink-naming", default="INCREMENTING", choices=["INCREMENTING", "POOLING"], help="of transactional ids")
     options = parser.parse_args()
+    if unknown := set(options.stories) - set(STORIES):
+        parser.error(f"there is no story {min(unknown)}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     os.environ |= {"OTTLA_OFFSETS_TOPIC_NUM_PARTITIONS": "3", "OTTLA_TRANSACTION_STATE_LOG_NUM_PARTITIONS": "3"}
     results = Results("ecosystem")
     for name in options.stories:
         cluster, problems, detail = Cluster(f"ecosystem-{name}"), [], ""
         try:
-            jars = clients.cached("ecosystem", [PEERS / "pom.xml", HERE / "WordCount.java"], install)
+            jars = install(*STORIES[name])
             cluster.found()
             with ExitStack() as cleanup:
                 detail = getattr(Stories(cluster, jars, options, cleanup), name)()
