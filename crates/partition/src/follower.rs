@@ -135,6 +135,10 @@ impl Replica {
             return;
         }
         match answer {
+            LeaderAnswer::Agreed(offsets) if self.has_unchecked_end(offsets) => {
+                let at = offsets.log_start;
+                self.end_with(Cut::Restart { at }, out);
+            }
             LeaderAnswer::Agreed(offsets) => {
                 self.agreed = Some(offsets);
                 self.follow_offsets(out);
@@ -156,6 +160,16 @@ impl Replica {
                 }
             }
         }
+    }
+
+    /// Whether this log may end with batches that the leader never had. A leader that has deleted
+    /// these offsets agrees with any older epoch. Nobody would read such batches, but their
+    /// sequence numbers and open transactions would stay.
+    fn has_unchecked_end(&self, leader: LeaderOffsets) -> bool {
+        self.agreed.is_none()
+            && self.log_end.position() == leader.log_start
+            && self.high_watermark < self.log_end
+            && self.last_epoch() != Some(self.leader_epoch)
     }
 
     pub(crate) fn replicate(
