@@ -89,6 +89,7 @@ impl<D: Disk> Publisher<D> {
                     self.logs.set_owner(&topic.name, partition);
                     let install = Install {
                         expects_log: is_first && is_trusted && !mutant!("OTT-d/b"),
+                        working_dirs: new.broker(me).map_or(0, |it| it.log_dirs.len()),
                         partition,
                         topic: topic.name.clone(),
                         registration,

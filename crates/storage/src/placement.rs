@@ -71,8 +71,11 @@ impl DataDir {
 /// Where the metadata expects a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignment {
-    /// The replica is new, or its directory was not reported yet.
-    Unknown,
+    /// The replica is new, or its directory was not reported yet. As far as the controller knows,
+    /// the node has `working_dirs` directories.
+    Unknown {
+        working_dirs: usize,
+    },
     Directory(Uuid),
     /// In a directory that has failed, or that the node does not have any more.
     Lost,
@@ -184,6 +187,21 @@ impl Placement {
         self.homes().remove(partition);
     }
 
+    /// Refuses a log that may be in an offline directory. New copies of its logs could fill the
+    /// other disks, and when it returns, nothing would tell which copy counts.
+    fn check_not_lost(&self, assignment: Assignment) -> Result<(), StorageError> {
+        let is_lost = match assignment {
+            // The controller will say so when it hears of the failure.
+            Assignment::Unknown { working_dirs } => self.online().count() < working_dirs,
+            Assignment::Directory(_) => false,
+            Assignment::Lost => true,
+        };
+        match self.dirs.iter().find(|dir| !dir.is_online()) {
+            Some(offline) if is_lost => Err(offline.offline_error()),
+            _ => Ok(()),
+        }
+    }
+
     fn add_to_emptiest(&self, partition: TopicPartition) {
         let mut homes = self.homes();
         let online = (0..self.dirs.len()).filter(|dir| self.dirs[*dir].is_online());
@@ -215,12 +233,7 @@ impl<D: Disk> Logs<D> {
         if placement.dir_of(partition).is_some() {
             return Ok(());
         }
-        if let Some(offline) = dirs.iter().find(|dir| !dir.is_online())
-            && assignment == Assignment::Lost
-        {
-            // New copies of all its logs could fill the other disks.
-            return Err(offline.offline_error());
-        }
+        placement.check_not_lost(assignment)?;
         let _lease = self.leases.take(identity.dir_name()).await;
         let _turn = self.budget.turn().await;
         let mut copies = Vec::new();
@@ -229,6 +242,8 @@ impl<D: Disk> Logs<D> {
                 copies.push(index);
             }
         }
+        // A directory can have failed during the search.
+        placement.check_not_lost(assignment)?;
         let is_assigned = |dir: &DataDir| dir.id.map(Assignment::Directory) == Some(assignment);
         let path = |dir: usize| dirs[dir].path.join(identity.dir_name());
         let home = match (dirs.iter().position(is_assigned), &copies[..]) {

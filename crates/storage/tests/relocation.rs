@@ -17,6 +17,7 @@ use types::Uuid;
 
 const PATHS: [&str; 2] = ["/data", "/other"];
 const IDS: [Uuid; 2] = [Uuid([7; 16]), Uuid([8; 16])];
+const UNKNOWN: Assignment = Assignment::Unknown { working_dirs: 2 };
 
 fn start(disk: &MemDisk) -> Logs<MemDisk> {
     now(disk.create_dir_all(Path::new(PATHS[1]))).unwrap();
@@ -28,7 +29,7 @@ fn start(disk: &MemDisk) -> Logs<MemDisk> {
 fn half_moved() -> (Follower, Logs<MemDisk>, Relocation<MemDisk>) {
     let mut follower = three_segments();
     let logs = start(&follower.disk);
-    now(logs.place(&identity(), Assignment::Unknown)).unwrap();
+    now(logs.place(&identity(), UNKNOWN)).unwrap();
     let mut relocation = now(logs.relocate(identity(), 1)).unwrap();
     now(relocation.copy_closed_segments(|_| async {})).unwrap();
     for step in [Step::Truncate(10), FETCH, FETCH, Step::Job { sync: false }] {
@@ -90,5 +91,15 @@ fn neither_copy_is_opened_until_the_metadata_has_decided() {
     now(relocation.switch()).unwrap();
     drop(relocation);
     assert!(now(logs.open(identity(), config(), Wall(0))).is_err());
-    assert!(now(start(&follower.disk).place(&identity(), Assignment::Unknown)).is_err());
+    assert!(now(start(&follower.disk).place(&identity(), UNKNOWN)).is_err());
+}
+
+/// Found by the simulator (seeds `0x19df9` and `0x1ad61`).
+#[test]
+fn a_log_that_may_be_in_a_failed_directory_gets_no_second_copy() {
+    let logs = start(&MemDisk::default());
+    logs.placement().dirs()[1].set_offline();
+    assert!(now(logs.place(&identity(), UNKNOWN)).is_err());
+    // The controller knew of the failure when it assigned this replica, so it is new.
+    now(logs.place(&identity(), Assignment::Unknown { working_dirs: 1 })).unwrap();
 }

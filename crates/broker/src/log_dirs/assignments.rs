@@ -34,6 +34,7 @@ pub(crate) async fn report<E: Env>(context: Arc<Context<E>>) {
 pub(crate) fn of(
     registration: &PartitionRegistration,
     me: BrokerId,
+    working_dirs: usize,
     placement: &Placement,
 ) -> Assignment {
     let online: Vec<Uuid> = placement.online().filter_map(|dir| dir.id).collect();
@@ -42,7 +43,7 @@ pub(crate) fn of(
     }
     registration
         .directory(me)
-        .map_or(Assignment::Unknown, Assignment::Directory)
+        .map_or(Assignment::Unknown { working_dirs }, Assignment::Directory)
 }
 
 /// The registration of a partition that has a replica on this node.

@@ -77,6 +77,8 @@ pub(crate) struct Install {
     pub topic: Str,
     /// Whether an earlier process of this node should have left a log with all committed records.
     pub expects_log: bool,
+    /// How many log directories the node has in the image with this registration.
+    pub working_dirs: usize,
     pub registration: Arc<PartitionRegistration>,
     pub config: Arc<TopicConfig>,
 }

@@ -138,7 +138,12 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
     let settings = log_config(&install.config, config.open_mode, config.segment_bytes_max);
     let settings = buggify(&work.env, settings);
     let (env, logs) = (work.env.clone(), work.logs.clone());
-    let assignment = assignments::of(&install.registration, config.me, logs.placement());
+    let assignment = assignments::of(
+        &install.registration,
+        config.me,
+        install.working_dirs,
+        logs.placement(),
+    );
     work.jobs.push(Box::pin(async move {
         let clock = env.clock();
         rare_pause(&env, "log opens late", 100).await;

@@ -346,6 +346,8 @@ impl<E: Env> Partition<E> {
             partition: self.id,
             topic: self.topic.clone(),
             expects_log: false,
+            // The log has its directory.
+            working_dirs: 0,
             registration: self.registration.clone(),
             config: self.config.clone(),
         }
