@@ -6,31 +6,11 @@
 mod common;
 
 use common::ten::{Batches, segment};
-use common::{Log, MemDisk, SECTOR, append, batch, config, create, flush, now, open};
+use common::{Draw, Log, MemDisk, SECTOR, append, batch, config, create, flush, now, open};
 use ottla_storage::LogConfig;
 use types::NextOffset;
 
 const LOGS: u64 = 60;
-
-/// Pseudorandom numbers from a seed.
-struct Draw(u64);
-
-impl Draw {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut x = self.0;
-        x = (x ^ x >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        x = (x ^ x >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((x ^ x >> 31) % end as u64) as usize
-    }
-
-    /// Changes every byte.
-    fn garble(&mut self, bytes: &mut [u8]) {
-        for byte in bytes {
-            *byte ^= 1 + self.below(255) as u8;
-        }
-    }
-}
 
 fn large_segments() -> LogConfig {
     LogConfig {

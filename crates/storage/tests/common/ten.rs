@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use ottla_storage::LogConfig;
 use types::{NextOffset, Offset};
 
-use super::{LogConfig, MemDisk, append, batch, create, dir, flush};
+use super::{MemDisk, append, batch, create, dir, flush};
 
 /// The first offset, the end and the bytes of each batch.
 pub type Batches = Vec<(Offset, NextOffset, Vec<u8>)>;
