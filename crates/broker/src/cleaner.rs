@@ -144,3 +144,38 @@ impl<E: Env> Pace for PassPace<E> {
         self.env.spawner().offload("compaction", work)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The default settings allow one pass at a time.
+    fn cleaner() -> Arc<Cleaner> {
+        Cleaner::new(watch::channel(Arc::new(Image::new(types::Uuid::ZERO))).1)
+    }
+
+    fn line_up(cleaner: &Cleaner) -> Ticket {
+        cleaner.line_up().expect("compaction is on")
+    }
+
+    #[test]
+    fn a_busy_shard_lets_a_waiting_one_go_first() {
+        let cleaner = cleaner();
+        let place = cleaner.take_place(&line_up(&cleaner));
+        assert!(place.is_some());
+        let waiting = line_up(&cleaner);
+        assert!(cleaner.take_place(&waiting).is_none(), "a pass is running");
+        drop(place);
+        let busy = line_up(&cleaner);
+        assert!(cleaner.take_place(&busy).is_none(), "it came later");
+        assert!(cleaner.take_place(&waiting).is_some());
+    }
+
+    #[test]
+    fn a_shard_that_leaves_the_queue_holds_nobody_up() {
+        let cleaner = cleaner();
+        let (first, second) = (line_up(&cleaner), line_up(&cleaner));
+        drop(first);
+        assert!(cleaner.take_place(&second).is_some());
+    }
+}

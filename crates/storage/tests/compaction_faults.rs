@@ -4,10 +4,13 @@
 
 mod common;
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use common::compaction::{Alone, Model, SETTINGS, small};
 use common::ten::segment;
-use common::{Fail, TOO_MANY_FILES, dir, flush, now, read_all};
+use common::{Fail, MemDisk, TOO_MANY_FILES, dir, flush, now, read_all};
 use env::Wall;
+use ottla_storage::compaction::Pace;
 use ottla_storage::{Health, ReadError};
 use records::{Batches, Codec};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};
@@ -201,4 +204,58 @@ fn the_largest_time_is_that_of_a_readable_record() {
     write(&mut model, 11, Some(10));
     model.compact(1 << 20).unwrap();
     assert_eq!(latest(&model, 13), Some(10));
+}
+
+/// Flips a bit in the first segment after the pass has read or written `after` pieces.
+struct Flip {
+    disk: MemDisk,
+    after: usize,
+    pieces: AtomicUsize,
+}
+
+impl Flip {
+    fn flip(&self) {
+        self.disk.damage(&segment(0), |bytes| bytes[70] ^= 1);
+    }
+}
+
+impl Pace for Flip {
+    async fn allow(&self, _bytes: usize) -> bool {
+        if self.pieces.fetch_add(1, Ordering::Relaxed) + 1 == self.after {
+            self.flip();
+        }
+        true
+    }
+
+    async fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        work()
+    }
+}
+
+/// A pass reads an unchanged segment again when it merges it with the next one.
+#[test]
+fn a_wrong_read_does_not_get_into_the_new_segment() {
+    let mut errors = Vec::new();
+    for after in 1..=4 {
+        let mut model = Model::new(small(), SETTINGS);
+        write(&mut model, 1, Some(10));
+        write(&mut model, 2, Some(10));
+        let pace = Flip {
+            disk: model.disk.clone(),
+            after,
+            pieces: AtomicUsize::new(0),
+        };
+        let reached = now(model.start(1 << 20).unwrap().next(&pace));
+        pace.flip();
+        match reached {
+            Ok(merged) => assert!(model.log.replace_segments(merged.unwrap())),
+            Err(error) => errors.push(error.to_string()),
+        }
+        flush(&mut model.log, true);
+        model.check().unwrap();
+    }
+    assert!(
+        errors.iter().any(|it| it.contains("two reads")),
+        "{errors:?}"
+    );
 }
