@@ -17,7 +17,7 @@
 //!   may have finished, so garbage is damage.
 //!
 //! Each mark contains a checksum chain over all batches of the segment and the identity of the log.
-//! So one claim of 2 bytes per sector is as good as an entry for each batch.
+//! The waypoints have earlier values of the chain ([`crate::proof`]).
 //!
 //! The file has two slots, which are written in turn, so a torn write damages only one. Claims up
 //! to the number in `log-state` are outdated.
@@ -25,6 +25,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use types::{NextOffset, mutant};
 
+use crate::proof::{WAYPOINTS_MAX, Waypoint};
 use crate::state::Mark;
 
 /// The disk writes a sector completely or not at all.
@@ -36,7 +37,7 @@ pub const DIGESTS_MAX: usize = 30_000;
 /// The highest number of partial sectors in a claim.
 pub const PARTIAL_MAX: usize = 512;
 const _: () = assert!(
-    FIXED + 2 * DIGESTS_MAX + 8 * PARTIAL_MAX <= SLOT_STRIDE as usize,
+    FIXED + 2 * DIGESTS_MAX + 8 * (PARTIAL_MAX + WAYPOINTS_MAX) <= SLOT_STRIDE as usize,
     "a claim fits its slot"
 );
 
@@ -58,6 +59,8 @@ pub struct Claim {
     pub digests: Vec<u16>,
     /// The last sectors of the writes since the confirmed mark, and the sector of that mark.
     pub partial: Vec<PartialSector>,
+    /// The waypoints before the intended mark. They fill the rest of the claim.
+    pub waypoints: Vec<Waypoint>,
 }
 
 /// A sector that a write filled only partly. The next write adds to it. If that is not durable at a
@@ -184,6 +187,7 @@ impl Unsynced {
             digests_from,
             digests: self.digests[skipped..len].to_vec(),
             partial: self.partial.clone(),
+            waypoints: Vec::new(),
         }
     }
 }
@@ -217,7 +221,7 @@ impl Claim {
             self.partial.len() <= PARTIAL_MAX,
             "a claim must fit its slot"
         );
-        let len = FIXED + 2 * self.digests.len() + 8 * self.partial.len();
+        let len = FIXED + 2 * self.digests.len() + 8 * (self.partial.len() + self.waypoints.len());
         let mut out = BytesMut::with_capacity(len);
         out.put_u32(MAGIC);
         out.put_u32(len as u32);
@@ -238,6 +242,10 @@ impl Claim {
         for partial in &self.partial {
             out.put_u32(partial.end);
             out.put_u32(partial.crc);
+        }
+        for point in &self.waypoints {
+            out.put_u32(point.position);
+            out.put_u32(point.chain);
         }
         let crc = crc_fast::crc32_iscsi(&out);
         out.put_u32(crc);
@@ -271,18 +279,20 @@ impl Claim {
         let digests_from = bytes.get_u32();
         let digests_len = bytes.get_u32() as usize;
         let partial_len = bytes.get_u32() as usize;
-        if digests_len > DIGESTS_MAX
-            || partial_len > PARTIAL_MAX
-            || FIXED + 2 * digests_len + 8 * partial_len != len
-        {
+        if digests_len > DIGESTS_MAX || partial_len > PARTIAL_MAX {
             return None;
         }
+        let rest = len.checked_sub(FIXED + 2 * digests_len + 8 * partial_len)?;
         let digests = (0..digests_len).map(|_| bytes.get_u16()).collect();
         let partial = (0..partial_len).map(|_| PartialSector {
             end: bytes.get_u32(),
             crc: bytes.get_u32(),
         });
         let partial = partial.collect();
+        let waypoints = (0..rest / 8).map(|_| Waypoint {
+            position: bytes.get_u32(),
+            chain: bytes.get_u32(),
+        });
         Some(Claim {
             number,
             confirmed,
@@ -290,6 +300,7 @@ impl Claim {
             digests_from,
             digests,
             partial,
+            waypoints: waypoints.collect(),
         })
     }
 
@@ -381,6 +392,7 @@ mod tests {
             number,
             confirmed: mark(5, 700),
             intended: mark(9, 1600),
+            waypoints: vec![mark(2, 300).into()],
             digests_from: 512,
             digests: vec![
                 digest(&[1; SECTOR]),

@@ -6,16 +6,18 @@ use bytes::Bytes;
 use env::{Disk, File, OpenOptions};
 use partition::{BatchMeta, ProducerState};
 use records::BatchHeader;
+use records::layout::verify_crc;
 use types::{NextOffset, Offset};
 
 use crate::batch_meta;
 use crate::directory::Directory;
 use crate::error::StorageError;
 use crate::files;
-use crate::index::{IndexBuilder, SegmentIndex, names_txns};
+use crate::index::{IndexBuilder, SegmentIndex, Span, names_txns};
 use crate::job::{is_full, is_starved, write_side_file};
 use crate::log::Log;
 use crate::names;
+use crate::proof::proven_len;
 use crate::recovery::Listing;
 use crate::scan::damage;
 use crate::source::Source;
@@ -57,8 +59,8 @@ impl<D: Disk> Log<D> {
                 && !self.damage.meets(&row)
             {
                 alarms.push(format!(
-                    "{}: an index was made anew from batches that are not all as they were written. What fails \
-                     its checksum is not served; `ottla log verify` finds it",
+                    "{}: its index is lost, and its batches are not all as they were written. Fetches of them get \
+                     CORRUPT_MESSAGE. `ottla log repair --reread` accepts those that have a correct checksum",
                     path.display()
                 ));
             }
@@ -90,10 +92,68 @@ impl<D: Disk> Log<D> {
             self.config.index_interval_bytes,
         )
         .await;
-        let Built { index, proven } = index.map_err(StorageError::io(&path))?;
+        let index = index.map_err(StorageError::io(&path))?;
+        if index.tags.is_empty() {
+            return Ok(false);
+        }
         self.segments.set_index(row.base, index);
-        self.write_index(row.base).await?;
-        Ok(proven)
+        let free = self.dir.disk().free_bytes(self.dir.path()).await;
+        if !free.is_ok_and(|free| free < SPARE_BYTES) {
+            self.write_index(row.base).await?;
+        }
+        Ok(true)
+    }
+
+    /// Calls `note` for each batch of a segment that its tags prove: with the position, the header,
+    /// and the batch's effect on the state unless its records are damaged.
+    pub(crate) async fn each_proven_batch(
+        &self,
+        row: &SegmentRow,
+        mut note: impl FnMut(u32, &BatchHeader, Option<BatchMeta>),
+    ) -> Result<(), StorageError> {
+        let path = self.dir.segment_file(row.base, names::LOG);
+        let mut source = self.source(row.base).await?;
+        let span = self.intervals(row, &mut source).await;
+        let mut start = 0;
+        for (end, tag) in span.map_err(StorageError::io(&path))?.intervals {
+            let mut at = std::mem::replace(&mut start, end);
+            let mut bytes = match source.bytes(u64::from(at), (end - at) as usize).await {
+                Err(error) if is_starved(&error) => return Err(StorageError::io(&path)(error)),
+                read => read.unwrap_or_default(),
+            };
+            bytes.truncate(proven_len(&bytes, self.dir.seed(), tag));
+            while let Ok(header) = BatchHeader::parse(&bytes) {
+                let batch = bytes.split_to(header.total_size());
+                let is_valid = verify_crc(&batch).is_ok();
+                note(
+                    at,
+                    &header,
+                    is_valid.then(|| batch_meta::of_batch(&header, &batch)),
+                );
+                at += batch.len() as u32;
+            }
+        }
+        Ok(())
+    }
+
+    /// All intervals of a segment, which can be the active one.
+    async fn intervals(&self, row: &SegmentRow, source: &mut Source<D>) -> io::Result<Span> {
+        let all = |index: &SegmentIndex, tag| Ok(index.span(-1, usize::MAX, row.size, tag));
+        let Some(segment) = self.segments.get(row.base) else {
+            let builder = self.segments.active().builder();
+            return all(builder.index(), Some(builder.mark().tag));
+        };
+        if let Some(index) = segment.index().get() {
+            return all(index, None);
+        }
+        let index = match load_index(&self.dir, row.base, row.size, row.chain).await {
+            Ok(Some(index)) => index,
+            _ => {
+                let (seed, interval) = (self.dir.seed(), self.config.index_interval_bytes);
+                build_index(source, row, ProducerState::default(), seed, interval).await?
+            }
+        };
+        all(&index, None)
     }
 
     /// Writes the index files of a closed segment whose indexes are in memory.
@@ -104,10 +164,6 @@ impl<D: Disk> Log<D> {
         let Some(index) = segment.index().get() else {
             return Ok(());
         };
-        let free = self.dir.disk().free_bytes(self.dir.path()).await;
-        if free.is_ok_and(|free| free < SPARE_BYTES) {
-            return Ok(());
-        }
         write_index_files(&self.dir, base, segment.row().chain, index).await
     }
 }
@@ -149,15 +205,8 @@ pub(crate) async fn load_index<D: Disk>(
     ))
 }
 
-/// Rebuilt indexes.
-pub(crate) struct Built {
-    pub(crate) index: SegmentIndex,
-    /// Whether the batches are the ones that were written.
-    pub(crate) proven: bool,
-}
-
 /// Builds the indexes of a closed segment from its batches. `open` has the transactions that are
-/// open at its start.
+/// open at its start. The result has no tags unless the batches are the ones that were written.
 ///
 /// # Errors
 /// The disk fails.
@@ -167,7 +216,7 @@ pub(crate) async fn build_index<D: Disk>(
     mut open: ProducerState,
     seed: u32,
     interval: u32,
-) -> io::Result<Built> {
+) -> io::Result<SegmentIndex> {
     let mut builder = IndexBuilder::new(row.base, seed, interval);
     each_batch(source, row, |at, header, meta, behind_hole| {
         if behind_hole {
@@ -182,10 +231,9 @@ pub(crate) async fn build_index<D: Disk>(
     let proven = builder.chain() == row.chain;
     let mut index = builder.finish();
     if !proven {
-        // Tags are only for batches that are known to be the written ones.
         index.tags.clear();
     }
-    Ok(Built { index, proven })
+    Ok(index)
 }
 
 /// Reads the headers of all batches of a closed segment. Calls `note` with the position, the

@@ -30,7 +30,8 @@ impl LogIdentity {
     }
 
     /// The start value of the checksums that contain the identity.
-    pub(crate) fn seed(&self) -> u32 {
+    #[must_use]
+    pub fn seed(&self) -> u32 {
         let mut text = [0u8; 36];
         text[..16].copy_from_slice(&self.cluster_id.unwrap_or(Uuid::ZERO).0);
         text[16..32].copy_from_slice(&self.topic_id.0);

@@ -109,6 +109,10 @@ impl<D: Disk> Directory<D> {
         self.seed ^ chain
     }
 
+    pub(crate) fn chain_of_index_seed(&self, index_seed: u32) -> u32 {
+        self.seed ^ index_seed
+    }
+
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }

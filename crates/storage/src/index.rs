@@ -66,7 +66,7 @@ pub struct SegmentIndex {
     pub txns: Vec<TxnEntry>,
     /// The tags of the intervals, from the start of the segment to the first entry, and so on. Only
     /// a closed segment has a tag for the last interval. Empty if the batches are not known to be
-    /// the written ones.
+    /// the written ones. Then none of them is served.
     pub tags: Vec<u32>,
 }
 
@@ -79,6 +79,8 @@ pub struct Span {
     pub end: u32,
     /// The ends and the tags of the intervals, in order.
     pub intervals: Vec<(u32, u32)>,
+    /// The relative offset in the entry of the last interval. The first of a segment has no entry.
+    pub last_entry: Option<u32>,
 }
 
 impl SegmentIndex {
@@ -96,30 +98,36 @@ impl SegmentIndex {
         }
     }
 
-    /// The interval with `relative_offset`, and the following ones up to at least `len` bytes. Only
-    /// whole intervals within the first `size` bytes of the segment, which has `total` bytes.
+    /// The relative offset in the entry of an interval.
+    fn entry_of(&self, number: usize) -> Option<u32> {
+        Some(self.offsets[number.checked_sub(1)?].relative_offset)
+    }
+
+    /// Whole intervals of at least `len` bytes that contain the batch with `relative_offset`. They
+    /// end at `size` at the latest. If the segment is not closed there, `last_tag` is the tag so far.
     #[must_use]
-    pub fn span(&self, relative_offset: i64, len: usize, size: u32, total: u32) -> Span {
+    pub fn span(&self, relative_offset: i64, len: usize, size: u32, last_tag: Option<u32>) -> Span {
         let first = self.interval_of(relative_offset);
-        let start = self.start_of(first);
-        let target = u64::from(start) + len as u64;
+        // An entry has the last offset of its batch, so the offset can be in the next interval.
+        let is_entry = self.entry_of(first).map(i64::from) == Some(relative_offset);
+        let needed = first + usize::from(!is_entry);
+        let start = self.start_of(first).min(size);
         let mut span = Span {
             start,
-            end: size,
+            end: start,
             intervals: Vec::new(),
+            last_entry: None,
         };
         for number in first..=self.offsets.len() {
-            let end = self
-                .offsets
-                .get(number)
-                .map_or(total, |entry| entry.position);
-            if let Some(tag) = self.tags.get(number) {
-                span.intervals.push((end, *tag));
-            }
-            if u64::from(end) >= target {
-                span.end = end.min(size);
+            if span.end == size || number > needed && (span.end - start) as usize >= len {
                 break;
             }
+            let next = self.offsets.get(number);
+            span.end = next.map_or(size, |next| next.position.min(size));
+            span.last_entry = self.entry_of(number);
+            let tag = last_tag.filter(|_| span.end == size);
+            let tag = tag.or(self.tags.get(number).copied());
+            span.intervals.extend(tag.map(|tag| (span.end, tag)));
         }
         span
     }
@@ -145,6 +153,7 @@ impl SegmentIndex {
             start: entry.map_or(0, |entry| entry.position),
             end: end_of(behind - 1),
             intervals: intervals.collect(),
+            last_entry: self.entry_of(behind - 1),
         };
         Some((entry.map_or(0, |entry| entry.relative_offset.into()), span))
     }
@@ -162,7 +171,8 @@ impl SegmentIndex {
         let first = self.offsets.partition_point(|e| e.position < from);
         let first = first.saturating_sub(1);
         let behind = self.offsets.partition_point(|e| e.position < to);
-        let behind = (behind + 1).min(self.offsets.len());
+        // A read can need the interval after its first one, however long that is.
+        let behind = (behind + 2).min(self.offsets.len());
         // There is an interval before each entry and one after the last. In an active segment, the
         // last one has no tag.
         let tags = first..(behind + 1).min(self.tags.len());
@@ -266,11 +276,7 @@ impl SegmentIndex {
         seed: u32,
         size: u32,
     ) -> Option<SegmentIndex> {
-        let (body, crc) = tags.split_at_checked(tags.len().checked_sub(4)?)?;
-        if crc_fast::crc32_iscsi(body).to_be_bytes() != crc || body.len() < 16 {
-            return None;
-        }
-        let mut body = body;
+        let mut body = body_of_tags(tags)?;
         let magic = body.get_u32();
         if !matches!(magic, TAGS_MAGIC | TAGS_TXNS_MAGIC)
             || body.get_u32() != seed
@@ -316,6 +322,17 @@ impl SegmentIndex {
 const TAGS_MAGIC: u32 = 0x4f54_5431; // "OTT1"
 /// For a segment with a transaction index.
 const TAGS_TXNS_MAGIC: u32 = 0x4f54_5432; // "OTT2"
+
+/// The content of `.tags` without its checksum, if that is correct.
+fn body_of_tags(tags: &[u8]) -> Option<&[u8]> {
+    let (body, crc) = tags.split_last_chunk()?;
+    (crc_fast::crc32_iscsi(body).to_be_bytes() == *crc && body.len() >= 16).then_some(body)
+}
+
+/// The seed with which `.tags` was written.
+pub(crate) fn seed_of_tags(tags: &[u8]) -> Option<u32> {
+    body_of_tags(tags).map(|body| (&body[4..]).get_u32())
+}
 
 /// Whether the segment of these tags has a transaction index.
 #[must_use]
@@ -677,15 +694,16 @@ mod tests {
     fn spans_hold_whole_intervals() {
         let index = built().finish();
         let span = |offset, len| {
-            let span = index.span(offset, len, 700, 700);
+            let span = index.span(offset, len, 700, None);
             (span.start, span.end, span.intervals.len())
         };
-        assert_eq!(span(0, 1), (0, 300, 1));
-        assert_eq!(span(6, 1), (0, 300, 1));
+        assert_eq!(span(0, 1), (0, 600, 2));
+        assert_eq!(span(6, 1), (0, 600, 2));
         assert_eq!(span(7, 1), (300, 600, 1));
         assert_eq!(span(7, 301), (300, 700, 2));
         assert_eq!(span(13, 1), (600, 700, 1));
         assert_eq!(span(0, 10_000), (0, 700, 3));
+        assert_eq!(index.span(7, 999, 400, Some(5)).intervals, [(400, 5)]);
         assert_eq!(index.before_time(8), 0);
         assert_eq!(index.before_time(9), 3);
         assert_eq!(index.before_time(30), 13);
@@ -707,8 +725,8 @@ mod tests {
         let part = index.part(600, 700);
         assert_eq!(part.offsets.len(), 2);
         assert_eq!(piece(&part, 600, 700, 700), piece(&index, 600, 700, 700));
-        assert_eq!(part.span(13, 1, 700, 700), index.span(13, 1, 700, 700));
-        assert_eq!(index.part(0, 1).offsets.len(), 1);
+        assert_eq!(part.span(13, 1, 700, None), index.span(13, 1, 700, None));
+        assert_eq!(index.part(0, 1).offsets.len(), 2);
     }
 
     #[test]

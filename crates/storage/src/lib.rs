@@ -14,11 +14,12 @@
 //! | `housekeeping`, `snapshots`, `write_files`, `running` | other tasks of jobs, their open files, and which are running |
 //! | `damage`, `log_start`, `directory` | damaged records, the start of the log, its directory |
 //! | [`read`], [`read_ahead`], [`time_lookup`] | reads by offset, in advance, and by time |
+//! | [`proof`], `selection` | which batches belong to the log, and which of them a read returns |
 //! | [`transactions`] | the index of aborted transactions |
 //! | [`retention`] | deletes old segments |
 //! | `truncation` | removes the end of the log, or all of it |
 //! | [`compaction`] | keeps the newest record of each key |
-//! | [`recovery`], `closed_segments`, `producer_recovery`, [`batch_meta`], `close` | create, open and close a log |
+//! | [`recovery`], `import`, `closed_segments`, `producer_recovery`, [`batch_meta`], `close` | create, open and close a log |
 //! | [`torn_tail`], `expectation`, `scan`, `source` | tell a torn tail from damage |
 //! | [`logs`], `leases`, `file_budget` | all logs of a node: open, create and delete them |
 //! | [`dir`], [`log_dir`], [`reserve`] | the node's log directory: its owner, its content, the reserve of disk space |
@@ -55,6 +56,7 @@ mod write_files;
 
 pub mod read;
 pub mod read_ahead;
+mod selection;
 pub mod time_lookup;
 
 pub mod transactions;
@@ -65,11 +67,13 @@ mod truncation;
 
 mod close;
 mod closed_segments;
+mod import;
 mod producer_recovery;
 pub mod recovery;
 
 pub mod claims;
 mod expectation;
+pub mod proof;
 mod scan;
 mod source;
 pub mod torn_tail;

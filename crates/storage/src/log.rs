@@ -346,6 +346,7 @@ impl<D: Disk> Log<D> {
             identity: self.dir.identity().clone(),
             log_start,
             recovery,
+            waypoints: self.progress.waypoints_before(recovery),
             claims_floor: self.progress.last_claim(),
             segments: self.segments.rows_for_state(recovery.segment, log_start),
             epochs: epochs.entries().to_vec(),

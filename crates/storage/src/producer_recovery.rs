@@ -5,7 +5,6 @@ use env::Disk;
 use partition::{EpochCache, LogState, ProducerRow, ProducerState};
 use types::{Mono, NextOffset, mutant};
 
-use crate::closed_segments::each_batch;
 use crate::error::StorageError;
 use crate::log::Log;
 use crate::names::{self, segment_file};
@@ -40,14 +39,13 @@ impl<D: Disk> Log<D> {
             .collect();
         for row in rows {
             let path = self.dir.segment_file(row.base, names::LOG);
-            let mut source = self.source(row.base).await?;
-            let replayed = each_batch(&mut source, &row, |_, header, meta, _| {
-                if header.next_offset() > from {
+            let replayed = self.each_proven_batch(&row, |_, header, meta| {
+                if let Some(meta) = meta.filter(|_| header.next_offset() > from) {
                     let (epoch, base) = (header.leader_epoch, header.base_offset);
-                    state.apply(Mono::default(), epoch, base, meta);
+                    state.apply(Mono::default(), epoch, base, &meta);
                 }
             });
-            replayed.await.map_err(StorageError::io(&path))?;
+            replayed.await?;
             tracing::debug!(path = %path.display(), "replayed");
         }
         Ok(state)

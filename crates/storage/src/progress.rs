@@ -6,6 +6,7 @@ use bytes::Bytes;
 use types::mutant;
 
 use crate::claims::{Claim, Unsynced};
+use crate::proof::{Waypoint, Waypoints};
 use crate::state::Mark;
 use crate::tail::{Chunk, Place};
 
@@ -17,6 +18,8 @@ pub(crate) struct Progress {
     next_claim: u64,
     /// What was written since the durable mark.
     unsynced: Unsynced,
+    /// The ends of some writes to the segment of `written`.
+    waypoints: Waypoints,
 }
 
 impl Progress {
@@ -30,7 +33,20 @@ impl Progress {
             durable: place.mark,
             next_claim,
             unsynced,
+            waypoints: Waypoints::default(),
         }
+    }
+
+    /// Sets the waypoints of the batches that the segment had when the log was opened.
+    pub(crate) fn set_waypoints(&mut self, waypoints: Waypoints) {
+        self.waypoints = waypoints;
+    }
+
+    pub(crate) fn waypoints_before(&self, mark: Mark) -> Vec<Waypoint> {
+        if mark.segment != self.written.mark.segment {
+            return Vec::new();
+        }
+        self.waypoints.before(mark.position)
     }
 
     pub(crate) fn written(&self) -> Place {
@@ -79,12 +95,16 @@ impl Progress {
                 chunk.note(&mut unsynced);
             }
         }
-        unsynced.claim(self.next_claim, confirmed, intended)
+        Claim {
+            waypoints: self.waypoints_before(intended),
+            ..unsynced.claim(self.next_claim, confirmed, intended)
+        }
     }
 
     /// A segment was closed and is durable.
     pub(crate) fn segment_closed(&mut self) {
         self.unsynced = Unsynced::default();
+        self.waypoints = Waypoints::default();
     }
 
     /// A write up to `place` is done. `carry` is the start of the last block.
@@ -101,6 +121,7 @@ impl Progress {
         for chunk in chunks {
             if chunk.segment == self.written.mark.segment {
                 chunk.note(&mut self.unsynced);
+                self.waypoints.note(chunk.place.mark.into());
             }
         }
         if mutant!("STO-35") {

@@ -1,7 +1,6 @@
 //! Reads batches. The log makes a plan, which then runs elsewhere.
 //!
-//! Reads return whole batches. Data from a file is checked first: the CRC of each batch, that the
-//! offsets increase, and the tags of the intervals, which detect valid batches at a wrong place.
+//! Reads return whole batches. Data from a file is checked first ([`crate::proof`]).
 //! Damaged batches are never returned. Instead, the error has the damaged range of offsets.
 
 use std::io;
@@ -10,20 +9,20 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use env::{Disk, File, OpenMode, OpenOptions};
 use records::BatchHeader;
-use records::layout::{self, HEADER_SIZE};
 use types::{NextOffset, Offset, mutant};
 
 use crate::closed_segments::{build_index, load_index};
 use crate::directory::Directory;
 use crate::error::ReadError;
-use crate::index::{self, SegmentIndex, Span};
+use crate::index::{SegmentIndex, Span};
 use crate::job::is_starved;
 use crate::log::{Health, Log};
 use crate::names;
 use crate::read_ahead::{AHEAD_BYTES_MAX, PIECE_BYTES_MAX, ReadAhead};
 use crate::segment::{FileCell, IndexCell, Replaced};
+use crate::selection::Wanted;
 use crate::source::Source;
-use crate::state::{FaultyRange, SegmentRow};
+use crate::state::SegmentRow;
 use crate::transactions::open_at_start;
 
 /// The largest read from a file, unless a single batch is larger.
@@ -54,12 +53,14 @@ pub(crate) struct FilePlan<D: Disk> {
     pub(crate) index: IndexCell,
     pub(crate) from: Offset,
     pub(crate) max: NextOffset,
+    /// Whether known damage starts at `max`.
+    pub(crate) ends_at_damage: bool,
     pub(crate) max_bytes: usize,
     pub(crate) min_one: bool,
     /// The earlier segments that are needed to rebuild the index.
     pub(crate) before: Vec<SegmentRow>,
-    /// Known damage. Ranges before `from` are skipped, and the read ends before later ones.
-    pub(crate) faulty: Vec<FaultyRange>,
+    /// The tag of the last interval up to `row.size`, while the segment is being written.
+    pub(crate) last_tag: Option<u32>,
 }
 
 /// Checked batches, and their position in the segment.
@@ -196,9 +197,10 @@ impl<D: Disk> Log<D> {
             index,
             from,
             max,
+            ends_at_damage: self.faulty().iter().any(|it| it.from == max.position()),
             max_bytes,
             min_one,
-            faulty: self.damage.ranges().to_vec(),
+            last_tag: (row.base == written.segment).then(|| self.progress.written().index.tag),
         }
     }
 
@@ -363,7 +365,7 @@ impl<D: Disk> FilePlan<D> {
                 let mut source = Source::<D>::new(Some(file), u64::from(size));
                 let (seed, interval) = (self.dir.seed(), self.interval);
                 let built = build_index(&mut source, &self.row, open, seed, interval).await;
-                built.map_err(|error| self.io(&error))?.index
+                built.map_err(|error| self.io(&error))?
             }
         };
         self.check_not_replaced()?;
@@ -375,7 +377,7 @@ impl<D: Disk> FilePlan<D> {
         let index = self.index().await?;
         let len = self.max_bytes.saturating_add(self.interval as usize);
         let from = self.from.0 - self.row.base;
-        let span = index.span(from, len, self.row.size, self.total);
+        let span = index.span(from, len, self.row.size, self.last_tag);
         self.read_span(&span).await
     }
 
@@ -415,56 +417,21 @@ impl<D: Disk> FilePlan<D> {
     }
 
     async fn read_and_check(&self, file: &D::File, span: &Span) -> Result<Checked, ReadError> {
-        let mut bytes = self.read(file, span.start, span.end).await?;
-        let mut walk = Walk::new(self, span);
-        loop {
-            match walk.run(&bytes) {
-                Step::Done => break,
-                Step::Need(end) if end <= self.row.size => {
-                    bytes = self.read(file, span.start, end).await?;
-                    if bytes.len() < (end - span.start) as usize {
-                        walk.damage = Some("the file is shorter than it was");
-                        break;
-                    }
-                    walk = Walk::new(self, span);
-                }
-                Step::Need(_) => {
-                    walk.damage = Some("a batch declares more bytes than there are");
-                    break;
-                }
-            }
-        }
-        if walk.served.0 < walk.served.1 {
-            let (from, to) = walk.served;
-            return Ok(Checked {
-                start: span.start + from as u32,
-                bytes: bytes.slice(from..to),
-            });
-        }
-        match walk.damage {
-            None => Ok(Checked::default()),
-            Some(reason) => {
-                let from = walk.next.max(self.from);
-                let mut source = Source::<D>::new(Some(file.clone()), u64::from(self.row.size));
-                let at = u64::from(span.start) + walk.position as u64 + 1;
-                let to = match (walk.damaged_to, source.find_batch(at, walk.next).await) {
-                    (Some(to), _) => to,
-                    (None, Some((_, header))) if header.base_offset > from => {
-                        header.base_offset.end_before()
-                    }
-                    _ => NextOffset(self.row.next),
-                };
-                Err(ReadError::Faulty {
-                    from,
-                    to: to.min(NextOffset(self.row.next)),
-                    reason,
-                })
-            }
-        }
+        let bytes = self.read(file, span.start, span.end).await?;
+        let wanted = Wanted {
+            from: self.from,
+            max: self.max,
+            ends_at_damage: self.ends_at_damage,
+            max_bytes: self.max_bytes,
+            min_one: self.min_one,
+        };
+        let part = wanted.select(&bytes, span, &self.row, self.dir.seed())?;
+        Ok(Checked {
+            start: span.start + part.start as u32,
+            bytes: bytes.slice(part),
+        })
     }
-}
 
-impl<D: Disk> FilePlan<D> {
     /// Finds the batches for the plan in checked `batches`, up to `left` bytes. Returns their start
     /// and end.
     pub(crate) fn choose(&self, batches: &[u8], left: usize, min_one: bool) -> (usize, usize) {
@@ -485,228 +452,3 @@ impl<D: Disk> FilePlan<D> {
         (start, end)
     }
 }
-
-enum Step {
-    Done,
-    /// The first batch is incomplete. It ends at this position of the file.
-    Need(u32),
-}
-
-/// Checks batches from a file one by one.
-struct Walk<'a, D: Disk> {
-    plan: &'a FilePlan<D>,
-    span: &'a Span,
-    position: usize,
-    /// The next offset. Before the first batch, only the base of the segment is known.
-    next: Offset,
-    started: bool,
-    /// The range of bytes to return.
-    served: (usize, usize),
-    interval: usize,
-    interval_start: usize,
-    interval_from: Offset,
-    tag: u32,
-    /// The interval contains known damage, so its tag cannot be checked.
-    unproven: bool,
-    damage: Option<&'static str>,
-    damaged_to: Option<NextOffset>,
-}
-
-impl<'a, D: Disk> Walk<'a, D> {
-    fn new(plan: &'a FilePlan<D>, span: &'a Span) -> Walk<'a, D> {
-        let next = Offset(plan.row.base);
-        Walk {
-            plan,
-            span,
-            position: 0,
-            next,
-            started: span.start == 0,
-            served: (0, 0),
-            interval: 0,
-            interval_start: 0,
-            interval_from: next,
-            tag: plan.dir.seed(),
-            unproven: false,
-            damage: None,
-            damaged_to: None,
-        }
-    }
-
-    /// Checks all batches. If the tag of an interval is known, its batches are returned only after
-    /// the tag was checked.
-    fn run(&mut self, bytes: &Bytes) -> Step {
-        let mut proven = (0, 0);
-        let mut full = false;
-        loop {
-            let at = u64::from(self.span.start) + self.position as u64;
-            if let Some((end, tag)) = self.span.intervals.get(self.interval)
-                && at >= u64::from(*end)
-            {
-                let fits = at == u64::from(*end) && self.tag == *tag;
-                if !fits && !self.unproven && !mutant!("STO-22/b") {
-                    self.reject_interval();
-                    break;
-                }
-                self.interval += 1;
-                if at > u64::from(*end) {
-                    // The damage reaches past the end of the interval.
-                    continue;
-                }
-                self.unproven = false;
-                self.interval_start = self.position;
-                self.interval_from = self.next;
-                self.tag = self.plan.dir.seed();
-                proven = self.served;
-                if full {
-                    return Step::Done;
-                }
-            }
-            if let Some(hole) = self.hole() {
-                if hole.from >= self.plan.from {
-                    break;
-                }
-                let Some(position) = self.end_of(hole, bytes) else {
-                    let read = self.span.start as usize + bytes.len();
-                    if read < self.plan.row.size as usize {
-                        let more = (read + bytes.len()).min(self.plan.row.size as usize);
-                        return Step::Need(more as u32);
-                    }
-                    self.damage = Some("nothing whole follows a damaged range");
-                    break;
-                };
-                self.position = position;
-                self.next = hole.to.position();
-                (self.started, self.unproven) = (true, true);
-                continue;
-            }
-            let rest = &bytes[self.position.min(bytes.len())..];
-            let at_end = at >= u64::from(self.plan.row.size);
-            if at_end || self.past_max() {
-                break;
-            }
-            if rest.len() < HEADER_SIZE {
-                if self.served == (0, 0)
-                    && !full
-                    && at + (rest.len() as u64) < u64::from(self.plan.row.size)
-                {
-                    return Step::Need((at + HEADER_SIZE as u64) as u32);
-                }
-                if at + (rest.len() as u64) >= u64::from(self.plan.row.size) {
-                    self.damage = Some("the segment ends within a batch");
-                }
-                break;
-            }
-            let Ok(header) = BatchHeader::parse(rest) else {
-                self.damage = Some("not the header of a batch");
-                break;
-            };
-            if !self.continues(&header) {
-                self.damage = Some("a batch with an offset of another place");
-                break;
-            }
-            let size = header.total_size();
-            let wanted = header.next_offset().0 > self.plan.from.0;
-            let fits = self.served.1 - self.served.0 + size <= self.plan.max_bytes
-                || self.served == (0, 0) && self.plan.min_one;
-            let within = header.next_offset() <= self.plan.max;
-            if wanted && (!fits || !within) {
-                full = true;
-            }
-            if size > rest.len() {
-                let needed = wanted && !full && self.served == (0, 0);
-                if needed {
-                    return Step::Need(
-                        at.saturating_add(size as u64).min(u64::from(u32::MAX)) as u32
-                    );
-                }
-                break;
-            }
-            if wanted && !full {
-                if layout::verify_crc(&rest[..size]).is_err() && !mutant!("STO-01/c") {
-                    self.damage = Some("checksum mismatch");
-                    self.damaged_to = Some(header.next_offset());
-                    self.next = header.base_offset;
-                    break;
-                }
-                let start = if self.served == (0, 0) {
-                    self.position
-                } else {
-                    self.served.0
-                };
-                self.served = (start, self.position + size);
-            }
-            if !self.started {
-                self.interval_from = header.base_offset;
-            }
-            self.started = true;
-            self.tag = index::chain(self.tag, &header);
-            self.next = header.next_offset().position();
-            self.position += size;
-            if full && self.span.intervals.get(self.interval).is_none() {
-                break;
-            }
-        }
-        if self.damage == Some(FOREIGN) {
-            self.served = proven;
-        }
-        Step::Done
-    }
-
-    /// The known damage at the current offset.
-    fn hole(&self) -> Option<&'a FaultyRange> {
-        let faulty = self.plan.faulty.iter();
-        faulty
-            .filter(|_| self.started)
-            .find(|range| range.from <= self.next && self.next.is_before(range.to))
-    }
-
-    /// Where the log continues after `hole`, if `bytes` reach that far. A misdirected write can have
-    /// left a valid batch with the same offset inside the hole. Recovery starts an interval at the
-    /// right one, so that place is tried first.
-    fn end_of(&self, hole: &FaultyRange, bytes: &Bytes) -> Option<usize> {
-        let mut from = self.position;
-        if let Some((end, _)) = self.span.intervals.get(self.interval)
-            && *end < self.plan.row.size
-        {
-            let at = (end - self.span.start) as usize;
-            if *bytes.get(at..)?.first_chunk()? == hole.to.0.to_be_bytes() {
-                from = at;
-            }
-        }
-        find_in(bytes, from, hole.to.position())
-    }
-
-    /// Whether the rest is not needed.
-    fn past_max(&self) -> bool {
-        self.span.intervals.get(self.interval).is_none() && !self.next.is_before(self.plan.max)
-    }
-
-    fn continues(&self, header: &BatchHeader) -> bool {
-        let row = &self.plan.row;
-        let expected = !self.started || header.base_offset >= self.next;
-        expected && header.base_offset.0 >= row.base && header.next_offset().0 <= row.next
-    }
-
-    /// The tag of the interval is wrong, so none of its batches is returned.
-    fn reject_interval(&mut self) {
-        self.damage = Some(FOREIGN);
-        self.damaged_to = Some(self.next.end_before());
-        self.next = self.interval_from;
-        self.position = self.interval_start;
-    }
-}
-
-/// Finds a valid batch with this base offset.
-fn find_in(bytes: &Bytes, from: usize, base_offset: Offset) -> Option<usize> {
-    let wanted = base_offset.0.to_be_bytes();
-    (from..bytes.len().saturating_sub(HEADER_SIZE)).find(|at| {
-        let rest = &bytes[*at..];
-        rest.starts_with(&wanted)
-            && BatchHeader::parse(rest).is_ok_and(|header| {
-                let batch = rest.get(..header.total_size());
-                batch.is_some_and(|batch| layout::verify_crc(batch).is_ok())
-            })
-    })
-}
-
-const FOREIGN: &str = "batches of another place or time";

@@ -8,7 +8,7 @@
 //! the same result.
 //!
 //! If there is no `log-state`, the log was written by Kafka, or the file was lost. Then everything
-//! is read.
+//! is read (`import`).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,7 +30,7 @@ use crate::damage::Damage;
 use crate::directory::Directory;
 use crate::epochs;
 use crate::error::StorageError;
-use crate::expectation::Expectation;
+use crate::expectation::{Expectation, Trust};
 use crate::files;
 use crate::housekeeping::Housekeeping;
 use crate::index::{IndexBuilder, SegmentIndex};
@@ -172,6 +172,16 @@ impl<D: Disk> Log<D> {
         config: LogConfig,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
+        Self::open_with(dir, config, Trust::Proof, now).await
+    }
+
+    /// `trust` applies to a log without `log-state`.
+    pub(crate) async fn open_with(
+        dir: Arc<Directory<D>>,
+        config: LogConfig,
+        trust: Trust,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
         let mut listing = list(dir.disk(), dir.path()).await?;
         let found_id = read_metadata(dir.disk(), dir.path()).await;
         let mut log = Log::empty(dir, config, Offset(0), now);
@@ -229,7 +239,11 @@ impl<D: Disk> Log<D> {
                     log.open_unclean(&listing, file, &claims, floor, now, &mut alarms)
                         .await?
                 }
-                None => (log.import(&listing, floor, now, &mut alarms).await?, 0),
+                None => (
+                    log.import(&listing, &claims, trust, now, &mut alarms)
+                        .await?,
+                    0,
+                ),
             };
         }
         log.guess_io_mode();
@@ -350,6 +364,7 @@ impl<D: Disk> Log<D> {
                 digests_from: 0,
                 digests: Vec::new(),
                 partial: Vec::new(),
+                waypoints: self.progress.waypoints_before(mark),
             };
             file.write_at(claim.slot_offset(), vec![claim.encode(self.dir.seed())])
                 .await
@@ -457,13 +472,15 @@ impl<D: Disk> Log<D> {
         let row = active.row(mark);
         self.segments.set_active(active);
         self.start_at(marker.end, carry);
+        let waypoints = state.waypoints.iter().copied().chain([mark.into()]);
+        self.progress.set_waypoints(waypoints.collect());
         self.progress.claimed(marker.claims);
         let rebuilt = self.rebuild_state(listing, epochs, mark.offset, Some(row));
         rebuilt.await.ok()
     }
 
     /// Appends continue at `place`. Everything before is durable.
-    fn start_at(&mut self, place: Place, carry: Bytes) {
+    pub(crate) fn start_at(&mut self, place: Place, carry: Bytes) {
         self.tail = Tail::new(place, carry.clone());
         self.progress = Progress::new(place, carry, self.progress.last_claim() + 1);
     }
@@ -503,7 +520,6 @@ impl<D: Disk> Log<D> {
         let before = self.rebuild_state(listing, epochs, NextOffset(base), None);
         let before = before.await?;
         self.keep_snapshot(base, &before);
-        let start = SegmentStart::new(base, &before);
         let expected = Expectation {
             base,
             seed: self.dir.seed(),
@@ -513,20 +529,10 @@ impl<D: Disk> Log<D> {
             epoch: epoch.unwrap_or(LeaderEpoch::NONE),
             dense: NextOffset(base) >= gaps_to,
             next_base: None,
-            faulty: &state.faulty,
+            waypoints: &state.waypoints,
+            trust: Trust::Proof,
         };
-        let mut source = self.source(base).await?;
-        let scanned = scan(&mut source, &expected, before).await;
-        let path = self.dir.segment_file(base, names::LOG);
-        let scanned = scanned.map_err(StorageError::io(&path))?;
-        alarms.extend(scanned.alarms(&path));
-        let torn = if scanned.torn {
-            source.len() - u64::from(scanned.position)
-        } else {
-            0
-        };
-        self.cut_torn_tail(base, &scanned).await?;
-        let state = self.activate(base, scanned, start, now).await?;
+        let (state, torn) = self.recover_segment(&expected, before, now, alarms).await?;
         let last = match claims {
             Claims::Intact(Some(claim)) => claim.number.max(floor),
             _ => floor,
@@ -535,89 +541,26 @@ impl<D: Disk> Log<D> {
         Ok((state, torn))
     }
 
-    /// Opens a directory without `log-state`. Nothing counts as torn.
-    async fn import(
+    /// Scans a segment and continues the log after it. `before` is the state of the log at its
+    /// start. Returns the state at its end, and the size of the torn tail.
+    pub(crate) async fn recover_segment(
         &mut self,
-        listing: &Listing,
-        floor: u64,
+        expected: &Expectation<'_>,
+        before: LogState,
         now: Wall,
         alarms: &mut Vec<String>,
-    ) -> Result<LogState, StorageError> {
-        let first = listing.segments.first().copied().unwrap_or(0);
-        let is_ours = listing.claims || listing.state;
-        let (log_start, gaps_to) = self.start_without_state(first, is_ours, alarms).await?;
-        // Without a segment, the log is empty.
-        let start = listing.segments.first().copied().unwrap_or(log_start.0);
-        self.start = LogStart::new(Offset(start));
-        self.start_at(self.segment_start(start), Bytes::new());
-        let mut state = self
-            .rebuild_state(listing, EpochCache::default(), NextOffset(start), None)
-            .await?;
-        self.segments
-            .set_active(self.new_active(start, &state, now));
-        for (i, base) in listing.segments.iter().copied().enumerate() {
-            if NextOffset(base) < self.log_end_offset() {
-                let path = self.dir.segment_file(base, names::LOG);
-                return Err(StorageError::damaged(
-                    &path,
-                    "overlaps the segment before it",
-                ));
-            }
-            let last = i + 1 == listing.segments.len();
-            if last {
-                self.keep_snapshot(base, &state);
-            }
-            let start = SegmentStart::new(base, &state);
-            let expected = Expectation {
-                base,
-                seed: self.dir.seed(),
-                interval: self.config.index_interval_bytes,
-                claims: &Claims::Damaged,
-                recovery: self.segment_start(base).mark,
-                epoch: (state.epochs.latest()).map_or(LeaderEpoch::NONE, |latest| latest.epoch),
-                dense: NextOffset(base) >= gaps_to,
-                next_base: listing.segments.get(i + 1).copied(),
-                faulty: &[],
-            };
-            let mut source = self.source(base).await?;
-            let scanned = scan(&mut source, &expected, state).await;
-            let path = self.dir.segment_file(base, names::LOG);
-            let scanned = scanned.map_err(StorageError::io(&path))?;
-            alarms.extend(scanned.alarms(&path));
-            self.cut_torn_tail(base, &scanned).await?;
-            if last {
-                // Offsets are never used twice, even if the log ends before its start.
-                self.start = LogStart::new(log_start);
-            }
-            state = self.activate(base, scanned, start, now).await?;
-            let next = listing.segments.get(i + 1).map(|base| NextOffset(*base));
-            let end = self.log_end_offset();
-            if let Some(next) = next.filter(|next| *next > gaps_to && end < *next) {
-                let (from, to) = (end.position(), next);
-                let range = FaultyRange { from, to };
-                alarms.push(damage(&range, &format!("{} ends early", path.display())));
-                self.damage.add(range);
-            }
-            if !last && self.tail.mark().position > 0 {
-                let size = self.tail.mark().position;
-                self.close_active(&state, now);
-                self.segments.closed_on_disk(1);
-                let path = self.dir.segment_file(base, names::LOG);
-                self.trim(&path, size).await?;
-                self.write_index(base).await?;
-            }
-        }
-        let gaps_to = gaps_to.min(self.log_end_offset());
-        self.compacted = Compacted::new(Offset(0), gaps_to);
-        // The first job deletes the segments before the start.
-        self.start = LogStart::new(Offset(start));
-        self.move_start(log_start);
-        if !listing.segments.is_empty() {
-            tracing::info!(dir = %self.dir().display(), segments = listing.segments.len(),
-                log_start = log_start.0, "took a log over that has no state");
-        }
-        self.finish_recovery(floor, &state.epochs).await?;
-        Ok(state)
+    ) -> Result<(LogState, u64), StorageError> {
+        let base = expected.base;
+        let path = self.dir.segment_file(base, names::LOG);
+        let start = SegmentStart::new(base, &before);
+        let mut source = self.source(base).await?;
+        let scanned = scan(&mut source, expected, before).await;
+        let (scanned, builder) = scanned.map_err(StorageError::io(&path))?;
+        alarms.extend(scanned.alarms(&path));
+        let torn = (scanned.torn).map_or(0, |at| source.len().saturating_sub(u64::from(at)));
+        self.cut_torn_tail(base, &scanned).await?;
+        let active = Active::new(base, builder, scanned.first_timestamp, now, start);
+        Ok((self.activate(active, scanned, now).await?, torn))
     }
 
     /// Opens the file of a segment for reading, with direct I/O if possible, because the page cache
@@ -654,8 +597,8 @@ impl<D: Disk> Log<D> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(StorageError::io(&path)(error)),
         };
-        if scanned.torn {
-            file.set_len(u64::from(scanned.position))
+        if let Some(position) = scanned.torn {
+            file.set_len(u64::from(position))
                 .await
                 .map_err(StorageError::io(&path))?;
         }
@@ -684,12 +627,12 @@ impl<D: Disk> Log<D> {
     /// state at the end of the log.
     async fn activate(
         &mut self,
-        base: i64,
+        active: Active<D>,
         scanned: Scanned,
-        start: SegmentStart,
         now: Wall,
     ) -> Result<LogState, StorageError> {
-        for range in &scanned.faulty {
+        let (base, index) = (active.base(), active.builder().mark());
+        for (range, _) in &scanned.faulty {
             let from = range.from.max(self.start.offset());
             self.damage.add(FaultyRange { from, to: range.to });
         }
@@ -699,9 +642,28 @@ impl<D: Disk> Log<D> {
             offset: scanned.end,
             segment: base,
             position: scanned.position,
-            chain: scanned.builder.chain(),
+            chain: index.chain,
         };
-        let index = scanned.builder.mark();
+        self.segments.set_active(active);
+        // Missing records before the start of the log do not matter, but offsets must not be used
+        // twice.
+        let end = scanned.end.max(self.start.offset().end_before());
+        // With the planted bug, the offset after the last good batch is used twice.
+        let lost = scanned
+            .faulty
+            .last()
+            .map(|(range, _)| range.from.end_before());
+        let end = lost.filter(|_| mutant!("STO-28")).unwrap_or(end);
+        if end > scanned.end || !scanned.faulty.is_empty() {
+            // Keep the damaged segment unchanged, and append to a new one. Write its index, because
+            // only its tags prove the batches around the damage.
+            let next = self.new_active(end.0, &state, now);
+            self.segments.roll(mark, next, now);
+            self.segments.closed_on_disk(1);
+            self.write_index(base).await?;
+            self.start_at(self.segment_start(end.0), Bytes::new());
+            return Ok(state);
+        }
         let mut carry = Bytes::new();
         if !mark.position.is_multiple_of(BLOCK) {
             let path = self.dir.segment_file(base, names::LOG);
@@ -711,37 +673,25 @@ impl<D: Disk> Log<D> {
                 .await
                 .map_err(StorageError::io(&path))?;
         }
-        let (builder, first_timestamp) = (scanned.builder, scanned.first_timestamp);
-        let active = Active::new(base, builder, first_timestamp, now, start);
-        self.segments.set_active(active);
         self.start_at(Place { mark, index }, carry);
-        // Missing records before the start of the log do not matter, but offsets must not be used
-        // twice.
-        let end = scanned.end.max(self.start.offset().end_before());
-        // With the planted bug, the offset after the last good batch is used twice.
-        let lost = scanned.faulty.last().map(|range| range.from.end_before());
-        let end = lost.filter(|_| mutant!("STO-28")).unwrap_or(end);
-        if scanned.hole_at_end || end > scanned.end || !scanned.faulty.is_empty() {
-            // Keep the damaged segment unchanged, and append to a new one. Write its index, because
-            // the next start needs it to find the batches after the damage.
-            let next = self.new_active(end.0, &state, now);
-            self.segments.roll(mark, next, now);
-            self.segments.closed_on_disk(1);
-            self.write_index(base).await?;
-            self.start_at(self.segment_start(end.0), Bytes::new());
-        }
+        self.progress.set_waypoints(scanned.waypoints);
         Ok(state)
     }
 
     /// Writes the claims, `log-state` and the leader epochs. Everything in the log is durable and
     /// checked.
-    async fn finish_recovery(
+    pub(crate) async fn finish_recovery(
         &mut self,
         last_claim: u64,
         epochs: &EpochCache,
     ) -> Result<(), StorageError> {
         // Sync the names of the files, too, because this may not have happened before.
         self.dir.sync().await?;
+        if !self.faulty().is_empty() {
+            // The old claims showed the damage, so they stay until `log-state` has it.
+            self.progress.claimed(last_claim);
+            self.write_state(epochs).await?;
+        }
         self.reset_claims(last_claim).await?;
         self.dir.remove(names::CLEAN).await?;
         let checkpoint = Bytes::from(epochs::encode(epochs));

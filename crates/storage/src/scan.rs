@@ -1,40 +1,56 @@
-//! Reads the batches of a segment from its start, and decides about each place with
-//! [`crate::torn_tail`].
+//! Reads a segment from its start, and decides which batches belong to the log.
+//!
+//! Up to the last waypoint, the rule of [`crate::proof`] decides: a stretch is kept or refused as a
+//! whole. [`crate::torn_tail`] tells whether a refused one is torn or damaged.
+//!
+//! Nothing proves the *rest* after the last waypoint. It was never synced, or the claims are lost.
+//! Its batches may have been acknowledged, so they are kept as far as they continue the log. But
+//! damage in the rest, or just before it, can be the edge of a misdirected write. Then the whole
+//! rest counts as damaged.
 
 use std::io;
 use std::path::Path;
 
 use env::Disk;
-use partition::{Applied, LogState};
+use partition::{BatchMeta, LogState};
 use records::BatchHeader;
 use records::layout::HEADER_SIZE;
-use types::{LeaderEpoch, Mono, NextOffset, Offset, mutant};
+use types::{LeaderEpoch, Mono, NextOffset, TimestampMs, mutant};
 
 use crate::batch_meta;
 use crate::claims::{SECTOR, SectorState};
-use crate::expectation::Expectation;
-use crate::index::{BuilderMark, IndexBuilder};
+use crate::expectation::{Expectation, Trust};
+use crate::index::{self, BuilderMark, IndexBuilder};
+use crate::proof::{Waypoint, Waypoints};
 use crate::source::{Source, is_zero};
-use crate::state::{FaultyRange, Mark};
+use crate::state::FaultyRange;
 use crate::torn_tail::{Claimed, Found, Verdict, verdict};
 
-/// The result of a scan.
+/// The result of a scan, without the index.
+#[derive(Clone)]
 pub(crate) struct Scanned {
-    pub(crate) builder: IndexBuilder,
     /// The end of the log, up to this segment.
     pub(crate) end: NextOffset,
     /// The end of the batches in the file.
     pub(crate) position: u32,
     pub(crate) first_timestamp: i64,
-    pub(crate) faulty: Vec<FaultyRange>,
-    /// For each damaged range, its position in the file and the reason.
-    pub(crate) reasons: Vec<(u32, &'static str)>,
-    /// The rest of the file after `position` is torn.
-    pub(crate) torn: bool,
-    /// Records before `end` are missing after `position`.
-    pub(crate) hole_at_end: bool,
+    pub(crate) waypoints: Waypoints,
+    pub(crate) faulty: Vec<(FaultyRange, Flaw)>,
+    /// The file is torn from this position on.
+    pub(crate) torn: Option<u32>,
     /// The state of the log at its end.
     pub(crate) state: LogState,
+    /// The newest leader epoch.
+    epoch: LeaderEpoch,
+    /// Damage after `position` whose last offset is not known yet.
+    hole: Option<Flaw>,
+}
+
+/// What is wrong at a position of the file.
+#[derive(Clone, Copy)]
+pub(crate) struct Flaw {
+    position: u32,
+    found: Found,
 }
 
 /// Scans a segment. `state` is the state of the log before it.
@@ -45,107 +61,191 @@ pub(crate) async fn scan<D: Disk>(
     source: &mut Source<D>,
     expected: &Expectation<'_>,
     state: LogState,
-) -> io::Result<Scanned> {
+) -> io::Result<(Scanned, IndexBuilder)> {
     let out = Scanned {
-        builder: IndexBuilder::new(expected.base, expected.seed, expected.interval),
         end: NextOffset(expected.base),
         position: 0,
         first_timestamp: -1,
+        waypoints: Waypoints::default(),
         faulty: Vec::new(),
-        reasons: Vec::new(),
-        torn: false,
-        hole_at_end: false,
+        torn: None,
         state,
+        epoch: expected.epoch,
+        hole: None,
     };
-    let scan = Scan {
+    let mut scan = Scan {
         source,
         expected,
-        epoch: expected.epoch,
-        marks: expected.chain_marks(),
-        damage: None,
-        unproven: Vec::new(),
+        at: 0,
+        builder: IndexBuilder::new(expected.base, expected.seed, expected.interval),
         out,
     };
-    scan.run().await
+    scan.read_stretches().await;
+    if scan.out.torn.is_none() {
+        scan.read_rest().await?;
+    }
+    Ok((scan.out, scan.builder))
 }
 
 struct Scan<'a, D: Disk> {
     source: &'a mut Source<D>,
     expected: &'a Expectation<'a>,
-    /// The newest leader epoch so far.
-    epoch: LeaderEpoch,
-    /// The remaining [`Expectation::chain_marks`]. Empty after damage, because the checksum chain
-    /// is broken.
-    marks: Vec<(Mark, Offset)>,
-    /// The position of the last damage, if a misdirected write can be the reason.
-    damage: Option<u64>,
-    /// The last batch, if only its checksum shows that it is valid. After damage, all batches since
-    /// then.
-    unproven: Vec<Unproven>,
+    /// The next position to read.
+    at: u32,
+    builder: IndexBuilder,
     out: Scanned,
 }
 
-/// The largest write of a disk, in bytes.
-const WRITE_MAX: u64 = 2 << 20;
-
-/// A kept batch, and the state before it.
-struct Unproven {
-    base: Offset,
-    position: u32,
-    builder: BuilderMark,
-    epoch: LeaderEpoch,
-    applied: Applied,
-}
+type Checkpoint = (Scanned, BuilderMark);
 
 impl<D: Disk> Scan<'_, D> {
-    async fn run(mut self) -> io::Result<Scanned> {
-        loop {
-            self.check_chain();
-            let at = u64::from(self.out.position);
-            let mut claimed = self.expected.claimed(self.out.end);
-            let (found, header) = self.examine(at, claimed).await;
-            if claimed == Claimed::Intended && found != Found::Valid && self.is_unfinished().await {
-                claimed = Claimed::Unfinished;
+    /// Reads up to the last waypoint.
+    async fn read_stretches(&mut self) {
+        for pair in self.expected.all_waypoints().windows(2) {
+            let (from, to) = (pair[0], pair[1]);
+            let before = self.checkpoint();
+            let read = self.read_stretch(from, to).await;
+            self.at = from.position;
+            if let Ok(Some(flaw)) | Err(flaw) = read
+                && self.is_torn(before.0.end, flaw).await
+            {
+                self.restore(before);
+                self.out.torn = Some(from.position);
+                break;
             }
+            if let Err(flaw) = read {
+                if !mutant!("STO-22/d") {
+                    self.restore(before);
+                }
+                self.out.hole.get_or_insert(flaw);
+            }
+            self.at = to.position;
+        }
+        self.close_hole(self.expected.claimed_end(self.out.end, None));
+    }
+
+    /// Keeps the batches between two waypoints. Returns the first one with damaged records.
+    ///
+    /// # Errors
+    /// The headers are not the ones that were written. The caller takes the batches back.
+    async fn read_stretch(&mut self, from: Waypoint, to: Waypoint) -> Result<Option<Flaw>, Flaw> {
+        let (mut chain, mut first) = (from.chain, None);
+        let end = self.source.len().min(u64::from(to.position));
+        while self.at < to.position {
+            let (found, header, meta) = self.examine().await;
+            let flaw = Flaw {
+                position: self.at,
+                found,
+            };
+            let left = end.saturating_sub(u64::from(self.at)) as usize;
+            let Some(header) = header.filter(|it| self.continues(it)) else {
+                return Err(first.unwrap_or(flaw));
+            };
+            match meta {
+                Some(_) if header.total_size() > left => break,
+                None if header.total_size() > left => return Err(first.unwrap_or(flaw)),
+                Some(meta) => self.keep(&header, &meta),
+                None => {
+                    self.keep_damaged(&header, flaw);
+                    first.get_or_insert(flaw);
+                }
+            }
+            chain = index::chain(chain, &header);
+        }
+        if self.at == to.position && (chain == to.chain || mutant!("STO-22/c")) {
+            return Ok(first);
+        }
+        Err(first.unwrap_or(Flaw {
+            position: from.position,
+            found: Found::Foreign,
+        }))
+    }
+
+    /// Whether a crash explains a flaw in the stretch after `end`.
+    async fn is_torn(&mut self, end: NextOffset, flaw: Flaw) -> bool {
+        let mut claimed = self.expected.claimed(end);
+        if claimed == Claimed::Intended && self.is_unfinished().await {
+            claimed = Claimed::Unfinished;
+        }
+        verdict(claimed, flaw.found, true) == Verdict::Truncate || mutant!("STO-03")
+    }
+
+    /// Reads what follows the last waypoint.
+    async fn read_rest(&mut self) -> io::Result<()> {
+        let before = self.checkpoint();
+        let last = self.out.faulty.last();
+        let mut damage = last.filter(|it| it.0.to == self.out.end).map(|it| it.1);
+        loop {
+            let (found, header, meta) = self.examine().await;
+            let claimed = self.expected.claimed(self.out.end);
             let later = match found {
                 Found::Valid | Found::Nothing => None,
-                _ => self.next_of_this_log(at + 1, self.out.end.position()).await,
+                _ if claimed == Claimed::Absent => None,
+                _ => self.next_valid().await,
             };
             match verdict(claimed, found, later.is_some()) {
                 Verdict::Keep => {
-                    let header = header.expect("a valid batch has a header");
-                    self.keep(at, &header).await?;
+                    let (header, meta) = header.zip(meta).expect("a valid batch was read");
+                    self.keep(&header, &meta);
                 }
-                Verdict::End => return Ok(self.out),
-                Verdict::Faulty if mutant!("STO-03") => {
-                    self.out.torn = true;
-                    return Ok(self.out);
+                Verdict::End => break,
+                // The damage reaches past the last claim. The file stays as it is.
+                Verdict::Truncate | Verdict::Refuse
+                    if claimed == Claimed::Absent && damage.is_some() =>
+                {
+                    break;
                 }
                 Verdict::Truncate => {
-                    self.out.torn = true;
-                    return Ok(self.out);
+                    self.out.torn = Some(self.at);
+                    break;
                 }
                 Verdict::Faulty => {
-                    let later = self.find_damaged_range(at, found, later).await;
-                    if !self.skip_damage(header, later) {
-                        return Ok(self.out);
-                    }
+                    let flaw = Flaw {
+                        position: self.at,
+                        found,
+                    };
+                    damage.get_or_insert(flaw);
+                    self.out.hole.get_or_insert(flaw);
+                    let Some(later) = later else {
+                        self.close_hole(self.expected.claimed_end(self.out.end, header));
+                        break;
+                    };
+                    self.at = later;
                 }
-                Verdict::Refuse => {
-                    return Err(io::Error::other(format!(
-                        "the disk refuses to read at byte {at}, and nothing tells whether records are there: the \
-                         log stays closed and its files as they are. To give up what may be there, stop the node, \
-                         put a copy in the file's place that has zeros where nothing can be read, and start again"
-                    )));
-                }
+                Verdict::Refuse => return Err(unreadable_end(self.at)),
             }
+        }
+        if let Some(flaw) = damage.filter(|_| self.expected.trust == Trust::Proof) {
+            let end = self.out.end;
+            self.restore(before);
+            self.out.damaged_to(end, flaw);
+        }
+        Ok(())
+    }
+
+    /// The position of the next valid batch that can continue the log after damage.
+    async fn next_valid(&mut self) -> Option<u32> {
+        let (mut at, after) = (u64::from(self.at), self.out.end.position());
+        loop {
+            let (position, header) = self.source.find_batch(at + 1, after).await?;
+            if self.expected.can_hold(&header) {
+                return u32::try_from(position).ok();
+            }
+            at = position;
         }
     }
 
-    /// The batch at `at` belongs to the log.
-    async fn keep(&mut self, at: u64, header: &BatchHeader) -> io::Result<()> {
-        let meta = batch_meta::at(self.source, at, header).await?;
-        let meta = meta.unwrap_or_else(|| batch_meta::of_header(header));
+    fn checkpoint(&self) -> Checkpoint {
+        (self.out.clone(), self.builder.mark())
+    }
+
+    fn restore(&mut self, (out, mark): Checkpoint) {
+        self.out = out;
+        self.builder.restore(mark);
+    }
+
+    fn keep(&mut self, header: &BatchHeader, meta: &BatchMeta) {
+        self.index(header);
         let out = &mut self.out;
         let (epoch, base) = (header.leader_epoch, header.base_offset);
         if let Some(latest) = out.state.epochs.latest()
@@ -156,191 +256,85 @@ impl<D: Disk> Scan<'_, D> {
             let epochs = &mut out.state.epochs;
             epochs.truncate_from_end(latest.start.end_before(), header.next_offset());
         }
-        let applied = out.state.apply(Mono::default(), epoch, base, &meta);
-        if self.damage.is_none_or(|damage| at - damage > WRITE_MAX) {
-            self.damage = None;
-            self.unproven.clear();
+        if let Some(aborted) = out.state.apply(Mono::default(), epoch, base, meta).aborted {
+            self.builder.note_aborted(aborted.into());
         }
-        self.unproven.push(Unproven {
-            base,
-            position: out.position,
-            builder: out.builder.mark(),
-            epoch: self.epoch,
-            applied,
-        });
-        self.epoch = epoch;
-        if at == 0 {
-            out.first_timestamp = header.max_timestamp.0;
-        }
-        out.builder.note(header, out.position);
-        if let Some(aborted) = applied.aborted {
-            out.builder.note_aborted(aborted.into());
-        }
-        out.position += header.total_size() as u32;
         out.end = header.next_offset();
-        Ok(())
     }
 
-    /// There is damage at `at`. Finds the damaged range, which can include earlier batches, and
-    /// returns the batch with which the log continues. `later` is the next valid batch.
-    async fn find_damaged_range(&mut self, at: u64, found: Found, later: Later) -> Later {
-        self.marks.clear();
-        let mut unproven = std::mem::take(&mut self.unproven);
-        let before = self.damage.take();
-        if let Some(known) = self.expected.known(self.out.end) {
-            let why = match found {
-                Found::Foreign => "they were damaged before",
-                _ => reason(found),
-            };
-            self.out.reasons.push((self.out.position, why));
-            // The marks that showed its end may not exist any more.
-            let last = Offset(known.to.0 - 1);
-            return self.next_of_this_log(at + 1, last).await;
-        }
-        // An unreadable place was not caused by another write.
-        self.damage = (found != Found::Unreadable).then_some(at);
-        if before.is_some() && self.damage.is_some() && !unproven.is_empty() && !mutant!("STO-22/d")
-        {
-            // Valid batches between two damaged places that are close together. A misdirected write
-            // of another log has this effect. So they count as damaged, too.
-            let first = unproven[0].base;
-            self.epoch = unproven[0].epoch;
-            for batch in unproven.iter().rev() {
-                self.out.take_back(batch);
-            }
-            let damaged = self.out.faulty.pop().expect("there is damage before them");
-            self.out.end = damaged.from.end_before();
-            return self.next_of_this_log(at + 1, Offset(first.0 - 1)).await;
-        }
-        if let Some(batch) = unproven.pop()
-            && let Some(next) = self.displaced(&batch, at).await
-        {
-            self.out
-                .reasons
-                .push((batch.position, reason(Found::Foreign)));
-            self.epoch = batch.epoch;
-            self.out.take_back(&batch);
-            return Some(next);
-        }
-        self.out.reasons.push((self.out.position, reason(found)));
-        later
+    /// The batch fails its CRC. Its header stays in the chain, which proves the batches around it.
+    fn keep_damaged(&mut self, header: &BatchHeader, flaw: Flaw) {
+        self.index(&BatchHeader {
+            max_timestamp: TimestampMs(-1),
+            ..*header
+        });
+        self.out.damaged_to(header.next_offset(), flaw);
     }
 
-    /// Continues at `later`, after the damaged range. Returns false if there is nothing more. Then
-    /// `header` is the visible part of the damaged batch.
-    fn skip_damage(&mut self, header: Option<BatchHeader>, later: Later) -> bool {
-        let out = &mut self.out;
-        let from = out.end.position();
-        match later {
-            Some((position, header)) => {
-                out.end = header.base_offset.end_before();
-                out.position = position as u32;
-                out.builder.break_interval();
-            }
-            None => {
-                let known = self.expected.known(out.end);
-                let to = self.expected.claimed_end(out.end, header);
-                out.end = known.map_or(to, |range| to.max(range.to));
-                out.hole_at_end = true;
-            }
+    /// Adds the next batch to the index, and advances past it.
+    fn index(&mut self, header: &BatchHeader) {
+        self.close_hole(header.base_offset.end_before());
+        if self.at == 0 {
+            self.out.first_timestamp = header.max_timestamp.0;
         }
-        out.faulty.push(FaultyRange { from, to: out.end });
-        later.is_some()
+        self.builder.note(header, self.at);
+        self.at += header.total_size() as u32;
+        self.out.epoch = header.leader_epoch;
+        self.out.position = self.at;
+        self.out.waypoints.note(Waypoint {
+            position: self.at,
+            chain: self.builder.chain(),
+        });
     }
 
-    /// Finds a batch at or after `at` whose offsets `batch` also has. Then `batch` is not the one
-    /// that was written there, but has a wrong length, wrong offsets or a wrong leader epoch.
-    async fn displaced(&mut self, batch: &Unproven, at: u64) -> Later {
-        if !self.expected.dense {
-            return None;
-        }
-        let (position, next) = self.next_of_this_log(at, batch.base).await?;
-        let is_taken = next.base_offset.end_before() <= self.out.end;
-        (is_taken && next.leader_epoch >= batch.epoch).then_some((position, next))
-    }
-
-    /// The next valid batch from `from` on that is after the offset `after` and can belong to this
-    /// log. Misdirected writes can contain valid batches of other logs.
-    async fn next_of_this_log(&mut self, mut from: u64, after: Offset) -> Later {
-        loop {
-            let (position, header) = self.source.find_batch(from, after).await?;
-            if self.expected.fits(position, &header) {
-                return Some((position, header));
-            }
-            from = position + 1;
+    fn close_hole(&mut self, to: NextOffset) {
+        if let Some(flaw) = self.out.hole.take() {
+            self.out.damaged_to(to, flaw);
+            self.builder.break_interval();
         }
     }
 
-    /// Compares the checksum chain with the mark at this place. If it differs, some batches belong
-    /// to another place or are old. If it is equal, everything before is correct.
-    fn check_chain(&mut self) {
-        let out = &mut self.out;
-        let (position, end, chain) = (out.position, out.end, out.builder.chain());
-        let here = |mark: &Mark| mark.position == position && mark.offset == end;
-        let mut marks = self.marks.iter().filter(|(mark, _)| here(mark));
-        let wrong = marks.clone().find(|(mark, _)| mark.chain != chain);
-        if let Some((mark, from)) = wrong {
-            out.faulty.push(FaultyRange {
-                from: (*from).max(Offset(0)),
-                to: mark.offset,
-            });
-            out.reasons.push((mark.position, OTHER_BATCHES));
-            out.builder.break_interval();
-            self.marks.clear();
-        } else if marks.next().is_some() {
-            self.unproven.clear();
-        }
+    /// Whether the offsets and the leader epoch of the batch can be the next ones.
+    fn continues(&self, header: &BatchHeader) -> bool {
+        let next = self.out.end.position();
+        let may_skip = !self.expected.dense || self.out.hole.is_some();
+        (header.base_offset == next || may_skip && header.base_offset > next)
+            && self.expected.can_hold(header)
+            && header.leader_epoch >= self.out.epoch
     }
 
-    /// What is at `at`, with its header if there is one.
-    async fn examine(&mut self, at: u64, claimed: Claimed) -> (Found, Option<BatchHeader>) {
-        let (expected, next) = (self.expected, self.out.end);
-        let source = &mut *self.source;
-        let unreadable = (Found::Unreadable, None);
-        let Ok(head) = source.bytes(at, HEADER_SIZE).await else {
-            return if mutant!("STO-31") {
-                (Found::Nothing, None)
-            } else {
-                unreadable
-            };
+    /// What is at the next position: its header if there is one, and its effect if it is valid.
+    async fn examine(&mut self) -> (Found, Option<BatchHeader>, Option<BatchMeta>) {
+        let (at, len) = (u64::from(self.at), self.source.len());
+        let unreadable = |header| match mutant!("STO-31") {
+            true => (Found::Nothing, None, None),
+            false => (Found::Unreadable, header, None),
+        };
+        let Ok(head) = self.source.bytes(at, HEADER_SIZE).await else {
+            return unreadable(None);
         };
         if is_zero(&head) {
-            match source.is_zero(at, source.len()).await {
-                Ok(true) => return (Found::Nothing, None),
+            match self.source.is_zero(at, len).await {
+                Ok(true) => return (Found::Nothing, None, None),
                 Ok(false) => {}
-                Err(_) => return unreadable,
+                Err(_) => return unreadable(None),
             }
         }
         let Ok(header) = BatchHeader::parse(&head) else {
-            return (Found::Invalid, None);
+            return (Found::Invalid, None, None);
         };
-        match source.valid_batch(at, &header).await {
-            Ok(Some(_)) => {}
-            Ok(None) if at + header.total_size() as u64 <= source.len() && mutant!("STO-01") => {}
-            Ok(None) => return (Found::Invalid, Some(header)),
-            Err(_) if mutant!("STO-31") => return (Found::Nothing, None),
-            Err(_) => return (Found::Unreadable, Some(header)),
+        let meta = match self.source.valid_batch(at, &header).await {
+            Ok(Some(batch)) => batch_meta::of_batch(&header, &batch),
+            Ok(None) if at + header.total_size() as u64 <= len && mutant!("STO-01") => {
+                batch_meta::of_header(&header)
+            }
+            Ok(None) => return (Found::Invalid, Some(header), None),
+            Err(_) => return unreadable(Some(header)),
+        };
+        match self.continues(&header) {
+            true => (Found::Valid, Some(header), Some(meta)),
+            false => (Found::Foreign, Some(header), None),
         }
-        let in_place = if expected.dense {
-            header.base_offset == next.position()
-        } else {
-            header.base_offset >= next.position()
-        };
-        // A batch with an offset too far from the segment's base belongs elsewhere. The checksum
-        // does not cover the offset, so one flipped bit can cause this.
-        let distance = header.base_offset.0.checked_sub(expected.base);
-        let furthest = i64::from(i32::MAX) - i64::from(header.last_offset_delta.max(0));
-        let in_reach = distance.is_some_and(|distance| (0..=furthest).contains(&distance));
-        let fits = in_place && in_reach && (expected.fits(at, &header) || mutant!("STO-22/c"));
-        // It was known as another log's batch, and the marks that showed this may not exist any
-        // more.
-        let is_known = expected.known(next).is_some()
-            && !matches!(claimed, Claimed::Absent | Claimed::Unknown);
-        let valid = fits && header.leader_epoch >= self.epoch && !is_known;
-        (
-            if valid { Found::Valid } else { Found::Foreign },
-            Some(header),
-        )
     }
 
     /// Whether the job of the last claim did not finish, because one of its sectors was never
@@ -353,6 +347,10 @@ impl<D: Disk> Scan<'_, D> {
         let Some(claim) = self.expected.claim() else {
             return false;
         };
+        if self.source.len() == u64::from(self.at) {
+            // An earlier recovery has cut the file here, and was interrupted.
+            return true;
+        }
         let sector = SECTOR as u32;
         let first = claim.confirmed.position / sector * sector;
         for position in (first..claim.intended.position).step_by(SECTOR) {
@@ -368,23 +366,14 @@ impl<D: Disk> Scan<'_, D> {
     }
 }
 
-/// The next valid batch of the log, with its position.
-type Later = Option<(u64, BatchHeader)>;
-
-impl Scanned {
-    fn take_back(&mut self, batch: &Unproven) {
-        self.builder.restore(batch.builder);
-        self.state.take_back(batch.applied);
-        self.end = batch.base.end_before();
-        self.position = batch.position;
-        if self.position == 0 {
-            self.first_timestamp = -1;
-        }
-    }
+fn unreadable_end(at: u32) -> io::Error {
+    io::Error::other(format!(
+        "the disk refuses to read at byte {at}, and nothing tells whether records are there: the \
+         log stays closed and its files as they are. To give up what may be there, stop the node, \
+         put a copy in the file's place that has zeros where nothing can be read, and run \
+         `ottla log repair --reread`"
+    ))
 }
-
-const OTHER_BATCHES: &str = "whole batches lie there that are not the ones which were written: the disk \
-     lost or misplaced a write and cannot be trusted";
 
 fn reason(found: Found) -> &'static str {
     match found {
@@ -400,10 +389,21 @@ fn reason(found: Found) -> &'static str {
 }
 
 impl Scanned {
+    /// The log continues with damaged records up to `to`.
+    fn damaged_to(&mut self, to: NextOffset, flaw: Flaw) {
+        let from = self.end.position();
+        match self.faulty.last_mut() {
+            _ if to <= self.end => return,
+            Some((last, _)) if last.to == self.end => last.to = to,
+            _ => self.faulty.push((FaultyRange { from, to }, flaw)),
+        }
+        self.end = to;
+    }
+
     /// The messages for the operator, one for each damaged range.
     pub(crate) fn alarms(&self, path: &Path) -> impl Iterator<Item = String> {
-        let ranges = self.faulty.iter().zip(&self.reasons);
-        ranges.map(|(range, (position, reason))| {
+        self.faulty.iter().map(|(range, flaw)| {
+            let (position, reason) = (flaw.position, reason(flaw.found));
             let place = format!("{} at byte {position}: {reason}", path.display());
             damage(range, &place)
         })

@@ -16,6 +16,7 @@ use types::{LeaderEpoch, NextOffset, Offset, PartitionIndex, Uuid};
 
 use crate::config::LogIdentity;
 use crate::index::BuilderMark;
+use crate::proof::Waypoint;
 use crate::tail::Place;
 
 /// A position between two batches of a log.
@@ -81,6 +82,8 @@ pub struct StateFile {
     pub log_start: Offset,
     /// Everything up to here is durable and checked. It is in the active segment.
     pub recovery: Mark,
+    /// The waypoints of the active segment before `recovery`.
+    pub waypoints: Vec<Waypoint>,
     /// Claims up to this number are older than this file.
     pub claims_floor: u64,
     /// The closed segments, oldest first.
@@ -163,6 +166,9 @@ impl StateFile {
         for range in &self.faulty {
             let _ = writeln!(out, "faulty {} {}", range.from, range.to);
         }
+        for point in &self.waypoints {
+            let _ = writeln!(out, "chain {} {:08x}", point.position, point.chain);
+        }
         let crc = crc_fast::crc32_iscsi(out.as_bytes());
         let _ = writeln!(out, "crc {crc:08x}");
         out
@@ -196,6 +202,7 @@ impl StateFile {
             },
             log_start: Offset(0),
             recovery: Mark::default(),
+            waypoints: Vec::new(),
             claims_floor: 0,
             segments: Vec::new(),
             epochs: Vec::new(),
@@ -238,6 +245,10 @@ impl StateFile {
                     chain: u32::from_str_radix(words.next()?, 16).ok()?,
                 };
             }
+            "chain" => self.waypoints.push(Waypoint {
+                position: number(&mut words)?,
+                chain: u32::from_str_radix(words.next()?, 16).ok()?,
+            }),
             "claims-floor" => self.claims_floor = number(&mut words)?,
             "compacted" => {
                 self.compacted = Offset(number(&mut words)?);
@@ -400,6 +411,10 @@ mod tests {
                 position: 300,
                 chain: 0xab,
             },
+            waypoints: vec![Waypoint {
+                position: 100,
+                chain: 0xef,
+            }],
             claims_floor: 4,
             segments: [(0, -1), (4, -1), (0, 77), (4, 77)]
                 .map(|(base, closed)| SegmentRow {

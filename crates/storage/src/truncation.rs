@@ -17,13 +17,13 @@ use bytes::Bytes;
 use env::{Disk, Wall};
 use types::{NextOffset, Offset, mutant};
 
-use crate::closed_segments::each_batch;
 use crate::error::StorageError;
 use crate::index;
 use crate::log::{Health, Log};
 use crate::names;
+use crate::proof::{Waypoint, Waypoints};
 use crate::recovery::{Listing, Recovered};
-use crate::state::{FaultyRange, Mark, SegmentRow, StateFile, Truncation};
+use crate::state::{Mark, SegmentRow, StateFile, Truncation};
 
 impl<D: Disk> Log<D> {
     /// Removes all batches with records at or after `to`, also damaged ones. The log ends before
@@ -44,13 +44,13 @@ impl<D: Disk> Log<D> {
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let dir = self.dir.clone();
         let _turn = dir.turn().await;
-        let mut log = self.match_files(now).await?;
-        let end = log.find_end(to.min(log.log_end_offset())).await?;
+        let log = self.match_files(now).await?;
+        let (end, waypoints) = log.find_end(to.min(log.log_end_offset())).await?;
         let start = log.log_start_offset();
         let state = if end.offset < start.end_before() {
             log.state_after_restart(start.min(to.position()))
         } else {
-            log.state_after_truncation(end)
+            log.state_after_truncation(end, &waypoints)
         };
         log.reopen_with(&state, now).await
     }
@@ -87,68 +87,59 @@ impl<D: Disk> Log<D> {
     }
 
     /// The end of the log without the batches that have records at or after `to`.
-    async fn find_end(&mut self, to: NextOffset) -> Result<Mark, StorageError> {
+    async fn find_end(&self, to: NextOffset) -> Result<(Mark, Waypoints), StorageError> {
         let number = self.segments.number_of(to.position());
         let row = match self.segments.closed().get(number) {
             Some(segment) => *segment.row(),
             None => self.segments.active().row(self.tail.mark()),
         };
         if row.base < to.0 {
-            let end = self.find_end_in(&row, to).await?;
+            let (end, waypoints) = self.find_end_in(&row, to).await?;
             if end.position > 0 {
-                return Ok(end);
+                return Ok((end, waypoints));
             }
         }
         // The log must not end in a gap between segments, because no reader could reach its end.
         let before = self.segments.rows().take(number).last();
         let first = row.base.min(to.0).min(self.log_start_offset().0);
         let base = before.map_or(first, |before| before.next);
-        Ok(self.segment_start(base).mark)
+        Ok((self.segment_start(base).mark, Waypoints::default()))
     }
 
+    /// The new chain has only proven batches, so recovery refuses the stretches with other bytes.
     async fn find_end_in(
-        &mut self,
+        &self,
         row: &SegmentRow,
         to: NextOffset,
-    ) -> Result<Mark, StorageError> {
+    ) -> Result<(Mark, Waypoints), StorageError> {
         let mut end = self.segment_start(row.base).mark;
-        let (mut chain, mut bytes, mut first_removed) = (end.chain, 0, None);
-        let mut source = self.source(row.base).await?;
-        let walked = each_batch(&mut source, row, |position, header, _, _| {
-            chain = index::chain(chain, header);
-            bytes += header.total_size() as u64;
-            if header.next_offset() <= to {
-                end.offset = header.next_offset();
-                end.position = row
-                    .size
-                    .min(position.saturating_add(header.total_size() as u32));
-                end.chain = chain;
-            } else {
+        let (mut waypoints, mut first_removed) = (Waypoints::default(), None);
+        let walked = self.each_proven_batch(row, |position, header, _| {
+            if header.next_offset() > to {
                 first_removed.get_or_insert(position);
+                return;
             }
+            let chain = end.chain;
+            waypoints.note(Waypoint { position, chain });
+            end.offset = header.next_offset();
+            end.position = position + header.total_size() as u32;
+            end.chain = index::chain(chain, header);
+            waypoints.note(end.into());
         });
-        let path = self.dir.segment_file(row.base, names::LOG);
-        walked.await.map_err(StorageError::io(&path))?;
-
-        let is_as_written = chain == row.chain;
-        if !is_as_written && bytes == u64::from(row.size) && !self.damage.meets(row) {
-            // Some batch is not the one that was written, and only the old chain shows it.
-            let from = Offset(row.base).max(self.log_start_offset());
-            self.damage.add(FaultyRange { from, to });
-        }
-        if end.offset < to && !(is_as_written && first_removed.is_some()) {
-            // The records just before `to` are damaged, and damage never makes a log shorter. With
-            // a mark after the last good batch, recovery misses them and reports it.
-            let after_good = end.position.saturating_add(1);
-            end.position = first_removed.unwrap_or(row.size).max(after_good);
+        walked.await?;
+        if end.offset < to && first_removed != Some(end.position) {
+            // The records just before `to` are damaged, and damage never makes a log shorter.
+            // Recovery misses them and reports it. At position 0 it would delete the segment.
+            end.position = end.position.max(1);
             end.offset = to;
         }
-        Ok(end)
+        Ok((end, waypoints))
     }
 
-    fn state_after_truncation(&self, end: Mark) -> StateFile {
+    fn state_after_truncation(&self, end: Mark, waypoints: &Waypoints) -> StateFile {
         let epochs = self.segments.active().start().epochs.clone();
         let mut state = self.state_file(end, epochs);
+        state.waypoints = waypoints.before(end.position);
         state.truncation = Some(Truncation::End);
         if !mutant!("REP-30/b") {
             let epochs = &mut state.epochs;
@@ -172,6 +163,7 @@ impl<D: Disk> Log<D> {
             identity: self.identity().clone(),
             log_start: start,
             recovery: self.segment_start(start.0).mark,
+            waypoints: Vec::new(),
             // A sync that failed can have written one more claim.
             claims_floor: self.progress.last_claim() + 1,
             segments: Vec::new(),

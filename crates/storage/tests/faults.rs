@@ -11,6 +11,7 @@ use common::{
     Fail, Log, MemDisk, append, batch, config, create, dir, flush, identity, now, open, read_all,
 };
 use env::{Disk, File, OpenMode, OpenOptions, Wall};
+use ottla_storage::tools::{RepairOptions, repair};
 use ottla_storage::{
     AppendError, FaultyRange, Health, JobError, LogConfig, LogIdentity, ReadError, StorageError,
 };
@@ -754,6 +755,17 @@ fn an_unreadable_end_keeps_the_log_closed_until_somebody_gives_it_up() {
     // The message asks for this: a copy with zeros.
     disk.unreadable(&segment(0), None);
     disk.damage(&segment(0), |bytes| bytes[block..].fill(0));
+    let (_, unproven) = open(&disk, &config).unwrap();
+    assert_eq!(
+        unproven.faulty[0].from,
+        Offset(0),
+        "the proof was in the claims"
+    );
+    let reread = RepairOptions {
+        dry_run: false,
+        reread: true,
+    };
+    now(repair(&disk, &dir(), config.clone(), Wall(0), reread)).unwrap();
     let (log, recovered) = open(&disk, &config).unwrap();
     let whole = (0..10).take_while(|number| position(&all, number + 1) <= block);
     let (from, to) = (whole.clone().count(), whole.count() + 1);

@@ -155,12 +155,7 @@ fn a_batch_of_another_log_in_the_place_of_one_is_that_batch_lost() {
             let (log, recovered) = open(&disk, &config).unwrap();
             assert_eq!(recovered.log_end, NextOffset(10), "{case}: {recovered:?}");
             let to = NextOffset((base.0 + lost).min(10));
-            // If only the checksum chain shows it, everything since the previous mark counts as
-            // damaged.
-            let from = match (what, number) {
-                ("another epoch", 8) => Offset(0),
-                _ => base,
-            };
+            let from = base;
             assert_eq!(recovered.faulty, [FaultyRange { from, to }], "{case}");
             assert_eq!(recovered.torn_bytes, 0, "{case}");
             for (at, _, stored) in &all {
@@ -219,7 +214,7 @@ fn a_block_of_another_log_is_damaged_as_a_whole() {
     }
 }
 
-/// The same in a log without `log-state`. The next segment shows where this one ends.
+/// The same in a log without `log-state`. Only the whole segment has a proof then.
 #[test]
 fn a_batch_that_claims_offsets_of_the_next_segment_is_damage() {
     let config = LogConfig {
@@ -233,13 +228,13 @@ fn a_batch_that_claims_offsets_of_the_next_segment_is_damage() {
     disk.remove(&dir().join("log-state"));
     let (log, recovered) = open(&disk, &config).unwrap();
     assert_eq!(recovered.log_end, NextOffset(10), "{recovered:?}");
-    let (from, to) = (Offset(0), NextOffset(1));
+    let (from, to) = (Offset(0), NextOffset(3));
     assert_eq!(recovered.faulty, [FaultyRange { from, to }]);
-    let rest: Vec<u8> = all[1..]
+    let rest: Vec<u8> = all[3..]
         .iter()
         .flat_map(|(.., bytes)| bytes.clone())
         .collect();
-    assert_eq!(read_all(&log, Offset(1), 900).unwrap(), rest);
+    assert_eq!(read_all(&log, Offset(3), 900).unwrap(), rest);
 }
 
 /// Touching damaged ranges must be joined, no matter if they are found together or not. (Found by
@@ -257,7 +252,7 @@ fn ranges_that_meet_are_found_again_as_one() {
         bytes[position(&all, 8) + LEADER_EPOCH_AT + 3] ^= 0x10;
         bytes[position(&all, 9) + 100] ^= 1;
     });
-    let (from, to) = (Offset(0), NextOffset(10));
+    let (from, to) = (Offset(8), NextOffset(10));
     for _ in 0..2 {
         let (_, recovered) = open(&disk, &config).unwrap();
         assert_eq!(recovered.faulty, [FaultyRange { from, to }]);

@@ -70,7 +70,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ("STO-20", appends_continue_the_log),
     ("STO-22", another_topic_of_the_same_name),
     ("STO-22/b", a_batch_of_another_partition),
-    ("STO-22/c", a_batch_of_another_partition_is_not_the_end),
+    ("STO-22/c", recovery_refuses_a_batch_that_fits),
     ("STO-22/d", a_block_of_another_partition_is_not_served),
     ("STO-22/e", a_batch_read_ahead_of_another_partition),
     ("STO-22/f", a_topic_made_anew_waits_for_the_old_one),
@@ -642,23 +642,14 @@ fn a_batch_of_another_partition() {
     assert!(matches!(read, Err(ReadError::Faulty { .. })));
 }
 
-fn a_batch_of_another_partition_is_not_the_end() {
-    let disk = MemDisk::default();
-    let mut log = create(&disk, &large());
-    let first = append(&mut log, &batch(1, 1, 600, 100), 0).2;
-    for i in 0..3 {
-        append(&mut log, &batch(2 + i, 1, 600, 100), 0);
-    }
-    flush(&mut log, true).unwrap();
-    let foreign = common::stored(&batch(77, 40, 1, 100), Offset(1), 0);
+fn recovery_refuses_a_batch_that_fits() {
+    let (disk, _) = five();
+    let foreign = common::stored(&batch(77, 1, 600, 100), Offset(0), 0);
     disk.damage(&segment(), |bytes| {
-        bytes[first.len()..first.len() + foreign.len()].copy_from_slice(&foreign);
+        bytes[..foreign.len()].copy_from_slice(&foreign)
     });
-    let (_, recovered) = open(&disk, &large()).unwrap();
-    assert_eq!(
-        (recovered.log_end, recovered.torn_bytes),
-        (NextOffset(4), 0)
-    );
+    let (log, _) = open(&disk, &large()).unwrap();
+    assert!(log.read(Offset(0), NextOffset(5), 1, true).is_err());
 }
 
 fn a_block_of_another_partition_is_not_served() {
@@ -667,7 +658,7 @@ fn a_block_of_another_partition_is_not_served() {
         .flat_map(|i| common::stored(&batch(77 + i, 1, 200, 100), Offset(i as i64), 0))
         .collect();
     disk.damage(&segment(), |bytes| {
-        bytes[512..2560].copy_from_slice(&stray[512..2560]);
+        bytes[..2560].copy_from_slice(&stray[..2560]);
     });
     let (log, _) = open(&disk, &large()).unwrap();
     for (offset, stored) in (0..).map(Offset).zip(&all) {

@@ -2,12 +2,15 @@
 //! rebuilds index files. Damaged records cannot be restored.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use env::{Disk, Wall};
 
 use crate::config::{LogConfig, LogIdentity};
 use crate::dir::LogDir;
+use crate::directory::Directory;
 use crate::error::StorageError;
+use crate::expectation::Trust;
 use crate::log::Log;
 use crate::log_dir::parse_dir_name;
 use crate::names;
@@ -31,8 +34,8 @@ pub struct RepairOptions {
     /// Only report what would be done.
     pub dry_run: bool,
     /// Forget all known damage and read everything again, because files were replaced by good
-    /// copies. This finds all batches with wrong checksums, but perhaps not valid batches of
-    /// another log.
+    /// copies. This accepts all batches with a correct checksum and fitting offsets, without a
+    /// proof that they belong to this log.
     pub reread: bool,
 }
 
@@ -60,7 +63,16 @@ pub async fn repair<D: Disk>(
 ) -> Result<Repaired, StorageError> {
     let before = verify(disk, dir).await?;
     let mut actions = Vec::new();
+    let segment = |file: &str| names::parse_segment_file(file).map(|(base, _)| base);
+    let damage = (before.findings.iter()).filter(|it| it.severity == Severity::Damage);
+    let damaged: Vec<i64> = damage.filter_map(|it| segment(&it.file)).collect();
     for finding in &before.findings {
+        // Only the index of a damaged segment proves its other batches.
+        if finding.file.ends_with("index")
+            && segment(&finding.file).is_some_and(|base| damaged.contains(&base))
+        {
+            continue;
+        }
         let rebuilt = finding.severity == Severity::Rebuildable
             && finding.file != names::STATE
             && finding.file != names::PARTITION_METADATA;
@@ -97,18 +109,21 @@ pub async fn repair<D: Disk>(
     }
     // Without this file, recovery checks everything.
     remove(dir.join(names::CLEAN)).await?;
-    let open = async || {
-        let (identity, config) = (identity.clone(), config.clone());
-        let (log, recovered) =
-            Log::open(disk.clone(), dir.to_path_buf(), identity, config, now).await?;
+    let open = async |trust| {
+        let dir = Arc::new(Directory::new(
+            disk.clone(),
+            dir.to_path_buf(),
+            identity.clone(),
+        ));
+        let (log, recovered) = Log::open_with(dir, config.clone(), trust, now).await?;
         log.close(&recovered.state).await?;
         Ok(recovered)
     };
-    let mut recovered = open().await?;
+    let mut recovered = open(Trust::Proof).await?;
     if options.reread {
         // The first open needs this file to tell a torn tail from damage.
         remove(dir.join(names::STATE)).await?;
-        recovered = open().await?;
+        recovered = open(Trust::Checksums).await?;
     }
     Ok(Repaired {
         before,

@@ -1,0 +1,146 @@
+//! Opens a log without `log-state`: Kafka wrote it, or the file was lost. All segments are read,
+//! and nothing counts as torn. The claims and the tags still prove the batches.
+
+use bytes::Bytes;
+use env::{Disk, Wall};
+use partition::{EpochCache, LogState};
+use types::{LeaderEpoch, NextOffset, Offset};
+
+use crate::claims::{Claim, Claims};
+use crate::compaction::Compacted;
+use crate::error::StorageError;
+use crate::expectation::{Expectation, Trust};
+use crate::index::seed_of_tags;
+use crate::log::Log;
+use crate::log_start::LogStart;
+use crate::names::{self, segment_file};
+use crate::proof::Waypoint;
+use crate::recovery::Listing;
+use crate::scan::damage;
+use crate::state::{FaultyRange, Mark};
+
+impl<D: Disk> Log<D> {
+    pub(crate) async fn import(
+        &mut self,
+        listing: &Listing,
+        claims: &Claims,
+        trust: Trust,
+        now: Wall,
+        alarms: &mut Vec<String>,
+    ) -> Result<LogState, StorageError> {
+        let first = listing.segments.first().copied().unwrap_or(0);
+        let is_ours = listing.claims || listing.state;
+        let trust = if is_ours { trust } else { Trust::Checksums };
+        let claim = match claims {
+            Claims::Intact(claim) => claim.as_ref(),
+            Claims::Damaged => None,
+        };
+        let (log_start, gaps_to) = self.start_without_state(first, is_ours, alarms).await?;
+        // Without a segment, the log is empty.
+        let start = listing.segments.first().copied().unwrap_or(log_start.0);
+        self.start = LogStart::new(Offset(start));
+        self.start_at(self.segment_start(start), Bytes::new());
+        let mut state = self
+            .rebuild_state(listing, EpochCache::default(), NextOffset(start), None)
+            .await?;
+        self.segments
+            .set_active(self.new_active(start, &state, now));
+        for (i, base) in listing.segments.iter().copied().enumerate() {
+            if NextOffset(base) < self.log_end_offset() {
+                let path = self.dir.segment_file(base, names::LOG);
+                return Err(StorageError::damaged(
+                    &path,
+                    "overlaps the segment before it",
+                ));
+            }
+            let last = i + 1 == listing.segments.len();
+            if last {
+                self.keep_snapshot(base, &state);
+                // Offsets are never used twice, even if the log ends before its start.
+                self.start = LogStart::new(log_start);
+            }
+            // The segment of the claim has no file until its first write.
+            let claimed = claim.map(|it| it.intended.segment).filter(|it| *it > base);
+            let next_base = listing.segments.get(i + 1).copied().or(claimed);
+            let claim =
+                claim.filter(|it| trust == Trust::Proof && last && it.intended.segment == base);
+            let waypoints = match trust {
+                Trust::Proof => {
+                    self.find_waypoints(base, next_base.is_some(), claim)
+                        .await?
+                }
+                Trust::Checksums => Vec::new(),
+            };
+            let reached = Mark {
+                offset: NextOffset(claimed.filter(|_| last).unwrap_or(base)),
+                ..self.segment_start(base).mark
+            };
+            let expected = Expectation {
+                base,
+                seed: self.dir.seed(),
+                interval: self.config.index_interval_bytes,
+                claims: &Claims::Damaged,
+                recovery: claim.map_or(reached, |it| it.intended),
+                epoch: (state.epochs.latest()).map_or(LeaderEpoch::NONE, |latest| latest.epoch),
+                dense: NextOffset(base) >= gaps_to,
+                next_base,
+                waypoints: &waypoints,
+                trust,
+            };
+            (state, _) = self.recover_segment(&expected, state, now, alarms).await?;
+            let next = listing.segments.get(i + 1).map(|base| NextOffset(*base));
+            let end = self.log_end_offset();
+            if let Some(next) = next.filter(|next| *next > gaps_to && end < *next) {
+                let (from, to) = (end.position(), next);
+                let path = self.dir.segment_file(base, names::LOG);
+                let range = FaultyRange { from, to };
+                alarms.push(damage(&range, &format!("{} ends early", path.display())));
+                self.damage.add(range);
+            }
+            if !last && self.tail.mark().position > 0 {
+                let size = self.tail.mark().position;
+                self.close_active(&state, now);
+                self.segments.closed_on_disk(1);
+                let path = self.dir.segment_file(base, names::LOG);
+                self.trim(&path, size).await?;
+                self.write_index(base).await?;
+            }
+        }
+        let gaps_to = gaps_to.min(self.log_end_offset());
+        self.compacted = Compacted::new(Offset(0), gaps_to);
+        // The first job deletes the segments before the start.
+        self.start = LogStart::new(Offset(start));
+        self.move_start(log_start);
+        if !listing.segments.is_empty() {
+            tracing::info!(dir = %self.dir().display(), segments = listing.segments.len(),
+                log_start = log_start.0, "took a log over that has no state");
+        }
+        let last_claim = claim.map_or(0, |it| it.number);
+        self.finish_recovery(last_claim, &state.epochs).await?;
+        Ok(state)
+    }
+
+    /// The stored values of a segment's chain. `claim` is the last claim, if it is for this segment.
+    async fn find_waypoints(
+        &self,
+        base: i64,
+        is_closed: bool,
+        claim: Option<&Claim>,
+    ) -> Result<Vec<Waypoint>, StorageError> {
+        if !is_closed {
+            return Ok(claim.map(|it| it.waypoints.clone()).unwrap_or_default());
+        }
+        let tags = match self.dir.read(&segment_file(base, names::TAGS)).await {
+            Err(error) if error.is_starved() => return Err(error),
+            read => read.ok().flatten(),
+        };
+        let position = u32::try_from(self.source(base).await?.len()).unwrap_or(u32::MAX);
+        let seed = tags
+            .and_then(|tags| seed_of_tags(&tags))
+            .filter(|_| position > 0);
+        let chain = seed.map(|seed| self.dir.chain_of_index_seed(seed));
+        Ok(Vec::from_iter(
+            chain.map(|chain| Waypoint { position, chain }),
+        ))
+    }
+}
