@@ -6,7 +6,7 @@ use partition::{
 };
 use txn::Producer;
 use types::{
-    LeaderEpoch, Mono, Offset, PartitionEpoch, PartitionIndex, Sequence, TimestampMs,
+    LeaderEpoch, Mono, NextOffset, Offset, PartitionEpoch, PartitionIndex, Sequence, TimestampMs,
     TopicPartition, Uuid,
 };
 
@@ -18,6 +18,15 @@ pub(crate) fn open(node: usize, batches: &[(LeaderEpoch, BatchMeta)]) -> Replica
     for (offset, (epoch, batch)) in (0..).zip(batches) {
         log.apply(Mono(0), *epoch, Offset(offset), batch);
     }
+    recover(node, log, end(batches.len()), None)
+}
+
+pub(crate) fn recover(
+    node: usize,
+    log: LogState,
+    log_end: NextOffset,
+    high_watermark: Option<NextOffset>,
+) -> Replica {
     let config = ReplicaConfig {
         me: id(node),
         partition: TopicPartition {
@@ -28,7 +37,6 @@ pub(crate) fn open(node: usize, batches: &[(LeaderEpoch, BatchMeta)]) -> Replica
         min_insync_replicas: 1,
         producer_id_expiration_ms: i64::MAX,
     };
-    let log_end = end(batches.len());
     Replica::new(
         config,
         Recovered {
@@ -36,7 +44,7 @@ pub(crate) fn open(node: usize, batches: &[(LeaderEpoch, BatchMeta)]) -> Replica
             log_start: Offset(0),
             log_end,
             durable_end: log_end,
-            high_watermark: None,
+            high_watermark,
             log,
         },
     )

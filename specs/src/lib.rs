@@ -10,6 +10,7 @@
     reason = "native: stateright hands out its findings in a HashMap"
 )]
 
+mod compaction;
 mod groups;
 mod instant;
 mod lone_voter;

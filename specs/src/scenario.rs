@@ -6,7 +6,9 @@ use std::hash::Hash;
 use stateright::Model;
 
 use crate::run::{Outcome, check, walk};
-use crate::{groups, lone_voter, quorum, replication, single, stable_offset, transactions};
+use crate::{
+    compaction, groups, lone_voter, quorum, replication, single, stable_offset, transactions,
+};
 
 pub struct Scenario {
     pub name: &'static str,
@@ -28,6 +30,7 @@ impl Scenario {
             transactions::scenarios::all(),
             stable_offset::scenarios(),
             groups::scenarios::all(),
+            compaction::scenarios(),
         ];
         models.into_iter().flatten().collect()
     }

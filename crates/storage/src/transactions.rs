@@ -16,7 +16,7 @@ use env::{Disk, File, OpenOptions};
 use partition::{AbortedTransaction, ProducerState};
 use records::BatchHeader;
 use records::layout::HEADER_SIZE;
-use types::{NextOffset, Offset};
+use types::{NextOffset, Offset, mutant};
 
 use crate::closed_segments::each_batch;
 use crate::directory::Directory;
@@ -128,6 +128,9 @@ impl<D: Disk> AbortedPlan<D> {
         let mut out = self.active;
         for mut plan in self.closed {
             if plan.index.get().is_none() {
+                if mutant!("CMP-12") {
+                    continue;
+                }
                 plan.index = IndexCell::default();
             }
             out.extend(plan.index().await?.txns.iter().copied());

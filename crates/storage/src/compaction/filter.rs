@@ -134,7 +134,7 @@ impl Filter {
     }
 
     fn is_past_horizon(&self, header: &BatchHeader) -> bool {
-        if !self.is_fully_replicated {
+        if !self.is_fully_replicated && !mutant!("CMP-10") {
             return false;
         }
         if mutant!("CMP-04") {
