@@ -64,7 +64,7 @@ fn what_failed_once_passes() {
 fn with_faults(faults: Vec<Planned>) -> Scenario {
     let one_node = swarm::Given {
         nodes: Some(1),
-        transactions: false,
+        ..swarm::Given::default()
     };
     let drawn = (0..).map(|seed| swarm::draw_with(seed, one_node));
     let found = drawn.into_iter().find(|scenario| {

@@ -1,9 +1,12 @@
 //! Damage that is aimed at what the next start reads.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use storage::claims::Claims;
+use storage::names;
+use storage::state::StateFile;
 use world::seed::Draw;
 use world::{NodeId, World};
 
@@ -75,21 +78,38 @@ pub(super) fn misplace_block(world: &mut World, machine: NodeId) -> bool {
     let len = 1 + dice.index((sectors - 1).min(8));
     let to = dice.index(sectors - len);
     let from = to + dice.index(2);
-    // Recovery cannot tell foreign batches that begin or end just where a batch of the log does
-    // (`docs/internals/found-bugs.md`).
-    let own: Vec<_> = boundaries(&target).collect();
-    let mut foreign =
-        boundaries(&source).filter(|end| (from * SECTOR..(from + len + 1) * SECTOR).contains(end));
-    !foreign.any(|end| own.contains(&(end - (from - to) * SECTOR)))
-        && world.misplace(
-            machine,
-            &path,
-            (to * SECTOR) as u64,
-            &source[from * SECTOR..][..len * SECTOR],
-        )
+    // Nothing proves records that were never synced, so a foreign batch can pass for one of them if
+    // it begins at the same byte (decision 27).
+    if to * SECTOR >= proven_bytes(world, machine, &path).unwrap_or(0) {
+        let own: Vec<_> = starts(&target).collect();
+        let mut foreign = starts(&source).filter(|at| (from..from + len).contains(&(at / SECTOR)));
+        if foreign.any(|at| own.contains(&(at - (from - to) * SECTOR))) {
+            return false;
+        }
+    }
+    let block = &source[from * SECTOR..][..len * SECTOR];
+    world.misplace(machine, &path, (to * SECTOR) as u64, block)
 }
 
-fn boundaries(segment: &Bytes) -> impl Iterator<Item = usize> {
+/// How much of a segment `log-state` or the claims prove.
+fn proven_bytes(world: &World, machine: NodeId, segment: &Path) -> Option<usize> {
+    let read = |name| world.durable_bytes(machine, &segment.with_file_name(name));
+    let (base, _) = names::parse_segment_file(segment.file_name()?.to_str()?)?;
+    let state = StateFile::decode(&read(names::STATE)?).ok()?;
+    let claims = read(names::CLAIMS);
+    let mark = match Claims::decode(claims.as_deref(), state.identity.seed(), state.claims_floor) {
+        Claims::Intact(Some(claim)) => claim.intended,
+        _ => state.recovery,
+    };
+    Some(if mark.segment > base {
+        usize::MAX
+    } else {
+        mark.position as usize
+    })
+}
+
+/// Where the batches of a segment begin, and where the next one would.
+fn starts(segment: &Bytes) -> impl Iterator<Item = usize> {
     let batches = records::Batches::new(segment.clone()).map_while(Result::ok);
     [0].into_iter().chain(batches.scan(0, |end, batch| {
         *end += batch.bytes().len();

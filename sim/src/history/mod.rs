@@ -397,6 +397,11 @@ impl History {
     pub fn acked(&self, at: TopicPartition, offset: i64, stamp: Stamp, all: bool) {
         let mut inner = self.lock();
         let inner = &mut *inner;
+        if inner.ledger.has_lost(&METADATA) {
+            // The disk of the only voter has lost its last write in silence. If that was a block of
+            // producer ids, two producers share an id, and a batch of one passes for a retry of the other.
+            return;
+        }
         let promise = if all {
             Promise::Committed
         } else {

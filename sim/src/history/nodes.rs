@@ -395,6 +395,19 @@ impl History {
             .map_or(0, Register::committed_end)
     }
 
+    /// How far the audit must read. A record with `acks=1` is committed after its acknowledgement.
+    #[must_use]
+    pub fn end_to_audit(&self, at: TopicPartition) -> i64 {
+        let (leader, committed) = (self.leader(at), self.committed_end(at));
+        let inner = self.lock();
+        let end = leader.and_then(|id| inner.nodes.get(&id)?.logs.end(&at));
+        let acked = inner
+            .ledger
+            .last_acked(&at)
+            .filter(|last| end.is_some_and(|end| *last < end.0));
+        committed.max(acked.map_or(0, |last| last + 1))
+    }
+
     /// Whether all logs end at `end`, so that there are no records that consumers cannot see yet.
     #[must_use]
     pub fn ends_at(&self, at: TopicPartition, end: i64) -> bool {

@@ -211,13 +211,6 @@ impl History {
             }
         }
         let mut inner = self.lock();
-        // Nothing tells such a log's batches from those of another.
-        if inner.harmed(answer.at).hides == Hidden::Anything {
-            return Got {
-                next: batches.last().map(|batch| batch.last + 1),
-                offsets: batches.iter().flat_map(|it| it.base..=it.last).collect(),
-            };
-        }
         let visible = inner.must_be_visible(answer.at, answer.asked);
         let changes = inner.changes(answer.at);
         let Inner {

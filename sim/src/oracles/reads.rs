@@ -97,19 +97,21 @@ impl Reads {
         }
     }
 
-    /// Checks the first and the last offset that ListOffsets returned to a consumer.
+    /// Checks the first and the last offset that ListOffsets returned to a consumer. Without
+    /// `earliest`, only the last offset is checked.
     pub fn ends(
         &mut self,
         at: TopicPartition,
         reader: &str,
-        earliest: i64,
+        earliest: Option<i64>,
         latest: i64,
         judge: &mut Judge,
     ) {
+        let slot = (at, reader.to_owned());
+        let earliest = earliest.unwrap_or_else(|| self.ends.get(&slot).map_or(0, |it| it.0));
         judge.check("L3", earliest <= latest, || {
             format!("{} starts at {earliest} and ends at {latest}", show(at))
         });
-        let slot = (at, reader.to_owned());
         if let Some((first, last)) = self.ends.insert(slot, (earliest, latest)) {
             judge.check("W4", first <= earliest && last <= latest, || {
                 format!(
@@ -175,10 +177,11 @@ mod tests {
         assert_eq!(lost.violation.map(|v| v.invariant), Some("R9"));
         reads.lost(&AT, 0);
         reads.record(AT, 0, stamp(1), &mut judge);
-        reads.ends(AT, "r", 0, 5, &mut judge);
-        reads.ends(AT, "r", 1, 5, &mut judge);
+        reads.ends(AT, "r", Some(0), 5, &mut judge);
+        reads.ends(AT, "r", Some(1), 5, &mut judge);
+        reads.ends(AT, "r", None, 5, &mut judge);
         assert_eq!(judge.violation, None);
-        reads.ends(AT, "r", 1, 4, &mut judge);
+        reads.ends(AT, "r", Some(1), 4, &mut judge);
         assert_eq!(judge.violation.map(|v| v.invariant), Some("W4"));
     }
 }

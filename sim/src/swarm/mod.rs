@@ -35,6 +35,9 @@ pub struct Given {
     /// Run transactions and the groups that read them in every seed.
     #[arg(long)]
     pub transactions: bool,
+    /// Let a disk misdirect writes in every seed that allows it.
+    #[arg(long)]
+    pub misdirect: bool,
 }
 
 /// Makes the scenario of a seed.
@@ -61,7 +64,7 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
         Size::Small
     };
     let cluster = cluster::draw(&mut stream("cluster"), nodes, size);
-    let damage = rng.chance(if nodes == 1 { 350_000 } else { 200_000 })
+    let damage = (rng.chance(if nodes == 1 { 350_000 } else { 200_000 }) || given.misdirect)
         && ((nodes == 1 && !has_pipeline) || cluster.survives_a_disk());
     // No quorum is safe if a voter loses a write and cannot know it.
     let can_hide = nodes == 1 || cluster.nodes[cluster.fragile].role == Role::Broker;
@@ -92,7 +95,7 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
             scheduling: rng.coin(),
             buggify: rng.coin(),
             damage,
-            damage_hides: rng.coin() && damage && can_hide && !has_pipeline,
+            damage_hides: (rng.coin() || given.misdirect) && damage && can_hide && !has_pipeline,
         },
         topics: Vec::new(),
         producers: Vec::new(),

@@ -30,9 +30,6 @@ pub async fn run(client: Client) {
     for topic in client.history.topics() {
         for partition in 0..topic.partitions {
             let at = partition_of(topic.id, partition);
-            if client.history.lock().harmed(at).hides == crate::damage::Hidden::Anything {
-                continue;
-            }
             let read = read_back(&client, &mut cluster, &topic, partition);
             let Some(audit) = client.unless_damaged(at, read).await.flatten() else {
                 // Damaged, and the broker has reported it.
@@ -96,7 +93,7 @@ async fn read_back(
     let mut from = 0;
     loop {
         let answer = fetch(client, cluster, topic, partition, from).await;
-        let is_behind = |high_watermark| high_watermark < client.history.committed_end(at);
+        let is_behind = |high_watermark| high_watermark < client.history.end_to_audit(at);
         if !answer
             .as_ref()
             .is_ok_and(|it| it.error_code == 0 && !is_behind(it.high_watermark))

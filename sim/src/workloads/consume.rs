@@ -357,7 +357,7 @@ pub async fn look_at_ends(
         return Some((earliest.0, latest.0));
     }
     // A new leader may not have learned yet that the old one has deleted records.
-    let start = if inner.is_shared(at) { 0 } else { earliest.0 };
+    let start = (!inner.is_shared(at)).then_some(earliest.0);
     inner
         .reads
         .ends(at, &client.name, start, latest.0, &mut inner.judge);
