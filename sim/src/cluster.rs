@@ -182,6 +182,11 @@ pub(crate) fn profile(scenario: &Scenario) -> Profile {
         let disk = &mut profile.disk;
         (disk.slow_ppm, disk.stall_ppm) = (0, 0);
     }
+    if scenario.pipeline.is_some() {
+        // A transaction needs dozens of syncs within a timeout of a second, and each hundredth sync
+        // of a healthy disk takes up to 100 times as long (seed 0x1b03f).
+        profile.disk.sync_ns = profile.disk.sync_ns.min(4 * MS);
+    }
     // One stalled disk stalls all partitions that it has a replica of.
     profile.disk.stall_ppm /= scenario.cluster.nodes.len() as u32;
     if !allowed.clocks {

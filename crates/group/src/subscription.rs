@@ -1,12 +1,13 @@
 //! Reads the subscribed topics of consumers from their metadata.
 //!
 //! Normally, the coordinator does not read metadata. It needs the topics to decide which offsets
-//! can be deleted or expire.
+//! can be deleted or expire, and the partitions to decide whether a static member can return without
+//! a rebalance.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use protocol::{ConsumerProtocolSubscription, Message, Reader, Str};
+use protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, Message, Reader, Str};
 
 pub(crate) const CONSUMER: &str = "consumer";
 
@@ -48,6 +49,37 @@ impl SubscribedTopics {
             SubscribedTopics::Known(topics) => topics.contains(topic),
         }
     }
+}
+
+/// Decodes a subscription or an assignment. Later versions only add fields.
+pub(crate) fn embedded<M: Message>(bytes: &Bytes) -> Option<M> {
+    let mut reader = Reader::new(bytes.clone());
+    let version = reader.i16().ok()?.min(M::VERSIONS.1);
+    M::decode(&mut reader, version).ok()
+}
+
+/// Whether a member has claimed a partition that is in none of the assignments. A cooperative
+/// assignor holds such a partition back until the member has revoked it and joins again (KIP-429).
+pub(crate) fn claims_unassigned<'a>(
+    metadata: &Bytes,
+    assignments: impl Iterator<Item = &'a Bytes>,
+) -> bool {
+    let subscription: ConsumerProtocolSubscription = embedded(metadata).unwrap_or_default();
+    let mut claimed = BTreeSet::new();
+    for it in subscription.owned_partitions {
+        claimed.extend(it.partitions.iter().map(|index| (it.topic.clone(), *index)));
+    }
+    let mut assigned = assignments
+        .filter_map(embedded::<ConsumerProtocolAssignment>)
+        .flat_map(|it| it.assigned_partitions);
+    while !claimed.is_empty()
+        && let Some(it) = assigned.next()
+    {
+        for index in it.partitions {
+            claimed.remove(&(it.topic.clone(), index));
+        }
+    }
+    !claimed.is_empty()
 }
 
 /// Every version of the subscription starts with the fields of version 0.

@@ -61,7 +61,7 @@ impl StorageError {
 /// Why an append was refused. The log did not change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// The batch is too large for a batch or a segment.
+    /// The batch is too large for any segment.
     #[error("a batch of {size} bytes is larger than {max}")]
     TooLarge {
         size: usize,

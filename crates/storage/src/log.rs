@@ -181,8 +181,9 @@ impl<D: Disk> Log<D> {
         aborted: Option<AbortedTransaction>,
         now: Wall,
     ) -> Result<Appended, AppendError> {
-        // The topic's own limit is checked earlier. Here the batch must only fit into a segment.
-        self.check_append(batch.len(), self.config.segment_bytes as usize)?;
+        // The limits for producers are checked earlier. A coordinator cannot split its batch, so
+        // one that is larger than `segment.bytes` gets a segment of its own.
+        self.check_append(batch.len())?;
         let (expected, got) = (self.log_end_offset(), base_offset);
         if got != expected.position() && !mutant!("STO-20") {
             return Err(AppendError::OutOfOrder { expected, got });
@@ -211,7 +212,7 @@ impl<D: Disk> Log<D> {
         aborted: Option<AbortedTransaction>,
         now: Wall,
     ) -> Result<Appended, AppendError> {
-        self.check_append(batch.len(), i32::MAX as usize)?;
+        self.check_append(batch.len())?;
         let (end, got) = (self.tail.mark(), header.base_offset);
         if got.is_before(end.offset) {
             let expected = end.offset;
@@ -257,7 +258,7 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    fn check_append(&mut self, size: usize, max: usize) -> Result<(), AppendError> {
+    fn check_append(&mut self, size: usize) -> Result<(), AppendError> {
         match self.health {
             Health::Online => {}
             Health::Offline if mutant!("STO-13") => {}
@@ -267,6 +268,7 @@ impl<D: Disk> Log<D> {
                 return Err(AppendError::Full);
             }
         }
+        let max = i32::MAX as usize;
         if size > max {
             return Err(AppendError::TooLarge { size, max });
         }

@@ -32,7 +32,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 }
 
 fn members(rng: &mut ChaCha8Rng) -> Members {
-    let mut members = Members {
+    Members {
         count: 2 + rng.below(2) as u32,
         copies: rng.chance(650_000),
         classic_ppm: [0, 0, 500_000, 500_000, 1_000_000][rng.index(5)],
@@ -40,10 +40,7 @@ fn members(rng: &mut ChaCha8Rng) -> Members {
         fixed: rng.chance(300_000),
         session_ms: rng.magnitude(500, 2_000),
         churn_ppm: rng.magnitude(30_000, 300_000) as u32,
-    };
-    // The classic protocol can leave a partition without an owner (`docs/internals/found-bugs.md`).
-    members.cooperative &= !members.fixed;
-    members
+    }
 }
 
 fn make_room(scenario: &mut Scenario) {

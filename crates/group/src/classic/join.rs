@@ -13,6 +13,7 @@ use super::member::{
 };
 use super::{ClassicGroup, GroupState, Turn};
 use crate::requests::{JoinGroup, refused_join};
+use crate::subscription::{CONSUMER, claims_unassigned};
 use crate::timers::Timer;
 
 /// Since this version, a dynamic member first gets an id and then joins with it (KIP-394).
@@ -301,6 +302,7 @@ impl ClassicGroup {
         info!(group_id = %self.group_id, %old_id, %new_id, reason = join.reason(),
             "a static member comes back");
         let old_leader = self.leader.clone();
+        let is_complete = self.state == GroupState::Stable && !self.owes_a_second_round(old_id);
         let mut member = self
             .take(turn, old_id, ErrorCode::FENCED_INSTANCE_ID, true)
             .expect("a static member is a member");
@@ -326,7 +328,9 @@ impl ClassicGroup {
         let timeout_ms = join.request.session_timeout_ms;
         self.arm_session(turn, &new_id, timeout_ms);
         match self.state {
-            GroupState::Stable if self.protocol.as_ref() == Some(&self.select_protocol()) => {
+            GroupState::Stable
+                if is_complete && self.protocol.as_ref() == Some(&self.select_protocol()) =>
+            {
                 // Nothing changes for the other members. The new id must be in the log. Otherwise
                 // the next coordinator would fence the wrong client.
                 self.compute_subscribed_topics();
@@ -350,6 +354,19 @@ impl ClassicGroup {
             }
             GroupState::Empty => unreachable!("an empty group has no static members"),
         }
+    }
+
+    /// Whether a member of a stable group has to start the second round of a cooperative
+    /// rebalance. After a restart it does not know this, and a partition would stay without an owner.
+    fn owes_a_second_round(&self, old_id: &Str) -> bool {
+        let (Some(CONSUMER), Some(protocol)) = (self.protocol_type.as_deref(), &self.protocol)
+        else {
+            return false;
+        };
+        let old = &self.members[old_id];
+        // Its own assignment comes first, because that usually ends the search.
+        let members = [old].into_iter().chain(self.members.values());
+        claims_unassigned(old.metadata(protocol), members.map(|it| &it.assignment))
     }
 
     /// The answer to a static member that returns to a stable group.

@@ -21,7 +21,7 @@ use crate::incremental::codec::runs;
 use crate::incremental::{
     Caller, Draft, Group, JOIN_EPOCH, MemberState, Rebalance, Refusal, Units, refuse,
 };
-use crate::subscription::CONSUMER;
+use crate::subscription::{CONSUMER, embedded};
 
 impl Draft<'_, Consumer> {
     /// `is_new` says that the request had no member id.
@@ -202,13 +202,6 @@ pub(super) fn convert(image: &Image, classic: &ClassicMember) -> Option<(Member,
         member,
         by_id(image, owned.map(|it| (&it.topic, &it.partitions))),
     ))
-}
-
-/// Decodes a subscription or an assignment. Later versions only add fields.
-pub(super) fn embedded<M: Message>(bytes: &Bytes) -> Option<M> {
-    let mut reader = Reader::new(bytes.clone());
-    let version = reader.i16().ok()?.min(M::VERSIONS.1);
-    M::decode(&mut reader, version).ok()
 }
 
 /// Leaves out unknown topics.

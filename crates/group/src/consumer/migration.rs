@@ -12,14 +12,14 @@ use state_machine::With;
 use types::{ErrorCode, mutant};
 
 use super::Consumer;
-use super::classic_members::{by_id, convert, embedded, protocols};
+use super::classic_members::{by_id, convert, protocols};
 use crate::classic::ClassicGroup;
 use crate::coordinator::GroupCoordinator;
 use crate::incremental::{
     Change, Current, Draft, MemberState, Protocol, Rebalance, Refusal, Units, refuse,
 };
 use crate::record::{GroupMetadata, MemberMetadata, Record};
-use crate::subscription::CONSUMER;
+use crate::subscription::{CONSUMER, embedded};
 
 /// Their members need nothing but partitions, although librdkafka adds user data to the assignment.
 const PLAIN_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
