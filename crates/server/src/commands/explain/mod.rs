@@ -12,16 +12,17 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, rows};
 use crate::settings::Settings;
 
-/// Explain an error code, a setting, or an invariant of the simulator.
+/// Explain an error code, a setting, an anomaly, or an invariant of the simulator.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   ottla explain 19                       an error code
   ottla explain NOT_ENOUGH_REPLICAS      an error code by its name
   ottla explain retention.ms             a setting; `ottla config explain` shows more
+  ottla explain G1a                      an anomaly that `ottla check` has found
   ottla explain R10                      an invariant that `ottla sim run` has found broken")]
 pub(crate) struct Explain {
-    #[arg(value_name = "ERROR|KEY|INVARIANT", allow_hyphen_values = true)]
+    #[arg(value_name = "ERROR|KEY|ANOMALY|INVARIANT", allow_hyphen_values = true)]
     what: String,
 }
 
@@ -71,26 +72,19 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
         output::list_as(output, &explained, &text.join("\n"))?;
         return Ok(Exit::Ok);
     }
-    #[cfg(feature = "simulator")]
-    if let Some(found) = sim::oracles::INVARIANTS
-        .iter()
-        .find(|known| known.id.eq_ignore_ascii_case(what) || known.name == what)
-    {
-        let explained = InvariantExplained {
-            id: found.id.to_owned(),
-            name: found.name.to_owned(),
-            about: found.about.to_owned(),
-        };
-        let text = format!(
-            "{} {} (invariant)\n\n{}\n",
-            found.id, found.name, found.about
-        );
-        output::value(output, &explained, &text)?;
+    // G2 is both. The text has both meanings, and other formats have the invariant.
+    let found = checks(what);
+    if let Some((_, explained)) = found.last() {
+        let texts: Vec<_> = found
+            .iter()
+            .map(|(title, it)| format!("{title}\n\n{}\n", it.about))
+            .collect();
+        output::value(output, explained, &texts.join("\n"))?;
         return Ok(Exit::Ok);
     }
     let failure = Failure::new(
         Exit::NotFound,
-        format!("`{what}` is not an error code, a setting or an invariant"),
+        format!("`{what}` is not an error code, a setting, an anomaly or an invariant"),
     );
     if let Some(why) = configs::removed::why(what) {
         return Err(failure.next(why).into());
@@ -100,6 +94,38 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
         None => failure.next("write the number or name of an error code, or the key of a setting"),
     }
     .into())
+}
+
+/// The anomaly and the invariant with this name, each with a title.
+fn checks(what: &str) -> Vec<(String, InvariantExplained)> {
+    let row = |id: &str, name: &str, about: &str| InvariantExplained {
+        id: id.to_owned(),
+        name: name.to_owned(),
+        about: about.to_owned(),
+    };
+    let anomalies = checker::Kind::ALL.iter().map(|it| {
+        let verdict = if it.is_error() {
+            "breaks a promise of Kafka"
+        } else {
+            "Kafka allows"
+        };
+        (
+            format!("{} (an anomaly that {verdict})", it.name()),
+            row(it.name(), it.name(), it.about()),
+        )
+    });
+    #[cfg(feature = "simulator")]
+    let invariants = sim::oracles::INVARIANTS.iter().map(|it| {
+        (
+            format!("{} {} (invariant)", it.id, it.name),
+            row(it.id, it.name, it.about),
+        )
+    });
+    #[cfg(not(feature = "simulator"))]
+    let invariants = [];
+    let all = anomalies.chain(invariants);
+    all.filter(|(_, it)| it.id.eq_ignore_ascii_case(what) || it.name == what)
+        .collect()
 }
 
 fn explain_error(code: ErrorCode) -> ErrorExplained {
