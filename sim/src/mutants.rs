@@ -18,19 +18,20 @@ pub struct Mutant {
     pub tests: &'static str,
 }
 
+/// The families of bugs of which the swarm must find most.
+pub const GOALS: [&[&str]; 2] = [&["REP", "CON", "CTL", "OTT"], &["TXN", "GRP", "CMP"]];
+
 impl Mutant {
-    /// Whether it is a bug of the cluster that a run of whole nodes could show.
+    /// Whether it belongs to one of these families, and a run of whole nodes could show it.
     #[must_use]
-    pub fn is_visible_in_a_cluster(&self) -> bool {
-        let is_of_cluster = ["REP", "CON", "CTL", "OTT"]
-            .iter()
-            .any(|family| self.name.starts_with(family));
-        is_of_cluster && INVISIBLE.iter().all(|(name, _)| *name != self.name)
+    pub fn is_visible_in(&self, families: &[&str]) -> bool {
+        families.iter().any(|family| self.name.starts_with(family))
+            && INVISIBLE.iter().all(|(name, _)| *name != self.name)
     }
 }
 
-/// Bugs of the cluster that cannot be seen from outside, and why. The list was written before the first
-/// measurement. A bug does not get on it because the simulator misses it.
+/// Bugs of the [`GOALS`] that cannot be seen from outside, and why. The list was written before the
+/// measurements. A bug does not get on it because the simulator misses it.
 #[rustfmt::skip]
 pub const INVISIBLE: &[(&str, &str)] = &[
     ("CON-08", "the controller is unloaded before the quorum can lead again"),
@@ -42,10 +43,15 @@ pub const INVISIBLE: &[(&str, &str)] = &[
     ("CTL-08", "the client asks again; it costs time only"),
     ("CTL-08/b", "the client asks again; it costs time only"),
     ("CTL-12", "all nodes run the same version"),
+    ("GRP-03", "the runtime gives a loading coordinator no ticks"),
+    ("GRP-04", "a log gets records of another leader only as a follower, and a follower drops its state"),
+    ("GRP-18", "the next leader epoch drops the state"),
+    ("GRP-19", "a shard decides and appends in one step"),
     ("OTT-l", "it costs time only"),
     ("REP-17", "the next fetch or append advances it; it costs time only"),
     ("REP-25", "the controller refuses the ISR change"),
     ("REP-35", "a broker reads metadata from a log, in order"),
+    ("TXN-16", "the coordinator checks its records before it writes them, and loads again; it costs time only"),
 ];
 
 const fn bug(
@@ -217,6 +223,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a transaction's offset replaces one that was committed after it"),
     bug("GRP-18", "state-machine", &["G5", "G9", "G14"], "state-machine",
         "a coordinator keeps its state when it stops leading"),
+    bug("GRP-19", "partition", &["G4"], "partition",
+        "a coordinator's decision is appended in a later leader epoch"),
     bug("GRP-21", "state-machine", &["G5", "G6", "G14"], "broker",
         "a coordinator returns offsets that are not committed to its log yet"),
     bug("GRP-22", "client", &["W10"], "",
@@ -229,8 +237,10 @@ pub const MUTANTS: &[Mutant] = &[
         "an upgrade to the consumer protocol forgets partitions that are being revoked"),
     bug("GRP-25", "controller", &["G10", "G1", "G5", "G7", "G9", "G14"], "controller",
         "partitions are added to the offsets topic, so groups get another coordinator"),
-    bug("GRP-28", "group", &["G5", "G3", "G7", "G9", "G14"], "group",
-        "a coordinator treats a failed append as a success"),
+    bug("GRP-26", "state-machine", &["V1", "V5"], "state-machine",
+        "a coordinator loads for ever at a batch that compaction has emptied"),
+    bug("GRP-28", "group", &["G16"], "group",
+        "a group that rebalances takes more members than `group.max.size`"),
     bug("GRP-31", "group", &["G4"], "group",
         "commits of an older generation are accepted"),
     bug("GRP-31/b", "group", &["G11", "T17"], "group",
@@ -467,11 +477,13 @@ pub const MUTANTS: &[Mutant] = &[
         "logs of new topics count as logs without a topic"),
     bug("STO-48", "storage", &["L6", "R10"], "storage",
         "log-state is written before the log that it describes"),
-    bug("TXN-02", "partition", &["T5", "T6"], "",
+    bug("TXN-01", "partition", &["T6", "T7"], "specs",
+        "a fetch reports the last stable offset, but reads up to the high watermark"),
+    bug("TXN-02", "partition", &["T5", "T6"], "specs",
         "a transaction is stable one offset before its marker is committed"),
-    bug("TXN-03", "partition", &["T5", "T6"], "",
+    bug("TXN-03", "partition", &["T5", "T6"], "specs",
         "a transaction is stable before its marker is committed"),
-    bug("TXN-05", "partition", &["T6", "T7"], "",
+    bug("TXN-05", "partition", &["T6", "T7"], "specs",
         "`read_committed` reads up to the high watermark"),
     bug("TXN-06", "txn", &["T1", "T4", "T7", "T11", "T12"], "specs",
         "the end of a transaction does not raise the epoch"),
@@ -479,16 +491,22 @@ pub const MUTANTS: &[Mutant] = &[
         "a partition does not ask the coordinator before it opens a transaction"),
     bug("TXN-08", "partition", &["T2", "T7", "T11", "V1", "V7"], "specs",
         "a marker between the verification and the append goes unnoticed"),
-    bug("TXN-09", "partition", &["P4", "T2", "T11", "V1", "V7"], "",
+    bug("TXN-09", "partition", &["P4", "T2", "T11", "V1", "V7"], "specs",
         "a batch overtakes one that waits for its verification"),
     bug("TXN-10", "partition", &["T2", "T7", "T11", "V1", "V7"], "specs",
         "the open transaction of another epoch counts as verified"),
+    bug("TXN-11", "txn", &["T8"], "specs",
+        "a new producer inherits the transaction version, so its predecessor can take its epoch"),
     bug("TXN-12", "partition", &["T1", "T7", "T11", "T12"], "specs",
         "a late marker ends the next transaction"),
+    bug("TXN-13", "partition", &["V1", "V7"], "specs",
+        "a repeated marker is refused for ever"),
     bug("TXN-14", "txn", &["T2", "T11", "V1", "V7"], "specs",
         "markers of an earlier coordinator count for the present transaction"),
     bug("TXN-15", "txn", &["V1", "V7", "A0"], "specs",
         "a new coordinator does not finish prepared transactions"),
+    bug("TXN-16", "txn", &["V1"], "specs",
+        "a transaction is completed again after the next one has begun"),
     bug("TXN-19", "txn", &["V1", "T12"], "specs",
         "a producer keeps its id when its epochs are used up"),
     bug("TXN-20", "txn", &["V1", "V7"], "specs",
@@ -497,7 +515,7 @@ pub const MUTANTS: &[Mutant] = &[
         "sequence numbers do not wrap"),
     bug("TXN-21/b", "records", &["W3", "P2", "P8", "L5"], "records",
         "a batch's last sequence does not wrap"),
-    bug("TXN-22", "txn", &["T8"], "",
+    bug("TXN-22", "txn", &["T8"], "specs",
         "the coordinator accepts an epoch that it has not given out"),
     bug("TXN-23", "txn", &["T1", "T11", "T12"], "specs",
         "the coordinator aborts a transaction without a new epoch"),
@@ -507,6 +525,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a marker does not reach the running group coordinator"),
     bug("TXN-28", "client, partition", &["W3", "P1"], "specs, client",
         "a duplicate of a batch that is still being written is refused as out of order"),
+    bug("TXN-29", "partition", &["P9", "T1", "T6", "V1"], "partition",
+        "the first batch of a transaction counts as a duplicate of the transaction before"),
     bug("TXN-30", "partition", &["P3", "P9"], "specs",
         "the response for a duplicate has the offset of another batch"),
     bug("TXN-31", "txn", &["T2", "T11", "V1", "V7"], "specs",
@@ -519,8 +539,14 @@ pub const MUTANTS: &[Mutant] = &[
         "a repeated EndTxn is refused"),
     bug("TXN-35", "partition", &["T5", "T6", "T7"], "specs",
         "the second batch of a transaction changes its start"),
+    bug("TXN-36", "partition", &["P2", "P4"], "partition",
+        "a batch is appended although the one before it has failed"),
+    bug("TXN-37", "txn", &["T2", "T12", "V1", "V7"], "specs",
+        "a new coordinator takes each partition of a transaction for partition 0"),
     bug("TXN-38", "txn", &["V1", "V7"], "specs",
         "a new coordinator does not time out the transactions in its log"),
+    bug("TXN-39", "storage", &["T6", "T7"], "",
+        "aborted transactions that are only in a file are missing from a fetch"),
     bug("TXN-41", "group", &["G11", "T17"], "group",
         "TxnOffsetCommit does not check the member"),
     bug("TXN-42", "partition", &["P3", "P9"], "specs",

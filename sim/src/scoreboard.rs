@@ -9,12 +9,12 @@ use std::fmt::Write as _;
 
 use world::TraceOptions;
 
-use crate::mutants::{INVISIBLE, MUTANTS, Mutant};
+use crate::mutants::{GOALS, INVISIBLE, MUTANTS, Mutant};
 use crate::run::{run_scenario, runs_like};
 
 use crate::swarm;
 
-/// A bug is given up when it has changed so many runs unnoticed, unless it is a visible bug of the cluster.
+/// A bug is given up when it has changed so many runs unnoticed, unless it counts for one of the [`GOALS`].
 const UNNOTICED_MAX: u64 = 15;
 /// The same after so many seeds.
 const OTHER_SEEDS_MAX: u64 = 250;
@@ -36,7 +36,7 @@ impl Row {
     fn is_open(&self, seeds: u64) -> bool {
         self.found.is_none()
             && ((self.changed < UNNOTICED_MAX && seeds <= OTHER_SEEDS_MAX)
-                || self.mutant.is_visible_in_a_cluster())
+                || GOALS.iter().any(|it| self.mutant.is_visible_in(it)))
     }
 }
 
@@ -177,20 +177,19 @@ impl Board {
                 names.join(", ")
             }
         };
-        let visible = self
-            .rows
-            .iter()
-            .filter(|row| row.mutant.is_visible_in_a_cluster());
-        let (seen, visible) = (
-            visible.clone().filter(|row| row.found.is_some()).count(),
-            visible.count(),
-        );
+        let goals = GOALS.map(|families| {
+            let visible = self.rows.iter().filter(|row| row.mutant.is_visible_in(families));
+            let seen = visible.clone().filter(|row| row.found.is_some()).count();
+            let (visible, families) = (visible.count(), families.join(", "));
+            format!("* Of the {visible} bugs of {families} that can be seen from outside, it finds {seen}.\n")
+        });
+        let goals = goals.concat();
         let mut text = format!(
             "# Planted bugs\n\n\
              Bugs that some system really had, planted in the code (`docs/HACKING.md`), and who finds them. \
              Written by `ottla-sim scoreboard --write` of a program with the feature `mutants`.\n\n\
              * The simulator finds {found} of {} within {} seeds each, from seed {} on.\n\
-             * Of the {visible} bugs of the cluster (REP, CON, CTL, OTT) that can be seen from outside, it finds {seen}.\n\
+             {goals}\
              * Control, each seed with nothing planted: {} failed.\n\
              * Found by tests or models alone: {}.\n\
              * Missed, and no test is listed for them here (see `specs/README.md` for the models): {}.\n\n\
@@ -198,7 +197,7 @@ impl Board {
              the next column whether that is one that it was expected to break. The last column names the \
              crates whose own tests of planted bugs, or the models of `specs`, find it, too. \
              \"Changed\" counts the runs that the bug changed, and those that reached its place. A bug is given up \
-             after {UNNOTICED_MAX} changed runs or {OTHER_SEEDS_MAX} seeds, unless it is a visible bug of the cluster.\n\n\
+             after {UNNOTICED_MAX} changed runs or {OTHER_SEEDS_MAX} seeds, unless it is a visible bug of these families.\n\n\
              | Bug | Crate | What is wrong | Seeds | Changed | Broken | As expected | Tests of |\n\
              |---|---|---|---|---|---|---|---|\n",
             self.rows.len(),
@@ -232,7 +231,7 @@ impl Board {
                 mutant.name, mutant.at, mutant.what, mutant.tests
             );
         }
-        text.push_str("\nThese bugs of the cluster cannot be seen from outside:\n\n");
+        text.push_str("\nThese bugs cannot be seen from outside:\n\n");
         for (name, why) in INVISIBLE {
             let _ = writeln!(text, "* {name}: {why}.");
         }

@@ -22,7 +22,10 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
         batches: 4,
         elections: 1,
     };
-    vec![Scenario::new("m6-stable-offset", model).kills(&["TXN-02", "TXN-03", "TXN-05", "TXN-35"])]
+    vec![
+        Scenario::new("m6-stable-offset", model)
+            .kills(&["TXN-01", "TXN-02", "TXN-03", "TXN-05", "TXN-35"]),
+    ]
 }
 
 #[derive(Clone)]
@@ -109,8 +112,12 @@ impl Node {
 
     fn has_exact_stable_offset(&self) -> bool {
         let open = self.records().find(|(_, marker)| marker.is_none());
-        self.replica.end_for(Isolation::LastStable)
-            == open.map_or(self.replica.high_watermark(), |(at, _)| end(at))
+        let stable = open.map_or(self.replica.high_watermark(), |(at, _)| end(at));
+        let fetch = self
+            .replica
+            .readable(Isolation::LastStable, None, None, Offset(0));
+        self.replica.end_for(Isolation::LastStable) == stable
+            && (!self.replica.is_leader() || fetch == Ok(Readable::UpTo(stable)))
     }
 
     fn has_exact_aborted_list(&self) -> bool {

@@ -115,6 +115,10 @@ impl<W> Gate<W> {
     ) -> Result<(), ErrorCode> {
         check(replica, id, epoch)?;
         if is_bumped {
+            let known = replica.producers().producer(id);
+            if known.is_some_and(|it| it.producer_epoch == epoch) && mutant!("TXN-13") {
+                return Err(ErrorCode::INVALID_TXN_STATE);
+            }
             if open_epoch(replica, id) == Some(epoch) && !mutant!("TXN-12") {
                 return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
             }

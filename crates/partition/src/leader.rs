@@ -120,6 +120,7 @@ impl Replica {
         origin: Origin,
         expected: Option<LogPosition>,
     ) -> Result<Verdict, ErrorCode> {
+        let expected = expected.filter(|_| !mutant!("GRP-19"));
         self.check_leader(expected.map(|expected| expected.leader_epoch))?;
         if expected.is_some_and(|expected| expected.log_end != self.log_end) {
             // Another record was appended since the decision, so it may be wrong now.

@@ -270,6 +270,9 @@ impl ProducerState {
         };
         entry.last_used = now;
         entry.last_timestamp = batch.max_timestamp;
+        if batch.control.is_some() && mutant!("TXN-29") {
+            entry.producer_epoch = batch.producer_epoch;
+        }
         entry.enter_epoch(batch.producer_epoch);
         match batch.control {
             Some(Control::EndTransaction {
@@ -416,7 +419,7 @@ fn follows(last: Sequence, next: Sequence) -> bool {
     if mutant!("TXN-21") {
         return i64::from(next.0) == i64::from(last.0) + 1;
     }
-    next == last.plus(1)
+    next == last.plus(1) || (next.0 > last.0 && mutant!("TXN-36"))
 }
 
 fn check_sequence(entry: &ProducerEntry, batch: &BatchMeta) -> Result<(), ErrorCode> {

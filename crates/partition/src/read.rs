@@ -89,6 +89,9 @@ impl Replica {
         if (from < self.log_start && !gets_first) || from > end.position() {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
+        if isolation == Isolation::LastStable && types::mutant!("TXN-01") {
+            return Ok(Readable::UpTo(self.high_watermark));
+        }
         Ok(Readable::UpTo(self.end_for(isolation)))
     }
 

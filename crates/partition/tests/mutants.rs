@@ -79,6 +79,21 @@ fn written_records_are_not_visible_yet() -> bool {
     script::run(script).contains("up to 0")
 }
 
+fn a_decision_of_an_earlier_epoch_is_refused() -> bool {
+    script::run("leader epoch=3 isr=1 replicas=1\nappend t=1 expect=1 end=0\n")
+        .contains("FENCED_LEADER_EPOCH")
+}
+
+fn a_batch_does_not_pass_a_failed_one() -> bool {
+    let script = "leader epoch=1 isr=1 replicas=1\nappend t=1 pid=9 s=0\nappend t=2 pid=9 s=1\nappend-failed t=2\nappend t=3 pid=9 s=2\n";
+    script::run(script).contains("OUT_OF_ORDER")
+}
+
+fn the_next_transaction_is_no_duplicate() -> bool {
+    let script = "leader epoch=1 isr=1 replicas=1\nappend t=1 pid=9 s=0 txn\nabort t=2 pid=9 e=1\nappend t=3 pid=9 e=1 s=0 txn\n";
+    script::run(script).contains("append t=3 at 2")
+}
+
 // One test, because only one bug can be switched on in a process.
 #[test]
 fn each_planted_bug_shows() {
@@ -88,6 +103,9 @@ fn each_planted_bug_shows() {
         ("REP-32", a_batch_of_a_later_epoch_is_not_copied),
         ("REP-34", a_removed_replica_holds_nothing_back),
         ("REP-37", written_records_are_not_visible_yet),
+        ("GRP-19", a_decision_of_an_earlier_epoch_is_refused),
+        ("TXN-29", the_next_transaction_is_no_duplicate),
+        ("TXN-36", a_batch_does_not_pass_a_failed_one),
         ("REP-17", a_smaller_isr_commits_at_once),
         ("OTT-f", a_write_of_an_older_log_does_not_count),
         ("STO-19", the_end_can_be_read_from),

@@ -393,6 +393,9 @@ impl<M: StateMachine, W> Runtime<M, W> {
             last.ok_or_else(|| format!("nothing can be read at offset {at}"))
         });
         match replayed {
+            Ok(last) if last.records_count <= last.last_offset_delta && mutant!("GRP-26") => {
+                *at = last.base_offset
+            }
             Ok(last) => *at = last.next_offset().position(),
             Err(_) if mutant!("GRP-08") => *at = Offset(i64::MAX),
             Err(reason) => return self.rest(now, &reason),

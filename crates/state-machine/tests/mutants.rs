@@ -75,10 +75,22 @@ fn an_order_waits_for_its_commit_and_ends_with_its_core() -> bool {
     world.log.orders == [1]
 }
 
+fn a_load_passes_a_batch_that_compaction_has_emptied() -> bool {
+    let mut world = World::new();
+    world.elect();
+    world.ask(Request::Add(1));
+    let header = records::BatchHeader::parse(&world.log.batches[0]).expect("a batch");
+    world.log.batches[0] = records::filter::emptied(&header);
+    world.elect();
+    world.read(true);
+    world.runtime.core().is_some()
+}
+
 /// One test, because only one bug can be switched on in a process.
 #[test]
 fn each_bug_breaks_its_promise() {
-    let promises: [(&str, fn() -> bool); 6] = [
+    let promises: [(&str, fn() -> bool); 7] = [
+        ("GRP-26", a_load_passes_a_batch_that_compaction_has_emptied),
         ("GRP-04", a_new_epoch_loads_the_log_again),
         ("GRP-18", a_former_leader_decides_nothing),
         ("TXN-27", markers_count_live_and_during_a_load),

@@ -104,7 +104,8 @@ impl<D: Disk> Log<D> {
             if row.base > from.0 && row.unstable >= upto.0 {
                 return plan;
             }
-            let has_none = (segment.index().get()).is_some_and(|index| index.txns.is_empty());
+            let has_none = (segment.index().get())
+                .map_or_else(|| types::mutant!("TXN-39"), |index| index.txns.is_empty());
             if !has_none {
                 let at = Offset(row.base.max(from.0));
                 plan.closed.push(self.file_plan(at, upto, 0, true));

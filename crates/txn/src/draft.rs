@@ -140,12 +140,16 @@ impl<'a> Draft<'a> {
         if let Some(id) = txn.next_id.take() {
             txn.change_id(id);
         }
+        let again = mutant!("TXN-16").then(|| txn.clone());
         self.write(txn);
         self.with.soft.timers.cancel(Timer::Brokers, &self.id);
         self.with.soft.timers.cancel(Timer::Producers, &self.id);
         let ending = self.with.soft.ending.remove(&self.id).unwrap_or_default();
         for change in ending.waiting {
             self.submit(change);
+        }
+        if let Some(txn) = again {
+            self.write(txn);
         }
     }
 

@@ -4,7 +4,7 @@ use protocol::record::{decode_value, encode_key, encode_value};
 use protocol::transaction_log_value::PartitionsSchema;
 use protocol::{Message, Reader, Str, TransactionLogKey, TransactionLogValue};
 use state_machine::{KeyValue, LogRecord, Producer, RecordError};
-use types::{ProducerId, TimestampMs};
+use types::{ProducerId, TimestampMs, mutant};
 
 use crate::transaction::{Partitions, State, Transaction, by_topic};
 
@@ -78,7 +78,13 @@ fn from_value(value: TransactionLogValue) -> Result<Transaction, RecordError> {
     let mut partitions = Partitions::new();
     for topic in value.transaction_partitions.iter().flatten() {
         let name = topic.topic.detached();
-        partitions.extend(topic.partition_ids.iter().map(|it| (name.clone(), *it)));
+        let index = |it: i32| if mutant!("TXN-37") { 0 } else { it };
+        partitions.extend(
+            topic
+                .partition_ids
+                .iter()
+                .map(|it| (name.clone(), index(*it))),
+        );
     }
     Ok(Transaction {
         producer: Producer::new(value.producer_id, value.producer_epoch),

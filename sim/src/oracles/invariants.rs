@@ -167,6 +167,8 @@ pub const INVARIANTS: &[Invariant] = &[
         "A group always belongs to the same partition of __consumer_offsets."),
     invariant("G11", "revoke-before-assign",
         "A member gets a partition only after its last owner has given it up or can no longer commit."),
+    invariant("G16", "members-admitted",
+        "A group takes each member that follows the protocol, up to group.max.size."),
     invariant("G14", "offsets-as-replay",
         "After a restart, a group has the committed offsets that it had before."),
     invariant("C3", "fenced-stays-out",

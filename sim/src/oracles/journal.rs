@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::{Event, Kind, Step, Type};
 
 use super::Judge;
+use super::markers::Bounds;
 
 /// What the clients of the pipeline did and saw.
 #[derive(Debug, Default)]
@@ -23,6 +24,10 @@ pub struct Journal {
     /// The row of each value that was also sent to the table.
     rows: BTreeMap<u64, String>,
     read_in_table: BTreeSet<u64>,
+    /// For each key: the bounds that fetches have reported.
+    pub bounds: BTreeMap<String, Vec<Bounds>>,
+    /// For each group of the bookkeeper: the offsets that it may have.
+    pub books: BTreeMap<String, BTreeSet<i64>>,
 }
 
 impl Journal {
@@ -109,10 +114,10 @@ impl Journal {
         });
     }
 
-    /// Runs the checker. Returns the anomalies that Kafka allows.
-    pub fn judge(&self, judge: &mut Judge) -> Vec<Kind> {
+    /// Runs the checker for these kinds. Returns the anomalies that Kafka allows.
+    pub fn judge(&self, kinds: &[Kind], judge: &mut Judge) -> Vec<Kind> {
         let found = checker::check(&self.history).expect("each value is sent once");
-        for kind in Kind::ALL.iter().filter(|kind| kind.is_error()) {
+        for kind in kinds.iter().filter(|kind| kind.is_error()) {
             let example = found
                 .iter()
                 .find(|it| it.kind == *kind)

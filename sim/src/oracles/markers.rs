@@ -9,6 +9,15 @@ use super::Judge;
 /// The batches of one transaction in one partition, and whether its marker commits them.
 pub type Ended<'a> = (Vec<&'a Batch>, bool);
 
+/// What one fetch response has said about the end of a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds {
+    /// The last stable offset.
+    pub last_stable: i64,
+    /// The high watermark.
+    pub high_watermark: i64,
+}
+
 #[derive(Default)]
 struct Producer<'a> {
     open: Vec<&'a Batch>,
@@ -17,11 +26,12 @@ struct Producer<'a> {
 }
 
 /// Checks a whole log whose last stable offset is at its end. With transaction version 2,
-/// `ends_raise_epoch`.
+/// `ends_raise_epoch`. Clients have `seen` these bounds while the log grew.
 pub fn judge_log<'a>(
     name: &str,
     log: &'a [Batch],
     ends_raise_epoch: bool,
+    seen: &[Bounds],
     judge: &mut Judge,
 ) -> Vec<Ended<'a>> {
     let (mut producers, mut ended) = (BTreeMap::<_, Producer<'a>>::new(), Vec::new());
@@ -53,6 +63,16 @@ pub fn judge_log<'a>(
             if is_open {
                 judge.check("T12", !ends_raise_epoch || epoch - 1 == before, || {
                     detail("is the marker of another transaction")
+                });
+                let (first, last) = (
+                    producer.open[0].header().base_offset.0,
+                    header.base_offset.0,
+                );
+                let early = seen
+                    .iter()
+                    .find(|it| first < it.last_stable && it.high_watermark <= last);
+                judge.check("T5", early.is_none(), || {
+                    format!("{name} had {early:?} during the transaction from {first} to {last}")
                 });
                 ended.push((
                     std::mem::take(&mut producer.open),
@@ -99,7 +119,7 @@ mod tests {
             .flatten()
             .collect();
         let mut judge = Judge::default();
-        judge_log("t-0", &log, true, &mut judge);
+        judge_log("t-0", &log, true, &[], &mut judge);
         judge.violation.map(|it| it.invariant)
     }
 

@@ -223,7 +223,13 @@ fn topic(rng: &mut ChaCha8Rng, index: usize, size: Size) -> Topic {
         set("preallocate", text("true"));
     }
     if rng.chance(150_000) {
-        set("retention.bytes", text(rng.magnitude(2_000, 50_000)));
+        let bytes = rng.magnitude(2_000, 50_000);
+        set("retention.bytes", text(bytes));
+        if bytes < 5_000 {
+            // Retention reaches segments that are not committed yet.
+            set("retention.bytes", text(1));
+            set("segment.ms", text(200));
+        }
     }
     if rng.chance(150_000) {
         let codec = ["uncompressed", "gzip", "lz4", "zstd", "snappy"][rng.index(5)];

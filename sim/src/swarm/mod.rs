@@ -11,6 +11,7 @@ mod pipeline;
 
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
+use self::pipeline::Focus;
 use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Ending, Role, Scenario, WorldFaults};
 
@@ -57,7 +58,7 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
             .nodes
             .unwrap_or([1, 1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5][rng.index(16)]),
     );
-    let has_pipeline = given.transactions || seed % 16 == 15;
+    let has_pipeline = given.transactions || seed % 8 == 7;
     let size = if rng.chance(40_000) {
         Size::Large
     } else {
@@ -116,7 +117,12 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
         expose_to_damage(rng, &mut scenario);
     }
     if has_pipeline {
-        pipeline::add(&mut stream("pipeline"), &mut scenario);
+        let focus = match seed % 16 {
+            _ if given.transactions => Focus::Copy,
+            7 => Focus::Protocols,
+            _ => Focus::Group,
+        };
+        pipeline::add(&mut stream("pipeline"), &mut scenario, focus);
     }
     // The checks of these two follow one wall clock and one disk.
     if nodes == 1 && !scenario.groups.is_empty() && rng.chance(400_000) {

@@ -7,34 +7,54 @@ use super::text;
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::{Fault, Planned, Target};
 use crate::oracles::table::YEAR_MS;
-use crate::scenario::{Operation, Operator, Scenario};
+use crate::scenario::{Operation, Operator, Scenario, node_id};
 use crate::workloads::pipeline::{Members, Pipeline};
 
-pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+/// Which clients run beside the writers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Focus {
+    /// A group that copies the input exactly once.
+    Copy,
+    /// A group that copies the input, or only commits offsets.
+    Group,
+    /// The clients that speak the protocols by hand.
+    Protocols,
+}
+
+pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, focus: Focus) {
+    let by_hand = focus == Focus::Protocols;
     let pipeline = Pipeline {
-        partitions: 1 + rng.below(3) as i32,
+        partitions: (1 + rng.below(3) as i32).max(1 + i32::from(by_hand)),
         writers: 1 + u32::from(rng.chance(300_000)),
-        straggler: rng.chance(400_000),
-        version_1: rng.chance(200_000),
+        straggler: rng.chance(400_000) || by_hand,
+        bookkeeper: by_hand && rng.chance(700_000),
+        puppeteer: by_hand && rng.chance(700_000),
+        version_1: rng.chance(if by_hand { 400_000 } else { 200_000 }),
         timeout_ms: rng.magnitude(800, 4_000),
         pause_ms_max: rng.magnitude(150, 1_000),
         mischief_ppm: rng.magnitude(100_000, 500_000) as u32,
         fetch_bytes_max: rng.magnitude(100, 20_000) as i32,
-        table_retention_ms: rng.chance(300_000).then(|| [0, 500, YEAR_MS][rng.index(3)]),
-        group: rng.chance(750_000).then(|| members(rng)),
+        table_retention_ms: rng
+            .chance(400_000)
+            .then(|| [0, 0, 500, YEAR_MS][rng.index(4)]),
+        group: (!by_hand).then(|| members(rng, focus)),
     };
+    scenario.world.buggify |= by_hand;
     make_room(scenario);
     configure(rng, scenario, &pipeline);
     if scenario.cluster.nodes.len() > 1 {
         disturb_coordinators(rng, scenario);
     }
+    for _ in 0..rng.below(if by_hand { 3 } else { 2 }) {
+        lose_a_moment(rng, scenario);
+    }
     scenario.pipeline = Some(pipeline);
 }
 
-fn members(rng: &mut ChaCha8Rng) -> Members {
+fn members(rng: &mut ChaCha8Rng, focus: Focus) -> Members {
     Members {
         count: 2 + rng.below(2) as u32,
-        copies: rng.chance(650_000),
+        copies: rng.chance(650_000) || focus == Focus::Copy,
         classic_ppm: [0, 0, 500_000, 500_000, 1_000_000][rng.index(5)],
         cooperative: rng.coin(),
         fixed: rng.chance(300_000),
@@ -79,10 +99,20 @@ fn configure(rng: &mut ChaCha8Rng, scenario: &mut Scenario, pipeline: &Pipeline)
         set("group.consumer.session.timeout.ms", session_ms);
         set("group.consumer.min.heartbeat.interval.ms", session_ms / 5);
         set("group.consumer.heartbeat.interval.ms", session_ms / 5);
+    }
+    set(
+        "group.consumer.assignment.interval.ms",
+        [0, 200][rng.index(2)],
+    );
+    if pipeline.bookkeeper {
         set(
-            "group.consumer.assignment.interval.ms",
-            [0, 200][rng.index(2)],
+            "offsets.retention.check.interval.ms",
+            rng.magnitude(100, 400),
         );
+    }
+    if pipeline.puppeteer {
+        set("group.initial.rebalance.delay.ms", 0);
+        set("group.max.size", [2, 9, 9][rng.index(3)]);
     }
     // The logs of the coordinators are compacted, too.
     if pipeline.table_retention_ms.is_some() || rng.chance(300_000) {
@@ -106,8 +136,11 @@ fn disturb_coordinators(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }
     for _ in 0..rng.below(4) {
         let api = [ApiKey::WRITE_TXN_MARKERS, ApiKey::ADD_PARTITIONS_TO_TXN][rng.index(2)].0;
-        let kill = Fault::Kill {
-            down_ms: rng.magnitude(1, 1_000),
+        let down_ms = rng.magnitude(1, 1_000);
+        let kill = if rng.coin() {
+            Fault::Kill { down_ms }
+        } else {
+            Fault::PowerLoss { down_ms }
         };
         let ambush = Ambush {
             cue: [Cue::Request(api), Cue::Response(api)][rng.index(2)],
@@ -120,6 +153,27 @@ fn disturb_coordinators(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             at_ms: rng.below(scenario.storm_ms),
             on: Target::All,
             fault: Fault::Ambush(ambush),
+        });
+    }
+}
+
+/// Disks stall and then lose power. Whatever their nodes have done meanwhile has never happened.
+fn lose_a_moment(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let node = node_id(rng.index(scenario.cluster.nodes.len()));
+    let on = if rng.coin() {
+        Target::All
+    } else {
+        Target::Nodes(vec![node.0])
+    };
+    let start_ms = rng.below(scenario.storm_ms - 400);
+    for (at_ms, fault) in [
+        (start_ms, Fault::StallDisk { ms: 400 }),
+        (start_ms + 350, Fault::PowerLoss { down_ms: 50 }),
+    ] {
+        scenario.faults.push(Planned {
+            at_ms,
+            on: on.clone(),
+            fault,
         });
     }
 }

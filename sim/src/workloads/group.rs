@@ -164,7 +164,15 @@ impl Member {
             .cluster
             .now()
             .after(std::time::Duration::from_millis(patience));
-        let answer = connection.call(build, until).await;
+        // Static members need version 5.
+        let version = 5 + (self.client.scenario.seed % 5) as i16;
+        let answer = async {
+            connection
+                .send(&build(version), version)?
+                .answer(until)
+                .await
+        };
+        let answer = answer.await;
         match answer {
             Ok(answer) if answer.error_code != 0 => {
                 let error = Error::server(ErrorCode(answer.error_code));

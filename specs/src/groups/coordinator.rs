@@ -166,7 +166,7 @@ impl Coordinator {
     }
 }
 
-fn empty_core(seed: u64) -> GroupCoordinator {
+pub(super) fn empty_core(seed: u64) -> GroupCoordinator {
     let config = GroupConfig {
         initial_rebalance_delay_ms: 0,
         offsets_retention_ms: RETENTION_MS,

@@ -4,6 +4,7 @@
 //! counts is whose commit the coordinator would accept. The model asks that in every state.
 
 mod coordinator;
+mod log;
 mod member;
 mod offsets;
 pub(crate) mod scenarios;

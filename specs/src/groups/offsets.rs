@@ -151,20 +151,24 @@ impl State {
     }
 
     fn fetch(&self, require_stable: bool) -> (ErrorCode, i64) {
-        let topics = Some(vec![OffsetFetchTopic {
-            name: TOPIC.clone(),
-            topic_id: TOPIC_ID,
-            partitions: vec![0],
-        }]);
-        let answer = self.coordinator.probe(OffsetFetchGroup {
-            version: 9,
-            group_id: GROUP.clone(),
-            member: None,
-            topics,
-            require_stable,
-        });
+        let answer = self.coordinator.probe(fetch(require_stable));
         let partition = &answer.topics[0].partitions[0];
         (ErrorCode(partition.error_code), partition.committed_offset)
+    }
+}
+
+pub(super) fn fetch(require_stable: bool) -> OffsetFetchGroup {
+    let topics = Some(vec![OffsetFetchTopic {
+        name: TOPIC.clone(),
+        topic_id: TOPIC_ID,
+        partitions: vec![0],
+    }]);
+    OffsetFetchGroup {
+        version: 9,
+        group_id: GROUP.clone(),
+        member: None,
+        topics,
+        require_stable,
     }
 }
 

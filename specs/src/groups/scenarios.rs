@@ -2,6 +2,7 @@
 
 use super::Event::{self, *};
 use super::Membership;
+use super::log::OnItsLog;
 use super::member::Kind::{self, *};
 use super::offsets::Offsets;
 use crate::Scenario;
@@ -30,5 +31,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         Scenario::new("m8-walks", model(&[Classic, Consumer, StaticClassic, StaticConsumer], EVERYTHING)).by_walks(100),
         Scenario::new("m9-offsets", Offsets { steps: 7 })
             .kills(&["GRP-07", "GRP-15", "GRP-16", "GRP-17", "TXN-41"]),
+        Scenario::new("m9-log", OnItsLog { steps: 5 })
+            .kills(&["GRP-04", "GRP-18", "GRP-21", "TXN-27", "OTT-e"]),
     ]
 }

@@ -19,6 +19,7 @@ use world::{Message, World};
 const ATOMIC: &str = "T1, T11: all markers and answers of a transaction agree";
 const SEPARATE: &str = "T2: a marker ends one transaction";
 const KNOWN: &str = "T4: the coordinator knows of every open transaction";
+const FENCED: &str = "T8: neither a replaced producer nor an invented epoch is served";
 const ASKED: &str = "T12: only its producer commits a transaction";
 const EPOCH: &str = "T16: no producer gets the last epoch";
 const ENDS: &str = "V7: a timer or an order of markers will end the transaction";
@@ -134,6 +135,7 @@ impl Model for Transactions {
             ATOMIC,
             SEPARATE,
             KNOWN,
+            FENCED,
             ASKED,
             EPOCH,
             ENDS,

@@ -12,7 +12,7 @@ use txn::{
 use types::{ErrorCode, Mono, Now, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 use super::client::{Client, Step};
-use super::{ASKED, ATOMIC, ENDS, EPOCH, Event, KNOWN, SEPARATE, SERVED, Transactions};
+use super::{ASKED, ATOMIC, ENDS, EPOCH, Event, FENCED, KNOWN, SEPARATE, SERVED, Transactions};
 use crate::instant;
 use crate::parts::{Broken, Shared, Spent};
 
@@ -449,6 +449,16 @@ impl World {
                 self.write_marker(at, order.marker, event == Some(Event::Elect)),
             )),
         }
+        // Any other refusal would meet each repetition, too.
+        let is_final = |(_, error): &(usize, ErrorCode)| {
+            matches!(
+                *error,
+                ErrorCode::NONE
+                    | ErrorCode::INVALID_PRODUCER_EPOCH
+                    | ErrorCode::TRANSACTION_COORDINATOR_FENCED
+            )
+        };
+        self.broken.unless(order.results.iter().all(is_final), ENDS);
         self.network.push(Message::Order(order));
     }
 
@@ -497,6 +507,46 @@ impl World {
         };
         self.broken.unless(is_known, KNOWN);
         self.broken.unless(ends, ENDS);
+        self.broken.unless(self.fences(), FENCED);
+    }
+
+    fn fences(&self) -> bool {
+        let (first, Producer { id, epoch }) = (self.clients[0], self.stored().producer);
+        let invented = Client {
+            step: Step::Commit,
+            producer: Producer::new(id.0, epoch.0.saturating_add(1)),
+            ..first
+        };
+        let is_replaced = self
+            .clients
+            .get(1)
+            .is_some_and(|it| it.producer != Producer::NONE);
+        let zombie = is_replaced.then_some(Client {
+            step: Step::Init,
+            ..first
+        });
+        !zombie
+            .into_iter()
+            .chain([invented])
+            .any(|it| self.would_serve(it))
+    }
+
+    fn would_serve(&self, client: Client) -> bool {
+        let (it, mut out) = (&self.coordinator, Decision::default());
+        it.core.handle(
+            &mut it.soft.clone(),
+            Now::default(),
+            Ticket(0),
+            self.request_of(client),
+            &mut out,
+        );
+        matches!(
+            out.replies[..],
+            [(
+                _,
+                Response::InitProducer(Ok(_)) | Response::EndTransaction(Ok(_))
+            )]
+        )
     }
 
     pub fn has_ended(&self) -> bool {

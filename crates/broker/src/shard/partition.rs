@@ -220,6 +220,9 @@ impl<E: Env> Partition<E> {
                         true => self
                             .driver
                             .append_replicated(&work.env, batch, place, now.wall),
+                        false if is_rarely_busy(&work.env, batch.1) => {
+                            Err(storage::error::AppendError::Busy)
+                        }
                         false => self.driver.append(&work.env, batch, place, now.wall),
                     };
                     if let Err(error) = appended {
@@ -352,4 +355,9 @@ impl<E: Env> Partition<E> {
             config: self.config.clone(),
         }
     }
+}
+
+/// The simulator writes too little to fill a log's buffer, so it refuses some batches of producers.
+fn is_rarely_busy<E: Env>(env: &E, header: &BatchHeader) -> bool {
+    header.base_sequence.0 > 0 && env.buggify("log is busy")
 }

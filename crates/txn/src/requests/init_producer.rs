@@ -2,7 +2,7 @@
 
 use protocol::Str;
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, ProducerId};
+use types::{ErrorCode, ProducerId, mutant};
 
 use super::Change;
 use crate::coordinator::{TransactionCoordinator, With};
@@ -55,7 +55,7 @@ impl InitProducer {
                 None => {}
             }
             (txn.producer, txn.previous_id) = (last.producer, last.previous_id);
-            txn.is_bumped = self.current.is_some();
+            txn.is_bumped = self.current.is_some() || (last.is_bumped && mutant!("TXN-11"));
             txn.bump();
             if txn.is_exhausted() {
                 txn.change_id(self.unused_id);

@@ -3,21 +3,22 @@
 
 use std::collections::BTreeSet;
 
-use checker::{Step, Type};
+use checker::{Kind, Step, Type};
 use client::{Cluster, Consumer, ConsumerOptions, Error, Result, Start, TopicPartition as Place};
 use records::{Batch, Batches};
 use types::Offset;
 use world::SimEnv;
 
-use super::{Actor, GROUP, POLL, RETRY_MS, Role, TABLE, decode, is_excused, reader};
+use super::{Actor, GROUP, POLL, RETRY_MS, Role, TABLE, bookkeeper, decode, is_excused, reader};
 use crate::history::{TopicFacts, partition_of};
 use crate::oracles::markers;
+use crate::workloads::Client;
 use crate::workloads::audit::fetch;
 
 /// How long after its timeout a transaction can stay open.
 const OVERDUE_MS: u64 = 30_000;
 
-pub(super) async fn run(actor: &Actor<'_>) {
+pub(super) async fn run(actor: &mut Actor<'_>) {
     let (client, spec) = (actor.client, actor.spec);
     let mut cluster = Cluster::new(&client.env, client.options());
     let (mut committed, mut table) = (BTreeSet::new(), Vec::new());
@@ -40,6 +41,7 @@ pub(super) async fn run(actor: &Actor<'_>) {
             {
                 client.history.exercised("transactions-compacted");
             }
+            judge_markers(actor, &at, &log);
             table = values;
         } else {
             note_markers(actor, &at, &log);
@@ -59,12 +61,13 @@ pub(super) async fn run(actor: &Actor<'_>) {
             actor.back_off(&error).await;
         }
     }
+    bookkeeper::audit(actor, &mut cluster).await;
     if is_excused(client) {
         return;
     }
     let allowed = {
         let inner = &mut *client.history.lock();
-        let allowed = inner.journal.judge(&mut inner.judge);
+        let allowed = inner.journal.judge(Kind::ALL, &mut inner.judge);
         inner
             .journal
             .judge_table(&table, &committed, &mut inner.judge);
@@ -74,6 +77,23 @@ pub(super) async fn run(actor: &Actor<'_>) {
         .iter()
         .for_each(|kind| client.history.exercised(kind.name()));
     client.history.exercised("pipeline-judged");
+    // The coordinators may have been loaded since the last client ended.
+    super::writer::commit_once(actor).await;
+    super::member::take_over(actor).await;
+}
+
+/// The cluster has lost more than it promises to survive, and the journal ends there. These
+/// anomalies need no final polls.
+pub(super) fn judge_beginning(client: &Client) {
+    let kinds = [
+        Kind::PhantomRead,
+        Kind::Duplicate,
+        Kind::AbortedRead,
+        Kind::PhantomOffset,
+        Kind::CopiedTwice,
+    ];
+    let inner = &mut *client.history.lock();
+    inner.journal.judge(&kinds, &mut inner.judge);
 }
 
 /// Reads until the last stable offset is at the end of the log.
@@ -140,17 +160,17 @@ async fn final_polls(actor: &Actor<'_>, at: &Place, end: i64) -> Vec<u64> {
     values
 }
 
-fn note_markers(actor: &Actor<'_>, at: &Place, log: &[Batch]) {
+fn judge_markers<'a>(actor: &Actor<'_>, at: &Place, log: &'a [Batch]) -> Vec<markers::Ended<'a>> {
     if is_excused(actor.client) {
-        return;
+        return Vec::new();
     }
-    let key = at.to_string();
-    let ended = markers::judge_log(
-        &key,
-        log,
-        !actor.spec.version_1,
-        &mut actor.client.history.lock().judge,
-    );
+    let (key, inner) = (at.to_string(), &mut *actor.client.history.lock());
+    let seen = inner.journal.bounds.remove(&key).unwrap_or_default();
+    markers::judge_log(&key, log, !actor.spec.version_1, &seen, &mut inner.judge)
+}
+
+fn note_markers(actor: &Actor<'_>, at: &Place, log: &[Batch]) {
+    let (key, ended) = (at.to_string(), judge_markers(actor, at, log));
     let step = |(batches, commit): markers::Ended<'_>| Step::Marker {
         key: key.clone(),
         values: batches.into_iter().flat_map(values_in).collect(),

@@ -35,6 +35,22 @@ pub(super) async fn run(actor: &mut Actor<'_>) {
     }
 }
 
+/// Joins the group after all other members have ended, and waits until it owns all partitions.
+pub(super) async fn take_over(actor: &mut Actor<'_>) {
+    let Some(spec) = &actor.spec.group else {
+        return;
+    };
+    let mut member = Member::new(actor, spec);
+    while member.consumer.consumer().assignment().count() < actor.spec.inputs().len() {
+        if let Err(error) = member.consumer.poll(POLL).await {
+            actor.back_off(&error).await;
+            if !error.is_retriable() {
+                member = Member::new(actor, spec);
+            }
+        }
+    }
+}
+
 struct Member<'a> {
     spec: &'a Members,
     consumer: GroupConsumer<SimEnv>,
@@ -125,7 +141,9 @@ impl<'a> Member<'a> {
                             .await
                     }
                     1 if !self.is_classic => self.consumer.subscribe_pattern("in.*t"),
-                    2 => {
+                    // As in Kafka, a static classic member that restarts with another subscription
+                    // keeps its assignment.
+                    2 if !(self.spec.fixed && self.spec.classic_ppm > 0) => {
                         self.is_subscribed = false;
                         self.consumer.subscribe(["nothing".into()]);
                     }

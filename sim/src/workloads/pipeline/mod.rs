@@ -7,13 +7,20 @@
 //!
 //! A reader follows all three topics. Every client notes what it does in the
 //! [journal](crate::oracles::journal), and the audit has the checker judge that.
+//!
+//! The bookkeeper and the puppeteer have groups of their own. They take one step at a time, so they
+//! know what each answer must be.
 
 mod spec;
 
+mod bookkeeper;
 mod member;
+mod puppet;
+mod puppeteer;
 mod reader;
 mod straggler;
 mod transaction;
+mod wire;
 mod writer;
 
 mod audit;
@@ -43,6 +50,10 @@ pub enum Role {
     Writer,
     /// Writes transactions by hand, and sends requests too late.
     Straggler,
+    /// Changes one offset in all ways.
+    Bookkeeper,
+    /// Plays all members of a group.
+    Puppeteer,
     /// Reads the input in a group.
     Member,
     /// Reads everything without a group.
@@ -58,6 +69,8 @@ impl Pipeline {
         [
             ("writer", Role::Writer, self.writers),
             ("straggler", Role::Straggler, self.straggler.into()),
+            ("bookkeeper", Role::Bookkeeper, self.bookkeeper.into()),
+            ("puppeteer", Role::Puppeteer, self.puppeteer.into()),
             ("member", Role::Member, members),
             ("reader", Role::Reader, 1),
         ]
@@ -107,9 +120,11 @@ pub async fn run(client: &Client, role: Role) {
         match role {
             Role::Writer => writer::run(&mut actor).await,
             Role::Straggler => straggler::run(&mut actor).await,
+            Role::Bookkeeper => bookkeeper::run(&mut actor).await,
+            Role::Puppeteer => puppeteer::run(&mut actor).await,
             Role::Member => member::run(&mut actor).await,
             Role::Reader => reader::run(&mut actor).await,
-            Role::Auditor => audit::run(&actor).await,
+            Role::Auditor => audit::run(&mut actor).await,
         }
     };
     let give_up = async {
@@ -117,6 +132,9 @@ pub async fn run(client: &Client, role: Role) {
             client.sleep_ms(1_000).await;
         }
         client.history.exercised("pipeline-given-up");
+        if role == Role::Auditor {
+            audit::judge_beginning(client);
+        }
     };
     env::race(give_up, Box::pin(work)).await;
 }
@@ -201,10 +219,16 @@ impl Actor<'_> {
                 .config("retention.ms", "-1")
                 .config("message.timestamp.type", "LogAppendTime");
             if let Some(ms) = self.spec.table_retention_ms.filter(|_| name == TABLE) {
+                // With 1 ms, a marker is seldom in the segment of its records. That is too slow beside a group.
+                let segment_ms = if self.spec.group.is_some() {
+                    "300"
+                } else {
+                    "1"
+                };
                 topic = topic
                     .config("cleanup.policy", "compact")
                     .config("min.cleanable.dirty.ratio", "0.0")
-                    .config("segment.ms", "300")
+                    .config("segment.ms", segment_ms)
                     .config("delete.retention.ms", ms.to_string());
             }
             topics.push(topic);
@@ -233,6 +257,7 @@ fn encode(value: u64) -> String {
 /// Anything else becomes 0, which nobody sends.
 fn decode(bytes: Option<&[u8]>) -> u64 {
     String::from_utf8_lossy(bytes.unwrap_or_default())
+        .trim_end()
         .parse()
         .unwrap_or(0)
 }

@@ -12,6 +12,12 @@ pub struct Pipeline {
     pub writers: u32,
     /// Whether another writer sends requests of transactions that have ended.
     pub straggler: bool,
+    /// Whether a client changes one offset in all ways, and reads it after each step.
+    #[serde(default)]
+    pub bookkeeper: bool,
+    /// Whether a client plays all members of a group.
+    #[serde(default)]
+    pub puppeteer: bool,
     /// Whether producers use transaction version 1.
     pub version_1: bool,
     /// The transaction timeout in ms.

@@ -3,23 +3,15 @@
 //!
 //! Version 1 cannot tell two transactions of one epoch apart, so it gets only the first kind.
 
-use std::collections::BTreeMap;
-
 use checker::{Step, Type};
-use client::{Cluster, Connection, CoordinatorKind, Error, Lane, Result, TopicPartition as Place};
+use client::{Result, TopicPartition as Place};
 use futures_util::future::join;
-use protocol::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use protocol::produce_request::{PartitionProduceData, TopicProduceData};
-use protocol::{
-    AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest, Request, Str,
-};
-use records::{BatchBuilder, Codec};
-use types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TimestampMs};
-use world::SimEnv;
+use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use types::ErrorCode;
 use world::seed::Draw;
 
-use super::{Actor, INPUT, encode, send_step};
-use crate::workloads::Client;
+use super::wire::{Epoch, Wire};
+use super::{Actor, INPUT, send_step};
 
 /// Writes until a transaction commits after the last fault. Leaves the next one open.
 pub(super) async fn run(actor: &mut Actor<'_>) {
@@ -36,13 +28,6 @@ pub(super) async fn run(actor: &mut Actor<'_>) {
     }
 }
 
-#[derive(Clone, Debug, Default)]
-struct Epoch {
-    producer_id: i64,
-    number: i16,
-    next_sequences: BTreeMap<Place, i32>,
-}
-
 struct Straggler<'a> {
     wire: Wire<'a>,
     second_wire: Wire<'a>,
@@ -53,16 +38,24 @@ struct Straggler<'a> {
 
 impl Straggler<'_> {
     async fn live(&mut self, actor: &mut Actor<'_>) -> Result<()> {
-        self.current = self.wire.init(actor.spec.timeout_ms).await?;
+        self.take_over(actor).await?;
         let inputs = actor.spec.inputs();
         while !actor.is_draining() {
-            let places = [(); 2].map(|()| inputs[actor.dice.index(inputs.len())].clone());
+            let first = actor.dice.index(inputs.len());
+            let places = [first, first + usize::from(actor.dice.chance(800_000))]
+                .map(|it| inputs[it % inputs.len()].clone());
             if actor.dice.chance(400_000) {
                 self.abort_in_a_race(actor, &places).await?;
             } else {
                 self.commit(actor, &places).await?;
             }
             if actor.dice.coin() {
+                self.note_stable_offset(actor, &places[0]).await?;
+            }
+            if actor.dice.chance(100_000) {
+                self.take_over(actor).await?;
+            }
+            if actor.dice.chance(300_000) {
                 actor
                     .client
                     .pause(&mut actor.dice, actor.spec.pause_ms_max)
@@ -76,6 +69,39 @@ impl Straggler<'_> {
             .produce(&mut self.current, &inputs[0], value)
             .await
             .map(drop)
+    }
+
+    /// Starts as a new producer. Then the old one asks for a new epoch (KIP-360).
+    async fn take_over(&mut self, actor: &Actor<'_>) -> Result<()> {
+        let new = self.wire.init(actor.spec.timeout_ms, None).await?;
+        let old = std::mem::replace(&mut self.current, new);
+        if (old.producer_id, old.number) == (self.current.producer_id, self.current.number - 1)
+            && let Ok(got) = self.wire.init(actor.spec.timeout_ms, Some(&old)).await
+        {
+            // After the transactional id has expired, anybody gets a new producer id.
+            actor.judge("T8", got.producer_id != old.producer_id, || {
+                format!("{old:?} was fenced, and got {got:?}")
+            });
+        }
+        Ok(())
+    }
+
+    /// Fetches while the marker of the last transaction is under way.
+    async fn note_stable_offset(&mut self, actor: &mut Actor<'_>, at: &Place) -> Result<()> {
+        for _ in 0..2 {
+            let bounds = self.wire.bounds(at).await?;
+            actor
+                .client
+                .history
+                .lock()
+                .journal
+                .bounds
+                .entry(at.to_string())
+                .or_default()
+                .push(bounds);
+            actor.client.pause(&mut actor.dice, 2).await;
+        }
+        Ok(())
     }
 
     async fn commit(&mut self, actor: &mut Actor<'_>, places: &[Place]) -> Result<()> {
@@ -117,7 +143,37 @@ impl Straggler<'_> {
             if !actor.spec.version_1 && !actor.is_draining() && actor.dice.coin() {
                 self.send_late(actor).await;
             }
+            if !actor.is_draining() && actor.dice.chance(150_000) {
+                self.send_late_marker(actor, at).await?;
+            }
         }
+        Ok(())
+    }
+
+    /// Sends the marker of the transaction before, or one of a replaced coordinator.
+    async fn send_late_marker(&mut self, actor: &Actor<'_>, at: &Place) -> Result<()> {
+        let Some(epoch @ 0..) = self.wire.coordinator_epoch(&self.current, at).await? else {
+            return Ok(());
+        };
+        let (invariant, transaction_version, coordinator_epoch) = match actor.spec.version_1 {
+            true => ("T13", 1, epoch - 1),
+            false => ("T12", 2, epoch),
+        };
+        let marker = WritableTxnMarker {
+            producer_id: self.current.producer_id,
+            producer_epoch: self.current.number,
+            transaction_result: false,
+            topics: vec![WritableTxnMarkerTopic {
+                name: at.topic.clone(),
+                partition_indexes: vec![at.partition],
+            }],
+            coordinator_epoch,
+            transaction_version,
+        };
+        let result = self.wire.mark(at, marker.clone()).await;
+        actor.judge(invariant, result.is_err(), || {
+            format!("{at} took the late {marker:?}")
+        });
         Ok(())
     }
 
@@ -128,12 +184,15 @@ impl Straggler<'_> {
             return;
         };
         if actor.dice.coin() {
-            if actor.dice.chance(200_000) {
-                // An epoch that nobody has got yet.
+            let is_invented = actor.dice.coin();
+            if is_invented {
                 old.number = old.number.saturating_add(1_000);
             }
             // The checker sees it if this ends the current transaction.
-            _ = self.wire.end(old, commit).await;
+            let result = self.wire.end(old.clone(), commit).await;
+            actor.judge("T8", !is_invented || result.is_err(), || {
+                format!("nobody has got {old:?}, and it ended a transaction")
+            });
             return actor.client.history.exercised("late-end-txn");
         }
         let at = Place::new(INPUT, actor.dice.below(actor.spec.partitions as u64) as i32);
@@ -146,10 +205,22 @@ impl Straggler<'_> {
     async fn abort_in_a_race(&mut self, actor: &mut Actor<'_>, places: &[Place; 2]) -> Result<()> {
         let (client, [first, second]) = (actor.client, places);
         self.wire.add(&self.current, places).await?;
-        self.wire
-            .produce(&mut self.current, first, doomed_value(actor, first))
+        let values = [(); 2].map(|()| doomed_value(actor, first));
+        let codes = self
+            .wire
+            .produce_both(&mut self.current, first, values)
             .await?;
-        let delays = [(); 2].map(|()| actor.dice.magnitude(1, 20) - 1);
+        actor.judge(
+            "P4",
+            codes != [ErrorCode::NONE, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER],
+            || format!("{first} took a batch, and refused the next one as out of order"),
+        );
+        codes
+            .iter()
+            .try_for_each(|it| client::Error::check(it.0, None))?;
+        // The race must not be decided by the time to connect.
+        self.second_wire.bounds(second).await?;
+        let delays = [3, 10].map(|ms| actor.dice.magnitude(1, ms) - 1);
         let (value, epoch) = (doomed_value(actor, second), self.current.clone());
         let produce = async {
             client.sleep_ms(delays[0]).await;
@@ -190,151 +261,4 @@ fn doomed_value(actor: &Actor<'_>, at: &Place) -> u64 {
     let value = actor.new_value();
     actor.note(Type::Fail, &[send_step(at, value)]);
     value
-}
-
-/// Connections of its own. It repeats a request only while the last transaction still completes.
-struct Wire<'a> {
-    client: &'a Client,
-    cluster: Cluster<SimEnv>,
-    id: Str,
-    is_v2: bool,
-}
-
-impl<'a> Wire<'a> {
-    fn new(actor: &Actor<'a>) -> Wire<'a> {
-        let client = actor.client;
-        Wire {
-            client,
-            cluster: Cluster::new(&client.env, client.options()),
-            id: client.name.as_str().into(),
-            is_v2: !actor.spec.version_1,
-        }
-    }
-
-    async fn init(&mut self, timeout_ms: u64) -> Result<Epoch> {
-        let request = InitProducerIdRequest {
-            transactional_id: Some(self.id.clone()),
-            transaction_timeout_ms: timeout_ms as i32,
-            ..Default::default()
-        };
-        let coordinator = self.coordinator().await?;
-        let answer = self
-            .call(coordinator, request, 5, |it| it.error_code)
-            .await?;
-        Ok(Epoch {
-            producer_id: answer.producer_id,
-            number: answer.producer_epoch,
-            ..Epoch::default()
-        })
-    }
-
-    async fn add(&mut self, epoch: &Epoch, places: &[Place]) -> Result<()> {
-        if self.is_v2 {
-            return Ok(());
-        }
-        let mut partitions: Vec<_> = places.iter().map(|at| at.partition).collect();
-        partitions.dedup();
-        let request = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: self.id.clone(),
-            v3_and_below_producer_id: epoch.producer_id,
-            v3_and_below_producer_epoch: epoch.number,
-            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
-                name: INPUT.into(),
-                partitions,
-            }],
-            ..Default::default()
-        };
-        let coordinator = self.coordinator().await?;
-        let answer = self.call(coordinator, request, 3, |it| {
-            it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
-        });
-        answer.await.map(drop)
-    }
-
-    async fn produce(&mut self, epoch: &mut Epoch, at: &Place, value: u64) -> Result<i64> {
-        let sequence = epoch.next_sequences.entry(at.clone()).or_default();
-        let mut batch = BatchBuilder::new(Codec::None).transactional(true);
-        batch.set_producer(
-            ProducerId(epoch.producer_id),
-            ProducerEpoch(epoch.number),
-            Sequence(*sequence),
-        );
-        batch.append(TimestampMs(-1), None, Some(encode(value).as_bytes()), &[]);
-        *sequence += 1;
-        let partition_data = vec![PartitionProduceData {
-            index: at.partition,
-            records: Some(batch.build().into()),
-        }];
-        let request = ProduceRequest {
-            transactional_id: Some(self.id.clone()),
-            acks: -1,
-            timeout_ms: 1_500,
-            topic_data: vec![TopicProduceData {
-                name: at.topic.clone(),
-                partition_data,
-                ..Default::default()
-            }],
-        };
-        let deadline = self.cluster.deadline();
-        let sent = async {
-            let (leader, _) = self.cluster.leader(at, deadline).await?;
-            let leader = self.cluster.node(Lane::Main, leader, deadline).await?;
-            self.call(leader, request, 11 + i16::from(self.is_v2), |it| {
-                it.responses[0].partition_responses[0].error_code
-            })
-            .await
-        };
-        let answer = sent
-            .await
-            .inspect_err(|_| self.cluster.metadata_mut().forget_leader(at))?;
-        Ok(answer.responses[0].partition_responses[0].base_offset)
-    }
-
-    /// With version 2, returns the next epoch.
-    async fn end(&mut self, epoch: Epoch, committed: bool) -> Result<Option<Epoch>> {
-        let request = EndTxnRequest {
-            transactional_id: self.id.clone(),
-            producer_id: epoch.producer_id,
-            producer_epoch: epoch.number,
-            committed,
-        };
-        let coordinator = self.coordinator().await?;
-        let answer = self
-            .call(coordinator, request, 4 + i16::from(self.is_v2), |it| {
-                it.error_code
-            })
-            .await?;
-        Ok(self.is_v2.then(|| Epoch {
-            producer_id: answer.producer_id,
-            number: answer.producer_epoch,
-            ..Epoch::default()
-        }))
-    }
-
-    async fn coordinator(&mut self) -> Result<Connection<SimEnv>> {
-        let deadline = self.cluster.deadline();
-        self.cluster
-            .coordinator(CoordinatorKind::Transaction, &self.id, Lane::Main, deadline)
-            .await
-    }
-
-    async fn call<R: Request>(
-        &mut self,
-        to: Connection<SimEnv>,
-        request: R,
-        version: i16,
-        error_code: fn(&R::Response) -> i16,
-    ) -> Result<R::Response> {
-        for pause_ms in [5, 20, 80, 320] {
-            let answer = to
-                .send(&request, version)?
-                .answer(self.cluster.deadline())
-                .await?;
-            if ErrorCode(error_code(&answer)) != ErrorCode::CONCURRENT_TRANSACTIONS {
-                return Error::check(error_code(&answer), None).map(|()| answer);
-            }
-            self.client.sleep_ms(pause_ms).await;
-        }
-        Err(Error::server(ErrorCode::CONCURRENT_TRANSACTIONS))
-    }
 }

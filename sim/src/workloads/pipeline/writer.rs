@@ -30,6 +30,17 @@ pub(super) async fn run(actor: &mut Actor<'_>) {
     }
 }
 
+/// Commits a transaction with the transactional id of the first writer.
+pub(super) async fn commit_once(actor: &mut Actor<'_>) {
+    let mut transactions = Transactions::new("writer-0".to_owned());
+    loop {
+        let plan = plan(actor, true);
+        if transactions.run(actor, plan).await {
+            return;
+        }
+    }
+}
+
 /// The last transaction writes to all partitions, so that the group knows where they end.
 fn plan(actor: &mut Actor<'_>, is_last: bool) -> Plan {
     let (name, inputs, mut plan) = (&actor.client.name, actor.spec.inputs(), Plan::default());
@@ -42,12 +53,17 @@ fn plan(actor: &mut Actor<'_>, is_last: bool) -> Plan {
     for at in &places {
         let value = actor.new_value();
         plan.send(at, value, None);
-        if actor.spec.table_retention_ms.is_some() && actor.dice.coin() {
-            let row = format!("{name}/{}", actor.dice.magnitude(1, 12));
-            plan.records.push((
-                ProducerRecord::new(TABLE, encode(value)).key(row.clone()),
-                None,
-            ));
+        if actor.spec.table_retention_ms.is_some() && actor.dice.chance(700_000) {
+            let row = match actor.dice.magnitude(1, 12) {
+                // The key of a commit marker.
+                2 if name == "writer-0" => "\0\0\0\x01".to_owned(),
+                // Rows come to rest, so that no later update hides what compaction did to them.
+                number => format!("{name}/{}/{}", value / 48, number % 2),
+            };
+            // Transactions must span segments.
+            let padded = encode(value) + &" ".repeat(actor.dice.index(1_000));
+            plan.records
+                .push((ProducerRecord::new(TABLE, padded).key(row.clone()), None));
             actor
                 .client
                 .history
