@@ -37,7 +37,7 @@ pub const DIGESTS_MAX: usize = 30_000;
 /// The highest number of partial sectors in a claim.
 pub const PARTIAL_MAX: usize = 512;
 const _: () = assert!(
-    FIXED + 2 * DIGESTS_MAX + 8 * (PARTIAL_MAX + WAYPOINTS_MAX) <= SLOT_STRIDE as usize,
+    FIXED + 2 * DIGESTS_MAX + 8 * (PARTIAL_MAX + WAYPOINTS_MAX + 1) <= SLOT_STRIDE as usize,
     "a claim fits its slot"
 );
 
@@ -59,7 +59,8 @@ pub struct Claim {
     pub digests: Vec<u16>,
     /// The last sectors of the writes since the confirmed mark, and the sector of that mark.
     pub partial: Vec<PartialSector>,
-    /// The waypoints before the intended mark. They fill the rest of the claim.
+    /// The waypoints before the intended mark. They follow the claim with a checksum of their own,
+    /// so a program that does not know them reads the claim, too.
     pub waypoints: Vec<Waypoint>,
 }
 
@@ -221,8 +222,8 @@ impl Claim {
             self.partial.len() <= PARTIAL_MAX,
             "a claim must fit its slot"
         );
-        let len = FIXED + 2 * self.digests.len() + 8 * (self.partial.len() + self.waypoints.len());
-        let mut out = BytesMut::with_capacity(len);
+        let len = FIXED + 2 * self.digests.len() + 8 * self.partial.len();
+        let mut out = BytesMut::with_capacity(len + 8 * (self.waypoints.len() + 1));
         out.put_u32(MAGIC);
         out.put_u32(len as u32);
         out.put_u32(seed);
@@ -243,13 +244,16 @@ impl Claim {
             out.put_u32(partial.end);
             out.put_u32(partial.crc);
         }
+        let crc = crc_fast::crc32_iscsi(&out);
+        out.put_u32(crc);
+        assert_eq!(out.len(), len, "the length was computed before");
+        out.put_u32(self.waypoints.len() as u32);
         for point in &self.waypoints {
             out.put_u32(point.position);
             out.put_u32(point.chain);
         }
         let crc = crc_fast::crc32_iscsi(&out);
         out.put_u32(crc);
-        assert_eq!(out.len(), len, "the length was computed before");
         out.freeze()
     }
 
@@ -279,20 +283,18 @@ impl Claim {
         let digests_from = bytes.get_u32();
         let digests_len = bytes.get_u32() as usize;
         let partial_len = bytes.get_u32() as usize;
-        if digests_len > DIGESTS_MAX || partial_len > PARTIAL_MAX {
+        if digests_len > DIGESTS_MAX
+            || partial_len > PARTIAL_MAX
+            || FIXED + 2 * digests_len + 8 * partial_len != len
+        {
             return None;
         }
-        let rest = len.checked_sub(FIXED + 2 * digests_len + 8 * partial_len)?;
         let digests = (0..digests_len).map(|_| bytes.get_u16()).collect();
         let partial = (0..partial_len).map(|_| PartialSector {
             end: bytes.get_u32(),
             crc: bytes.get_u32(),
         });
         let partial = partial.collect();
-        let waypoints = (0..rest / 8).map(|_| Waypoint {
-            position: bytes.get_u32(),
-            chain: bytes.get_u32(),
-        });
         Some(Claim {
             number,
             confirmed,
@@ -300,7 +302,7 @@ impl Claim {
             digests_from,
             digests,
             partial,
-            waypoints: waypoints.collect(),
+            waypoints: decode_waypoints(slot, len).unwrap_or_default(),
         })
     }
 
@@ -331,6 +333,18 @@ impl Claim {
             None => SectorState::New,
         }
     }
+}
+
+/// Reads the waypoints after a claim of `len` bytes. Their checksum covers the claim, too.
+fn decode_waypoints(slot: &[u8], len: usize) -> Option<Vec<Waypoint>> {
+    let count = u32::from_be_bytes(*slot[len..].first_chunk()?) as usize;
+    let (body, rest) = slot.split_at_checked(len + 4 + 8 * count.min(WAYPOINTS_MAX))?;
+    let points = body[len + 4..].chunks_exact(8).map(|mut point| Waypoint {
+        position: point.get_u32(),
+        chain: point.get_u32(),
+    });
+    rest.starts_with(&crc_fast::crc32_iscsi(body).to_be_bytes())
+        .then(|| points.collect())
 }
 
 /// The content of the claims file.
@@ -410,15 +424,22 @@ mod tests {
     fn round_trip_and_every_flipped_bit_is_noticed() {
         let claim = claim(8);
         let bytes = claim.encode(77);
-        assert_eq!(Claim::decode(&bytes, 77), Some(claim));
+        assert_eq!(Claim::decode(&bytes, 77), Some(claim.clone()));
+        // Older programs write and read only the claim.
+        let claim_len = bytes.len() - 16;
+        let bare = Claim {
+            waypoints: Vec::new(),
+            ..claim
+        };
+        let left = |intact: usize| (intact >= claim_len).then(|| bare.clone());
         assert_eq!(Claim::decode(&bytes, 78), None, "another log's claim");
         for bit in 0..bytes.len() * 8 {
             let mut wrong = bytes.to_vec();
             wrong[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Claim::decode(&wrong, 77), None, "bit {bit}");
+            assert_eq!(Claim::decode(&wrong, 77), left(bit / 8), "bit {bit}");
         }
         for cut in 0..bytes.len() {
-            assert_eq!(Claim::decode(&bytes[..cut], 77), None);
+            assert_eq!(Claim::decode(&bytes[..cut], 77), left(cut));
         }
     }
 

@@ -54,7 +54,7 @@ impl<D: Disk> Log<D> {
                 continue;
             }
             let index = load_index(&self.dir, row.base, row.size, row.chain).await;
-            if !matches!(index, Ok(Some(_)))
+            if !matches!(index, Ok(Some(index)) if index.has_all_tags())
                 && !self.rebuild_index(&row).await?
                 && !self.damage.meets(&row)
             {
@@ -122,6 +122,9 @@ impl<D: Disk> Log<D> {
                 read => read.unwrap_or_default(),
             };
             bytes.truncate(proven_len(&bytes, self.dir.seed(), tag));
+            if bytes.len() < (end - at) as usize && !self.damage.meets(row) {
+                tracing::error!(path = %path.display(), position = at, "damaged batches are skipped, and their producers may be forgotten: run `ottla log verify`");
+            }
             while let Ok(header) = BatchHeader::parse(&bytes) {
                 let batch = bytes.split_to(header.total_size());
                 let is_valid = verify_crc(&batch).is_ok();
@@ -147,7 +150,7 @@ impl<D: Disk> Log<D> {
             return all(index, None);
         }
         let index = match load_index(&self.dir, row.base, row.size, row.chain).await {
-            Ok(Some(index)) => index,
+            Ok(Some(index)) if index.has_all_tags() => index,
             _ => {
                 let (seed, interval) = (self.dir.seed(), self.config.index_interval_bytes);
                 build_index(source, row, ProducerState::default(), seed, interval).await?

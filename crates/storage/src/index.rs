@@ -90,6 +90,11 @@ impl SegmentIndex {
             .partition_point(|entry| i64::from(entry.relative_offset) <= relative_offset)
     }
 
+    /// Whether each interval has a tag, as a closed segment needs it.
+    pub(crate) fn has_all_tags(&self) -> bool {
+        self.tags.len() > self.offsets.len()
+    }
+
     /// The start of an interval.
     fn start_of(&self, number: usize) -> u32 {
         match number.checked_sub(1) {

@@ -356,7 +356,7 @@ impl<D: Disk> FilePlan<D> {
         } = self.row;
         let loaded = load_index(&self.dir, base, size, chain).await;
         let index = match loaded {
-            Ok(Some(index)) => index,
+            Ok(Some(index)) if index.has_all_tags() => index,
             // The index is missing, damaged or unreadable, so rebuild it.
             _ => {
                 let open = open_at_start(&self.dir, &self.before, &self.row).await;

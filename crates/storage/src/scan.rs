@@ -133,6 +133,10 @@ impl<D: Disk> Scan<'_, D> {
         let end = self.source.len().min(u64::from(to.position));
         while self.at < to.position {
             let (found, header, meta) = self.examine().await;
+            if found == Found::Nothing && chain == to.chain {
+                // The waypoint is at the end of the file, after allocated space.
+                return Ok(first);
+            }
             let flaw = Flaw {
                 position: self.at,
                 found,
@@ -218,7 +222,7 @@ impl<D: Disk> Scan<'_, D> {
         if let Some(flaw) = damage.filter(|_| self.expected.trust == Trust::Proof) {
             let end = self.out.end;
             self.restore(before);
-            self.out.damaged_to(end, flaw);
+            self.out.lost_to(end, flaw);
         }
         Ok(())
     }
@@ -268,7 +272,10 @@ impl<D: Disk> Scan<'_, D> {
             max_timestamp: TimestampMs(-1),
             ..*header
         });
-        self.out.damaged_to(header.next_offset(), flaw);
+        match header.attributes.is_control() {
+            true => self.out.lost_to(header.next_offset(), flaw),
+            false => self.out.damaged_to(header.next_offset(), flaw),
+        }
     }
 
     /// Adds the next batch to the index, and advances past it.
@@ -289,7 +296,7 @@ impl<D: Disk> Scan<'_, D> {
 
     fn close_hole(&mut self, to: NextOffset) {
         if let Some(flaw) = self.out.hole.take() {
-            self.out.damaged_to(to, flaw);
+            self.out.lost_to(to, flaw);
             self.builder.break_interval();
         }
     }
@@ -398,6 +405,20 @@ impl Scanned {
             _ => self.faulty.push((FaultyRange { from, to }, flaw)),
         }
         self.end = to;
+    }
+
+    /// The same if markers can be among them. The open transactions may have been aborted there, so
+    /// the damage starts with the oldest of them.
+    fn lost_to(&mut self, to: NextOffset, flaw: Flaw) {
+        if to <= self.end {
+            return;
+        }
+        self.damaged_to(to, flaw);
+        if let Some((first, _)) = self.state.producers.open_transactions().next()
+            && let Some((range, _)) = self.faulty.last_mut()
+        {
+            range.from = range.from.min(first);
+        }
     }
 
     /// The messages for the operator, one for each damaged range.

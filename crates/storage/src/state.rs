@@ -167,7 +167,7 @@ impl StateFile {
             let _ = writeln!(out, "faulty {} {}", range.from, range.to);
         }
         for point in &self.waypoints {
-            let _ = writeln!(out, "chain {} {:08x}", point.position, point.chain);
+            let _ = writeln!(out, "open chain {} {:08x}", point.position, point.chain);
         }
         let crc = crc_fast::crc32_iscsi(out.as_bytes());
         let _ = writeln!(out, "crc {crc:08x}");
@@ -245,7 +245,8 @@ impl StateFile {
                     chain: u32::from_str_radix(words.next()?, 16).ok()?,
                 };
             }
-            "chain" => self.waypoints.push(Waypoint {
+            // The chain of the open segment. Older programs skip lines that start with `open`.
+            "open" if words.next() == Some("chain") => self.waypoints.push(Waypoint {
                 position: number(&mut words)?,
                 chain: u32::from_str_radix(words.next()?, 16).ok()?,
             }),

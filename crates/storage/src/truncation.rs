@@ -50,7 +50,7 @@ impl<D: Disk> Log<D> {
         let state = if end.offset < start.end_before() {
             log.state_after_restart(start.min(to.position()))
         } else {
-            log.state_after_truncation(end, &waypoints)
+            log.state_after_truncation(end, waypoints)
         };
         log.reopen_with(&state, now).await
     }
@@ -87,7 +87,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// The end of the log without the batches that have records at or after `to`.
-    async fn find_end(&self, to: NextOffset) -> Result<(Mark, Waypoints), StorageError> {
+    async fn find_end(&self, to: NextOffset) -> Result<(Mark, Vec<Waypoint>), StorageError> {
         let number = self.segments.number_of(to.position());
         let row = match self.segments.closed().get(number) {
             Some(segment) => *segment.row(),
@@ -103,7 +103,7 @@ impl<D: Disk> Log<D> {
         let before = self.segments.rows().take(number).last();
         let first = row.base.min(to.0).min(self.log_start_offset().0);
         let base = before.map_or(first, |before| before.next);
-        Ok((self.segment_start(base).mark, Waypoints::default()))
+        Ok((self.segment_start(base).mark, Vec::new()))
     }
 
     /// The new chain has only proven batches, so recovery refuses the stretches with other bytes.
@@ -111,7 +111,7 @@ impl<D: Disk> Log<D> {
         &self,
         row: &SegmentRow,
         to: NextOffset,
-    ) -> Result<(Mark, Waypoints), StorageError> {
+    ) -> Result<(Mark, Vec<Waypoint>), StorageError> {
         let mut end = self.segment_start(row.base).mark;
         let (mut waypoints, mut first_removed) = (Waypoints::default(), None);
         let walked = self.each_proven_batch(row, |position, header, _| {
@@ -127,19 +127,21 @@ impl<D: Disk> Log<D> {
             waypoints.note(end.into());
         });
         walked.await?;
+        let mut waypoints = waypoints.before(end.position);
         if end.offset < to && first_removed != Some(end.position) {
             // The records just before `to` are damaged, and damage never makes a log shorter.
-            // Recovery misses them and reports it. At position 0 it would delete the segment.
-            end.position = end.position.max(1);
+            // Their bytes stay for a repair. At position 0, recovery would delete the segment.
+            waypoints.push(end.into());
+            end.position = first_removed.unwrap_or(row.size).max(1);
             end.offset = to;
         }
         Ok((end, waypoints))
     }
 
-    fn state_after_truncation(&self, end: Mark, waypoints: &Waypoints) -> StateFile {
+    fn state_after_truncation(&self, end: Mark, waypoints: Vec<Waypoint>) -> StateFile {
         let epochs = self.segments.active().start().epochs.clone();
         let mut state = self.state_file(end, epochs);
-        state.waypoints = waypoints.before(end.position);
+        state.waypoints = waypoints;
         state.truncation = Some(Truncation::End);
         if !mutant!("REP-30/b") {
             let epochs = &mut state.epochs;

@@ -4,12 +4,14 @@
 
 mod common;
 
+use common::compaction::{Model, SETTINGS};
 use common::ten::{position, segment, ten};
 use common::{append, batch, config, dir, flush, now, open, read_all};
 use ottla_storage::{FaultyRange, LogConfig, ReadError};
 use records::layout::{
     ATTRIBUTES_AT, BATCH_LENGTH_AT, CRC_AT, LAST_OFFSET_DELTA_AT, LEADER_EPOCH_AT, compute_crc,
 };
+use records::{Codec, TransactionResult};
 use types::{NextOffset, Offset};
 
 /// Changes the number of offsets in a batch, and its checksum.
@@ -308,4 +310,44 @@ fn a_read_after_damage_starts_where_recovery_went_on() {
     let (log, _) = open(&disk, &config).unwrap();
     let read = log.read(*base, *next, 1, true).unwrap();
     assert_eq!(now(read.run()).unwrap().chunks.concat(), *stored);
+}
+
+#[test]
+fn a_transaction_whose_marker_may_be_lost_is_not_served() {
+    let mut model = Model::new(config(), SETTINGS);
+    for producer in [0, 10] {
+        model.write(producer, Codec::None, &[(1, Some(10))]);
+    }
+    flush(&mut model.log, true);
+    let marker = model.log.size_bytes() as usize;
+    model.end(10, TransactionResult::Abort);
+    flush(&mut model.log, true);
+    model.disk.damage(&segment(0), |bytes| bytes[marker] ^= 1);
+    let (_, recovered) = open(&model.disk, &config()).unwrap();
+    let (from, to) = (Offset(1), NextOffset(3));
+    assert_eq!(recovered.faulty, [FaultyRange { from, to }]);
+}
+
+#[test]
+fn a_truncation_keeps_the_bytes_that_it_cannot_prove() {
+    let config = LogConfig {
+        index_interval_bytes: 4096,
+        ..config()
+    };
+    let (disk, all) = ten(&config);
+    let (log, _) = open(&disk, &config).unwrap();
+    disk.damage(&segment(0), |bytes| bytes[position(&all, 9)] ^= 1);
+    let (_, recovered) = now(log.truncate(NextOffset(9))).unwrap();
+    let (from, to) = (Offset(7), NextOffset(9));
+    assert_eq!(recovered.faulty, [FaultyRange { from, to }]);
+    assert!(disk.read(&segment(0)).unwrap()[position(&all, 8)..].starts_with(&all[8].2));
+}
+
+#[test]
+fn damaged_records_cost_one_batch_also_after_the_state_is_lost() {
+    let (disk, all) = ten(&config());
+    disk.damage(&segment(0), |bytes| bytes[position(&all, 4) + 100] ^= 1);
+    let (_, first) = open(&disk, &config()).unwrap();
+    disk.remove(&dir().join("log-state"));
+    assert_eq!(open(&disk, &config()).unwrap().1.faulty, first.faulty);
 }
