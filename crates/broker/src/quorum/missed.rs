@@ -62,7 +62,7 @@ impl<E: Env> Quorum<E> {
     /// Whether the request shows that this node has founded its cluster by mistake.
     ///
     /// The caller can also be a forgotten node of an earlier cluster at this address. So a caller with
-    /// another cluster id does not stop a cluster that is in use.
+    /// another cluster id stops only a cluster that is young or has no topics.
     pub(super) fn is_missed(&self, asked: &Asked) -> bool {
         let Some(MetadataLog {
             replica, served, ..
@@ -96,7 +96,7 @@ impl<E: Env> Quorum<E> {
                 let knows_all_readers =
                     self.started_empty.is_some() && replica.epoch() == LeaderEpoch(1);
                 (last_epoch, from) > (replica.epoch(), replica.log_end())
-                    || (knows_all_readers && !served.has_met(caller.id))
+                    || (knows_all_readers && !served.may_have_met(caller.id))
             }
             Request::Fetch { .. } => is_young && asked.cluster_id.is_some(),
             Request::EndEpoch { .. } => false,

@@ -30,6 +30,7 @@ pub(super) struct Served {
     expiries: BTreeSet<(Mono, u64)>,
     changes: BTreeMap<u64, Reply<Result<(), ChangeRefusal>>>,
     contacts: BTreeMap<ReplicaKey, Contact>,
+    has_dropped_contacts: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -66,8 +67,8 @@ impl Served {
         self.contacts.get(&replica)?.at
     }
 
-    pub fn has_met(&self, node: BrokerId) -> bool {
-        self.contacts.keys().any(|it| it.id == node)
+    pub fn may_have_met(&self, node: BrokerId) -> bool {
+        self.has_dropped_contacts || self.contacts.keys().any(|it| it.id == node)
     }
 
     fn next_token(&mut self) -> u64 {
@@ -85,6 +86,7 @@ impl Served {
         if self.contacts.len() >= CONTACTS_MAX {
             // Live replicas are back with their next fetch.
             self.contacts.clear();
+            self.has_dropped_contacts = true;
         }
         let contact = self.contacts.entry(replica).or_insert(NEVER);
         contact.at = Some(now.mono);
