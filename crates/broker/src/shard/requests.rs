@@ -113,7 +113,7 @@ impl<E: Env> Shard<E> {
             Some(Slot::Opening(opening))
                 if opening.install.registration.leader == self.work.config.me =>
             {
-                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+                return opening.keep_question(&mut self.work, question);
             }
             Some(Slot::Offline(..)) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
             _ => ErrorCode::NOT_COORDINATOR,

@@ -16,7 +16,7 @@ use storage::error::StorageError;
 use types::{ErrorCode, Mono, TopicPartition, mutant};
 
 use super::Shard;
-use super::coordinator::{self, Coordinator, Event};
+use super::coordinator::{self, Coordinator, Event, Question};
 use super::message::{Install, Produce};
 use super::open::{self, Mode, OpenLog, Source};
 use super::partition::Partition;
@@ -27,6 +27,9 @@ use crate::log_driver::RETRY_MS;
 /// How long a batch waits for a log that is being opened. After a crash this can take minutes, and
 /// producers send the batch again.
 const OPENING_PATIENCE_MS: i64 = 30_000;
+/// The same for a request to a coordinator. The first group of a cluster finds its log being
+/// created, and librdkafka pauses for three seconds after a refusal.
+const QUESTION_PATIENCE_MS: i64 = 1_000;
 
 pub(super) enum Slot<E: Env> {
     Opening(Box<Opening>),
@@ -42,6 +45,7 @@ pub(super) struct Opening {
     /// Batches wait in order, each until its deadline. Otherwise, if a producer has sent two, the
     /// first could be refused and the second accepted.
     batches: Vec<(Produce, Mono)>,
+    questions: Vec<(Box<dyn Question>, Mono)>,
     /// After a failed attempt no batches wait, because it can take long.
     pub failures: u32,
     is_under_way: bool,
@@ -57,6 +61,7 @@ impl Opening {
         Box::new(Opening {
             install,
             batches: Vec::new(),
+            questions: Vec::new(),
             failures: 0,
             is_under_way: false,
             is_first: false,
@@ -90,13 +95,29 @@ impl Opening {
         }
     }
 
+    pub fn keep_question<E: Env>(&mut self, work: &mut Work<E>, question: Box<dyn Question>) {
+        if self.is_removed || self.failures > 0 {
+            return question.refuse(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        }
+        let deadline = work.now().mono.after_ms(QUESTION_PATIENCE_MS);
+        work.timers
+            .add(deadline, Timer::Partition(self.install.partition));
+        self.questions.push((question, deadline));
+    }
+
     pub fn refuse_overdue(&mut self, now: Mono) {
+        for (question, _) in self.questions.extract_if(.., |(_, at)| *at <= now) {
+            question.refuse(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        }
         for (produce, _) in self.batches.extract_if(.., |(_, at)| *at <= now) {
             produce.refuse(ErrorCode::REQUEST_TIMED_OUT);
         }
     }
 
     fn refuse_all(&mut self, error: ErrorCode) {
+        for (question, _) in self.questions.drain(..) {
+            question.refuse(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        }
         for (produce, _) in self.batches.drain(..) {
             produce.refuse(error);
         }
@@ -222,6 +243,9 @@ impl<E: Env> Shard<E> {
         hosted.install(work, install);
         for (produce, _) in opening.batches {
             hosted.produce(work, produce);
+        }
+        for (question, _) in opening.questions {
+            hosted.ask(work, question);
         }
         Slot::Open(hosted)
     }

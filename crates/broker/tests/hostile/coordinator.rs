@@ -58,6 +58,12 @@ pub fn commit_of(offset: i64) -> OffsetCommitRequest {
 
 /// A client with a topic and a group coordinator.
 async fn connect(env: &SimEnv) -> Wire {
+    let wire = find_coordinator(env).await;
+    wire.pause(1_000).await;
+    wire
+}
+
+async fn find_coordinator(env: &SimEnv) -> Wire {
     let mut wire = Wire::connect(env).await;
     wire.create(&Str::from("orders"), 1).await;
     let request = FindCoordinatorRequest {
@@ -65,8 +71,14 @@ async fn connect(env: &SimEnv) -> Wire {
         ..Default::default()
     };
     wire.ask(&request, 4, 5_000).await.expect("an answer");
-    wire.pause(1_000).await;
     wire
+}
+
+#[test]
+fn the_first_request_waits_for_the_new_log() {
+    Site::new(limits(), &[]).client(|env| async move {
+        assert_eq!(committed(&mut find_coordinator(&env).await).await, Ok(-1));
+    });
 }
 
 async fn commit(wire: &mut Wire, offset: i64) {
