@@ -142,3 +142,12 @@ fn an_expensive_expression_is_matched_over_several_heartbeats() {
     });
     assert_eq!(assigned, [3, 3, 3, 3, 23]);
 }
+
+#[test]
+fn a_join_with_only_a_subscription_gets_partitions() {
+    let mut world = cluster([1; 3]);
+    join(&mut world, 0, |it| {
+        (it.rebalance_timeout_ms, it.topic_partitions) = (-1, None);
+    });
+    assert_eq!(owners(&world).len(), 3);
+}

@@ -83,7 +83,7 @@ fn members_go_on_while_the_assignment_is_too_large() {
 }
 
 #[test]
-fn a_refused_heartbeat_does_not_stop_the_application() {
+fn a_refused_heartbeat_stops_neither_the_application_nor_assignments() {
     let world = &mut group();
     let request = Request {
         rack_id: Some("r".repeat(9_000).into()),
@@ -92,6 +92,9 @@ fn a_refused_heartbeat_does_not_stop_the_application() {
     };
     assert_eq!(error(world, request), ErrorCode::UNKNOWN_SERVER_ERROR);
     assert_eq!(ask(world, beat("a", 2)).status, Some(Vec::new()));
+    world.topic("t", 2);
+    world.advance(1_000);
+    assert_eq!(ask(world, beat("a", 2)).member_epoch, 3);
 }
 
 #[test]

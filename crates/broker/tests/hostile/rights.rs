@@ -99,6 +99,8 @@ fn refused() -> Vec<Case> {
         LeaveGroupRequest [Read Group] { r.group_id = GROUP; }
         ConsumerGroupHeartbeatRequest [Read Group, Describe Topic] {
             (r.group_id, r.subscribed_topic_names) = (GROUP, Some(vec![TOPIC]));
+            // A join would give the group a topic, and the cases below would need a right to it.
+            r.member_epoch = 1;
         }
         StreamsGroupHeartbeatRequest [Read Group, Describe Topic] {
             r.group_id = GROUP;

@@ -65,7 +65,12 @@ impl<P: Protocol> Draft<'_, P> {
                 && live.too_large_until <= with.now.mono
             {
                 live.too_large_until = with.now.mono.after_ms(TOO_LARGE_PAUSE_MS);
-                return Self::run(with, group_id, attempt);
+                return Self::run(with, group_id, attempt).inspect_err(|_| {
+                    // The request itself is too large. It must not delay the others.
+                    if let Some(live) = with.soft.live.get_mut(group_id) {
+                        live.too_large_until = with.now.mono;
+                    }
+                });
             }
         }
         result

@@ -10,6 +10,9 @@ use crate::consumer::{Consumer, TopicFilter};
 use crate::coordinator::GroupCoordinator;
 use crate::incremental::{Draft, JOIN_EPOCH};
 
+/// The default of `max.poll.interval.ms` in clients.
+const REBALANCE_TIMEOUT_MS: i32 = 300_000;
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConsumerGroupHeartbeat {
     pub version: i16,
@@ -31,6 +34,7 @@ impl Ask<GroupCoordinator> for ConsumerGroupHeartbeat {
         {
             self.request.member_id = with.soft.new_member_id(&short(&self.client_id));
         }
+        complete_join(&mut self.request);
         let decided = Draft::<Consumer>::decide(&mut with, &self.request.group_id, |draft| {
             draft.heartbeat(&self)
         });
@@ -48,6 +52,18 @@ impl GroupRequest for ConsumerGroupHeartbeat {
 
     fn refusal(&self) -> impl FnOnce(ErrorCode) -> ConsumerGroupHeartbeatResponse + Send + use<> {
         |error| refused(error, None)
+    }
+}
+
+/// If librdkafka 2.15 unsubscribes during a revocation, its next join has only the subscription.
+/// Kafka refuses that, which ends the consumer.
+fn complete_join(request: &mut ConsumerGroupHeartbeatRequest) {
+    if request.member_epoch == JOIN_EPOCH
+        && request.rebalance_timeout_ms == -1
+        && request.topic_partitions.is_none()
+    {
+        request.rebalance_timeout_ms = REBALANCE_TIMEOUT_MS;
+        request.topic_partitions = Some(Vec::new());
     }
 }
 

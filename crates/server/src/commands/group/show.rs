@@ -255,10 +255,12 @@ async fn describe_one(
 fn text(group: &DescribedGroup, output: Output) -> String {
     let mut text = format!(
         "group:        {}\ntype:         {}\nstate:        {}\n",
-        group.group, group.group_type, group.state
+        output::printable(&group.group),
+        group.group_type,
+        group.state
     );
     if let Some(assignor) = &group.assignor {
-        text.push_str(&format!("assignor:     {assignor}\n"));
+        text.push_str(&format!("assignor:     {}\n", output::printable(assignor)));
     }
     if let Some(cause) = &group.last_rebalance {
         text.push_str(&format!("rebalanced:   {cause}\n"));
