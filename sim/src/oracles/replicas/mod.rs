@@ -195,12 +195,15 @@ impl Register {
         terms: Terms,
         judge: &mut Judge,
     ) -> Consequences {
+        let mut lost = None;
         // A leader of the quorum reports itself only when its first record is committed.
         if let Seen::Appended { leader_epoch, .. } = *seen
             && self.at.topic_id == Uuid::METADATA_TOPIC
             && !self.leaders.contains_key(&leader_epoch.0)
         {
-            self.leads((node, process), leader_epoch.0, terms, judge);
+            lost = self
+                .leads((node, process), leader_epoch.0, terms, judge)
+                .lost;
         }
         let copy = self.copies.entry(node).or_default();
         match *seen {
@@ -262,7 +265,8 @@ impl Register {
                 let is_stale = !is_copied && epoch < self.epoch();
                 return Consequences {
                     abandoned: is_stale.then_some(base..next).into_iter().collect(),
-                    ..Consequences::default()
+                    lost,
+                    led_from: None,
                 };
             }
             Seen::Acked {
