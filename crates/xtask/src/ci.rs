@@ -28,51 +28,59 @@ const HUNTERS: &[&str] = &[
     "ottla-storage",
 ];
 
-pub(crate) fn run(root: &Path, extent: Extent) -> Result<()> {
+/// With `from`, skips the steps before the one of this name.
+pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()> {
     let start = Instant::now();
-    step("layers", || layers::run(root))?;
-    step("licences", || licences::run(root))?;
-    step("tidy", || tidy::run(root))?;
-    step("codegen", || codegen::run(root, true))?;
-    step("format", || words(root, "fmt --all --check"))?;
-    step("lints", || {
+    let mut steps = Steps { from };
+    steps.run("layers", || layers::run(root))?;
+    steps.run("licences", || licences::run(root))?;
+    steps.run("tidy", || tidy::run(root))?;
+    steps.run("codegen", || codegen::run(root, true))?;
+    steps.run("format", || words(root, "fmt --all --check"))?;
+    steps.run("lints", || {
         words(
             root,
             "clippy --quiet --workspace --all-targets -- -D warnings",
         )
     })?;
-    step("fuzz targets", || fuzz_targets(root))?;
-    step("tests", || {
+    steps.run("fuzz targets", || fuzz_targets(root))?;
+    steps.run("tests", || {
         // Tests that start the built program come last.
-        words(root, "test --quiet --workspace --exclude ottla-tests")?;
+        words(
+            root,
+            "test --quiet --no-fail-fast --workspace --exclude ottla-tests",
+        )?;
         words(root, "test --quiet -p ottla-tests --lib")
     })?;
     if extent == Extent::Full {
-        step("mutants", || mutants(root))?;
+        steps.run("mutants", || mutants(root))?;
         let simulate = |args: &str| {
             let sim =
                 "run --quiet --profile sim -p ottla-sim --features tripwire --bin ottla-sim --";
             words(root, &format!("{sim} {args}"))
         };
-        step("simulator", || simulate("gate --threads 2"))?;
-        step("determinism", || simulate("meta --seed 7"))?;
-        step("turmoil and madsim", || {
+        steps.run("simulator", || simulate("gate --threads 2"))?;
+        steps.run("determinism", || simulate("meta --seed 7"))?;
+        steps.run("turmoil and madsim", || {
             // Cargo reads the compiler flags from the folder in which it runs.
             let guest = root.join("sim/guest");
             words(&guest, "fmt --check")?;
             words(&guest, "test --quiet --locked --all-features")
         })?;
-        step("release build", || {
+        steps.run("release build", || {
             words(root, "build --quiet --release --bin ottla")
         })?;
-        step("outside", || command(root, "bash", &["tests/run.sh"]))?;
-        step("hunt", || {
+        steps.run("outside", || command(root, "bash", &["tests/run.sh"]))?;
+        steps.run("hunt", || {
             // What it finds was there before: it is reported, and decides nothing.
             if let Err(error) = hunt::run(root, &["--for", "3m", "--threads", "2"]) {
                 eprintln!("   new failures, see above; CI does not fail for them: {error:#}");
             }
             Ok(())
         })?;
+    }
+    if let Some(name) = steps.from {
+        bail!("there is no step `{name}`: give a name that CI prints after `==`");
     }
     eprintln!("== all: {:.0} s", start.elapsed().as_secs_f64());
     Ok(())
@@ -91,7 +99,7 @@ fn mutants(root: &Path) -> Result<()> {
         &format!("{packages} --test hostile each_planted_bug_shows"),
         "-p ottla-client --features mutants --lib each_planted_bug_shows",
     ] {
-        words(root, &format!("test --quiet {target}"))?;
+        words(root, &format!("test --quiet --no-fail-fast {target}"))?;
     }
     let models = "run --quiet --profile sim -p ottla-specs --features mutants --";
     words(root, &format!("{models} check"))?;
@@ -126,10 +134,20 @@ fn words(root: &Path, line: &str) -> Result<()> {
     cargo(root, &args)
 }
 
-fn step(name: &str, run: impl FnOnce() -> Result<()>) -> Result<()> {
-    eprintln!("== {name}");
-    let start = Instant::now();
-    run()?;
-    eprintln!("   {name}: {:.1} s", start.elapsed().as_secs_f64());
-    Ok(())
+struct Steps<'a> {
+    from: Option<&'a str>,
+}
+
+impl Steps<'_> {
+    fn run(&mut self, name: &str, run: impl FnOnce() -> Result<()>) -> Result<()> {
+        self.from.take_if(|from| *from == name);
+        if self.from.is_some() {
+            return Ok(());
+        }
+        eprintln!("== {name}");
+        let start = Instant::now();
+        run()?;
+        eprintln!("   {name}: {:.1} s", start.elapsed().as_secs_f64());
+        Ok(())
+    }
 }

@@ -27,6 +27,7 @@ usage: cargo xtask COMMAND
 
   ci                    everything that CI checks, quick things first; writes nothing
   ci quick              the same up to the tests: no mutants, simulator, release build, foreign clients
+  ci from STEP          go on after a failure, from the step of this name
   hunt [--for 10m]      run the simulator with fresh seeds for a while, and print how to replay what fails
   fix                   format, regenerate, fix what lints can fix
   codegen [--check]     crates/protocol/src/generated from crates/protocol/schemas
@@ -51,8 +52,9 @@ fn main() -> ExitCode {
 fn run(args: &[&str]) -> Result<()> {
     let root = root()?;
     match args {
-        ["ci"] => ci::run(&root, ci::Extent::Full),
-        ["ci", "quick"] => ci::run(&root, ci::Extent::Quick),
+        ["ci"] => ci::run(&root, ci::Extent::Full, None),
+        ["ci", "from", step] => ci::run(&root, ci::Extent::Full, Some(step)),
+        ["ci", "quick"] => ci::run(&root, ci::Extent::Quick, None),
         ["hunt", options @ ..] => hunt::run(&root, options),
         ["fix"] => fix(&root),
         ["codegen"] => codegen::run(&root, false),
