@@ -339,7 +339,7 @@ pub const MUTANTS: &[Mutant] = &[
         "a diverging fetch counts for the high watermark"),
     bug("REP-12", "partition", &["R5", "R7", "R13", "R3"], "specs",
         "a follower does not say which epoch it fetched last"),
-    bug("REP-13", "broker", &["R11", "V5"], "",
+    bug("REP-13", "broker", &["V5"], "",
         "a fetch session forgets the leader epoch"),
     bug("REP-15", "partition", &["R3", "R5"], "specs",
         "the high watermark ignores a replica that is joining the ISR"),

@@ -42,7 +42,7 @@ pub(crate) struct Format {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Cluster id [default: cluster.id of the configuration, or a new id].
-    #[arg(short = 't', long, value_name = "ID")]
+    #[arg(short = 't', long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<ClusterId>,
     /// Node id [default: node.id of the configuration, or 1].
     #[arg(long, value_name = "N")]
@@ -204,12 +204,17 @@ fn controller_address(config: &BrokerConfig) -> Result<String> {
     })
 }
 
-/// New random ids.
+/// New random ids. As in Kafka, none starts with `-`, which tools would take for an option.
 pub(crate) fn fresh<const N: usize>(env: &TokioEnv) -> [Uuid; N] {
     let mut stream = env.entropy().stream("format", 0);
     std::array::from_fn(|_| {
-        let mut bytes = [0; 16];
-        stream.fill_bytes(&mut bytes);
-        Uuid::from_random(bytes)
+        loop {
+            let mut bytes = [0; 16];
+            stream.fill_bytes(&mut bytes);
+            let id = Uuid::from_random(bytes);
+            if !id.to_string().starts_with('-') {
+                break id;
+            }
+        }
     })
 }
