@@ -34,6 +34,7 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.durability",
     "ottla.disk.direct",
     "ottla.disk.reserve.bytes",
+    "ottla.http.listener",
     "ottla.security.strict",
     "ottla.security.open.listeners",
     // Kafka's authorizer reads these.

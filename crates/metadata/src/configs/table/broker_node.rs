@@ -11,6 +11,8 @@ keys! {
         "The rack or zone of the broker, told to clients." Implemented;
     "process.roles" List required [ListOf(&["broker", "controller"])] High ReadOnly
         "What the node is: broker, controller or both." Implemented;
+    hidden "ottla.http.listener" String null [Any] Medium ReadOnly
+        "HOST:PORT for metrics, probes and the console, or `off`. If it is not set, the node takes the first free port from 127.0.0.1:9404 on." Implemented;
     "auto.create.topics.enable" Boolean "true" [Any] High ReadOnly
         "Whether a topic is created when a client asks for it and it does not exist." Implemented;
     "delete.topic.enable" Boolean "true" [Any] High ReadOnly
