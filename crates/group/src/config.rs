@@ -30,7 +30,7 @@ impl Default for GroupConfig {
     fn default() -> GroupConfig {
         GroupConfig {
             initial_rebalance_delay_ms: 3_000,
-            initial_rebalance_quiet_ms: 150,
+            initial_rebalance_quiet_ms: 120,
             commit_timeout_ms: 5_000,
             session_timeout_ms_min: 6_000,
             session_timeout_ms_max: 30 * 60 * 1_000,

@@ -4,7 +4,7 @@ use super::prelude::*;
 
 keys! {
     "group.initial.rebalance.delay.ms" Int "3000" [Any] Medium ReadOnly
-        "How long a new group waits for more members before its first rebalance, at most. Unless this key is set, the wait ends when no member has come for 150 ms." Implemented;
+        "How long a new group waits for more members before its first rebalance, at most. Unless this key is set, the wait ends when no member has come for 120 ms." Implemented;
     "group.min.session.timeout.ms" Int "6000" [Any] Medium ReadOnly
         "The shortest session timeout that a member may ask for." Implemented;
     "group.max.session.timeout.ms" Int "1800000" [Any] Medium ReadOnly
