@@ -76,7 +76,7 @@ impl ScramCredentialDeletion {
 }
 
 /// Part of [`AlterUserScramCredentialsRequest`].
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct ScramCredentialUpsertion {
     /// `string`, in versions 0+.
     pub name: Str,
@@ -88,6 +88,17 @@ pub struct ScramCredentialUpsertion {
     pub salt: Bytes,
     /// `bytes`, in versions 0+.
     pub salted_password: Bytes,
+}
+
+impl std::fmt::Debug for ScramCredentialUpsertion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ScramCredentialUpsertion")
+            .field("name", &self.name)
+            .field("mechanism", &self.mechanism)
+            .field("iterations", &self.iterations)
+            .field("salt", &self.salt)
+            .finish_non_exhaustive()
+    }
 }
 
 impl ScramCredentialUpsertion {

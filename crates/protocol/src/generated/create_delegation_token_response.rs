@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::codec::{DecodeError, EncodeError, Message, Reader, Str, Writer};
 
 /// `CreateDelegationTokenResponse` of API 38, versions 1-3.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct CreateDelegationTokenResponse {
     /// `int16`, in versions 0+.
     pub error_code: i16,
@@ -31,6 +31,29 @@ pub struct CreateDelegationTokenResponse {
     pub hmac: Bytes,
     /// `int32`, in versions 0+.
     pub throttle_time_ms: i32,
+}
+
+impl std::fmt::Debug for CreateDelegationTokenResponse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CreateDelegationTokenResponse")
+            .field("error_code", &self.error_code)
+            .field("principal_type", &self.principal_type)
+            .field("principal_name", &self.principal_name)
+            .field(
+                "token_requester_principal_type",
+                &self.token_requester_principal_type,
+            )
+            .field(
+                "token_requester_principal_name",
+                &self.token_requester_principal_name,
+            )
+            .field("issue_timestamp_ms", &self.issue_timestamp_ms)
+            .field("expiry_timestamp_ms", &self.expiry_timestamp_ms)
+            .field("max_timestamp_ms", &self.max_timestamp_ms)
+            .field("token_id", &self.token_id)
+            .field("throttle_time_ms", &self.throttle_time_ms)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Message for CreateDelegationTokenResponse {

@@ -57,7 +57,7 @@ impl Message for DescribeDelegationTokenResponse {
 }
 
 /// Part of [`DescribeDelegationTokenResponse`].
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct DescribedDelegationToken {
     /// `string`, in versions 0+.
     pub principal_type: Str,
@@ -79,6 +79,28 @@ pub struct DescribedDelegationToken {
     pub hmac: Bytes,
     /// `[]DescribedDelegationTokenRenewer`, in versions 0+.
     pub renewers: Vec<DescribedDelegationTokenRenewer>,
+}
+
+impl std::fmt::Debug for DescribedDelegationToken {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DescribedDelegationToken")
+            .field("principal_type", &self.principal_type)
+            .field("principal_name", &self.principal_name)
+            .field(
+                "token_requester_principal_type",
+                &self.token_requester_principal_type,
+            )
+            .field(
+                "token_requester_principal_name",
+                &self.token_requester_principal_name,
+            )
+            .field("issue_timestamp", &self.issue_timestamp)
+            .field("expiry_timestamp", &self.expiry_timestamp)
+            .field("max_timestamp", &self.max_timestamp)
+            .field("token_id", &self.token_id)
+            .field("renewers", &self.renewers)
+            .finish_non_exhaustive()
+    }
 }
 
 impl DescribedDelegationToken {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::codec::{DecodeError, EncodeError, Message, Reader, Writer};
 
 /// `EnvelopeRequest` of API 58, version 0.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct EnvelopeRequest {
     /// `bytes`, in versions 0+.
     pub request_data: Bytes,
@@ -15,6 +15,15 @@ pub struct EnvelopeRequest {
     pub request_principal: Option<Bytes>,
     /// `bytes`, in versions 0+.
     pub client_host_address: Bytes,
+}
+
+impl std::fmt::Debug for EnvelopeRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("EnvelopeRequest")
+            .field("request_principal", &self.request_principal)
+            .field("client_host_address", &self.client_host_address)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for EnvelopeRequest {

@@ -7,12 +7,20 @@ use bytes::Bytes;
 use crate::codec::{DecodeError, EncodeError, Message, Reader, Writer};
 
 /// `EnvelopeResponse` of API 58, version 0.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct EnvelopeResponse {
     /// `bytes`, in versions 0+; may be null.
     pub response_data: Option<Bytes>,
     /// `int16`, in versions 0+.
     pub error_code: i16,
+}
+
+impl std::fmt::Debug for EnvelopeResponse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("EnvelopeResponse")
+            .field("error_code", &self.error_code)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Message for EnvelopeResponse {

@@ -7,12 +7,20 @@ use bytes::Bytes;
 use crate::codec::{DecodeError, EncodeError, Message, Reader, Writer};
 
 /// `ExpireDelegationTokenRequest` of API 40, versions 1-2.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct ExpireDelegationTokenRequest {
     /// `bytes`, in versions 0+.
     pub hmac: Bytes,
     /// `int64`, in versions 0+.
     pub expiry_time_period_ms: i64,
+}
+
+impl std::fmt::Debug for ExpireDelegationTokenRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ExpireDelegationTokenRequest")
+            .field("expiry_time_period_ms", &self.expiry_time_period_ms)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Message for ExpireDelegationTokenRequest {

@@ -7,12 +7,20 @@ use bytes::Bytes;
 use crate::codec::{DecodeError, EncodeError, Message, Reader, Writer};
 
 /// `RenewDelegationTokenRequest` of API 39, versions 1-2.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct RenewDelegationTokenRequest {
     /// `bytes`, in versions 0+.
     pub hmac: Bytes,
     /// `int64`, in versions 0+.
     pub renew_period_ms: i64,
+}
+
+impl std::fmt::Debug for RenewDelegationTokenRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RenewDelegationTokenRequest")
+            .field("renew_period_ms", &self.renew_period_ms)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Message for RenewDelegationTokenRequest {

@@ -7,10 +7,17 @@ use bytes::Bytes;
 use crate::codec::{DecodeError, EncodeError, Message, Reader, Writer};
 
 /// `SaslAuthenticateRequest` of API 36, versions 0-2.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct SaslAuthenticateRequest {
     /// `bytes`, in versions 0+.
     pub auth_bytes: Bytes,
+}
+
+impl std::fmt::Debug for SaslAuthenticateRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SaslAuthenticateRequest")
+            .finish_non_exhaustive()
+    }
 }
 
 impl Message for SaslAuthenticateRequest {

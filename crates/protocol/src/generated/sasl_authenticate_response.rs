@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::codec::{DecodeError, EncodeError, Message, Reader, Str, Writer};
 
 /// `SaslAuthenticateResponse` of API 36, versions 0-2.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct SaslAuthenticateResponse {
     /// `int16`, in versions 0+.
     pub error_code: i16,
@@ -17,6 +17,16 @@ pub struct SaslAuthenticateResponse {
     pub auth_bytes: Bytes,
     /// `int64`, in versions 1+; left out of versions that lack it.
     pub session_lifetime_ms: i64,
+}
+
+impl std::fmt::Debug for SaslAuthenticateResponse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SaslAuthenticateResponse")
+            .field("error_code", &self.error_code)
+            .field("error_message", &self.error_message)
+            .field("session_lifetime_ms", &self.session_lifetime_ms)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for SaslAuthenticateResponse {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::codec::{DecodeError, EncodeError, Message, Reader, Str, Writer};
 
 /// `UserScramCredentialRecord`, record type 11, version 0.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct UserScramCredentialRecord {
     /// `string`, in versions 0+.
     pub name: Str,
@@ -21,6 +21,17 @@ pub struct UserScramCredentialRecord {
     pub server_key: Bytes,
     /// `int32`, in versions 0+.
     pub iterations: i32,
+}
+
+impl std::fmt::Debug for UserScramCredentialRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("UserScramCredentialRecord")
+            .field("name", &self.name)
+            .field("mechanism", &self.mechanism)
+            .field("salt", &self.salt)
+            .field("iterations", &self.iterations)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Message for UserScramCredentialRecord {

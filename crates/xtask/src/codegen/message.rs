@@ -9,6 +9,17 @@ use super::HEADER;
 use super::schema::{Condition, Field, Message, Struct, Type, in_versions, snake};
 use super::tables::{api_constant, api_name, flexible_from};
 
+/// Fields that can hold a password, a key or a token. `Debug` leaves them out.
+const SECRETS: [&str; 7] = [
+    "auth_bytes",
+    "hmac",
+    "request_data",
+    "response_data",
+    "salted_password",
+    "server_key",
+    "stored_key",
+];
+
 pub(super) fn message_module(message: &Message) -> Result<String> {
     let structs = message.structs()?;
     let floats = structs_with_floats(&structs);
@@ -128,6 +139,8 @@ impl StructGenerator<'_> {
             .into_iter()
             .all(|is| is);
         let mut derives = vec!["Clone", "Debug", "PartialEq"];
+        let debug = self.debug_without_secrets();
+        derives.retain(|it| *it != "Debug" || debug.is_none());
         if !floats {
             derives.push("Eq");
         }
@@ -145,6 +158,7 @@ impl StructGenerator<'_> {
             let _ = writeln!(out, "pub {}: {},", field.ident(), field.rust());
         }
         out += "}\n\n";
+        out.extend(debug);
         if !derived {
             let _ = writeln!(
                 out,
@@ -156,6 +170,23 @@ impl StructGenerator<'_> {
             out += "}\n}\n}\n\n";
         }
         Ok(out)
+    }
+
+    /// `None` if the struct has no secret.
+    fn debug_without_secrets(&self) -> Option<String> {
+        let (name, fields) = (&self.this.name, &self.this.fields);
+        let shown: Vec<_> = (fields.iter().map(Field::ident))
+            .filter(|it| !SECRETS.contains(&it.as_str()))
+            .map(|it| format!(".field(\"{it}\", &self.{it})"))
+            .collect();
+        (shown.len() < fields.len()).then(|| {
+            format!(
+                "impl std::fmt::Debug for {name} {{\n\
+                 fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {{\n\
+                 f.debug_struct(\"{name}\"){}.finish_non_exhaustive()\n}}\n}}\n\n",
+                shown.concat()
+            )
+        })
     }
 
     fn codec(&self, main: bool) -> Result<String> {
