@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::client_quota_record::EntityData;
 use protocol::{ClientQuotaRecord, MetadataRecord, Str};
-use security::acl::Acl;
+use security::acl::{Acl, Permission};
 use security::delegation::Token;
 use security::quota::{Entity, Kind, Rate};
 use security::sasl::scram::{Credential, Hash};
@@ -44,8 +44,10 @@ impl SecurityImage {
             MetadataRecord::UserScramCredentialRecord(r) => {
                 let new = Credential::from_record(r)
                     .ok_or_else(|| invalid("its mechanism is unknown".into()))?;
-                self.credentials
-                    .insert((r.name.detached(), new.hash), Arc::new(new));
+                let key = (r.name.detached(), new.hash);
+                if self.credentials.get(&key).is_none() || !types::mutant!("SEC-f") {
+                    self.credentials.insert(key, Arc::new(new));
+                }
             }
             MetadataRecord::RemoveUserScramCredentialRecord(r) => {
                 let key = Hash::from_code(r.mechanism).map(|hash| (r.name.clone(), hash));
@@ -82,7 +84,11 @@ impl SecurityImage {
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = MetadataRecord> {
-        let acls = self.acls.iter().map(|(id, acl)| acl.to_record(id).into());
+        let acls = self
+            .acls
+            .iter()
+            .filter(|(_, acl)| acl.permission == Permission::Allow || !types::mutant!("SEC-e"))
+            .map(|(id, acl)| acl.to_record(id).into());
         let users = (self.credentials.iter()).map(|((user, _), it)| it.to_record(user).into());
         let tokens = self.tokens.values().map(|it| it.to_record().into());
         let quotas = (self.quotas.iter())

@@ -280,3 +280,26 @@ impl<'a> Filter<'a> {
             && text(&self.0.host_filter, &acl.host)
     }
 }
+
+impl fmt::Display for Filter<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fn word<T: TryFrom<i8> + fmt::Display>(code: i8) -> String {
+            match T::try_from(code) {
+                Ok(known) => known.to_string(),
+                Err(_) if code == MATCH => "Match".to_owned(),
+                Err(_) => "(any)".to_owned(),
+            }
+        }
+        write!(
+            f,
+            "{} {} to {} {} {} {} from {}",
+            word::<Permission>(self.0.permission_type),
+            self.0.principal_filter.as_deref().unwrap_or("(any)"),
+            word::<Operation>(self.0.operation),
+            word::<Pattern>(self.0.pattern_type_filter),
+            word::<Resource>(self.0.resource_type_filter),
+            self.0.resource_name_filter.as_deref().unwrap_or("(any)"),
+            self.0.host_filter.as_deref().unwrap_or("(any)"),
+        )
+    }
+}

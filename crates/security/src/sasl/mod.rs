@@ -9,7 +9,7 @@ mod session;
 
 use types::Wall;
 
-use self::scram::{Credential, Hash};
+use self::scram::{Credential, Hash, Salt};
 use crate::{Principal, Secret};
 
 pub use session::{Login, Refusal, Session, Step};
@@ -59,6 +59,12 @@ pub trait Accounts {
 
     /// The password of a delegation token, and whom it stands for.
     fn delegation_token(&self, id: &str) -> Option<(Secret, Grant)>;
+
+    /// Hashes the password of a delegation token. That takes milliseconds, so a broker keeps the
+    /// result. Each token has a salt of its own.
+    fn token_credential(&self, hash: Hash, salt: Salt, password: &Secret) -> Credential {
+        Credential::from_password(hash, salt, password)
+    }
 
     /// Checks a token of OAUTHBEARER.
     ///

@@ -253,7 +253,7 @@ impl Server {
         let decoy = Credential::new(self.hash, salt.clone(), &Secret::new(""));
         let known = match self.is_delegated {
             true => (accounts.delegation_token(&self.user)).map(|(password, grant)| {
-                (Credential::from_password(self.hash, salt, &password), grant)
+                (accounts.token_credential(self.hash, salt, &password), grant)
             }),
             false => (accounts.credential(self.hash, &self.user))
                 .map(|it| (it.clone(), Grant::user(&self.user))),

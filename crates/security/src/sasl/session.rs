@@ -71,6 +71,15 @@ impl Session {
         matches!(self.state, State::Open { .. })
     }
 
+    /// When the open session ends, unless the client logs in again.
+    #[must_use]
+    pub fn end(&self) -> Option<Mono> {
+        match self.state {
+            State::Open { until } => until,
+            _ => None,
+        }
+    }
+
     /// The mechanism of the login that is under way.
     #[must_use]
     pub fn mechanism(&self) -> Option<Mechanism> {
@@ -96,7 +105,9 @@ impl Session {
             (State::New, _) => Err("this listener needs SASL, and the client has not logged in"),
             (State::Chosen(_) | State::Challenged(..), ApiKey::SASL_AUTHENTICATE) => Ok(()),
             (State::Chosen(_) | State::Challenged(..), _) => Err("the login is not complete"),
-            (State::Open { until: Some(until) }, _) if now >= *until => {
+            (State::Open { until: Some(until) }, _)
+                if now >= *until && !types::mutant!("SEC-d") =>
+            {
                 Err("the session has expired, and the client has not logged in again")
             }
             (State::Open { .. }, _) => Ok(()),
@@ -203,9 +214,9 @@ impl Session {
         if left_ms.is_some_and(|ms| ms <= 0) {
             return Err(failure("the token has expired"));
         }
-        // As in Kafka, sessions end only if the listener has a limit, because some clients cannot
-        // log in again.
-        let lifetime_ms = left_ms.unwrap_or(i64::MAX).min(self.lifetime_ms_max.max(0));
+        // As in Kafka, the earlier one of the two limits counts.
+        let limit_ms = Some(self.lifetime_ms_max).filter(|ms| *ms > 0);
+        let lifetime_ms = left_ms.into_iter().chain(limit_ms).min().unwrap_or(0);
         let until = (lifetime_ms > 0).then(|| now.mono.after_ms(lifetime_ms));
         self.state = State::Open { until };
         Ok(Login { grant, lifetime_ms })

@@ -1,4 +1,4 @@
-//! Accounts, and a stranger who sends any bytes. The fuzz target `login` uses this file, too.
+//! Accounts, and a stranger who sends any bytes.
 
 use std::sync::LazyLock;
 

@@ -26,7 +26,7 @@ keys! {
     "max.connections.per.ip.overrides" String "" [Any] Medium ReadOnly
         "Exceptions to max.connections.per.ip, as address:number." Implemented;
     "max.connection.creation.rate" Int "2147483647" [AtLeast(0)] Medium ReadOnly
-        "How many connections a second the broker accepts." Partly("In a cluster it leaves out the listeners that nodes use.");
+        "How many connections a second the broker accepts." Partly("A listener that other nodes use closes further connections of clients, and does not delay them.");
     "connection.failed.authentication.delay.ms" Int "100" [AtLeast(0)] Low ReadOnly
         "How long the broker waits before it closes a connection whose login failed." Implemented;
     "connections.max.reauth.ms" Long "0" [Any] Medium ReadOnly

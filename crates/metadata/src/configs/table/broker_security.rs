@@ -10,7 +10,7 @@ keys! {
     hidden "allow.everyone.if.no.acl.found" Boolean "false" [Any] High ReadOnly
         "Whether everybody may use a resource that has no ACL." Implemented;
     hidden "ottla.security.strict" Boolean "false" [Any] High ReadOnly
-        "Whether the node refuses to start if a listener on the network lacks authentication or TLS, or if everybody can read its secrets." Implemented;
+        "Whether the node refuses to start if a listener on the network lacks authentication, TLS or ACLs, or if everybody can read its secrets." Implemented;
     hidden "ottla.security.open.listeners" List "" [Any] Low ReadOnly
         "The listeners that let the network in without a login." Refused("The node computes it.");
     "principal.builder.class" Class "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder" [Any] Medium PerBroker
