@@ -25,7 +25,7 @@ use std::sync::Arc;
 pub use clock::TokioClock;
 pub use disk::{DiskOptions, TokioDisk, TokioFile};
 pub use entropy::{Seed, TokioEntropy};
-pub use net::TokioNetwork;
+pub use net::{SocketBuffers, TokioNetwork};
 pub use runtime::{Runtime, RuntimeOptions, Signal, Signals, Workers};
 pub use spawner::{TokioSpawner, TokioTask};
 
@@ -51,7 +51,12 @@ impl TokioEnv {
     /// The caller does not run on a tokio runtime, or the operating system gave no entropy.
     pub fn current() -> std::io::Result<TokioEnv> {
         let handle = tokio::runtime::Handle::try_current().map_err(std::io::Error::other)?;
-        TokioEnv::new(handle, Seed::OperatingSystem, DiskOptions::default())
+        TokioEnv::new(
+            handle,
+            Seed::OperatingSystem,
+            DiskOptions::default(),
+            SocketBuffers::default(),
+        )
     }
 
     /// An environment on the tokio runtime of `handle`.
@@ -62,6 +67,7 @@ impl TokioEnv {
         handle: tokio::runtime::Handle,
         seed: Seed,
         disk: DiskOptions,
+        sockets: SocketBuffers,
     ) -> std::io::Result<TokioEnv> {
         let disk = TokioDisk::new(disk);
         handle.spawn(disk.release_memory());
@@ -69,7 +75,7 @@ impl TokioEnv {
             parts: Arc::new(Parts {
                 clock: TokioClock::new(),
                 entropy: TokioEntropy::new(seed)?,
-                network: TokioNetwork::new(),
+                network: TokioNetwork::new(sockets),
                 disk,
                 spawner: TokioSpawner::new(handle),
             }),

@@ -12,15 +12,23 @@ use tokio::net::{TcpListener, TcpStream};
 /// How many connections may wait in the kernel to be accepted.
 const BACKLOG: i32 = 1024;
 
+/// The kernel's buffers of accepted connections. `None` lets the size follow the connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SocketBuffers {
+    pub send_bytes: Option<usize>,
+    pub receive_bytes: Option<usize>,
+}
+
 /// The machine's network.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct TokioNetwork {}
+pub struct TokioNetwork {
+    buffers: SocketBuffers,
+}
 
 impl TokioNetwork {
-    /// A value without state.
     #[must_use]
-    pub fn new() -> TokioNetwork {
-        TokioNetwork {}
+    pub fn new(buffers: SocketBuffers) -> TokioNetwork {
+        TokioNetwork { buffers }
     }
 }
 
@@ -31,6 +39,7 @@ impl Network for TokioNetwork {
     /// An empty host, `*` or `::` listens on IPv6 and IPv4 (only on IPv4 if the machine has no IPv6). If a name has several
     /// addresses, the first that works is used.
     async fn listen(&self, host: &str, port: u16) -> io::Result<TokioListener> {
+        let bind = |address| bind(address, self.buffers);
         let host = bare(host);
         if matches!(host, "" | "*" | "::") {
             let everywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
@@ -56,7 +65,7 @@ impl Network for TokioNetwork {
         let mut last = None;
         for address in resolve(host, port).await? {
             match TcpStream::connect(address).await {
-                Ok(stream) => return TokioConnection::new(stream),
+                Ok(stream) => return TokioConnection::new(stream, None),
                 Err(error) => last = Some(error),
             }
         }
@@ -92,7 +101,7 @@ fn no_ipv6(error: &io::Error) -> bool {
     )
 }
 
-fn bind(address: SocketAddr) -> io::Result<TokioListener> {
+fn bind(address: SocketAddr, buffers: SocketBuffers) -> io::Result<TokioListener> {
     let socket = Socket::new(
         Domain::for_address(address),
         Type::STREAM,
@@ -100,6 +109,10 @@ fn bind(address: SocketAddr) -> io::Result<TokioListener> {
     )?;
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
+    }
+    // Connections inherit it. TCP agrees on the scale of its window before `accept` returns.
+    if let Some(bytes) = buffers.receive_bytes {
+        socket.set_recv_buffer_size(bytes)?;
     }
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
@@ -110,6 +123,7 @@ fn bind(address: SocketAddr) -> io::Result<TokioListener> {
     Ok(TokioListener {
         listener,
         local_addr,
+        send_bytes: buffers.send_bytes,
     })
 }
 
@@ -118,6 +132,7 @@ fn bind(address: SocketAddr) -> io::Result<TokioListener> {
 pub struct TokioListener {
     listener: TcpListener,
     local_addr: SocketAddr,
+    send_bytes: Option<usize>,
 }
 
 impl Listener for TokioListener {
@@ -126,7 +141,7 @@ impl Listener for TokioListener {
     async fn accept(&mut self) -> io::Result<TokioConnection> {
         match self.listener.accept().await {
             // `new` fails if the client has reset the connection: then it has no peer address.
-            Ok((stream, _)) => TokioConnection::new(stream).map_err(aborted),
+            Ok((stream, _)) => TokioConnection::new(stream, self.send_bytes).map_err(aborted),
             Err(error) if concerns_one_connection(&error) => Err(aborted(error)),
             Err(error) => Err(error),
         }
@@ -173,13 +188,14 @@ pub struct TokioConnection {
 }
 
 impl TokioConnection {
-    fn new(stream: TcpStream) -> io::Result<TokioConnection> {
+    fn new(stream: TcpStream, send_bytes: Option<usize>) -> io::Result<TokioConnection> {
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_keepalive(true)?;
         let peer_addr = canonical(stream.peer_addr()?);
         let local_addr = canonical(stream.local_addr()?);
-        if peer_addr.ip() == local_addr.ip() {
-            SockRef::from(&stream).set_send_buffer_size(LOCAL_SEND_BUFFER_BYTES)?;
+        let local = (peer_addr.ip() == local_addr.ip()).then_some(LOCAL_SEND_BUFFER_BYTES);
+        if let Some(bytes) = send_bytes.or(local) {
+            SockRef::from(&stream).set_send_buffer_size(bytes)?;
         }
         Ok(TokioConnection {
             stream,
@@ -220,7 +236,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_listener_for_every_address_takes_both_families() {
-        let network = TokioNetwork::new();
+        let network = TokioNetwork::default();
         let mut listener = network.listen("", 0).await.unwrap();
         let port = listener.local_addr().port();
         let mut hosts = vec!["127.0.0.1", "localhost"];
@@ -237,7 +253,7 @@ mod tests {
 
     #[tokio::test]
     async fn dropping_the_writer_ends_one_direction_and_leaves_the_other() {
-        let network = TokioNetwork::new();
+        let network = TokioNetwork::default();
         let mut listener = network.listen("127.0.0.1", 0).await.unwrap();
         let client = network
             .connect("127.0.0.1", listener.local_addr().port())
@@ -261,7 +277,7 @@ mod tests {
     /// Resetting is what a client with `SO_LINGER` 0 does when it closes, and what many port scanners do.
     #[tokio::test]
     async fn a_connection_that_ended_before_it_was_accepted_is_reported_as_aborted() {
-        let network = TokioNetwork::new();
+        let network = TokioNetwork::default();
         let mut listener = network.listen("127.0.0.1", 0).await.unwrap();
         let port = listener.local_addr().port();
         for _ in 0..3 {
@@ -279,8 +295,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn accepted_connections_get_the_buffers_that_were_asked_for() {
+        let network = TokioNetwork::new(SocketBuffers {
+            send_bytes: Some(20_000),
+            receive_bytes: Some(30_000),
+        });
+        let mut listener = network.listen("127.0.0.1", 0).await.unwrap();
+        let port = listener.local_addr().port();
+        let _client = network.connect("127.0.0.1", port).await.unwrap();
+        let served = listener.accept().await.unwrap();
+        let socket = SockRef::from(&served.stream);
+        // Linux doubles the sizes, to have room for its own data.
+        assert_eq!(socket.send_buffer_size().unwrap(), 40_000);
+        assert_eq!(socket.recv_buffer_size().unwrap(), 60_000);
+    }
+
+    #[tokio::test]
     async fn errors_have_the_right_kind() {
-        let network = TokioNetwork::new();
+        let network = TokioNetwork::default();
         let listener = network.listen("127.0.0.1", 0).await.unwrap();
         let port = listener.local_addr().port();
         let taken = network.listen("127.0.0.1", port).await.err().unwrap();

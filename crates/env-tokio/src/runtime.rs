@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::{DiskOptions, Seed, TokioEnv};
+use crate::{DiskOptions, Seed, SocketBuffers, TokioEnv};
 
 /// How many threads poll tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +26,7 @@ pub struct RuntimeOptions {
     pub workers: Workers,
     /// Threads and thresholds of the disk.
     pub disk: DiskOptions,
+    pub sockets: SocketBuffers,
     /// Where randomness comes from.
     pub seed: Seed,
 }
@@ -35,6 +36,7 @@ impl Default for RuntimeOptions {
         RuntimeOptions {
             workers: Workers::Cores,
             disk: DiskOptions::default(),
+            sockets: SocketBuffers::default(),
             seed: Seed::OperatingSystem,
         }
     }
@@ -63,7 +65,12 @@ impl Runtime {
             }
         };
         let tokio = builder.enable_all().thread_name("ottla-worker").build()?;
-        let env = TokioEnv::new(tokio.handle().clone(), options.seed, options.disk.clone())?;
+        let env = TokioEnv::new(
+            tokio.handle().clone(),
+            options.seed,
+            options.disk.clone(),
+            options.sockets,
+        )?;
         Ok(Runtime { tokio, env })
     }
 

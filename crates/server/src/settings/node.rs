@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, bail};
 use broker::{BrokerConfig, Limits, ListenerConfig};
 use env::OpenMode;
+use env_tokio::SocketBuffers;
 use security::quota::Rate;
 use types::{BrokerId, ClusterId, Uuid};
 
@@ -22,7 +23,11 @@ const OWN_DEFAULTS: &[&str] = &[
     "log.dirs",
     "max.connections",
     "queued.max.request.bytes",
+    RECEIVE_BUFFER,
+    SEND_BUFFER,
 ];
+const RECEIVE_BUFFER: &str = "socket.receive.buffer.bytes";
+const SEND_BUFFER: &str = "socket.send.buffer.bytes";
 const DEFAULT_LISTENERS: &str = "PLAINTEXT://localhost:9092";
 const DEFAULT_DIR: &str = "data";
 
@@ -128,8 +133,23 @@ pub(crate) fn own_default(
     match key {
         "listeners" => fixed(&default_listeners(settings)),
         "log.dirs" => fixed(DEFAULT_DIR),
+        RECEIVE_BUFFER | SEND_BUFFER => fixed("-1"),
         key => machine::default_of(key, machine).map(|(value, how)| (value.to_string(), how)),
     }
+}
+
+pub(crate) fn socket_buffers(settings: &Settings) -> Result<SocketBuffers> {
+    let size = |key: &str| match settings.get(key).map(str::trim) {
+        None | Some("-1") => Ok(None),
+        Some(text) => match text.parse() {
+            Ok(bytes @ 1..) => Ok(Some(bytes)),
+            _ => bail!("{key}={text}: write a size in bytes, or -1 for an automatic size"),
+        },
+    };
+    Ok(SocketBuffers {
+        send_bytes: size(SEND_BUFFER)?,
+        receive_bytes: size(RECEIVE_BUFFER)?,
+    })
 }
 
 /// The first of `log.dirs`.
@@ -299,6 +319,15 @@ mod tests {
         let set = broker_config(&set, 2).unwrap();
         assert_eq!(set.limits.open_files.connections, 7);
         assert_eq!(set.limits.queued_request_bytes_max, 123_456);
+    }
+
+    #[test]
+    fn socket_buffers_are_automatic_unless_they_are_set() {
+        let buffers = |pairs| socket_buffers(&settings(pairs));
+        assert_eq!(buffers(&[]).unwrap(), SocketBuffers::default());
+        let set = buffers(&[(SEND_BUFFER, "4096"), (RECEIVE_BUFFER, "-1")]).unwrap();
+        assert_eq!((set.send_bytes, set.receive_bytes), (Some(4096), None));
+        assert!(buffers(&[(SEND_BUFFER, "0")]).is_err());
     }
 
     #[test]

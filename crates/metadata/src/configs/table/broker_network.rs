@@ -34,9 +34,9 @@ keys! {
     "socket.listen.backlog.size" Int "50" [AtLeast(1)] Medium ReadOnly
         "How many connections may wait to be accepted." NoEffect("Ottla always asks for a long queue.");
     "socket.receive.buffer.bytes" Int "102400" [Any] High ReadOnly
-        "The size of a socket's receive buffer; -1 leaves it to the operating system." NoEffect("The operating system sizes the buffers of sockets.");
+        "The receive buffer of each accepted connection, in bytes. With -1, or if it is not set, the operating system sizes it." Implemented;
     "socket.send.buffer.bytes" Int "102400" [Any] High ReadOnly
-        "The size of a socket's send buffer; -1 leaves it to the operating system." NoEffect("The operating system sizes the buffers of sockets.");
+        "The send buffer of each accepted connection, in bytes. With -1, or if it is not set, a peer on the same machine gets 512 KiB, and the operating system sizes the others." Implemented;
     "max.decompressed.message.bytes" Int "134217728" [AtLeast(1)] Medium ReadOnly
         "The largest size that a compressed batch may have after decompression." Implemented;
     "socket.request.max.bytes" Int "104857600" [AtLeast(1)] High ReadOnly

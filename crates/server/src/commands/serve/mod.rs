@@ -90,6 +90,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         .map_err(|error| Failure::storage("cannot create the data directory", error))?;
     let options = RuntimeOptions {
         workers: Workers::Count(cores),
+        sockets: node::socket_buffers(&settings).map_err(exit::configuration)?,
         ..RuntimeOptions::default()
     };
     let runtime = Runtime::new(&options).context("cannot start the runtime")?;
