@@ -179,13 +179,7 @@ impl Config {
 /// What to do about a setting of another client.
 fn instead(name: &str) -> &'static str {
     match name {
-        _ if name.ends_with("serializer") => "keys and values are bytes",
-        _ if ["security.", "ssl.", "sasl."]
-            .iter()
-            .any(|it| name.starts_with(it)) =>
-        {
-            "pass it to ottla_pki::dialer"
-        }
+        _ if name.ends_with("serializer") => "use a `typed::TypedTopic`",
         "retries" | "message.timeout.ms" => "the producer tries until delivery.timeout.ms",
         "partitioner.class" | "partitioner" => "set the partition of each record",
         "reconnect.backoff.ms" | "reconnect.backoff.max.ms" => "connections use retry.backoff.ms",
@@ -298,7 +292,7 @@ mod tests {
             ("acks=2", "acks: the value must be one of all, -1, 1, 0"),
             ("fetch.min.bytes=-1", "out of range"),
             ("max.poll.records=0", "out of range"),
-            ("key.serializer=x", "keys and values are bytes"),
+            ("key.serializer=x", "TypedTopic"),
             (
                 "group.protocol=CONSUMER session.timeout.ms=1",
                 "only for group.protocol=classic",

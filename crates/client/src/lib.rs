@@ -31,6 +31,7 @@
 //! | [`producer`] | writes records, also in transactions |
 //! | [`consumer`] | reads records from partitions |
 //! | [`group`] | a consumer that is a member of a group |
+//! | [`typed`] | keys and values as Rust types: text, numbers, JSON, or your own format |
 //! | [`offsets`] | finds offsets by position or time |
 //! | [`cluster`] | connections to brokers, and retries |
 //! | [`metadata`] | brokers, topics and leaders |
@@ -60,6 +61,7 @@ pub mod offsets;
 mod one_at_a_time;
 mod options;
 pub mod producer;
+pub mod typed;
 
 /// For those who know another client.
 pub mod guide {
