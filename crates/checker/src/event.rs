@@ -13,7 +13,7 @@ pub struct Event {
     pub process: String,
     /// Whether the operation starts, or how it has ended.
     pub r#type: Type,
-    /// The name of a Kafka error code, or any other text.
+    /// The name of a Kafka error code or of Java's exception, or any other text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// What the operation does. If an end has no steps, those of the start count.
@@ -42,27 +42,49 @@ pub enum Type {
 
 /// Jepsen's list. NOT_LEADER_OR_FOLLOWER is not on it, because a leader also answers so after it
 /// has appended (KAFKA-13574).
-const DEFINITE_ERRORS: [ErrorCode; 13] = [
-    ErrorCode::BROKER_NOT_AVAILABLE,
-    ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-    ErrorCode::GROUP_AUTHORIZATION_FAILED,
-    ErrorCode::INVALID_PRODUCER_EPOCH,
-    ErrorCode::INVALID_REPLICATION_FACTOR,
-    ErrorCode::INVALID_TOPIC_EXCEPTION,
-    ErrorCode::INVALID_TXN_STATE,
-    ErrorCode::NOT_CONTROLLER,
-    ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
-    ErrorCode::PRODUCER_FENCED,
-    ErrorCode::TOPIC_AUTHORIZATION_FAILED,
-    ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+/// Each code stands with the name of Java's exception.
+const DEFINITE_ERRORS: [(ErrorCode, &str); 13] = [
+    (ErrorCode::BROKER_NOT_AVAILABLE, "BrokerNotAvailable"),
+    (
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        "ClusterAuthorization",
+    ),
+    (ErrorCode::GROUP_AUTHORIZATION_FAILED, "GroupAuthorization"),
+    (ErrorCode::INVALID_PRODUCER_EPOCH, "InvalidProducerEpoch"),
+    (
+        ErrorCode::INVALID_REPLICATION_FACTOR,
+        "InvalidReplicationFactor",
+    ),
+    (ErrorCode::INVALID_TOPIC_EXCEPTION, "InvalidTopic"),
+    (ErrorCode::INVALID_TXN_STATE, "InvalidTxnState"),
+    (ErrorCode::NOT_CONTROLLER, "NotController"),
+    (
+        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+        "OutOfOrderSequence",
+    ),
+    (ErrorCode::PRODUCER_FENCED, "ProducerFenced"),
+    (ErrorCode::TOPIC_AUTHORIZATION_FAILED, "TopicAuthorization"),
+    (
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        "TransactionalIdAuthorization",
+    ),
+    (
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        "UnknownTopicOrPartition",
+    ),
 ];
 
 impl Type {
     /// `Fail` if the error with this name means that the request had no effect, else `Info`.
     #[must_use]
     pub fn of_error(name: &str) -> Type {
-        if DEFINITE_ERRORS.iter().any(|code| code.name() == name) {
+        let class = name
+            .trim_start_matches("org.apache.kafka.common.errors.")
+            .trim_end_matches("Exception");
+        if DEFINITE_ERRORS
+            .iter()
+            .any(|(code, java)| code.name() == name || *java == class)
+        {
             Type::Fail
         } else {
             Type::Info
@@ -140,4 +162,23 @@ pub enum Bound {
     LastStable,
     /// The high watermark.
     HighWatermark,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Type;
+
+    #[test]
+    fn errors_can_have_the_names_of_java() {
+        for (name, result) in [
+            ("ProducerFencedException", Type::Fail),
+            (
+                "org.apache.kafka.common.errors.TopicAuthorizationException",
+                Type::Fail,
+            ),
+            ("NotLeaderOrFollowerException", Type::Info),
+        ] {
+            assert_eq!(Type::of_error(name), result, "{name}");
+        }
+    }
 }
