@@ -336,6 +336,11 @@ fn a_transaction_writes_all_of_its_input_or_nothing() {
     assert_eq!(node.ask(&first).expect(0), "aborted\n");
     let first_committed = [&first[..], &["--read-committed"]].concat();
     assert_eq!(node.ask(&first_committed).expect(0), "committed\n");
+    // The last marker is not lag.
+    node.ask(&["consume", "t", "--group", "g", "--until-end"])
+        .expect(0);
+    let group = node.ask(&["group", "describe", "g", "--output", "json"]);
+    assert_eq!(group.json()[0]["lag"], 0);
 }
 
 /// Records that were read before Ctrl-C are written and reported.

@@ -11,7 +11,7 @@ use client::{
 use env::{Clock, Either, Either3, Env, race, race3};
 use env_tokio::{Signals, TokioEnv};
 use protocol::Str;
-use types::{ErrorCode, Mono};
+use types::Mono;
 
 use super::{Consume, POLL, Sink, StallTimer, partitions, stdout_closed, topics};
 use crate::exit::{Exit, Failure};
@@ -152,6 +152,9 @@ async fn print(
                         CommittedOffset::new(record.offset.plus(1), Some(record.leader_epoch));
                     printed.offsets.insert(record.at.clone(), next);
                 }
+                if taken == records.len() {
+                    printed.pass_markers(member);
+                }
                 if taken > 0 {
                     stall.progress(env);
                     empty_polls = 0;
@@ -168,9 +171,12 @@ async fn print(
                 stall.progress(env);
                 empty_polls = 0;
             }
-            Polled::Revoked(_) => printed.commit(member).await.map_err(failed)?,
+            Polled::Revoked(revoked) => {
+                printed.commit(member).await.map_err(failed)?;
+                printed.forget(&revoked);
+            }
             // Another member owns them now: a commit would be refused.
-            Polled::Lost(lost) => printed.offsets.retain(|at, _| !lost.contains(at)),
+            Polled::Lost(lost) => printed.forget(&lost),
         }
         if env.clock().mono() >= printed.next_commit {
             printed.next_commit = env.clock().mono().after_ms(COMMIT_MS);
@@ -210,33 +216,40 @@ fn failed(group: &str, error: &client::Error) -> Failure {
     Failure::client(&format!("consuming in group {group}"), error)
 }
 
-/// The offsets of records that were printed and are not committed yet.
+/// The offsets after the printed records of the member's partitions.
 #[derive(Default)]
 struct Printed {
     offsets: BTreeMap<TopicPartition, CommittedOffset>,
+    committed: BTreeMap<TopicPartition, CommittedOffset>,
     next_commit: Mono,
 }
 
 impl Printed {
-    async fn commit(&mut self, member: &mut GroupConsumer<TokioEnv>) -> client::Result<()> {
-        let offsets = std::mem::take(&mut self.offsets);
-        match member.commit(&offsets).await {
-            // Another member may print these records again.
-            Err(error) if matches!(error.code(), Some(code) if is_rebalance(code)) => {
-                tracing::warn!(%error, "the offsets were not committed: the group rebalances");
-                self.offsets = offsets;
-                Ok(())
-            }
-            result => result,
+    /// Moves on to the member's positions, after all its records were printed. Otherwise the marker
+    /// of the last transaction would count as lag.
+    fn pass_markers(&mut self, member: &GroupConsumer<TokioEnv>) {
+        let mut positions = member.positions();
+        positions.retain(|at, _| self.offsets.contains_key(at));
+        self.offsets.extend(positions);
+    }
+
+    fn forget(&mut self, partitions: &[TopicPartition]) {
+        for at in partitions {
+            self.offsets.remove(at);
+            self.committed.remove(at);
         }
     }
-}
 
-fn is_rebalance(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::REBALANCE_IN_PROGRESS
-            | ErrorCode::ILLEGAL_GENERATION
-            | ErrorCode::UNKNOWN_MEMBER_ID
-    )
+    async fn commit(&mut self, member: &mut GroupConsumer<TokioEnv>) -> client::Result<()> {
+        let mut offsets = self.offsets.clone();
+        offsets.retain(|at, offset| self.committed.get(at) != Some(offset));
+        match member.commit(&offsets).await {
+            // Another member may print these records again.
+            Err(error) if error.is_rebalance() => {
+                tracing::warn!(%error, "the offsets were not committed: the group rebalances");
+                Ok(())
+            }
+            result => result.map(|()| self.committed.extend(offsets)),
+        }
+    }
 }
