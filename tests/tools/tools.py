@@ -14,10 +14,11 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "clients"))
-from support.broker import ROOT, Broker, Results  # noqa: E402
+from support.broker import ROOT, Broker, Results, binary  # noqa: E402
 
 LIBS = Path(os.environ.get("KAFKA_LIBS") or ROOT / "target" / "peers" / "kafka")
 PEERS = ROOT / "tests" / "peers"
@@ -243,6 +244,43 @@ class Session:
         lack(tool(*groups, "--list"), r"^squad$")
         want(tool(*groups, "--describe", "--group", "squad", code=None), r"(?i)does not exist|not found")
 
+    def ottla(self, *arguments, stdin="", check=True):
+        line = [binary(), *arguments, "--bootstrap", self.broker.address, "--timeout", "60s"]
+        return subprocess.run(line, input=stdin, capture_output=True, text=True, check=check).stdout
+
+    def compacted(self):
+        """ConsoleConsumer reads what compaction leaves of updates, a deletion, and transactions."""
+        settings = ("cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0")
+        self.ottla("topic", "create", "compacted", "-p", "1", *(f"-c{it}" for it in settings))
+        produce = ("produce", "-Z", "-z", "lz4", "-f", "%t %k=%v\\n")
+        self.ottla(*produce, stdin="".join(f"compacted {it}\n" for it in ("a=1", "b=old", "c=1", "d=old")))
+        self.ottla(*produce, "--txn", "aborts", stdin="compacted a=old\nmissing a=1\n", check=False)
+        self.ottla(*produce, "--txn", "commits", stdin="compacted b=2\ncompacted d=\n")
+        deadline = time.monotonic() + 120
+        while "old" in self.ottla("consume", "compacted", "-o", ":end"):
+            if time.monotonic() > deadline:
+                raise Wrong("the topic was not compacted")
+            self.ottla(*produce, stdin="compacted roll=1\n")
+            time.sleep(0.2)
+        out = tool(
+            "consumer.ConsoleConsumer", *self.at, "--topic", "compacted", "--from-beginning", "--max-messages", 4,
+            "--isolation-level", "read_committed", "--formatter-property", "print.key=true",
+        )  # fmt: skip
+        want(out, r"^a\t1\nc\t1\nb\t2\nd\tnull$")
+
+    def transaction_versions(self):
+        """FeatureCommand sets `transaction.version`. Only with level 2, each transaction of Java has its own epoch."""
+        self.ottla("topic", "create", "levels", "-p", "1")
+        for change, level in (("downgrade", 1), ("upgrade", 2)):
+            tool("FeatureCommand", *self.at, change, "--feature", f"transaction.version={level}")
+            tool(
+                "ProducerPerformance", *self.at, "--topic", "levels", "--num-records", 3, "--record-size", 10,
+                "--throughput", -1, "--transactional-id", f"level-{level}", "--transaction-duration-ms", 1,
+            )  # fmt: skip
+            found = json.loads(self.ottla("txn", "describe", f"level-{level}", "--output", "json"))
+            if (found["epoch"] > 0) != (level == 2):
+                raise Wrong(f"with level {level}: {found}")
+
     def performance(self):
         """ProducerPerformance and ConsumerPerformance."""
         tool("TopicCommand", *self.at, "--create", "--topic", "fast", "--partitions", 4, "--config", "segment.bytes=4194304")
@@ -319,6 +357,7 @@ def dump(results, broker):
             batches += out.count("baseOffset:")
             # DumpLogSegments 4.3.1 reports this for all segments except the first, also for Kafka's own logs.
             out = re.sub(r"^Non-consecutive offsets in .*/0*(\d+)\.log\n  -1 is followed by \1$", "", out, flags=re.M)
+            out = re.sub(r"^Non-consecutive offsets in .*/compacted-0/.*", "", out, flags=re.M)
             wrong += re.findall(
                 r"^.*(?:isvalid: false|Found timestamp mismatch|Found out of order|Non-consecutive|Mismatches|"
                 r"not found|found \d+ bytes|Exception|corrupt|Could not).*$", out, re.M | re.I,
@@ -367,6 +406,26 @@ def decode(results, broker):
             results.fail(f"DumpLogSegments {flag}", str(error)[:1200])
 
 
+def checkpoint():
+    """Kafka's decoder reads a snapshot of the metadata."""
+    broker = Broker("tools-checkpoint", settings=["metadata.log.max.record.bytes.between.snapshots=1"]).start()
+    try:
+        Session(broker).ottla("topic", "create", "remembered")
+        deadline = time.monotonic() + 60
+        copy = broker.folder / "00000000000000000001-0000000001.checkpoint"
+        copy.write_bytes(b"")
+        while b"remembered" not in copy.read_bytes() and time.monotonic() < deadline:
+            time.sleep(0.1)
+            for path in sorted(broker.data.glob("__cluster_metadata-0/*.checkpoint")):
+                with suppress(FileNotFoundError):  # a newer one has replaced it
+                    shutil.copy(path, copy)
+    finally:
+        broker.kill()
+    out = tool("DumpLogSegments", "--cluster-metadata-decoder", "--files", copy)
+    want(out, "SnapshotHeader", r'"type":"TOPIC_RECORD".*"name":"remembered"', "SnapshotFooter")
+    lack(out, r"(?i)exception|isvalid: false|Error at")
+
+
 def main():
     results = Results("tools")
     if not shutil.which("java"):
@@ -376,7 +435,7 @@ def main():
         if subprocess.run(["bash", PEERS / "kafka.sh", "libs"], check=False).returncode:
             results.skip("all of Kafka's tools", "their jars could not be fetched with Maven")
             return results.close()
-    broker = Broker("tools", settings=["group.initial.rebalance.delay.ms=100"]).start()
+    broker = Broker("tools", settings=["group.initial.rebalance.delay.ms=100", "log.cleaner.backoff.ms=200"]).start()
     session = Session(broker)
     steps = [
         ("TopicCommand", session.topic_command),
@@ -386,13 +445,16 @@ def main():
         ("BrokerApiVersionsCommand", session.versions),
         ("VerifiableProducer, VerifiableConsumer", session.verifiable),
         ("ProducerPerformance, ConsumerPerformance", session.performance),
+        ("a compacted topic", session.compacted),
+        ("DumpLogSegments .checkpoint", checkpoint),
+        ("FeatureCommand, both versions of transactions", session.transaction_versions),
     ]
 
     def one(step):
         try:
             step[1]()
             return []
-        except (Wrong, OSError, ValueError, KeyError, IndexError, subprocess.TimeoutExpired) as error:
+        except (Wrong, OSError, ValueError, KeyError, IndexError, subprocess.SubprocessError) as error:
             return [f"{type(error).__name__}: {error}"]
 
     with ThreadPoolExecutor(2) as pool:

@@ -2,9 +2,10 @@
 //!
 //! To upgrade a cluster, restart each node with the new program, and then raise the level. The
 //! controller raises a level only if every broker and voter supports it, and from then on refuses
-//! brokers that do not. No level can be lowered: the log may contain records that need it.
+//! brokers that do not. A level cannot be lowered, because the logs may contain records that need it.
+//! The exception is `transaction.version` 2: it only tells clients which protocol to use.
 
-use metadata::features::METADATA_VERSION;
+use metadata::features::{METADATA_VERSION, TRANSACTION_VERSION};
 use protocol::update_features_request::FeatureUpdateKey;
 use protocol::update_features_response::UpdatableFeatureResult;
 use protocol::{FeatureLevelRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -20,6 +21,9 @@ const NOT_YET: &[&str] = &[
     "kraft.version",
     "share.version",
 ];
+
+/// The `upgrade_type` that allows no downgrade.
+const UPGRADE: i8 = 1;
 
 impl Controller {
     /// If one feature is refused, none is changed.
@@ -45,7 +49,7 @@ impl Controller {
             .iter()
             .filter(|_| !request.validate_only)
         {
-            if update.max_version_level > draft.image().feature_level(&update.feature) {
+            if update.max_version_level != draft.image().feature_level(&update.feature) {
                 let record = FeatureLevelRecord {
                     name: update.feature.detached(),
                     feature_level: update.max_version_level,
@@ -96,9 +100,10 @@ impl Controller {
         }
         let me = self.image.node_id();
         match self.features.iter().find(|feature| feature.name == &**name) {
-            Some(f) if (f.level_min..=f.level_max).contains(&level) => {
-                self.check_upgrade(name, level).or_else(refused)
-            }
+            Some(f) if (f.level_min..=f.level_max).contains(&level) => self
+                .check_downgrade(update)
+                .and_then(|()| self.check_nodes(name, level))
+                .or_else(refused),
             Some(f) => refused(format!(
                 "Local controller {me} only supports versions {}-{}",
                 f.level_min, f.level_max
@@ -111,10 +116,20 @@ impl Controller {
         }
     }
 
-    fn check_upgrade(&self, name: &str, level: i16) -> Result<(), String> {
-        if level < self.image.feature_level(name) {
-            return Err("A level cannot be lowered.".into());
+    fn check_downgrade(&self, update: &FeatureUpdateKey) -> Result<(), String> {
+        let (name, level) = (&*update.feature, update.max_version_level);
+        if level >= self.image.feature_level(name) {
+            Ok(())
+        } else if (name, level) != (TRANSACTION_VERSION, 1) {
+            Err("Only transaction.version can be lowered, and only to 1.".into())
+        } else if update.upgrade_type == UPGRADE && !update.allow_downgrade {
+            Err("This is a downgrade, so ask for a downgrade.".into())
+        } else {
+            Ok(())
         }
+    }
+
+    fn check_nodes(&self, name: &str, level: i16) -> Result<(), String> {
         let brokers = self
             .image
             .brokers()

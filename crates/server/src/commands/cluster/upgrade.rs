@@ -64,7 +64,7 @@ pub(super) async fn run(
     }
     admin.raise_features(&levels, true).await.map_err(failed)?;
     let plan = format!(
-        "these levels will rise, and cannot be lowered again:\n{}",
+        "these levels will rise, and older programs cannot join afterwards:\n{}",
         table(output, &rows)
     );
     if args.consent.to(&plan, deadline).await? {
