@@ -266,6 +266,8 @@ MORE = (churn_eager, churn_cooperative, static_eager, static_cooperative, kafkaj
 
 
 def main():
+    if unknown := set(sys.argv[1:]) - {story.__name__ for story in USUAL + MORE} - {"all"}:
+        sys.exit(f"there is no story {min(unknown)}")
     results = Results("groups")
     broker = Broker("groups", free_port(), SETTINGS).start()
     try:

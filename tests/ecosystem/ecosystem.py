@@ -29,7 +29,7 @@ nodes.LIMIT = 400  # a worker of Connect can need minutes to start on a busy mac
 KAFKA = (PEERS / "pom.xml", "ecosystem", HERE / "WordCount.java")
 FLINK = (HERE / "pom.xml", "flink", HERE / "FlinkCount.java")
 SPARK = (HERE / "pom.xml", "spark", HERE / "SparkWords.java")
-STORIES = {"streams": KAFKA, "connect": KAFKA, "mirror": KAFKA, "flink": FLINK, "spark": SPARK}
+STORIES = {"streams": KAFKA, "streams_group": KAFKA, "connect": KAFKA, "mirror": KAFKA, "flink": FLINK, "spark": SPARK}
 
 
 def install(pom, profile, job):
@@ -151,22 +151,25 @@ class Stories:
         same("counts", found, [f"{word}\t{n + 1}" for word in sorted(words) for n in range(words[word])])
         return f"{len(found)} counts of {len(words)} words are exact; {self.aborted('counts', len(found))} were aborted"
 
-    def streams(self):
+    def streams(self, protocol="classic"):
         self.cluster.run("topic", "create", "paths", "counts", "--partitions", 3)
         settings = {
             "bootstrap.servers": self.cluster.bootstrap,
             "application.id": "word-count",
             "processing.guarantee": "exactly_once_v2",
-            "group.protocol": self.options.group_protocol,
+            "group.protocol": protocol,
             "transaction.timeout.ms": 30000,
             "commit.interval.ms": 2000,
             # Without the cache each word has a record for each count, so no two errors can cancel out.
             "statestore.cache.max.bytes": 0,
         }
-        if self.options.group_protocol == "classic":
+        if protocol == "classic":
             settings["consumer.session.timeout.ms"] = 10000
         apps = [self.java(f"app-{n}", "WordCount", settings | {"state.dir": self.folder / f"state-{n}"}) for n in (0, 1)]
         return self.count_words(lambda number: apps[number % 2])
+
+    def streams_group(self):
+        return self.streams("streams")
 
     def flink(self):
         self.cluster.run("topic", "create", "paths", "counts", "--partitions", 3)
@@ -313,13 +316,13 @@ def main():
     parser.add_argument("stories", nargs="*", default=list(STORIES), help=", ".join(STORIES))
     parser.add_argument("--kills", type=int, default=6, help="of programs and brokers in turn")
     parser.add_argument("--records", type=int, help="only the first so many events of the input")
-    parser.add_argument("--group-protocol", default="classic", help="of Kafka Streams")
     parser.add_argument("--flink-naming", default="INCREMENTING", choices=["INCREMENTING", "POOLING"], help="of transactional ids")
     options = parser.parse_args()
     if unknown := set(options.stories) - set(STORIES):
         parser.error(f"there is no story {min(unknown)}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     os.environ |= {"OTTLA_OFFSETS_TOPIC_NUM_PARTITIONS": "3", "OTTLA_TRANSACTION_STATE_LOG_NUM_PARTITIONS": "3"}
+    os.environ |= {f"OTTLA_GROUP_STREAMS_{bound}SESSION_TIMEOUT_MS": "15000" for bound in ("", "MIN_")}
     results = Results("ecosystem")
     for name in options.stories:
         cluster, problems, detail = Cluster(f"ecosystem-{name}"), [], ""
