@@ -65,6 +65,20 @@ impl Peer {
     pub fn is_logged_in(&self) -> bool {
         self.sasl.as_deref().is_none_or(Session::is_open)
     }
+
+    pub fn audit_failed_login<E: Env>(&self, context: &Context<E>, user: Option<&str>, why: &str) {
+        let (audit, listener) = (
+            &context.guard.audit,
+            &context.config.listeners[self.listener].name,
+        );
+        audit.login_failed(
+            self.addr.ip(),
+            &self.identity.principal,
+            user,
+            listener,
+            why,
+        );
+    }
 }
 
 /// An answer that waits until all answers before it are written.
@@ -104,7 +118,9 @@ pub(crate) async fn serve<E: Env>(
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return,
             Err(error) => {
                 let detail = format!("the TLS handshake failed: {error}");
-                return End::Closed(Closing::new(Reason::Tls, detail)).log(&context, id, addr);
+                let _ = context.rejections.count(Reason::Tls);
+                let audit = &context.guard.audit;
+                return audit.login_failed(addr.ip(), &Principal::ANONYMOUS, None, name, &detail);
             }
         };
     let identity = Arc::new(Identity {
@@ -113,7 +129,10 @@ pub(crate) async fn serve<E: Env>(
         is_delegated: false,
     });
     if identity.principal != Principal::ANONYMOUS && security.sasl.is_none() {
-        identity.audit_login(name, "certificate");
+        context
+            .guard
+            .audit
+            .logged_in(&identity, name, "certificate", true);
     }
     let peer = Peer {
         id,

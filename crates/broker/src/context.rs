@@ -71,7 +71,9 @@ impl<E: Env> Context<E> {
     /// The same, but `None` while the node starts and may lack recent changes.
     pub fn image_if_ready(&self) -> Option<Arc<Image>> {
         let is_ready = *self.is_ready.borrow();
-        is_ready.then(|| self.image())
+        is_ready
+            .then(|| self.image())
+            .filter(|it| self.guard.has_caught_up(it))
     }
 
     /// How `peer` has to log in.

@@ -213,8 +213,9 @@ pub(crate) async fn dispatch<E: Env>(
     if let Some(session) = &peer.sasl
         && let Err(why) = session.admit(key, context.env.clock().mono())
     {
+        let reply = api::sasl::out_of_turn(session, to, frame);
         api::sasl::fail(context, peer, why.into()).await;
-        return Reply::Now(Outcome::Nothing);
+        return reply.unwrap_or(Reply::Now(Outcome::Nothing));
     }
     let Some(served) = find(key.0).filter(|_| is_offered(&context.config, peer, key)) else {
         let detail = format!("API key {} is not served here", key.0);

@@ -132,6 +132,10 @@ impl<E: Env> Link<E> {
         }
     }
 
+    pub fn is_login_due(&self) -> bool {
+        (self.channel.login_due).is_some_and(|due| due <= self.env.clock().mono())
+    }
+
     /// Returns when a link without open requests ends. Dropping the future loses nothing.
     pub async fn closed(&mut self) -> LinkError {
         self.fill(1).await.err().unwrap_or(LinkError::Unexpected)

@@ -146,7 +146,8 @@ pub(crate) async fn accept_loop<E: Env>(
     }
 }
 
-/// Counts a new connection. Above the rate of the whole node, the listener pauses, unless other nodes need it.
+/// Counts a new connection. Above the rate of the whole node, the listener pauses, unless other nodes need it:
+/// then it admits only those.
 async fn is_within_rates<E: Env>(
     context: &Context<E>,
     address: IpAddr,
@@ -156,10 +157,13 @@ async fn is_within_rates<E: Env>(
     if quotas.count_connection(now, &context.image(), address) > 0 {
         return false;
     }
-    if let Some(rate) = context.config.limits.connection_rate_max
-        && !is_for_nodes()
-    {
-        pause(&context.env, quotas.count_accepted(now, rate).into()).await;
+    if let Some(rate) = context.config.limits.connection_rate_max {
+        if is_for_nodes() {
+            let has_room = quotas.count_accepted(now, rate, 0) == 0;
+            quotas.count_accepted(now, rate, has_room.into());
+            return has_room;
+        }
+        pause(&context.env, quotas.count_accepted(now, rate, 1).into()).await;
     }
     true
 }

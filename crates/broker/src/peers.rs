@@ -70,7 +70,8 @@ impl<E: Env> Peers<E> {
 
     async fn link(&self, to: &Address) -> Result<Link<E>, LinkError> {
         while let Some(mut link) = self.idle().get_mut(to).and_then(Vec::pop) {
-            if link.closed().now_or_never().is_none() {
+            // If a login fails on a new link, the request is certainly not sent.
+            if link.closed().now_or_never().is_none() && !link.is_login_due() {
                 return Ok(link);
             }
         }

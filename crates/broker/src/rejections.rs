@@ -4,20 +4,18 @@
 //! refusal gets a line, up to [`LINES_MAX`] for each reason and minute: clients must not be able to fill the disk with log
 //! lines. A summary each minute has the full counts.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use env::{Clock, Env};
+
+use crate::guard::Guard;
 
 /// How often the summary is logged.
 const REPORT_MS: i64 = 60_000;
 /// Lines for each reason between two summaries.
 const LINES_MAX: u64 = 20;
-/// The same for the audit log, and for one sender in it. So one sender cannot hide the others.
-const AUDIT_LINES_MAX: u64 = 5_000;
-const SENDER_LINES_MAX: u64 = 200;
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $label:literal,)*) => {
@@ -73,8 +71,6 @@ reasons! {
     Authentication = "authentication",
     /// The client lacked a right.
     Unauthorized = "unauthorized",
-    /// An allowed change was not logged, because there were too many.
-    AuditLine = "audit_line",
     /// A produce request with acks=0 failed. Closing the connection is the only way to tell its client.
     UnansweredProduce = "unanswered_produce",
     /// A request would have created too many topics at once.
@@ -109,16 +105,6 @@ struct Counter {
     total: AtomicU64,
     /// `total` at the last summary.
     reported: AtomicU64,
-    /// Since the last summary: all, and those of each sender.
-    audit_lines: Mutex<(u64, BTreeMap<String, u64>)>,
-}
-
-impl Counter {
-    fn audit_lines(&self) -> MutexGuard<'_, (u64, BTreeMap<String, u64>)> {
-        self.audit_lines
-            .lock()
-            .expect("no holder of this lock panics")
-    }
 }
 
 pub(crate) struct Rejections {
@@ -141,33 +127,6 @@ impl Rejections {
         before.saturating_sub(counter.reported.load(Ordering::Relaxed)) < LINES_MAX
     }
 
-    /// The same for a line of the audit log about a principal or an address.
-    #[must_use]
-    pub fn count_of(&self, reason: Reason, sender: &str) -> bool {
-        let _ = self.count(reason);
-        self.has_room(reason, sender)
-    }
-
-    /// Whether an allowed change should be logged. If not, it is counted.
-    #[must_use]
-    pub fn may_log_change(&self, sender: &str) -> bool {
-        let has_room = self.has_room(Reason::AuditLine, sender);
-        if !has_room {
-            let _ = self.count(Reason::AuditLine);
-        }
-        has_room
-    }
-
-    fn has_room(&self, reason: Reason, sender: &str) -> bool {
-        let (all, by_sender) = &mut *self.counters[reason as usize].audit_lines();
-        if *all >= AUDIT_LINES_MAX || by_sender.get(sender) >= Some(&SENDER_LINES_MAX) {
-            return false;
-        }
-        *all += 1;
-        *by_sender.entry(sender.to_owned()).or_default() += 1;
-        true
-    }
-
     /// Counts by label. Reasons that never occurred are left out.
     pub fn totals(&self) -> Vec<(&'static str, u64)> {
         Reason::ALL
@@ -183,7 +142,6 @@ impl Rejections {
         let mut text = String::new();
         for (reason, counter) in Reason::ALL.iter().zip(&self.counters) {
             let total = counter.total.load(Ordering::Relaxed);
-            *counter.audit_lines() = Default::default();
             let new = total - counter.reported.swap(total, Ordering::Relaxed);
             if new > 0 {
                 let comma = if text.is_empty() { "" } else { ", " };
@@ -195,10 +153,11 @@ impl Rejections {
 }
 
 /// Logs a summary each minute, for ever.
-pub(crate) async fn report<E: Env>(env: E, rejections: Arc<Rejections>) {
+pub(crate) async fn report<E: Env>(env: E, rejections: Arc<Rejections>, guard: Arc<Guard>) {
     let clock = env.clock().clone();
     loop {
         clock.sleep_until(clock.mono().after_ms(REPORT_MS)).await;
+        guard.audit.end_minute();
         if let Some(counts) = rejections.report() {
             tracing::info!(counts, "refused in the last minute");
         }

@@ -87,45 +87,49 @@ pub(crate) async fn create<E: Env>(call: Call<'_, E>, request: CreateAclsRequest
     }
     let count = request.creations.len();
     let decided = call.forward(allowed.map(|()| request));
-    call.to.later(async move {
-        decided.await.unwrap_or_else(|error| {
-            let refused = AclCreationResult {
-                error_code: error.0,
-                error_message: message(error),
-            };
-            CreateAclsResponse {
-                throttle_time_ms: 0,
-                results: vec![refused; count],
-            }
-        })
-    })
+    let response = decided.await.unwrap_or_else(|error| {
+        let refused = AclCreationResult {
+            error_code: error.0,
+            error_message: message(error),
+        };
+        CreateAclsResponse {
+            throttle_time_ms: 0,
+            results: vec![refused; count],
+        }
+    });
+    call.to.now(&response)
 }
 
 pub(crate) async fn delete<E: Env>(call: Call<'_, E>, request: DeleteAclsRequest) -> Reply {
     let allowed = call.access.check_cluster(Alter).and(has_authorizer(&call));
     let count = request.filters.len();
-    let (decided, access) = (call.forward(allowed.map(|()| request)), call.access);
-    call.to.later(async move {
-        let response = decided.await.unwrap_or_else(|error| {
-            let refused = DeleteAclsFilterResult {
-                error_code: error.0,
-                error_message: message(error),
-                matching_acls: Vec::new(),
-            };
-            DeleteAclsResponse {
-                throttle_time_ms: 0,
-                filter_results: vec![refused; count],
-            }
-        });
-        let deleted = response
-            .filter_results
-            .iter()
-            .flat_map(|it| &it.matching_acls);
-        deleted
-            .flat_map(Acl::from_deleted)
-            .for_each(|acl| access.audit(acl));
-        response
-    })
+    if allowed.is_ok() {
+        // The answer that names the rules may get lost.
+        for filter in request.filters.iter().flat_map(Filter::new) {
+            call.access
+                .audit(format_args!("delete the rules like: {filter}"));
+        }
+    }
+    let decided = call.forward(allowed.map(|()| request));
+    let response = decided.await.unwrap_or_else(|error| {
+        let refused = DeleteAclsFilterResult {
+            error_code: error.0,
+            error_message: message(error),
+            matching_acls: Vec::new(),
+        };
+        DeleteAclsResponse {
+            throttle_time_ms: 0,
+            filter_results: vec![refused; count],
+        }
+    });
+    let deleted = response
+        .filter_results
+        .iter()
+        .flat_map(|it| &it.matching_acls);
+    deleted
+        .flat_map(Acl::from_deleted)
+        .for_each(|acl| call.access.audit(format_args!("deleted: {acl}")));
+    call.to.now(&response)
 }
 
 fn has_authorizer<E: Env>(call: &Call<'_, E>) -> Result<(), ErrorCode> {

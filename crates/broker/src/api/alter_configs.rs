@@ -22,21 +22,26 @@ macro_rules! handler {
                     check_resource(&call.access, AlterConfigs, kind, name),
                 )
             });
-            let decided = screened.forward(&call, request);
-            call.to.later(async move {
-                let (mut response, refused) = decided.await;
-                for ((resource_type, resource_name), error) in refused {
-                    response
-                        .responses
-                        .push(protocol::$response::AlterConfigsResourceResponse {
-                            error_code: error.0,
-                            error_message: None,
-                            resource_type,
-                            resource_name,
-                        });
+            for it in request.resources.iter().filter(|_| !request.validate_only) {
+                // Without the values, which can be secrets.
+                for setting in &it.configs {
+                    let (key, name) = (&*setting.name, &*it.resource_name);
+                    call.access
+                        .audit_some(format_args!("change {key:.256} of '{name:.256}'"));
                 }
+            }
+            let (mut response, refused) = screened.forward(&call, request).await;
+            for ((resource_type, resource_name), error) in refused {
                 response
-            })
+                    .responses
+                    .push(protocol::$response::AlterConfigsResourceResponse {
+                        error_code: error.0,
+                        error_message: None,
+                        resource_type,
+                        resource_name,
+                    });
+            }
+            call.to.now(&response)
         }
     };
 }

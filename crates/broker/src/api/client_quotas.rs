@@ -110,10 +110,15 @@ pub(crate) async fn alter<E: Env>(call: Call<'_, E>, request: AlterClientQuotasR
             .iter()
             .map(|it| (&it.entity_type, &it.entity_name));
         if allowed.is_ok()
+            && !request.validate_only
             && let Ok(entity) = Entity::from_parts(parts.clone())
         {
-            call.access
-                .audit(format_args!("change the quotas of {entity}"));
+            for it in &entry.ops {
+                call.access.audit(match it.remove {
+                    true => format!("remove {} of {entity}", it.key),
+                    false => format!("set {}={} for {entity}", it.key, it.value),
+                });
+            }
         }
         let entity = parts.map(|(kind, name)| altered::EntityData {
             entity_type: kind.clone(),
@@ -126,13 +131,12 @@ pub(crate) async fn alter<E: Env>(call: Call<'_, E>, request: AlterClientQuotasR
         });
     }
     let decided = call.forward(allowed.map(|()| request));
-    call.to.later(async move {
-        decided.await.unwrap_or_else(|error| {
-            entries.iter_mut().for_each(|it| it.error_code = error.0);
-            AlterClientQuotasResponse {
-                throttle_time_ms: 0,
-                entries,
-            }
-        })
-    })
+    let response = decided.await.unwrap_or_else(|error| {
+        entries.iter_mut().for_each(|it| it.error_code = error.0);
+        AlterClientQuotasResponse {
+            throttle_time_ms: 0,
+            entries,
+        }
+    });
+    call.to.now(&response)
 }

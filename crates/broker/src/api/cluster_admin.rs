@@ -14,7 +14,7 @@ use protocol::{
 
 use super::Call;
 use crate::answer::Reply;
-use crate::guard::{Alter, needs};
+use crate::guard::{Access, Alter, needs};
 
 needs!(AlterPartitionReassignmentsRequest, UpdateFeaturesRequest, UnregisterBrokerRequest:
     only Alter on Cluster);
@@ -22,25 +22,51 @@ needs!(ListPartitionReassignmentsRequest: only Describe on Cluster);
 needs!(ElectLeadersRequest: Alter on Cluster);
 
 macro_rules! handlers {
-    ($($name:ident($request:ty) -> $response:ident;)*) => {$(
+    ($($name:ident($request:ty) -> $response:ident $(, $audit:ident)?;)*) => {$(
         pub(crate) async fn $name<E: Env>(call: Call<'_, E>, request: $request) -> Reply {
+            $($audit(&call.access, &request);)?
             let decided = call.forward(Ok(request));
-            call.to.later(async move {
-                decided.await.unwrap_or_else(|error| $response {
-                    error_code: error.0,
-                    error_message: None,
-                    ..Default::default()
-                })
-            })
+            let response = decided.await.unwrap_or_else(|error| $response {
+                error_code: error.0,
+                error_message: None,
+                ..Default::default()
+            });
+            call.to.now(&response)
         }
     )*};
 }
 
 handlers! {
-    alter_reassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse;
+    alter_reassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse, audit_moves;
     list_reassignments(ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse;
-    update_features(UpdateFeaturesRequest) -> UpdateFeaturesResponse;
-    unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse;
+    update_features(UpdateFeaturesRequest) -> UpdateFeaturesResponse, audit_features;
+    unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse, audit_removal;
+}
+
+fn audit_moves(access: &Access, request: &AlterPartitionReassignmentsRequest) {
+    for topic in &request.topics {
+        for it in &topic.partitions {
+            let (name, index) = (&topic.name, it.partition_index);
+            match &it.replicas {
+                Some(to) => access.audit_some(format_args!("move {name}-{index} to {to:?}")),
+                None => access.audit_some(format_args!("cancel the move of {name}-{index}")),
+            }
+        }
+    }
+}
+
+fn audit_features(access: &Access, request: &UpdateFeaturesRequest) {
+    for it in request
+        .feature_updates
+        .iter()
+        .filter(|_| !request.validate_only)
+    {
+        access.audit(format_args!("set {}={}", it.feature, it.max_version_level));
+    }
+}
+
+fn audit_removal(access: &Access, request: &UnregisterBrokerRequest) {
+    access.audit(format_args!("unregister broker {}", request.broker_id));
 }
 
 pub(crate) async fn elect_leaders<E: Env>(
@@ -50,23 +76,22 @@ pub(crate) async fn elect_leaders<E: Env>(
     let version = call.to.version;
     let topics = request.topic_partitions.clone().unwrap_or_default();
     let decided = call.forward(call.access.check_cluster(Alter).map(|()| request));
-    call.to.later(async move {
-        decided.await.unwrap_or_else(|error| {
-            let refused = |partition_id| PartitionResult {
-                partition_id,
-                error_code: error.0,
-                error_message: None,
-            };
-            let results = topics.into_iter().map(|it| ReplicaElectionResult {
-                topic: it.topic,
-                partition_result: it.partitions.into_iter().map(refused).collect(),
-            });
-            ElectLeadersResponse {
-                throttle_time_ms: 0,
-                // Version 0 has errors only for partitions.
-                error_code: if version == 0 { 0 } else { error.0 },
-                replica_election_results: results.collect(),
-            }
-        })
-    })
+    let response = decided.await.unwrap_or_else(|error| {
+        let refused = |partition_id| PartitionResult {
+            partition_id,
+            error_code: error.0,
+            error_message: None,
+        };
+        let results = topics.into_iter().map(|it| ReplicaElectionResult {
+            topic: it.topic,
+            partition_result: it.partitions.into_iter().map(refused).collect(),
+        });
+        ElectLeadersResponse {
+            throttle_time_ms: 0,
+            // Version 0 has errors only for partitions.
+            error_code: if version == 0 { 0 } else { error.0 },
+            replica_election_results: results.collect(),
+        }
+    });
+    call.to.now(&response)
 }

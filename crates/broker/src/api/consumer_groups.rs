@@ -38,7 +38,9 @@ pub(crate) async fn heartbeat<E: Env>(
         version: call.to.version,
         client_id: call.client_id.clone().unwrap_or_default(),
         client_host: client_host(&call),
-        may_describe: TopicFilter::new(move |topic| access.allows(Describe, Topic, topic)),
+        may_describe: TopicFilter::new(move |image, topic| {
+            access.under(image).allows(Describe, Topic, topic)
+        }),
         request,
     };
     let answer = coordinators::ask(&call, Read, request).await;

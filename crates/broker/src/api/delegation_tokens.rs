@@ -44,14 +44,12 @@ pub(crate) async fn create<E: Env>(
             .audit_some(format_args!("create a token of {owner}"));
         Ok(request)
     }));
-    call.to.later(async move {
-        let mut response = decided.await.unwrap_or_else(WithError::with_error);
-        if version < 3 {
-            response.token_requester_principal_type = Str::new();
-            response.token_requester_principal_name = Str::new();
-        }
-        response
-    })
+    let mut response = decided.await.unwrap_or_else(WithError::with_error);
+    if version < 3 {
+        response.token_requester_principal_type = Str::new();
+        response.token_requester_principal_name = Str::new();
+    }
+    call.to.now(&response)
 }
 
 /// The controller checks that the token is the client's.
@@ -63,7 +61,7 @@ pub(crate) async fn set_expiry<E: Env, R: ToController<Response: WithError>>(
     let allowed = key(&call).inspect(|_| call.access.audit_some("change when a token expires"));
     let decided = call.forward(allowed.map(|_| request));
     call.to
-        .later(async move { decided.await.unwrap_or_else(WithError::with_error) })
+        .now(&decided.await.unwrap_or_else(WithError::with_error))
 }
 
 pub(crate) async fn describe<E: Env>(

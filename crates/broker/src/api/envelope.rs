@@ -62,19 +62,13 @@ async fn open<E: Env, R: ToController>(
         Ok(request) => request,
         Err(refused) => return refused,
     };
-    let quorum = call.context.controller.quorum.clone();
-    outer.later(async move {
-        match request
-            .ask_here(&quorum, &sender)
-            .await
-            .map(|response| inner.frame(&response))
-        {
-            Ok(Outcome::Frame(frame)) => EnvelopeResponse {
-                response_data: Some(without_size(&frame)),
-                error_code: 0,
-            },
-            Ok(_) => EnvelopeResponse::with_error(ErrorCode::UNKNOWN_SERVER_ERROR),
-            Err(error) => EnvelopeResponse::with_error(error),
-        }
+    let decided = Box::pin(request.ask_here(&call.context.controller.quorum, &sender)).await;
+    outer.now(&match decided.map(|response| inner.frame(&response)) {
+        Ok(Outcome::Frame(frame)) => EnvelopeResponse {
+            response_data: Some(without_size(&frame)),
+            error_code: 0,
+        },
+        Ok(_) => EnvelopeResponse::with_error(ErrorCode::UNKNOWN_SERVER_ERROR),
+        Err(error) => EnvelopeResponse::with_error(error),
     })
 }

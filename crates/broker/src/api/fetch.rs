@@ -104,8 +104,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
         }
     };
     // Otherwise a deleted user could leave a fetch behind for days.
-    let session_ms = call.context.sasl_of(call.peer).map(|it| it.session_ms_max);
-    let wait_ms_max = session_ms.filter(|ms| *ms > 0).unwrap_or(i64::MAX);
+    let session_end = call.peer.sasl.as_ref().and_then(|it| it.end());
+    let deadline = arrived.after_ms(request.max_wait_ms.into());
     let quota_bytes_max = call.meter.fetch_bytes_max();
     let poll = Poll {
         context: call.context.clone(),
@@ -121,7 +121,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
             .unwrap_or(0)
             .min(call.context.config.limits.fetch_bytes_max)
             .min(quota_bytes_max),
-        deadline: arrived.after_ms(wait_ms_max.min(request.max_wait_ms.into())),
+        deadline: session_end.map_or(deadline, |end| end.min(deadline)),
         may_wait: request.max_wait_ms > 0,
         wanted,
         held: call.held.take(),

@@ -47,6 +47,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: InitProducerIdReq
         return to.now(&respond(Ok(Producer::new(unused_id.0, 0))));
     };
     let current = Producer::new(request.producer_id, request.producer_epoch);
+    if current == Producer::NONE {
+        // `ottla txn abort ID` sends the same request as a producer that starts.
+        call.access.audit_some(format_args!(
+            "take over TransactionalId {:.256}, and abort what it has open",
+            &*id
+        ));
+    }
     let init = InitProducer {
         transactional_id: id.clone(),
         timeout_ms: request.transaction_timeout_ms,

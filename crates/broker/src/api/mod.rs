@@ -88,12 +88,19 @@ impl<E: Env> Call<'_, E> {
     }
 
     /// Sends a request to the controller in the name of this client, unless it is refused already.
-    pub fn forward<R: ToController>(
+    ///
+    /// The handler must wait for it. In a later reply it would begin only after the earlier replies,
+    /// and a client could keep it behind a fetch until its rights are gone.
+    pub async fn forward<R: ToController>(
         &self,
         request: Result<R, ErrorCode>,
-    ) -> impl Future<Output = Result<R::Response, ErrorCode>> + Send + use<E, R> {
-        let (context, sender) = (self.context.clone(), self.peer.identity.clone());
-        async move { Box::pin(context.controller.ask_for(&sender, request?)).await }
+    ) -> Result<R::Response, ErrorCode> {
+        Box::pin(
+            self.context
+                .controller
+                .ask_for(&self.peer.identity, request?),
+        )
+        .await
     }
 
     /// The listener that the request came through.

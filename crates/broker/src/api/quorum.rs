@@ -61,19 +61,12 @@ pub(crate) async fn controller<E: Env, R>(call: Call<'_, E>, request: R) -> Repl
 where
     R: ToController<Response: WithError>,
 {
-    let controller = call.context.controller.clone();
-    let sender = call.peer.identity.clone();
-    call.to.later(async move {
-        let response = match R::ROUTE {
-            Route::Direct(_) => {
-                request
-                    .ask_here(&controller.quorum, &sender.principal)
-                    .await
-            }
-            Route::Read | Route::Write => controller.ask_for(&sender, request).await,
-        };
-        response.unwrap_or_else(WithError::with_error)
-    })
+    let (quorum, sender) = (&call.context.controller.quorum, &call.peer.identity);
+    let response = match R::ROUTE {
+        Route::Direct(_) => Box::pin(request.ask_here(quorum, &sender.principal)).await,
+        Route::Read | Route::Write => call.forward(Ok(request)).await,
+    };
+    call.to.now(&response.unwrap_or_else(WithError::with_error))
 }
 
 /// DescribeQuorum (key 55).
@@ -82,21 +75,19 @@ pub(crate) async fn describe<E: Env>(
     request: protocol::DescribeQuorumRequest,
 ) -> Reply {
     let (decided, version) = (call.forward(Ok(request)), call.to.version);
-    call.to.later(async move {
-        let mut response = decided.await.unwrap_or_else(WithError::with_error);
-        if version < 2 {
-            response.nodes.clear();
-            for it in response
-                .topics
-                .iter_mut()
-                .flat_map(|topic| &mut topic.partitions)
-            {
-                let replicas = it.current_voters.iter_mut().chain(&mut it.observers);
-                replicas.for_each(|replica| replica.replica_directory_id = types::Uuid::ZERO);
-            }
+    let mut response = decided.await.unwrap_or_else(WithError::with_error);
+    if version < 2 {
+        response.nodes.clear();
+        for it in response
+            .topics
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partitions)
+        {
+            let replicas = it.current_voters.iter_mut().chain(&mut it.observers);
+            replicas.for_each(|replica| replica.replica_directory_id = types::Uuid::ZERO);
         }
-        response
-    })
+    }
+    call.to.now(&response)
 }
 
 /// A response with one error code for the whole request.

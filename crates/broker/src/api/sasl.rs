@@ -7,8 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Clock, Entropy, Env};
+use protocol::metadata_response::MetadataResponseTopic;
 use protocol::{
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, Message, MetadataRequest, MetadataResponse,
+    Reader, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse, decode_request_header,
 };
 use rand_core::Rng;
 use security::Principal;
@@ -16,14 +19,17 @@ use security::sasl::{Failure, Mechanism, Session, Step, scram};
 use types::{ErrorCode, Now};
 
 use super::Call;
-use crate::answer::{Outcome, Reply};
+use crate::answer::{Outcome, Reply, Responder};
 use crate::connection::Peer;
 use crate::context::Context;
-use crate::guard::{AUDIT, Identity, ListenerAccounts, needs};
+use crate::guard::{Identity, ListenerAccounts, needs};
 use crate::rejections::Reason;
 use crate::wait::{pause, rare_pause};
 
 needs!(SaslHandshakeRequest, SaslAuthenticateRequest: nothing);
+
+/// No memory is reserved for decoding such a request.
+const OUT_OF_TURN_BYTES_MAX: usize = 4 * 1024;
 
 pub(crate) async fn handshake<E: Env>(call: Call<'_, E>, request: SaslHandshakeRequest) -> Reply {
     let mut response = SaslHandshakeResponse::default();
@@ -51,6 +57,7 @@ pub(crate) async fn authenticate<E: Env>(
                 session_lifetime_ms: step.login.map_or(0, |it| it.lifetime_ms),
                 ..Default::default()
             },
+            Err(ErrorCode::BROKER_NOT_AVAILABLE) => return Reply::Now(Outcome::Nothing),
             Err(error) => SaslAuthenticateResponse {
                 error_code: error.0,
                 error_message: Some(match mechanism {
@@ -67,6 +74,41 @@ pub(crate) async fn authenticate<E: Env>(
             },
         },
     )
+}
+
+/// The answer to a request that is not admitted. In the middle of a login, Kafka answers each API with
+/// `ILLEGAL_SASL_STATE`. Ottla answers the two with which clients begin, and keeps strangers away from
+/// all other decoders.
+pub(crate) fn out_of_turn(session: &Session, to: Responder, frame: Bytes) -> Option<Reply> {
+    session
+        .mechanism()
+        .filter(|_| frame.len() <= OUT_OF_TURN_BYTES_MAX)?;
+    let (error_code, body) = (ErrorCode::ILLEGAL_SASL_STATE.0, &mut Reader::new(frame));
+    decode_request_header(body).ok()?;
+    match to.key {
+        ApiKey::API_VERSIONS => {
+            ApiVersionsRequest::decode(body, to.version).ok()?;
+            Some(to.now(&ApiVersionsResponse {
+                error_code,
+                ..Default::default()
+            }))
+        }
+        ApiKey::METADATA => {
+            let asked = MetadataRequest::decode(body, to.version).ok()?.topics;
+            let topics = asked.into_iter().flatten().map(|it| MetadataResponseTopic {
+                error_code,
+                name: Some(it.name.unwrap_or_default()),
+                topic_id: it.topic_id,
+                ..Default::default()
+            });
+            Some(to.now(&MetadataResponse {
+                topics: topics.collect(),
+                error_code,
+                ..Default::default()
+            }))
+        }
+        _ => None,
+    }
 }
 
 /// A message of the mechanism that comes without a request. There is no way to tell an error.
@@ -122,6 +164,9 @@ async fn step<E: Env>(
     env.entropy()
         .stream("server nonce", peer.id ^ now.mono.0)
         .fill_bytes(&mut random);
+    let lacks_users = image.is_none()
+        && !peer.claims_node
+        && matches!(session.mechanism(), Some(Mechanism::Scram(_)));
     let mechanism = session.mechanism().map_or("", Mechanism::name);
     let step = match session.authenticate(now, message, &scram::nonce(random), &accounts) {
         Ok(step) => step,
@@ -130,18 +175,32 @@ async fn step<E: Env>(
                 .guard
                 .quotas
                 .count_failed_logins(now.mono, address, 1);
+            if lacks_users {
+                // Clients try again after a closed connection, but not after a wrong password.
+                fail(
+                    context,
+                    peer,
+                    "this node has not loaded the users yet".into(),
+                )
+                .await;
+                return Err(ErrorCode::BROKER_NOT_AVAILABLE);
+            }
             fail(context, peer, refusal.failure).await;
             return Err(refusal.code);
         }
     };
     if let Some(login) = &step.login {
         let (principal, is_delegated) = (login.grant.principal.clone(), login.grant.is_delegated);
+        let is_first = peer.identity.principal == Principal::ANONYMOUS;
         peer.identity = Arc::new(Identity {
             principal,
             address,
             is_delegated,
         });
-        peer.identity.audit_login(listener, mechanism);
+        context
+            .guard
+            .audit
+            .logged_in(&peer.identity, listener, mechanism, is_first);
     }
     Ok(step)
 }
@@ -152,17 +211,8 @@ pub(crate) async fn fail<E: Env>(
     peer: &mut Peer,
     Failure { user, why }: Failure,
 ) {
-    if context
-        .rejections
-        .count_of(Reason::Authentication, &peer.addr.ip().to_string())
-    {
-        let listener = &context.config.listeners[peer.listener].name;
-        // Only a connection that has logged in before has one.
-        let principal = Some(&peer.identity.principal)
-            .filter(|it| **it != Principal::ANONYMOUS)
-            .map(Principal::as_str);
-        tracing::info!(target: AUDIT, user, principal, address = %peer.addr.ip(), listener, why, "login failed");
-    }
+    let _ = context.rejections.count(Reason::Authentication);
+    peer.audit_failed_login(context, user.as_deref(), why);
     peer.is_refused = true;
     pause(
         &context.env,

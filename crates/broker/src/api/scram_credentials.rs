@@ -90,17 +90,16 @@ pub(crate) async fn alter<E: Env>(
             .for_each(|user| call.access.audit(format_args!("set a password of {user}")));
     }
     let decided = call.forward(allowed.map(|()| request));
-    call.to.later(async move {
-        decided.await.unwrap_or_else(|error| {
-            let refused = |user: &Str| AlterUserScramCredentialsResult {
-                user: user.clone(),
-                error_code: error.0,
-                error_message: None,
-            };
-            AlterUserScramCredentialsResponse {
-                throttle_time_ms: 0,
-                results: deleted.union(&set).map(refused).collect(),
-            }
-        })
-    })
+    let response = decided.await.unwrap_or_else(|error| {
+        let refused = |user: &Str| AlterUserScramCredentialsResult {
+            user: user.clone(),
+            error_code: error.0,
+            error_message: None,
+        };
+        AlterUserScramCredentialsResponse {
+            throttle_time_ms: 0,
+            results: deleted.union(&set).map(refused).collect(),
+        }
+    });
+    call.to.now(&response)
 }

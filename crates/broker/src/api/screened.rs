@@ -26,22 +26,18 @@ impl<K: Send> Screened<K> {
 
     /// Sends the rest to the controller. Returns its response, and the errors of all items that the
     /// response lacks. Without a controller, or if its disk is full, those are all items.
-    pub fn forward<E: Env, R: ToController>(
+    pub async fn forward<E: Env, R: ToController>(
         self,
         call: &Call<'_, E>,
         request: R,
-    ) -> impl Future<Output = (R::Response, Vec<(K, ErrorCode)>)> + Send + use<K, E, R> {
-        let has_rest = self.0.iter().any(|(_, error)| error.is_none());
-        let decided = has_rest.then(|| call.forward(Ok(request)));
-        async move {
-            let decided = match decided {
-                Some(decided) => decided.await,
-                None => Ok(R::Response::default()),
-            };
-            let failure = decided.as_ref().err().copied();
-            let refused =
-                (self.0.into_iter()).filter_map(|(key, error)| Some((key, error.or(failure)?)));
-            (decided.unwrap_or_default(), refused.collect())
-        }
+    ) -> (R::Response, Vec<(K, ErrorCode)>) {
+        let decided = match self.0.iter().any(|(_, error)| error.is_none()) {
+            true => call.forward(Ok(request)).await,
+            false => Ok(R::Response::default()),
+        };
+        let failure = decided.as_ref().err().copied();
+        let refused =
+            (self.0.into_iter()).filter_map(|(key, error)| Some((key, error.or(failure)?)));
+        (decided.unwrap_or_default(), refused.collect())
     }
 }

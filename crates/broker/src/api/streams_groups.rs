@@ -80,6 +80,8 @@ async fn create_topics<E: Env>(
     if topics.is_empty() {
         return response;
     }
+    // The answer may have waited behind others for longer than a right lasts.
+    let access = access.renewed(context);
     let allowed = topics.iter().try_for_each(|topic| {
         access.check_cluster_or_topic(Create, &topic.name)?;
         meter.mutate(

@@ -36,27 +36,24 @@ pub(crate) async fn create<E: Env>(call: Call<'_, E>, mut request: CreateTopicsR
         });
         (it.name.clone(), verdict)
     });
-    let (decided, access) = (screened.forward(&call, request), call.access);
-    call.to.later(async move {
-        let (mut response, refused) = decided.await;
-        for topic in &mut response.topics {
-            if topic.error_code == 0 && !access.allows(DescribeConfigs, Topic, &topic.name) {
-                topic.topic_config_error_code = Topic.refusal().0;
-                (topic.num_partitions, topic.replication_factor) = (-1, -1);
-                topic.configs = Some(Vec::new());
-            }
+    let (mut response, refused) = screened.forward(&call, request).await;
+    for topic in &mut response.topics {
+        if topic.error_code == 0 && !call.access.allows(DescribeConfigs, Topic, &topic.name) {
+            topic.topic_config_error_code = Topic.refusal().0;
+            (topic.num_partitions, topic.replication_factor) = (-1, -1);
+            topic.configs = Some(Vec::new());
         }
-        for (name, error) in refused {
-            response.topics.push(CreatableTopicResult {
-                name,
-                error_code: error.0,
-                error_message: None,
-                ..Default::default()
-            });
-        }
-        response.throttle_time_ms = throttle_time_ms;
-        response
-    })
+    }
+    for (name, error) in refused {
+        response.topics.push(CreatableTopicResult {
+            name,
+            error_code: error.0,
+            error_message: None,
+            ..Default::default()
+        });
+    }
+    response.throttle_time_ms = throttle_time_ms;
+    call.to.now(&response)
 }
 
 fn new_partitions(image: &Image, topic: &CreatableTopic) -> usize {
@@ -97,26 +94,23 @@ pub(crate) async fn delete<E: Env>(call: Call<'_, E>, mut request: DeleteTopicsR
         });
         ((it.name.clone(), it.topic_id), verdict)
     });
-    let decided = screened.forward(&call, request);
-    call.to.later(async move {
-        let (mut response, refused) = decided.await;
-        for ((name, topic_id), error) in refused {
-            response.responses.push(DeletableTopicResult {
-                name,
-                topic_id,
-                error_code: error.0,
-                error_message: None,
-            });
-        }
-        if version < 3 {
-            // The correct error exists since version 3.
-            let disabled = ErrorCode::TOPIC_DELETION_DISABLED.0;
-            let refused = (response.responses.iter_mut()).filter(|r| r.error_code == disabled);
-            refused.for_each(|r| r.error_code = ErrorCode::INVALID_REQUEST.0);
-        }
-        response.throttle_time_ms = throttle_time_ms;
-        response
-    })
+    let (mut response, refused) = screened.forward(&call, request).await;
+    for ((name, topic_id), error) in refused {
+        response.responses.push(DeletableTopicResult {
+            name,
+            topic_id,
+            error_code: error.0,
+            error_message: None,
+        });
+    }
+    if version < 3 {
+        // The correct error exists since version 3.
+        let disabled = ErrorCode::TOPIC_DELETION_DISABLED.0;
+        let refused = (response.responses.iter_mut()).filter(|r| r.error_code == disabled);
+        refused.for_each(|r| r.error_code = ErrorCode::INVALID_REQUEST.0);
+    }
+    response.throttle_time_ms = throttle_time_ms;
+    call.to.now(&response)
 }
 
 pub(crate) async fn create_partitions<E: Env>(
@@ -133,17 +127,14 @@ pub(crate) async fn create_partitions<E: Env>(
         });
         (it.name.clone(), verdict)
     });
-    let decided = screened.forward(&call, request);
-    call.to.later(async move {
-        let (mut response, refused) = decided.await;
-        for (name, error) in refused {
-            response.results.push(CreatePartitionsTopicResult {
-                name,
-                error_code: error.0,
-                error_message: None,
-            });
-        }
-        response.throttle_time_ms = throttle_time_ms;
-        response
-    })
+    let (mut response, refused) = screened.forward(&call, request).await;
+    for (name, error) in refused {
+        response.results.push(CreatePartitionsTopicResult {
+            name,
+            error_code: error.0,
+            error_message: None,
+        });
+    }
+    response.throttle_time_ms = throttle_time_ms;
+    call.to.now(&response)
 }

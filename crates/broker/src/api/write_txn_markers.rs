@@ -36,6 +36,9 @@ pub(crate) async fn handle<E: Env>(
     }
     let mut written = Vec::new();
     for marker in request.markers {
+        if !call.peer.is_node {
+            audit(&call, &marker);
+        }
         written.push(markers::serve(call.context, marker).await);
     }
     call.to.later(async move {
@@ -43,6 +46,20 @@ pub(crate) async fn handle<E: Env>(
             markers: join_all(written).await,
         }
     })
+}
+
+fn audit<E: Env>(call: &Call<'_, E>, marker: &WritableTxnMarker) {
+    let verb = if marker.transaction_result {
+        "commit"
+    } else {
+        "abort"
+    };
+    for it in &marker.topics {
+        call.access.audit(format_args!(
+            "{verb} the transaction of producer {} in {} {:?}",
+            marker.producer_id, it.name, it.partition_indexes
+        ));
+    }
 }
 
 fn refused(marker: WritableTxnMarker, error: ErrorCode) -> WritableTxnMarkerResult {

@@ -26,7 +26,7 @@ const LOGIN_MS: i64 = 15_000;
 const CLAIM_MS: i64 = 250;
 /// A login needs at most five.
 const REQUESTS_MAX: usize = 8;
-/// Only tokens of OAUTHBEARER may be larger. Frames of this size take no memory from other clients.
+/// Only tokens of OAUTHBEARER may be larger. Frames of this size never wait for memory.
 const FRAME_BYTES_MAX: usize = 8 * 1024;
 
 pub(super) async fn admit<E: Env>(
@@ -56,11 +56,10 @@ pub(super) async fn admit<E: Env>(
     }
     if peer.claims_node {
         if !Access::is_of_node(context, &peer.identity) {
-            let why = format!(
-                "{} may not act as a node; if it is one, add it to super.users",
-                peer.identity.principal
-            );
-            return Err(End::Closed(Closing::new(Reason::Unauthorized, why)));
+            let why = "it may not act as a node; if it is one, add it to super.users";
+            let _ = context.rejections.count(Reason::Unauthorized);
+            peer.audit_failed_login(context, None, why);
+            return Err(End::Refused);
         }
         peer.is_node = true;
         peer.sessions = Sessions::new(context.node_session_slots.clone());
@@ -93,7 +92,7 @@ async fn claims_node<E: Env>(
         return Ok(true);
     }
     let why =
-        "too many connections (max.connections, max.connections.per.ip, connection_creation_rate)";
+        "too many connections (max.connections, max.connections.per.ip, or a rate of connections)";
     Err(End::Closed(Closing::new(Reason::Connections, why)))
 }
 
@@ -105,6 +104,7 @@ async fn log_in<E: Env>(
     replies: &mpsc::Sender<Box<Pending>>,
 ) -> Result<(), End> {
     let configured = context.sasl_of(peer).map_or(0, |it| it.message_bytes_max);
+    let as_stranger = Account::new(&context.guard.login_memory);
     for _ in 0..REQUESTS_MAX {
         let Some(session) = peer.sasl.as_deref().filter(|it| !it.is_open()) else {
             return Ok(());
@@ -122,7 +122,7 @@ async fn log_in<E: Env>(
         if size > bytes_max {
             return Err(refuse(context, peer, "a message is too large for a login").await);
         }
-        let (frame, mut held) = frames.body(size, account).await?;
+        let (frame, mut held) = frames.body(size, &as_stranger).await?;
         let reply = match is_raw {
             true => sasl::raw_message(context, peer, frame).await,
             false => Box::pin(dispatch(context, peer, frame, &mut held)).await,
@@ -130,7 +130,7 @@ async fn log_in<E: Env>(
         if let Reply::Now(Outcome::Close(closing)) = reply {
             return Err(End::Closed(closing));
         }
-        // Nothing of the pool may stay in use, because a node goes on with another pool.
+        // A stranger that does not read its answer must not keep the memory.
         held = Held::new(account);
         // If the answers cannot be written, the connection ends anyway.
         let _ = replies

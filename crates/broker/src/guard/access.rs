@@ -14,8 +14,8 @@ use security::authorizer::{Action, Verdict};
 use types::{ErrorCode, Uuid};
 
 use super::{
-    AUDIT, Alter, AlterConfigs, Cluster, ClusterAction, Create, Delete, Guard, Identity, Need,
-    Operation, Resource, Topic,
+    Alter, AlterConfigs, Cluster, ClusterAction, Create, Delete, Guard, Identity, Need, Operation,
+    Resource, Topic,
 };
 use crate::context::Context;
 use crate::rejections::Reason;
@@ -81,6 +81,18 @@ impl Access {
         }
     }
 
+    /// The rights by the ACLs of another image.
+    pub fn under(&self, image: &Arc<Image>) -> Access {
+        let mut access = self.clone();
+        if let Some(Subject {
+            image: Some(own), ..
+        }) = &mut access.subject
+        {
+            *own = image.clone();
+        }
+        access
+    }
+
     /// For what the client has asked for. Refusals and administration go to the audit log.
     pub fn check(
         &self,
@@ -99,18 +111,13 @@ impl Access {
             }
             return Ok(());
         }
-        if subject
-            .guard
-            .rejections
-            .count_of(Reason::Unauthorized, subject.identity.principal.as_str())
-        {
-            let (principal, address) = (
-                subject.identity.principal.as_str(),
-                subject.identity.address,
-            );
-            let (api, why) = (self.api.name(), verdict.to_string());
-            tracing::info!(target: AUDIT, principal, %address, api, %operation, %resource, name, why, "refused");
-        }
+        let Subject {
+            guard, identity, ..
+        } = subject;
+        let _ = guard.rejections.count(Reason::Unauthorized);
+        guard
+            .audit
+            .refused(identity, self.api, (operation, resource), name, verdict);
         Err(resource.refusal())
     }
 
@@ -206,24 +213,19 @@ impl Access {
 
     /// As [`Access::audit`] for what ordinary users can ask for. They must not be able to fill the disk.
     pub fn audit_some(&self, change: impl Display) {
-        if self.subject.as_ref().is_some_and(|it| {
+        if let Some(it) = &self.subject {
             it.guard
-                .rejections
-                .may_log_change(it.identity.principal.as_str())
-        }) {
-            self.audit(change);
+                .audit
+                .allowed(&it.identity, self.api, &change, true);
         }
     }
 
     /// Logs a change that the client has asked for, and has the right to make.
     pub fn audit(&self, change: impl Display) {
-        if let Some(Subject { identity, .. }) = &self.subject {
-            let (principal, api, change) = (
-                identity.principal.as_str(),
-                self.api.name(),
-                change.to_string(),
-            );
-            tracing::info!(target: AUDIT, principal, address = %identity.address, api, change, "allowed");
+        if let Some(it) = &self.subject {
+            it.guard
+                .audit
+                .allowed(&it.identity, self.api, &change, false);
         }
     }
 

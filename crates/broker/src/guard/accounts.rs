@@ -4,6 +4,10 @@
 //! log. So on a listener for nodes, a node also accepts the user and the password that it uses there
 //! itself. That counts before a user of the same name, whose creation would lock the nodes out.
 
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use bytes::Bytes;
 use metadata::SecurityImage;
 use security::Secret;
 use security::sasl::scram::{Credential, Hash, Salt};
@@ -13,11 +17,15 @@ use types::{ClusterId, Wall};
 use super::{Guard, SaslConfig};
 use crate::config::BrokerConfig;
 
+const HASHED_TOKENS_MAX: usize = 10_000;
+
 pub(super) struct NodeAccounts {
     /// No answer before a login contains it.
     cluster_id: ClusterId,
     /// With their listener and user.
     own: Vec<(String, String, Credential)>,
+    /// The credentials of delegation tokens, by salt.
+    hashed_tokens: Mutex<BTreeMap<(Hash, Bytes), Credential>>,
 }
 
 impl NodeAccounts {
@@ -45,6 +53,7 @@ impl NodeAccounts {
         NodeAccounts {
             cluster_id,
             own: own.collect(),
+            hashed_tokens: Mutex::default(),
         }
     }
 }
@@ -82,6 +91,18 @@ impl Accounts for ListenerAccounts<'_> {
             is_delegated: true,
         };
         Some((token.password(self.token_key?), grant))
+    }
+
+    fn token_credential(&self, hash: Hash, salt: Salt, password: &Secret) -> Credential {
+        let hashed = self.guard.node_accounts.hashed_tokens.lock();
+        let mut hashed = hashed.expect("no holder of this lock panics");
+        if hashed.len() >= HASHED_TOKENS_MAX {
+            hashed.clear();
+        }
+        let entry = hashed.entry((hash, salt.bytes.clone()));
+        entry
+            .or_insert_with(|| Credential::from_password(hash, salt, password))
+            .clone()
     }
 
     fn bearer(&self, token: &str) -> Result<Grant, &'static str> {

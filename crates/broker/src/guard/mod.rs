@@ -7,23 +7,26 @@
 //! | `needs` | how an API states the rights that it needs |
 //! | `access` | checks those rights for one request |
 //! | `quotas` | counts what clients use, and makes them wait |
-//!
-//! The audit log is the lines with the target [`AUDIT`].
+//! | `audit` | logs logins, refusals and changes |
 
 mod access;
 mod accounts;
+mod audit;
 mod config;
 mod needs;
 mod quotas;
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use metadata::Image;
 use security::Principal;
 use security::authorizer::Authorizer;
-use types::ClusterId;
+use types::{ClusterId, Uuid};
 
 use crate::config::BrokerConfig;
+use crate::memory::Memory;
 use crate::rejections::Rejections;
 
 pub(crate) use access::{Access, with_partition};
@@ -34,24 +37,60 @@ pub(crate) use quotas::{Meter, Throttle};
 pub(crate) use security::acl::Operation::{self, *};
 pub(crate) use security::acl::Resource::{self, *};
 
-pub(crate) const AUDIT: &str = "audit";
+const LOGIN_MEMORY_BYTES: usize = 4 * 1024 * 1024;
 
 /// What all connections of a node share for security.
 pub(crate) struct Guard {
     authorizer: Option<Authorizer>,
     node_accounts: accounts::NodeAccounts,
     pub quotas: quotas::Quotas,
+    pub audit: audit::Audit,
+    /// For the large tokens of strangers. In the pool of the clients, they would keep those waiting.
+    pub login_memory: Arc<Memory>,
+    /// The incarnation id with which this process registers, if it is a controller and no broker.
+    registration: Option<Uuid>,
+    is_registered: AtomicBool,
     rejections: Arc<Rejections>,
 }
 
 impl Guard {
-    pub fn new(config: &BrokerConfig, cluster_id: ClusterId, rejections: Arc<Rejections>) -> Guard {
+    pub fn new(
+        config: &BrokerConfig,
+        cluster_id: ClusterId,
+        registration: Option<Uuid>,
+        rejections: Arc<Rejections>,
+    ) -> Guard {
         Guard {
             authorizer: config.security.authorizer.clone(),
             node_accounts: accounts::NodeAccounts::new(config, cluster_id),
             quotas: quotas::Quotas::default(),
+            audit: audit::Audit::default(),
+            login_memory: Memory::new(LOGIN_MEMORY_BYTES),
+            registration,
+            is_registered: AtomicBool::new(false),
             rejections,
         }
+    }
+
+    /// Whether the image of a ready node has all that was committed before its start. A broker is not
+    /// ready before. A controller is, with the users and ACLs of its last snapshot.
+    pub fn has_caught_up(&self, image: &Image) -> bool {
+        let Some(id) = self.registration else {
+            return true;
+        };
+        // A late registration of its predecessor can replace its own for a moment.
+        let is_in_image = image.controllers().any(|it| it.incarnation_id == id);
+        self.is_registered.fetch_or(is_in_image, Ordering::Relaxed)
+            || is_in_image
+            || types::mutant!("SEC-i")
+    }
+}
+
+/// The key of limits for one machine, which can have all addresses of an IPv6 /64.
+pub(crate) fn machine_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(it) => IpAddr::V6((it.to_bits() >> 64 << 64).into()),
+        other => other,
     }
 }
 
@@ -71,9 +110,4 @@ impl Identity {
         address: IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED),
         is_delegated: false,
     };
-
-    pub fn audit_login(&self, listener: &str, mechanism: &str) {
-        let (principal, delegated) = (self.principal.as_str(), self.is_delegated.then_some(true));
-        tracing::info!(target: AUDIT, principal, address = %self.address, listener, mechanism, delegated, "logged in");
-    }
 }

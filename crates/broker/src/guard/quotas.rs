@@ -16,6 +16,7 @@ use security::Principal;
 use security::quota::{Buckets, Entity, Kind, Rate};
 use types::{ErrorCode, Mono};
 
+use super::machine_of;
 use crate::connection::Peer;
 use crate::context::Context;
 
@@ -38,14 +39,9 @@ pub(crate) struct Quotas {
 /// Each method counts something, and returns how many milliseconds to wait.
 impl Quotas {
     pub fn count_failed_logins(&self, now: Mono, address: IpAddr, count: u8) -> i32 {
-        // One machine can have all addresses of a /64.
-        let address = match address.to_canonical() {
-            IpAddr::V6(it) => IpAddr::V6((it.to_bits() >> 64 << 64).into()),
-            other => other,
-        };
         lock(&self.failed_logins).spend(
             now,
-            address,
+            machine_of(address),
             count.into(),
             FAILED_LOGINS,
             FAILED_LOGINS_BURST,
@@ -63,8 +59,8 @@ impl Quotas {
     }
 
     /// For `max.connection.creation.rate`.
-    pub fn count_accepted(&self, now: Mono, rate: Rate) -> i32 {
-        lock(&self.accepted).spend(now, (), 1.0, rate, Duration::from_secs(1))
+    pub fn count_accepted(&self, now: Mono, rate: Rate, count: u8) -> i32 {
+        lock(&self.accepted).spend(now, (), count.into(), rate, Duration::from_secs(1))
     }
 
     /// A connection that has to wait is refused, so it is not counted.
@@ -126,8 +122,8 @@ fn burst(image: &Image, kind: Kind) -> Duration {
 #[derive(Default)]
 pub(crate) struct Throttle {
     muted_until: Option<Arc<AtomicU64>>,
-    has_produced: bool,
-    has_fetched: bool,
+    /// By kind: whether it has taken over the wait that its client had before.
+    has_inherited: [bool; Kind::ALL.len()],
 }
 
 /// The quotas of the sender of one request. It is empty if the cluster has no quotas.
@@ -160,11 +156,17 @@ impl<E: Env> Meter<E> {
             muted_until: throttle.muted_until.get_or_insert_default().clone(),
         })));
         // A client must not escape its wait by connecting again.
-        if api == ApiKey::PRODUCE && !std::mem::replace(&mut throttle.has_produced, true) {
-            meter.spend(Kind::Produce, 0.0);
-        }
-        if api == ApiKey::FETCH && !std::mem::replace(&mut throttle.has_fetched, true) {
-            meter.spend(Kind::Fetch, 0.0);
+        let kinds: &[Kind] = match api {
+            ApiKey::PRODUCE => &[Kind::RequestTime, Kind::Produce],
+            ApiKey::FETCH => &[Kind::RequestTime, Kind::Fetch],
+            _ => &[Kind::RequestTime],
+        };
+        for kind in kinds {
+            if !std::mem::replace(&mut throttle.has_inherited[*kind as usize], true)
+                && !types::mutant!("SEC-h")
+            {
+                meter.spend(*kind, 0.0);
+            }
         }
         meter
     }
@@ -176,7 +178,7 @@ impl<E: Env> Meter<E> {
                 it.context.env.clock(),
                 Mono(it.muted_until.load(Ordering::Relaxed)),
             );
-            if until > clock.mono() {
+            if until > clock.mono() && !types::mutant!("SEC-g") {
                 Box::pin(clock.sleep_until(until)).await;
             }
         }
@@ -260,5 +262,24 @@ impl<E: Env> Meter<E> {
         .await;
         self.spend(Kind::RequestTime, busy.as_secs_f64() * 100.0);
         result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_does_not_guess_faster_with_more_addresses() {
+        let quotas = Quotas::default();
+        let fail = |from: &str| quotas.count_failed_logins(Mono(0), from.parse().unwrap(), 100);
+        let addresses = [
+            "2001:db8::1",
+            "2001:db8::2",
+            "2001:db8:0:1::1",
+            "10.0.0.1",
+            "::ffff:10.0.0.1",
+        ];
+        assert_eq!(addresses.map(fail), [0, 5_000, 0, 0, 5_000]);
     }
 }

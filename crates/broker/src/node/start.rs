@@ -173,9 +173,15 @@ impl<E: Env> Node<E> {
         let connections = limits.open_files.connections.min(Semaphore::MAX_PERMITS);
         let bytes = limits.queued_request_bytes_max;
         let (session_bytes, ahead_bytes) = (bytes / SESSIONS_PART, bytes / READ_AHEAD_PART);
+        let registration = (!is_broker && endpoint.is_some()).then_some(incarnation_id);
         let rejections = Arc::new(Rejections::new());
         let context = Arc::new(Context {
-            guard: Arc::new(Guard::new(&config, dir.cluster_id(), rejections.clone())),
+            guard: Arc::new(Guard::new(
+                &config,
+                dir.cluster_id(),
+                registration,
+                rejections.clone(),
+            )),
             env: env.clone(),
             shards: shards.queues.clone(),
             logs,
@@ -241,7 +247,11 @@ impl<E: Env> Node<E> {
         let (context, tasks) = (&self.context, &mut self.tasks);
         tasks.spawn(
             "rejections",
-            rejections::report(context.env.clone(), context.rejections.clone()),
+            rejections::report(
+                context.env.clone(),
+                context.rejections.clone(),
+                context.guard.clone(),
+            ),
         );
         tasks.spawn(
             "read-ahead",

@@ -28,10 +28,10 @@ fn authenticate(message: &[u8]) -> Vec<u8> {
     request(36, 1, &sized(message))
 }
 
-/// Sends the frames one by one, and a Metadata request behind them. Returns all answers, and whether
+/// Sends the frames one by one, and a ListGroups request behind them. Returns all answers, and whether
 /// the broker hangs up.
 fn answers(frames: &[Vec<u8>]) -> (Vec<Vec<u8>>, bool) {
-    let frames = [frames, &[request(3, 0, &[0; 4])]].concat();
+    let frames = [frames, &[request(16, 0, b"")]].concat();
     secured(0).client(|env| async move {
         let (mut wire, mut answers) = (Wire::connect(&env).await, Vec::new());
         for frame in frames {

@@ -17,19 +17,19 @@ use crate::pattern::Pattern;
 /// The work of one heartbeat: 64 KiB of names for a short expression.
 const WORK_MAX: usize = 1 << 28;
 
-/// Says whether the client may see a topic. The default allows all.
+/// Says whether the client may see a topic, by the ACLs of the scanned image. The default allows all.
 #[derive(Clone, Default)]
 pub struct TopicFilter(Option<Arc<Predicate>>);
 
-type Predicate = dyn Fn(&str) -> bool + Send + Sync;
+type Predicate = dyn Fn(&Arc<Image>, &str) -> bool + Send + Sync;
 
 impl TopicFilter {
-    pub fn new(allows: impl Fn(&str) -> bool + Send + Sync + 'static) -> TopicFilter {
+    pub fn new(allows: impl Fn(&Arc<Image>, &str) -> bool + Send + Sync + 'static) -> TopicFilter {
         TopicFilter(Some(Arc::new(allows)))
     }
 
-    fn allows(&self, topic: &str) -> bool {
-        self.0.as_ref().is_none_or(|allows| allows(topic))
+    fn allows(&self, image: &Arc<Image>, topic: &str) -> bool {
+        self.0.as_ref().is_none_or(|allows| allows(image, topic))
     }
 }
 
@@ -103,7 +103,7 @@ impl Draft<'_, Consumer> {
                 return true;
             }
             work += regex.cost(&topic.name);
-            if regex.matches(&topic.name) && filter.allows(&topic.name) {
+            if regex.matches(&topic.name) && filter.allows(&scan.image, &topic.name) {
                 scan.matched.push(topic.name.clone());
             }
         }

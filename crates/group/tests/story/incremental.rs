@@ -74,7 +74,7 @@ pub(super) fn request(command: &Command<'_>) -> Request {
             topic_partitions: option("owns", "").map(|text| units(text).map(owned).collect()),
         };
         let hidden = command.text("hidden");
-        let may_describe = TopicFilter::new(move |topic| hidden.as_deref() != Some(topic));
+        let may_describe = TopicFilter::new(move |_, topic| hidden.as_deref() != Some(topic));
         return ConsumerGroupHeartbeat {
             version: command.number("v", 1),
             client_id,

@@ -117,9 +117,10 @@ impl<E: Env> Poll<E> {
         let mut answers: Vec<FetchAnswer<E::Disk>> = Vec::with_capacity(self.wanted.len());
         let mut asked = Vec::with_capacity(self.wanted.len());
         let mut nowhere = BTreeSet::new();
+        let mut last = None;
         for (index, wanted) in self.wanted.iter().enumerate() {
             let (id, name) = (wanted.topic_id, &wanted.topic);
-            let topic = match (as_follower, self.version >= 13) {
+            let find = || match (as_follower, self.version >= 13) {
                 (None, true) => access.topic_by_id(Read, &image, id),
                 (None, false) => access.topic(Read, &image, name),
                 (Some(Ok(())), true) => image.topic_by_id(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID),
@@ -128,6 +129,9 @@ impl<E: Env> Poll<E> {
                     .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
                 (Some(Err(_)), _) => Err(Topic.refusal()),
             };
+            // One check, and one line of the audit log, for all partitions of a topic.
+            last.take_if(|(key, _)| *key != (id, name));
+            let topic = last.get_or_insert_with(|| ((id, name), find())).1;
             let found = match with_partition(topic, wanted.partition) {
                 Ok(topic) if self.version < 10 && topic.config.is_zstd() => {
                     Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE)
