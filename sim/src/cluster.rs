@@ -101,6 +101,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
     // A single node can detect the disk of another cluster only if its settings have the id.
     let has_id = (cluster.nodes.len() > 1 && node.role != Role::Joiner)
         || scenario.plans(|fault| matches!(fault, Fault::ForeignDisk { .. }));
+    let security = scenario.tenants.as_ref().map(|it| it.security(&listeners));
     BrokerConfig {
         node_id,
         cluster: cluster_config(cluster, node.role),
@@ -119,7 +120,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
             .into_iter()
             .collect(),
         shards: cluster.shards,
-        security: broker::SecurityConfig::default(),
+        security: security.unwrap_or_default(),
         open_mode: if cluster.direct {
             OpenMode::Direct
         } else {

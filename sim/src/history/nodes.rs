@@ -302,6 +302,7 @@ impl History {
     /// The node's process has ended.
     pub fn stopped(&self, node: BrokerId, is_clean: bool) {
         let mut inner = self.lock();
+        inner.catalog.policies.stopped(node);
         let is_healed = inner.draining;
         let known = inner.nodes.entry(node).or_default();
         known.has_crashed |= !is_clean;

@@ -8,6 +8,7 @@ use records::{Batch, ControlRecord};
 use types::{BrokerId, TopicPartition, Uuid};
 
 use super::Judge;
+use super::access::Policies;
 
 /// The node ids and directory ids of the voters.
 pub type Voters = BTreeSet<(i32, Uuid)>;
@@ -37,6 +38,8 @@ pub fn voters_in(batch: &Batch) -> Option<Voters> {
 pub struct Catalog {
     /// The result of all batches so far.
     pub image: Image,
+    /// The passwords and rules after each record.
+    pub policies: Policies,
     /// The names of all topics, also of deleted ones.
     names: BTreeMap<Uuid, String>,
     /// By the offset of their record.
@@ -51,6 +54,7 @@ impl Default for Catalog {
     fn default() -> Catalog {
         Catalog {
             image: Image::new(Uuid::ZERO),
+            policies: Policies::default(),
             names: BTreeMap::new(),
             voters: BTreeMap::new(),
             joined: BTreeMap::new(),
@@ -122,6 +126,7 @@ impl Catalog {
         for record in batch.records(16 << 20).into_iter().flatten().flatten() {
             let result = MetadataRecord::decode(record.value.unwrap_or_default())
                 .map_err(|error| error.to_string())
+                .inspect(|it| self.policies.commit(it))
                 .and_then(|it| self.image.apply(&it).map_err(|error| error.to_string()));
             judge.check("C6", result.is_ok(), || {
                 format!(

@@ -19,6 +19,7 @@
 //! offsets by time, known producers) with the log. G14 compares an offset before and after a
 //! restart. G9 checks the first answer of each process.
 
+pub mod access;
 pub mod admin;
 pub mod catalog;
 pub mod expiry;
@@ -33,6 +34,7 @@ pub mod log;
 pub mod markers;
 pub mod producer;
 pub mod quorum;
+pub mod quotas;
 pub mod reads;
 pub mod replay;
 pub mod replicas;

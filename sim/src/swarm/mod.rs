@@ -8,6 +8,7 @@ mod clients;
 mod cluster;
 mod faults;
 mod pipeline;
+mod tenants;
 
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
@@ -39,6 +40,9 @@ pub struct Given {
     /// Let a disk misdirect writes in every seed that allows it.
     #[arg(long)]
     pub misdirect: bool,
+    /// Run with logins, ACLs and quotas in every seed that allows it.
+    #[arg(long)]
+    pub secure: bool,
 }
 
 /// Makes the scenario of a seed.
@@ -109,6 +113,7 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
         explorers: Vec::new(),
         operator: None,
         pipeline: None,
+        tenants: None,
         faults: Vec::new(),
     };
     scenario.faults = faults::draw(&mut stream("faults"), &scenario, size);
@@ -138,6 +143,10 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
         .any(|it| it.role == Role::Broker);
     if has_plain_brokers && !damage && rng.chance(200_000) {
         scenario.ending = Ending::AllDisksButOne;
+    }
+    // A prime, so that some of these seeds have transactions.
+    if given.secure || seed % 19 == 18 {
+        tenants::add(&mut stream("tenants"), &mut scenario);
     }
     scenario.faults.sort_by_key(|planned| planned.at_ms);
     scenario

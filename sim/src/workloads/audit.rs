@@ -74,7 +74,9 @@ pub async fn run(client: Client) {
     if !crate::cluster::has_full_disk(scenario) {
         health::write_everywhere(&client).await;
     }
-    hostile::one_answer_each(&client).await;
+    if scenario.tenants.is_none() {
+        hostile::one_answer_each(&client).await;
+    }
     client.history.finish(&client.name);
 }
 

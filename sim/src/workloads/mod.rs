@@ -14,6 +14,7 @@ pub mod produce;
 pub mod start;
 pub mod table;
 pub mod team;
+pub mod tenants;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +61,9 @@ impl Client {
         options.connect_timeout = Duration::from_millis(self.patience_ms / 4 + 100);
         options.backoff = Duration::from_millis(40);
         options.backoff_max = Duration::from_millis(600);
+        if self.scenario.tenants.is_some() {
+            options.security = tenants::as_super_user(tenants::LOAD);
+        }
         options
     }
 

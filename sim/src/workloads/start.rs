@@ -171,6 +171,15 @@ pub fn add_clients(world: &mut World, scenario: &Scenario, history: &History) ->
             client.history.finish(&client.name);
         });
     }
+    for name in scenario
+        .tenants
+        .iter()
+        .flat_map(|_| super::tenants::CLIENTS)
+    {
+        clients.add(name.to_owned(), Needs::Everything, |client, _| {
+            super::tenants::run(client)
+        });
+    }
     history.await_recovery("health");
     clients.add("health".to_owned(), Needs::Metadata, |client, _| {
         health::run(client)

@@ -1,0 +1,46 @@
+//! In any period, a user gets no more than its quota, its burst and one request (Q1).
+
+use types::Mono;
+
+use super::Judge;
+
+/// The clock of a node runs at most so many times as fast as that of a client, or as slowly.
+pub const CLOCK_RATIO_MAX: f64 = 1.12;
+
+/// What one process of a node has served to a user that sends one request at a time.
+#[derive(Debug)]
+pub struct Usage {
+    bytes_per_second: f64,
+    burst_seconds: f64,
+    /// When each request was sent, and its bytes.
+    served: Vec<(Mono, usize)>,
+}
+
+impl Usage {
+    /// Nothing is served yet.
+    #[must_use]
+    pub fn new(bytes_per_second: u64, burst_seconds: usize) -> Usage {
+        Usage {
+            bytes_per_second: bytes_per_second as f64,
+            burst_seconds: burst_seconds as f64,
+            served: Vec::new(),
+        }
+    }
+
+    /// A request is answered. All earlier ones must be paid for.
+    pub fn add(&mut self, sent: Mono, answered: Mono, bytes: usize, judge: &mut Judge) {
+        let mut sum = 0;
+        for (since, bytes) in self.served.iter().rev() {
+            sum += bytes;
+            let period = answered.since(*since);
+            let seconds = period.as_secs_f64() * CLOCK_RATIO_MAX + self.burst_seconds;
+            judge.check("Q1", sum as f64 <= seconds * self.bytes_per_second, || {
+                format!(
+                    "{sum} bytes and another request in {period:?}, with a quota of {} a second",
+                    self.bytes_per_second
+                )
+            });
+        }
+        self.served.push((sent, bytes));
+    }
+}

@@ -1,0 +1,35 @@
+//! Secures the cluster of a scenario, and adds the users whose rights change.
+
+use world::seed::{ChaCha8Rng, Draw};
+
+use super::text;
+use crate::cluster::has_full_disk;
+use crate::faults::Fault;
+use crate::scenario::Scenario;
+use crate::workloads::tenants::Tenants;
+
+pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    // The oracle needs all committed metadata, and the users need room for theirs.
+    let may_lose_metadata = scenario.world.damage && !scenario.cluster.survives_a_disk();
+    if may_lose_metadata || has_full_disk(scenario) {
+        return;
+    }
+    // A borrowed disk has other users, old nodes have none, and explorers cannot log in.
+    scenario.faults.retain(|it| {
+        !matches!(
+            it.fault,
+            Fault::EmptyDisk { .. } | Fault::ForeignDisk { .. }
+        )
+    });
+    scenario.cluster.begins_old = false;
+    scenario.explorers.clear();
+    let configs = &mut scenario.cluster.configs;
+    configs.insert("quota.window.num".to_owned(), text(1 + rng.below(2)));
+    scenario.tenants = Some(Tenants {
+        nodes_use_scram: rng.coin(),
+        session_ms: rng.chance(700_000).then(|| rng.magnitude(1_500, 10_000)),
+        pause_ms_max: rng.magnitude(50, 600),
+        bytes_per_second: rng.magnitude(2_000, 20_000),
+        load_bytes_per_second: rng.magnitude(200_000, 2_000_000),
+    });
+}
