@@ -88,10 +88,20 @@ def recovery():
 
 
 def login():
-    put("login", "plain", b"PLAIN\nuser\0user\0guess")
-    put("login", "oauthbearer", b"OAUTHBEARER\nn,a=user,\1auth=Bearer guess\1\1")
-    for bits, proof in (256, "A" * 43 + "="), (512, "A" * 86 + "=="):
-        put("login", f"scram-{bits}", f"SCRAM-SHA-{bits}\nn,,n=user,r=A\nc=biws,r=AB,p={proof}".encode())
+    for number, (name, messages) in enumerate([("plain", 1), ("scram-256", 2), ("scram-512", 2), ("oauthbearer", 1)]):
+        steps = bytes([0, 4 + number, 10] + [1, number, 10] * messages)
+        put("login", name, steps + b"\4\xff\n" + steps)
+    put("login", "frames", b"\3.\0\x11\0\1\0\0\0\1\0\0\0\5PLAIN\n\3.\0\x24\0\1\0\0\0\2\0\0\0\0\0\x08\0ann\0ann")
+    put("plain", "right", b"ann\0ann\0ann")
+    put("scram", "sha-256", b"\0n,,n=ann,r=A\nc=biws,r=$")
+    put("scram", "sha-512", b"\3y,a=b=2C=3Dn,n=b=2C=3Dn,r=A,x=y\nc=eSxhPWI9MkM9M0RuLA==,r=A$,x=y")
+    put("scram", "token", b"\4n,,n=token,r=A,tokenauth=true\nc=biws,r=$")
+    put("scram", "unsigned", b"\x08n,,n=ann,r=A\nc=biws,r=$,p=" + b"A" * 43 + b"=")
+    put("scram", "challenge", b"\0r=AB,s=c2FsdA==,i=4096\n")
+    claims = '{"iss":"idp","aud":["a","ottla"],"sub":"ann","exp":2000,"nbf":1e3}'
+    for algorithm, key in ("EdDSA", "k"), ("RS256", "r"), ("ES256", "e"):
+        header = f'{{"alg":"{algorithm}","kid":"{key}","crit":null}}'
+        put("oauthbearer", algorithm, f"\0n,a=ann,\1auth=Bearer $\1a=b\1\1\n{header}\n{claims}".encode())
 
 
 if SEEDS.exists():

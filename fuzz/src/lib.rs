@@ -1,5 +1,7 @@
 //! What fuzz targets share: every API's decoders behind one table.
 
+pub mod sasl;
+
 use bytes::Bytes;
 use protocol::{DecodeError, Message, Reader, Request, Writer};
 
