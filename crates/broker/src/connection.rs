@@ -117,6 +117,9 @@ pub(crate) async fn serve<E: Env>(
             // Health checks connect and leave.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return,
             Err(error) => {
+                context
+                    .counters
+                    .on_listener(listener, |it| it.failed_logins += 1);
                 let detail = format!("the TLS handshake failed: {error}");
                 let _ = context.rejections.count(Reason::Tls);
                 let audit = &context.guard.audit;
@@ -133,6 +136,7 @@ pub(crate) async fn serve<E: Env>(
             .guard
             .audit
             .logged_in(&identity, name, "certificate", true);
+        context.counters.on_listener(listener, |it| it.logins += 1);
     }
     let peer = Peer {
         id,

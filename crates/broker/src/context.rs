@@ -19,6 +19,7 @@ use crate::guard::{Guard, SaslConfig};
 use crate::log_dirs::moves::Moves;
 use crate::membership::evidence::Suspects;
 use crate::memory::Memory;
+use crate::monitor::Counters;
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
 use crate::shard::ShardMessage;
@@ -54,6 +55,7 @@ pub(crate) struct Context<E: Env> {
     pub read_ahead: ReadAhead<E::Disk>,
     /// What was refused, by reason.
     pub rejections: Arc<Rejections>,
+    pub counters: Counters,
     pub surplus_reports: SurplusReports,
     pub suspects: Suspects,
     pub stopping: Stopping,

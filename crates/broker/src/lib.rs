@@ -18,10 +18,12 @@
 //! | `quorum`, `publish` | the metadata log and its controller; publish metadata to the node |
 //! | `forward`, `peers` | requests to the active controller |
 //! | `membership` | joining, registration, heartbeats, and evidence of dead brokers |
+//! | `monitor` | what the node shows about itself |
 //!
 //! There are no locks held across an await, and hardly any state shared between tasks.
 
 pub mod config;
+pub mod monitor;
 pub mod node;
 
 mod guard;

@@ -45,6 +45,24 @@ impl LinkError {
     }
 }
 
+/// What has gone over links.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LinkCounts {
+    pub requests: u64,
+    pub responses: u64,
+    pub bytes_out: u64,
+    pub bytes_in: u64,
+}
+
+impl std::ops::AddAssign for LinkCounts {
+    fn add_assign(&mut self, other: LinkCounts) {
+        self.requests += other.requests;
+        self.responses += other.responses;
+        self.bytes_out += other.bytes_out;
+        self.bytes_in += other.bytes_in;
+    }
+}
+
 pub(crate) struct Link<E: Env> {
     env: E,
     channel: Channel<E>,
@@ -54,6 +72,7 @@ pub(crate) struct Link<E: Env> {
     /// The correlation ids of the last request and of the last answer.
     sent: i32,
     received: i32,
+    pub counts: LinkCounts,
 }
 
 impl<E: Env> Link<E> {
@@ -73,6 +92,7 @@ impl<E: Env> Link<E> {
             buffer: BytesMut::new(),
             sent: 0,
             received: 0,
+            counts: LinkCounts::default(),
         })
     }
 
@@ -108,6 +128,8 @@ impl<E: Env> Link<E> {
         }
         self.sent = self.sent.wrapping_add(1);
         let chunks = encode_request(self.sent, Some(CLIENT_ID), request, version)?;
+        self.counts.requests += 1;
+        self.counts.bytes_out += chunks.iter().map(|it| it.len() as u64).sum::<u64>();
         let writing = async move {
             for chunk in chunks {
                 writer.write_all(&chunk).await?;
@@ -126,6 +148,8 @@ impl<E: Env> Link<E> {
         let clock = self.env.clock().clone();
         let frame = before(&clock, deadline, self.frame()).await?;
         self.received = self.received.wrapping_add(1);
+        self.counts.responses += 1;
+        self.counts.bytes_in += (SIZE_BYTES + frame.len()) as u64;
         match decode_response::<R>(frame, version)? {
             (id, response) if id == self.received => Ok(response),
             _ => Err(LinkError::Unexpected),

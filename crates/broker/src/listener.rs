@@ -140,8 +140,13 @@ pub(crate) async fn accept_loop<E: Env>(
         let id = context.next_connection_id();
         let serving = connection::serve(context.clone(), connection, id, index, must_be_node);
         let served = race(context.stopping.clone().wait(), serving);
+        context.counters.on_listener(index, |it| it.opened += 1);
+        let node = context.clone();
         // An `async` block would reserve memory for `served` twice.
-        let served = served.map(|_| drop((slot, counted)));
+        let served = served.map(move |_| {
+            node.counters.on_listener(index, |it| it.closed += 1);
+            drop((slot, counted));
+        });
         context.env.spawner().spawn("connection", served);
     }
 }

@@ -9,7 +9,7 @@ use env::{Clock, Env};
 use futures_util::FutureExt;
 use protocol::Request;
 
-use crate::link::{Link, LinkError};
+use crate::link::{Link, LinkCounts, LinkError};
 use crate::wait::within;
 
 /// Unused connections that stay open, for each address.
@@ -32,6 +32,7 @@ pub(crate) struct Peers<E: Env> {
     pub env: E,
     dialer: Dialer,
     idle: Arc<Mutex<BTreeMap<Address, Vec<Link<E>>>>>,
+    counts: Arc<Mutex<LinkCounts>>,
     /// `controller.quorum.request.timeout.ms`.
     timeout_ms: i64,
 }
@@ -42,6 +43,7 @@ impl<E: Env> Peers<E> {
             env,
             dialer: dialer.clone(),
             idle: Arc::default(),
+            counts: Arc::default(),
             timeout_ms,
         }
     }
@@ -56,6 +58,7 @@ impl<E: Env> Peers<E> {
         let mut link = self.link(to).await.map_err(CallError::NotSent)?;
         let deadline = self.env.clock().mono().after_ms(self.timeout_ms + wait_ms);
         let response = link.call(request, R::VERSIONS.1, deadline).await;
+        *self.counts() += std::mem::take(&mut link.counts);
         let mut idle = self.idle();
         if response.is_err() {
             // The other connections to this node are probably broken, too.
@@ -66,6 +69,10 @@ impl<E: Env> Peers<E> {
             links.push(link);
         }
         response.map_err(CallError::Unanswered)
+    }
+
+    pub fn counts(&self) -> MutexGuard<'_, LinkCounts> {
+        self.counts.lock().expect("no holder of this lock panics")
     }
 
     async fn link(&self, to: &Address) -> Result<Link<E>, LinkError> {

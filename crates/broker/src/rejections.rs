@@ -129,12 +129,14 @@ impl Rejections {
 
     /// Counts by label. Reasons that never occurred are left out.
     pub fn totals(&self) -> Vec<(&'static str, u64)> {
+        self.all().filter(|(_, total)| *total > 0).collect()
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = (&'static str, u64)> {
         Reason::ALL
             .iter()
             .zip(&self.counters)
             .map(|(reason, counter)| (reason.label(), counter.total.load(Ordering::Relaxed)))
-            .filter(|(_, total)| *total > 0)
-            .collect()
     }
 
     /// The summary since the last one, or `None` if nothing was refused.

@@ -53,9 +53,10 @@ pub use placement::partition_for;
 pub use record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record};
 pub use requests::{
     ConsumerGroupHeartbeat, DeleteGroup, DeleteTopics, DescribeConsumerGroup, DescribeGroup,
-    DescribeStreamsGroup, GroupRequest, Heartbeat, JoinGroup, LeaveGroup, ListGroups, OffsetCommit,
-    OffsetDelete, OffsetFetchGroup, OffsetFetchTopic, Request, Response, StreamsAnswer,
-    StreamsGroupHeartbeat, SyncGroup, TxnOffsetCommit, merge_offset_fetch, split_offset_fetch,
+    DescribeStreamsGroup, GroupRequest, GroupSample, Heartbeat, JoinGroup, LeaveGroup, ListGroups,
+    OffsetCommit, OffsetDelete, OffsetFetchGroup, OffsetFetchTopic, Request, Response,
+    SampleGroups, StreamsAnswer, StreamsGroupHeartbeat, SyncGroup, TxnOffsetCommit,
+    merge_offset_fetch, split_offset_fetch,
 };
 pub use stored::{Offsets, StoredGroup};
 pub use streams::{Role, Streams, Task};

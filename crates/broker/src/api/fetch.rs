@@ -127,6 +127,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
         held: call.held.take(),
     };
     let (to, meter) = (call.to, call.meter.clone());
+    let (context, is_node) = (call.context.clone(), call.peer.is_node);
     Reply::InTurn(Box::pin(async move {
         meter.wait().await;
         let polling = std::pin::pin!(poll.run(kind, superseded));
@@ -136,6 +137,12 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
             .flat_map(|it| &it.records)
             .map(Records::len)
             .sum();
+        match is_node {
+            true => context.counters.sent_to_node(bytes),
+            false => context
+                .counters
+                .sent_to_consumer(&context.image(), &response),
+        }
         response.throttle_time_ms = meter.spend(quota::Kind::Fetch, bytes as f64);
         match to.frame(&response) {
             Outcome::Frame(chunks) => Outcome::Held(chunks, held),

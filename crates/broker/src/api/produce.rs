@@ -36,6 +36,7 @@ needs!(ProduceRequest: Write on Topic, Write on TransactionalId);
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -> Reply {
     let context = call.context;
     let image = context.image();
+    let mut counted = context.counters.begin_produce(context.env.clock());
     let acks = match request.acks {
         0 => Some(Acks::None),
         1 => Some(Acks::Leader),
@@ -111,6 +112,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                         response.responses.len(),
                         topic_response.partition_responses.len(),
                     );
+                    if let Some(counted) = &mut counted {
+                        counted.add(place, batch.bytes.len(), &batch.header);
+                    }
                     let (reply, result) = oneshot::channel();
                     waiting.push((partition, place, result));
                     accepted.push(Produce {
@@ -187,6 +191,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
             rack: node.rack,
         });
         response.node_endpoints = nodes.collect();
+        if let Some(counted) = counted {
+            counted.finish(&context, &response);
+        }
         rare_pause(&context.env, "answer to produce is late", 3).await;
         if acks == Some(Acks::None) {
             let failed = response

@@ -201,6 +201,9 @@ async fn step<E: Env>(
             .guard
             .audit
             .logged_in(&peer.identity, listener, mechanism, is_first);
+        context
+            .counters
+            .on_listener(peer.listener, |it| it.logins += 1);
     }
     Ok(step)
 }
@@ -213,6 +216,9 @@ pub(crate) async fn fail<E: Env>(
 ) {
     let _ = context.rejections.count(Reason::Authentication);
     peer.audit_failed_login(context, user.as_deref(), why);
+    context
+        .counters
+        .on_listener(peer.listener, |it| it.failed_logins += 1);
     peer.is_refused = true;
     pause(
         &context.env,

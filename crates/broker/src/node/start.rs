@@ -31,6 +31,7 @@ use crate::membership::broker::Lifecycle;
 use crate::membership::voter::Applicant;
 use crate::membership::{evidence, join};
 use crate::memory::Memory;
+use crate::monitor::{Counters, Monitor};
 use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::publish::Publisher;
@@ -60,9 +61,29 @@ impl<E: Env> Node<E> {
     /// # Errors
     /// Something failed. Everything that was started is stopped again.
     pub async fn start(env: E, config: BrokerConfig) -> Result<Node<E>, StartError> {
+        Node::start_with(env, config, |_| {}).await
+    }
+
+    /// The same, and hands out a monitor before the node waits for its cluster and opens its logs.
+    ///
+    /// # Errors
+    /// See [`Node::start`].
+    pub async fn start_monitored(
+        env: E,
+        config: BrokerConfig,
+        take: impl FnOnce(Monitor<E>),
+    ) -> Result<Node<E>, StartError> {
+        Node::start_with(env, config, |context| take(Monitor::new(context))).await
+    }
+
+    async fn start_with(
+        env: E,
+        config: BrokerConfig,
+        before_serving: impl FnOnce(&Arc<Context<E>>),
+    ) -> Result<Node<E>, StartError> {
         config.check().map_err(StartError::Settings)?;
         let (ready, is_ready) = watch::channel(false);
-        let (node, wait_ms) = Box::pin(Node::launch(env, config, is_ready)).await?;
+        let (node, wait_ms) = Box::pin(Node::launch(env, config, is_ready, before_serving)).await?;
         let admitted = async {
             if wait_ms > 0 {
                 tracing::info!(
@@ -89,6 +110,7 @@ impl<E: Env> Node<E> {
         env: E,
         config: BrokerConfig,
         is_ready: watch::Receiver<bool>,
+        before_serving: impl FnOnce(&Arc<Context<E>>),
     ) -> Result<(Node<E>, i64), StartError> {
         let began = env.clock().mono();
         let mut random = env.entropy().stream("node", 0);
@@ -200,6 +222,7 @@ impl<E: Env> Node<E> {
             node_memory: Memory::new(bytes / NODES_PART),
             read_ahead: ReadAhead::new(ahead_bytes, limits.read_ahead_piece_bytes),
             rejections,
+            counters: Counters::default(),
             surplus_reports: SurplusReports::default(),
             stopping: tasks.stopping.clone(),
             bound_ports,
@@ -207,6 +230,7 @@ impl<E: Env> Node<E> {
             connection_ids: AtomicU64::new(1),
             config,
         });
+        before_serving(&context);
         let mut node = Node {
             context: context.clone(),
             tasks,

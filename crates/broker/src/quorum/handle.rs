@@ -10,6 +10,7 @@ use state_machine::Kind;
 use tokio::sync::{mpsc, oneshot};
 use types::{BrokerId, ClusterId, ErrorCode, LeaderEpoch};
 
+use super::sample::QuorumSample;
 use super::transfer::Checked;
 use super::wire::{Answered, Asked};
 use crate::peers::Address;
@@ -40,6 +41,7 @@ pub(super) enum Message {
     Raft(Asked, Reply<Answered>),
     Describe(Reply<DescribeQuorumResponse>),
     ChangeVoters(VoterChange, Reply<Result<(), ChangeRefusal>>),
+    Sample(Reply<QuorumSample>),
     SnapshotDamaged,
     Stop,
 }
@@ -103,6 +105,10 @@ impl QuorumHandle {
 
     pub async fn describe(&self) -> Result<DescribeQuorumResponse, ErrorCode> {
         ask(&self.messages, Message::Describe).await
+    }
+
+    pub async fn sample(&self) -> Result<QuorumSample, ErrorCode> {
+        ask(&self.messages, Message::Sample).await
     }
 
     pub async fn change_voters(

@@ -96,7 +96,9 @@ impl<E: Env> Quorum<E> {
     pub(super) fn step_with(&mut self, input: Input, records: &Bytes) {
         let (now, mut effects) = (self.now(), Vec::new());
         if let Some(log) = &mut self.log {
+            let end = log.replica.log_end();
             log.replica.step(now.mono, input, &mut effects);
+            self.counts.stepped(now.mono, end, &log.replica);
         }
         for effect in effects {
             self.carry_out(effect, records, TimestampMs::from(now.wall));

@@ -37,6 +37,7 @@ pub(crate) mod wire;
 mod checkpoint;
 mod controller;
 mod replay;
+mod sample;
 mod snapshot;
 
 use std::collections::BTreeMap;
@@ -82,6 +83,7 @@ pub(crate) use self::handle::{Leader, QuorumHandle, Status};
 pub(crate) use self::identity::Identity;
 pub(crate) use self::open::Found;
 pub use self::recover::{QuorumRecovery, recover_quorum};
+pub use self::sample::{QuorumCounts, QuorumSample};
 pub(crate) use self::transfer::{PIECE_BYTES_MAX, read_piece};
 
 pub(crate) const METADATA_PARTITION: TopicPartition = TopicPartition {
@@ -176,6 +178,7 @@ struct Quorum<E: Env> {
     is_downloading: bool,
     replay: Replay<E>,
     snapshots: Snapshots,
+    counts: QuorumCounts,
     random: ChaCha8Rng,
     ran_out: Arc<Notify>,
     /// Operations to start at the end of this turn.
@@ -224,6 +227,7 @@ impl<E: Env> QuorumTask<E> {
             is_downloading: false,
             replay: Replay::new(found.image, parts.publisher),
             snapshots: found.snapshots,
+            counts: QuorumCounts::default(),
             random: parts.random,
             ran_out: parts.ran_out,
             jobs: Vec::new(),
@@ -282,6 +286,7 @@ impl<E: Env> QuorumTask<E> {
                     Some(Message::ChangeVoters(change, reply)) => {
                         self.quorum.change_voters(change, reply)
                     }
+                    Some(Message::Sample(reply)) => drop(reply.send(self.sample())),
                     Some(Message::SnapshotDamaged) => self.quorum.snapshots.hurry(),
                     Some(Message::Stop) | None => break,
                 },
@@ -372,6 +377,10 @@ impl<E: Env> QuorumTask<E> {
                 let Some(last) = quorum.replay.finish(batches)? else {
                     return Ok(());
                 };
+                let unclean = std::mem::take(&mut quorum.replay.unclean_elections);
+                if self.controller.core().is_some() {
+                    quorum.counts.unclean_elections += unclean;
+                }
                 quorum.snapshots.applied(now.mono, bytes, &last);
                 if quorum.env.buggify("quorum: early snapshot") {
                     quorum.snapshots.hurry();

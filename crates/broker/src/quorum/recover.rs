@@ -115,7 +115,7 @@ async fn replay_all<E: Env>(found: &mut Found<E>) -> Result<Option<TimestampMs>,
             READ_BYTES,
         )
         .await;
-        time = Some(apply(&mut found.image, batches, None)?.max_timestamp);
+        time = Some(apply(&mut found.image, batches, |_, _| {})?.max_timestamp);
     }
     Ok(time)
 }

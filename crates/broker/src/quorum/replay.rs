@@ -10,6 +10,7 @@ use controller::Record;
 use env::{Disk, Env, Seen};
 use metadata::Image;
 use metadata::features::{SupportedFeature, supports};
+use protocol::MetadataRecord;
 use records::BatchHeader;
 use state_machine::{Unreadable, for_each_record};
 use storage::error::ReadError;
@@ -17,6 +18,7 @@ use storage::log::Log;
 use types::{NextOffset, Offset};
 
 use super::recover::is_recovery;
+use super::sample::is_unclean_election;
 use super::{Job, Jobs, METADATA_PARTITION, QuorumError};
 use crate::log_driver::RETRY_MS;
 use crate::publish::Publisher;
@@ -55,6 +57,8 @@ pub(super) struct Replay<E: Env> {
     is_publishing: bool,
     /// Failed reads in a row.
     failures: usize,
+    /// How many were applied since the task has last taken this number.
+    pub unclean_elections: u64,
 }
 
 impl<E: Env> Replay<E> {
@@ -70,6 +74,7 @@ impl<E: Env> Replay<E> {
             is_reading: false,
             is_publishing: false,
             failures: 0,
+            unclean_elections: 0,
         }
     }
 
@@ -135,8 +140,14 @@ impl<E: Env> Replay<E> {
             return Ok(None);
         }
         self.failures = 0;
-        let history = self.history.as_mut().map(Arc::make_mut);
-        apply(&mut self.image, batches, history).map(Some)
+        let mut history = self.history.as_mut().map(Arc::make_mut);
+        let note = |image: &Image, record: &MetadataRecord| {
+            if let Some(history) = &mut history {
+                history.note(image.node_id(), record);
+            }
+            self.unclean_elections += u64::from(is_unclean_election(image, record));
+        };
+        apply(&mut self.image, batches, note).map(Some)
     }
 
     /// Whether this broker has run while its quorum was recovered. It would delete the replicas that
@@ -190,7 +201,7 @@ pub(super) fn check_features(image: &Image, own: &[SupportedFeature]) -> Result<
 pub(super) fn apply(
     image: &mut Image,
     batches: Result<Bytes, ReadError>,
-    mut history: Option<&mut History>,
+    mut before_each: impl FnMut(&Image, &MetadataRecord),
 ) -> Result<BatchHeader, QuorumError> {
     let (end, _) = image.position();
     let here = |reason| Unreadable {
@@ -199,9 +210,7 @@ pub(super) fn apply(
     };
     let batches = batches.map_err(|error| here(error.to_string()))?;
     let apply = |record: Record| {
-        if let Some(history) = &mut history {
-            history.note(image.node_id(), record.metadata());
-        }
+        before_each(image, record.metadata());
         let applied = image.apply(record.metadata());
         applied.map_err(|error| error.to_string())
     };

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 
 use super::coordinator::Question;
 use super::recovery::Tally;
+use super::sample::ReplicaSample;
 use super::transactions::WriteMarker;
 use crate::memory::Held;
 use crate::transactions::{Verification, Writer};
@@ -45,6 +46,8 @@ pub(crate) enum ShardMessage<D: env::Disk> {
     IsrChangeFailed(TopicPartition, PartitionEpoch),
     /// The sizes of the logs.
     Describe(oneshot::Sender<Vec<(TopicPartition, u64)>>),
+    /// The state of all replicas, for the monitor.
+    Sample(oneshot::Sender<Vec<(TopicPartition, ReplicaSample)>>),
     /// Closes the log and opens it again, because its directory has failed or changes.
     Reopen(TopicPartition),
     /// Starts a new segment if the log has more than so many bytes. Answers whether it has.

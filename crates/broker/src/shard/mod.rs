@@ -25,6 +25,7 @@ mod coordinator;
 mod open;
 mod parked;
 mod recovery;
+mod sample;
 mod timers;
 mod waiting;
 mod work;
@@ -49,6 +50,7 @@ pub(crate) use message::{
 pub(crate) use coordinator::{Asked, Coordinates};
 pub(crate) use reads::read_error;
 pub(crate) use recovery::{Tally, log_recovery};
+pub use sample::{LogSample, ReplicaSample};
 pub(crate) use transactions::WriteMarker;
 
 use compaction::Compactions;

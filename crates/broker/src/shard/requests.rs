@@ -84,6 +84,7 @@ impl<E: Env> Shard<E> {
                 });
                 let _ = reply.send(open.collect());
             }
+            ShardMessage::Sample(reply) => drop(reply.send(self.sample())),
             ShardMessage::Producers(partitions, reply) => {
                 let rows = partitions.into_iter().map(|partition| {
                     let rows = self

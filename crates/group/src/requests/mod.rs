@@ -27,6 +27,7 @@ mod describe_consumer_group;
 mod describe_group;
 mod describe_streams_group;
 mod list_groups;
+mod sample_groups;
 
 use protocol::Str;
 use state_machine::{Decision, Kind};
@@ -51,6 +52,7 @@ pub use offset_delete::OffsetDelete;
 pub use offset_fetch::{
     OffsetFetchGroup, OffsetFetchTopic, merge_offset_fetch, split_offset_fetch,
 };
+pub use sample_groups::{GroupSample, SampleGroups};
 pub use streams_group_heartbeat::{StreamsAnswer, StreamsGroupHeartbeat};
 pub use sync_group::SyncGroup;
 pub use txn_offset_commit::TxnOffsetCommit;
@@ -75,6 +77,7 @@ state_machine::requests! {
     DescribeConsumerGroup(DescribeConsumerGroup),
     DescribeStreamsGroup(DescribeStreamsGroup),
     ListGroups(ListGroups),
+    SampleGroups(SampleGroups),
     DeleteTopics(DeleteTopics),
 }
 

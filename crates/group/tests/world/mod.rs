@@ -297,6 +297,7 @@ fn api_and_version(request: &Request) -> (&'static str, i16) {
         Request::DescribeConsumerGroup(_) => ("DescribeConsumerGroup", 0),
         Request::DescribeStreamsGroup(_) => ("DescribeStreamsGroup", 0),
         Request::ListGroups(_) => ("ListGroups", 5),
+        Request::SampleGroups(_) => ("SampleGroups", 0),
         Request::DeleteTopics(_) => ("DeleteTopics", 0),
     }
 }

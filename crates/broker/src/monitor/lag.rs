@@ -1,0 +1,148 @@
+//! How far groups are behind, in records and in time.
+//!
+//! The coordinator of a group reports its lag. It takes the committed offsets first and the ends of the
+//! logs after them, so a lag is never too low.
+
+use std::collections::BTreeMap;
+
+use env::{Clock, Env};
+use group::GroupSample;
+use metadata::Image;
+use protocol::Str;
+use types::{NextOffset, Offset, TimestampMs, TopicPartition};
+
+use super::leaders::Leaders;
+use super::timeline::Timeline;
+
+/// After this time, a sample starts no further read. The next sample goes on from there.
+const READING_MS: i64 = 20;
+/// Reads for one offset in one sample. Deleted records and each marker take one more.
+const READS_MAX: usize = 4;
+
+pub struct GroupLag {
+    pub group_id: Str,
+    pub members: usize,
+    pub topics: Vec<(Str, Vec<PartitionLag>)>,
+}
+
+pub struct PartitionLag {
+    pub index: i32,
+    pub committed: Offset,
+    /// `None` if no leader answers.
+    pub records: Option<i64>,
+    /// The age of the oldest record that the group has not committed. `None` if it is not known yet.
+    pub age_ms: Option<i64>,
+}
+
+pub(super) struct Lags<E: Env> {
+    leaders: Leaders<E>,
+    timelines: BTreeMap<TopicPartition, Timeline>,
+    last_read: Option<(TopicPartition, Offset)>,
+}
+
+impl<E: Env> Lags<E> {
+    pub fn new(leaders: Leaders<E>) -> Lags<E> {
+        Lags {
+            leaders,
+            timelines: BTreeMap::new(),
+            last_read: None,
+        }
+    }
+
+    pub async fn measure(&mut self, image: &Image, groups: Vec<GroupSample>) -> Vec<GroupLag> {
+        let committed = by_partition(image, &groups);
+        let ends = self
+            .leaders
+            .ends(image, committed.keys().copied().collect())
+            .await;
+        let now = TimestampMs::from(self.leaders.clock().wall());
+        self.timelines.retain(|id, _| committed.contains_key(id));
+        let mut unknown = Vec::new();
+        for (id, offsets) in &committed {
+            if let Some(end) = ends.get(id) {
+                let timeline = self.timelines.entry(*id).or_default();
+                timeline.saw_end(now, *end);
+                timeline.keep_for(offsets);
+                let offsets = offsets.iter().filter_map(|it| timeline.to_read(now, *it));
+                unknown.extend(offsets.map(|offset| (*id, offset)));
+            }
+        }
+        self.read_some(image, now, unknown).await;
+        groups
+            .into_iter()
+            .map(|group| self.of_group(image, now, &ends, group))
+            .collect()
+    }
+
+    async fn read_some(
+        &mut self,
+        image: &Image,
+        now: TimestampMs,
+        mut unknown: Vec<(TopicPartition, Offset)>,
+    ) {
+        unknown.sort_unstable();
+        let done = unknown.partition_point(|it| Some(*it) <= self.last_read);
+        unknown.rotate_left(done);
+        let clock = self.leaders.clock();
+        let deadline = clock.mono().after_ms(READING_MS);
+        for (id, from) in unknown {
+            self.last_read = Some((id, from));
+            let timeline = self.timelines.entry(id).or_default();
+            for _ in 0..READS_MAX {
+                let Some(offset) = timeline.to_read(now, from) else {
+                    break;
+                };
+                let Some(found) = self.leaders.read(image, id, offset).await else {
+                    break;
+                };
+                timeline.read(offset, found);
+            }
+            if clock.mono() >= deadline {
+                return;
+            }
+        }
+    }
+
+    fn of_group(
+        &self,
+        image: &Image,
+        now: TimestampMs,
+        ends: &BTreeMap<TopicPartition, NextOffset>,
+        group: GroupSample,
+    ) -> GroupLag {
+        let topics = group.offsets.into_iter().filter_map(|(name, offsets)| {
+            let topic = image.topic(&name)?;
+            let lags = offsets.into_iter().map(|(index, committed)| {
+                let id = topic.id_of(index);
+                let end = ends.get(&id);
+                PartitionLag {
+                    index,
+                    committed,
+                    records: end.map(|end| (end.0 - committed.0).max(0)),
+                    age_ms: end.and_then(|_| self.timelines.get(&id)?.age_ms(now, committed)),
+                }
+            });
+            Some((name, lags.collect()))
+        });
+        GroupLag {
+            group_id: group.group_id,
+            members: group.members,
+            topics: topics.collect(),
+        }
+    }
+}
+
+fn by_partition(image: &Image, groups: &[GroupSample]) -> BTreeMap<TopicPartition, Vec<Offset>> {
+    let mut committed: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (name, offsets) in groups.iter().flat_map(|group| &group.offsets) {
+        if let Some(topic) = image.topic(name) {
+            for (index, offset) in offsets {
+                committed
+                    .entry(topic.id_of(*index))
+                    .or_default()
+                    .push(*offset);
+            }
+        }
+    }
+    committed
+}

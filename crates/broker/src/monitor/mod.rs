@@ -1,0 +1,251 @@
+//! What a node shows about itself. The program makes metrics, probes and the console of it.
+//!
+//! A monitor has no task and no timer. It asks the shards, the coordinators and the quorum task when
+//! somebody looks, and leaves out what does not answer in time.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `counters` | what handlers count for each request |
+//! | `lag` | how far groups are behind |
+//! | `leaders` | asks the leaders of partitions for offsets and timestamps |
+//! | `timeline` | when the records of a partition arrived |
+
+mod counters;
+mod lag;
+mod leaders;
+mod timeline;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use env::{Disk, Env};
+use futures_util::future::{join_all, join4};
+use group::SampleGroups;
+use metadata::Image;
+use protocol::ApiKey;
+use protocol::describe_quorum_response::PartitionData;
+use storage::placement::DataDir;
+use tokio::sync::{Mutex, oneshot};
+use types::TopicPartition;
+
+use self::lag::Lags;
+use self::leaders::Leaders;
+use crate::config::{BrokerConfig, ListenerConfig, Roles};
+use crate::context::Context;
+use crate::coordinators;
+use crate::forward::{describe_request, partition_of};
+use crate::guard::{Access, Cluster, Describe, Identity, Topic};
+use crate::shard::ShardMessage;
+use crate::wait::within;
+
+pub(crate) use self::counters::Counters;
+pub use self::counters::{Counts, Latencies, ListenerCounts, TopicCounts};
+pub use self::lag::{GroupLag, PartitionLag};
+pub use crate::link::LinkCounts;
+pub use crate::quorum::{QuorumCounts, QuorumSample};
+pub use crate::shard::{LogSample, ReplicaSample};
+
+/// How long a part of this node, or another node, has for an answer.
+const ANSWER_MS: i64 = 2_000;
+
+/// Looks at a node, from the time when it listens.
+pub struct Monitor<E: Env> {
+    context: Arc<Context<E>>,
+    lags: Mutex<Lags<E>>,
+}
+
+/// The state of a node. Its parts are not from exactly the same moment.
+pub struct Sample {
+    pub image: Arc<Image>,
+    pub replicas: Replicas,
+    /// The groups that this node coordinates.
+    pub groups: Vec<GroupLag>,
+    pub quorum: Option<QuorumSample>,
+    pub dirs: Vec<DirSample>,
+    pub counts: Counts,
+    pub rejections: Vec<(&'static str, u64)>,
+    /// Whether all shards, coordinators and the quorum task have answered.
+    pub is_complete: bool,
+}
+
+pub type Replicas = BTreeMap<TopicPartition, ReplicaSample>;
+
+/// A log directory.
+pub struct DirSample {
+    pub path: PathBuf,
+    pub is_online: bool,
+    /// Whether it refuses records.
+    pub is_full: bool,
+    pub free_bytes: Option<u64>,
+    pub total_bytes: Option<u64>,
+}
+
+impl<E: Env> Monitor<E> {
+    pub(crate) fn new(context: &Arc<Context<E>>) -> Monitor<E> {
+        context.counters.start(context.config.listeners.len());
+        Monitor {
+            context: context.clone(),
+            lags: Mutex::new(Lags::new(Leaders::new(context))),
+        }
+    }
+
+    #[must_use]
+    pub fn config(&self) -> &BrokerConfig {
+        &self.context.config
+    }
+
+    #[must_use]
+    pub fn image(&self) -> Arc<Image> {
+        self.context.image()
+    }
+
+    pub async fn sample(&self) -> Sample {
+        let context = &self.context;
+        let quorum = within(&context.env, ANSWER_MS, context.controller.quorum.sample());
+        let (replicas, groups, quorum, dirs) =
+            join4(self.replicas(), self.groups(), quorum, self.dirs()).await;
+        let (image, quorum) = (context.image(), quorum.and_then(Result::ok));
+        let is_complete =
+            replicas.is_some() && quorum.is_some() && groups.iter().all(Option::is_some);
+        let groups = groups.into_iter().flatten().flatten().collect();
+        Sample {
+            groups: self.lags.lock().await.measure(&image, groups).await,
+            replicas: replicas.unwrap_or_default(),
+            quorum,
+            dirs,
+            counts: context.counters.read(),
+            rejections: context.rejections.all().collect(),
+            image,
+            is_complete,
+        }
+    }
+
+    /// `None` if a shard does not answer.
+    pub async fn replicas(&self) -> Option<Replicas> {
+        Some(
+            self.ask_shards(ShardMessage::Sample)
+                .await?
+                .into_iter()
+                .flatten()
+                .collect(),
+        )
+    }
+
+    pub async fn dirs(&self) -> Vec<DirSample> {
+        join_all(
+            self.context
+                .logs
+                .placement()
+                .dirs()
+                .iter()
+                .map(|dir| self.dir(dir)),
+        )
+        .await
+    }
+
+    /// The quorum as the active controller sees it.
+    pub async fn quorum(&self) -> Option<PartitionData> {
+        let asked = self.context.controller.ask(describe_request());
+        let response = within(&self.context.env, ANSWER_MS, asked).await?.ok()?;
+        partition_of(&response)
+            .filter(|it| it.error_code == 0)
+            .cloned()
+    }
+
+    /// Whether all shards answer. They never wait for a disk or for another node.
+    pub async fn is_alive(&self) -> bool {
+        let nothing = |reply| ShardMessage::EpochEnds(Vec::new(), reply);
+        self.ask_shards(nothing).await.is_some()
+    }
+
+    /// Whether the node was admitted to its cluster.
+    #[must_use]
+    pub fn has_started(&self) -> bool {
+        *self.context.is_ready.borrow()
+    }
+
+    /// Whether the node knows a leader of the quorum. Otherwise its metadata may be old.
+    #[must_use]
+    pub fn knows_controller(&self) -> bool {
+        self.context
+            .controller
+            .quorum
+            .status
+            .borrow()
+            .leader
+            .is_some()
+    }
+
+    /// Whether a client at `address` could list the nodes, all topics and all groups without a login.
+    #[must_use]
+    pub fn is_visible_to(&self, address: IpAddr) -> bool {
+        let config = self.config();
+        let lets_in = |it: &ListenerConfig| {
+            (config.serves_clients(it) || config.cluster.roles == Roles::Controller)
+                && !config.security.listener(&it.name).authenticates()
+        };
+        let stranger = Arc::new(Identity {
+            address,
+            ..Identity::NOBODY
+        });
+        let needs = &[(Describe, Cluster), (Describe, Topic)];
+        let access = Access::new(&self.context, &stranger, ApiKey::METADATA, needs);
+        config.listeners.iter().any(lets_in)
+            && access.allows_cluster(Describe)
+            && (self.image().topics()).all(|topic| access.allows(Describe, Topic, &topic.name))
+    }
+
+    /// The answer of each coordinator.
+    async fn groups(&self) -> Vec<Option<Vec<group::GroupSample>>> {
+        let env = &self.context.env;
+        let asked = coordinators::ask_all(&self.context, SampleGroups);
+        let Some(asked) = within(env, ANSWER_MS, asked).await else {
+            return vec![None];
+        };
+        let answers = join_all(asked.into_iter().map(|it| within(env, ANSWER_MS, it))).await;
+        answers.into_iter().map(|it| it?.ok()).collect()
+    }
+
+    async fn dir(&self, dir: &DataDir) -> DirSample {
+        let (env, path) = (&self.context.env, &dir.path);
+        let space = async {
+            let disk = dir.is_online().then(|| env.disk())?;
+            Some((
+                disk.free_bytes(path).await.ok()?,
+                disk.total_bytes(path).await.ok()?,
+            ))
+        };
+        let (free_bytes, total_bytes) = within(env, ANSWER_MS, space).await.flatten().unzip();
+        DirSample {
+            path: path.clone(),
+            is_online: dir.is_online(),
+            is_full: dir.is_full(),
+            free_bytes,
+            total_bytes,
+        }
+    }
+
+    async fn ask_shards<T>(
+        &self,
+        message: fn(oneshot::Sender<T>) -> ShardMessage<E::Disk>,
+    ) -> Option<Vec<T>> {
+        let asked =
+            (0..self.context.shards.len()).map(|shard| ask_shard(&self.context, shard, message));
+        join_all(asked).await.into_iter().collect()
+    }
+}
+
+async fn ask_shard<E: Env, T>(
+    context: &Context<E>,
+    shard: usize,
+    message: impl FnOnce(oneshot::Sender<T>) -> ShardMessage<E::Disk>,
+) -> Option<T> {
+    let (reply, answer) = oneshot::channel();
+    let asked = async {
+        context.shards[shard].send(message(reply)).await.ok()?;
+        answer.await.ok()
+    };
+    within(&context.env, ANSWER_MS, asked).await?
+}

@@ -1,0 +1,51 @@
+//! What a shard tells the monitor about its replicas.
+
+use env::Env;
+use types::{NextOffset, Offset, TopicPartition};
+
+use super::Shard;
+use super::slots::Slot;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaSample {
+    Opening,
+    Open(LogSample),
+    Offline,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogSample {
+    pub size_bytes: u64,
+    pub log_start: Offset,
+    /// The high watermark, if the replica leads and knows it.
+    pub latest: Option<NextOffset>,
+    pub is_damaged: bool,
+}
+
+impl<E: Env> Shard<E> {
+    pub(super) fn sample(&self) -> Vec<(TopicPartition, ReplicaSample)> {
+        self.slots
+            .iter()
+            .filter_map(|(id, slot)| Some((*id, sample(slot)?)))
+            .collect()
+    }
+}
+
+fn sample<E: Env>(slot: &Slot<E>) -> Option<ReplicaSample> {
+    Some(match slot {
+        Slot::Deleting(_) => return None,
+        Slot::Opening(opening) if opening.failures == 0 => ReplicaSample::Opening,
+        Slot::Open(hosted) if !hosted.partition.replica.is_offline() => {
+            let (replica, log) = (&hosted.partition.replica, &hosted.partition.driver.log);
+            ReplicaSample::Open(LogSample {
+                size_bytes: log.size_bytes(),
+                log_start: replica.log_start(),
+                latest: replica
+                    .latest_offset(partition::Isolation::HighWatermark, None)
+                    .ok(),
+                is_damaged: !log.faulty().is_empty(),
+            })
+        }
+        Slot::Opening(_) | Slot::Open(_) | Slot::Offline(..) => ReplicaSample::Offline,
+    })
+}
