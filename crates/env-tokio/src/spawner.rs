@@ -21,7 +21,8 @@ const OFFLOAD_QUEUE_MAX: usize = 256;
 pub struct TokioSpawner {
     handle: Handle,
     offload: Pool,
-    panicked: Arc<watch::Sender<Option<&'static str>>>,
+    /// Each name once.
+    panicked: Arc<watch::Sender<Vec<&'static str>>>,
 }
 
 impl TokioSpawner {
@@ -32,22 +33,27 @@ impl TokioSpawner {
         TokioSpawner {
             handle,
             offload: Pool::new("ottla-offload", cores, OFFLOAD_QUEUE_MAX),
-            panicked: Arc::new(watch::Sender::new(None)),
+            panicked: Arc::new(watch::Sender::new(Vec::new())),
         }
     }
 
-    /// Waits for the first task that panics, and returns its name. The program decides whether to go on.
-    pub fn panicked(&self) -> impl Future<Output = &'static str> + Send + 'static {
+    /// Waits for the first task that panics and whose name is not in `ignored`. Returns that name.
+    pub fn panicked(
+        &self,
+        ignored: &'static [&'static str],
+    ) -> impl Future<Output = &'static str> + Send + 'static {
         let mut seen = self.panicked.subscribe();
         // This clone keeps the sender alive. Without it, waiting would fail when all spawners are dropped.
         let spawner = self.clone();
         async move {
-            let name = seen
-                .wait_for(Option::is_some)
+            let first =
+                |names: &[&'static str]| names.iter().copied().find(|it| !ignored.contains(it));
+            let names = seen
+                .wait_for(|names| first(names).is_some())
                 .await
                 .expect("the sender is kept alive");
             drop(spawner);
-            name.expect("waited for")
+            first(&names).expect("waited for")
         }
     }
 }
@@ -65,10 +71,10 @@ impl Spawner for TokioSpawner {
         let guarded = AssertUnwindSafe(future).catch_unwind().map(move |ended| {
             if let Err(panic) = ended {
                 tracing::error!(task = name, message = message(&*panic), "a task panicked");
-                panicked.send_if_modified(|first| {
-                    let is_first = first.is_none();
-                    first.get_or_insert(name);
-                    is_first
+                panicked.send_if_modified(|names| {
+                    let is_new = !names.contains(&name);
+                    names.extend(is_new.then_some(name));
+                    is_new
                 });
             }
         });
@@ -123,7 +129,7 @@ mod tests {
     #[tokio::test]
     async fn a_panic_is_reported_by_the_first_name_and_others_go_on() {
         let spawner = TokioSpawner::new(Handle::current());
-        let panicked = spawner.panicked();
+        let panicked = spawner.panicked(&[]);
         spawner
             .spawn("first", async { panic!("as planned") })
             .ended()
@@ -133,6 +139,7 @@ mod tests {
             .ended()
             .await;
         assert_eq!(panicked.await, "first");
+        assert_eq!(spawner.panicked(&["first"]).await, "second");
         let (done, seen) = tokio::sync::oneshot::channel();
         spawner.spawn(
             "third",

@@ -12,7 +12,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 use crate::commands::simulator;
 use crate::commands::{
     acl, check, cluster, config, consume, explain, format, group, log, produce, quota, serve,
-    shell, topic, txn, user, version,
+    shell, top, topic, txn, user, version,
 };
 use crate::completion;
 use crate::exit::{self, Exit};
@@ -84,6 +84,7 @@ enum Command {
     Group(group::GroupArgs),
     Txn(txn::TxnArgs),
     Cluster(cluster::ClusterArgs),
+    Top(top::Top),
     User(user::UserArgs),
     Acl(acl::AclArgs),
     Quota(quota::QuotaArgs),
@@ -286,6 +287,7 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Produce(args) => produce::run(args, output),
         Command::Consume(args) => consume::run(args, output),
         Command::Group(args) => group::run(args, output),
+        Command::Top(args) => top::run(args, output),
         Command::Txn(args) => txn::run(args, output),
         Command::Cluster(args) => cluster::run(args, output),
         Command::User(args) => user::run(args, output),

@@ -19,6 +19,7 @@ mod confirm;
 mod connect;
 mod exit;
 mod formats;
+mod http;
 mod logging;
 mod output;
 mod progress;

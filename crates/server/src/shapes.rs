@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    acl, check, cluster, config, explain, format, group, log, produce, quota, serve, topic, txn,
-    user, version,
+    acl, check, cluster, config, explain, format, group, log, produce, quota, serve, top, topic,
+    txn, user, version,
 };
 use crate::formats::json::JsonRecord;
 use crate::output::Shape;
@@ -33,6 +33,7 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["txn", "describe"] => txn::Described::shape(),
         ["txn", "producers" | "hanging"] => Vec::<txn::ProducerRow>::shape(),
         ["txn", "abort"] => Vec::<txn::Aborted>::shape(),
+        ["top"] => top::Activity::shape(),
         ["produce"] => produce::Produced::shape(),
         ["consume"] => JsonRecord::shape(),
         ["cluster", "info"] => cluster::ClusterInfo::shape(),

@@ -84,6 +84,8 @@ const NEEDS: &[(&str, Need)] = &[
     ("--join", Instead("broker-4:9092", "127.0.0.1:0")),
     ("health --watch", CtrlCAfter("restarted")),
     ("health --watch", Code(130)),
+    ("ottla top\n", CtrlCAfter("billing")),
+    ("ottla top\n", Code(130)),
     (
         "quorum add",
         Instead(

@@ -15,6 +15,7 @@ pub(crate) mod serve;
 pub(crate) mod shell;
 #[cfg(feature = "simulator")]
 pub(crate) mod simulator;
+pub(crate) mod top;
 pub(crate) mod topic;
 pub(crate) mod txn;
 pub(crate) mod user;

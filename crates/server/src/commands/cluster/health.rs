@@ -22,8 +22,8 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// A controller that has not fetched for so long counts as silent.
 const SILENT_MS: i64 = 10_000;
 const RISK: &str = "risk";
-const DEGRADED: &str = "degraded";
-const BROKEN: &str = "broken";
+pub(crate) const DEGRADED: &str = "degraded";
+pub(crate) const BROKEN: &str = "broken";
 const OK: &str = "ok";
 
 /// Say what is wrong in the cluster, what to do, and whether a node may be restarted now.
@@ -202,7 +202,7 @@ fn some(all: &[String]) -> String {
     }
 }
 
-fn judge(
+pub(crate) fn judge(
     cluster: &ClusterDescription,
     topics: &[Topic],
     min_isr: &BTreeMap<Str, usize>,
@@ -383,19 +383,22 @@ fn text(health: &Health) -> String {
     for finding in &health.findings {
         text.push_str(&format!("* {}\n  next: {}\n", finding.what, finding.next));
     }
+    text + &restart_advice(health) + "\n"
+}
+
+pub(crate) fn restart_advice(health: &Health) -> String {
     let nodes: Vec<String> = health.may_restart.iter().map(i32::to_string).collect();
-    text.push_str(&match nodes.len() {
-        0 => "no node can be restarted without an interruption\n".to_owned(),
+    match nodes.len() {
+        0 => "no node can be restarted without an interruption".to_owned(),
         1 => format!(
-            "node {} can be restarted now without an interruption\n",
+            "node {} can be restarted now without an interruption",
             nodes[0]
         ),
         _ => format!(
-            "any one of the nodes {} can be restarted now without an interruption\n",
+            "any one of the nodes {} can be restarted now without an interruption",
             nodes.join(", ")
         ),
-    });
-    text
+    }
 }
 
 #[cfg(test)]

@@ -2,10 +2,10 @@
 
 mod balance;
 mod drain;
-mod health;
+pub(crate) mod health;
 mod info;
 mod moves;
-mod nodes;
+pub(crate) mod nodes;
 mod partitions;
 mod placement;
 mod quorum;

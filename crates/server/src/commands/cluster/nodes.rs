@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
-use client::Admin;
-use client::admin::Resource;
+use client::admin::{ClusterDescription, Resource};
+use client::{Admin, Topic};
 use env_tokio::TokioEnv;
 
 use super::{DRAINED, if_answered, warn_if_stale};
@@ -48,6 +48,15 @@ pub(super) async fn run(admin: &mut Admin<TokioEnv>, output: Output) -> Result<E
     let described = admin.describe_cluster(true).await.map_err(failed)?;
     let topics = admin.list_topics().await.map_err(failed)?;
     let drained = drained(admin).await?;
+    output::list(output, &rows(&described, &topics, &drained))?;
+    Ok(Exit::Ok)
+}
+
+pub(crate) fn rows(
+    cluster: &ClusterDescription,
+    topics: &[Topic],
+    drained: &[i32],
+) -> Vec<NodeRow> {
     // Partitions led, replicas, replicas that are behind.
     let mut counts: BTreeMap<i32, [usize; 3]> = BTreeMap::new();
     for partition in topics.iter().flat_map(|topic| topic.partitions.values()) {
@@ -75,9 +84,7 @@ pub(super) async fn run(admin: &mut Admin<TokioEnv>, output: Output) -> Result<E
             behind,
         }
     };
-    let rows: Vec<NodeRow> = described.brokers.iter().map(row).collect();
-    output::list(output, &rows)?;
-    Ok(Exit::Ok)
+    cluster.brokers.iter().map(row).collect()
 }
 
 /// The running brokers that say that they are drained.

@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use broker::Node;
 use env::{Either, Either3, Env as _, race, race3};
-use env_tokio::{Runtime, RuntimeOptions, Signals, TokioEnv, Workers};
+use env_tokio::{Runtime, RuntimeOptions, Signals, Workers};
 
 use storage::StorageError;
 
 use crate::cli::Serve;
 use crate::exit::{self, Exit, Failure};
+use crate::http::{self, Http, Port};
 use crate::output::{self, Output, rows};
 use crate::progress::bytes;
 use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, address, is_loopback};
@@ -22,6 +23,8 @@ use crate::settings::{node, security};
 
 /// How long a stopping node may take to close its logs.
 const STOP_TIMEOUT_MS: i64 = 30_000;
+/// A panic in these ends only a connection. Partitions and the controller cannot do without the other tasks.
+const DISPENSABLE_TASKS: &[&str] = &["connection", http::TASK];
 
 pub(crate) use nodes::ClusterReady;
 
@@ -64,6 +67,12 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     let mut config =
         node::broker_config(&settings, cores, Machine::this()).map_err(exit::configuration)?;
     security::configure(&settings, &mut config).map_err(exit::configuration)?;
+    // The nodes of `--nodes` count their HTTP ports up, as their other ports.
+    let place = u16::try_from(config.node_id.0 - 1)
+        .ok()
+        .filter(|_| args.with_parent);
+    let http_port =
+        Port::of(&settings, &config, place.unwrap_or(0)).map_err(exit::configuration)?;
     if config.log_dir.join("node-1/meta.properties").exists() {
         let text = format!("{} has the data of several nodes", config.log_dir.display());
         return Err(Failure::new(Exit::Precondition, text)
@@ -98,9 +107,15 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     let data = config.log_dir.clone();
     let end = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
-        let panicked = fatal_panic(runtime.env());
+        let panicked = runtime.env().spawner().panicked(DISPENSABLE_TASKS);
+        let http = Http::start(runtime.env(), &http_port).await?;
+        let starting = Node::start_monitored(runtime.env().clone(), config, |monitor| {
+            if let Some(http) = &http {
+                http.show(monitor);
+            }
+        });
         // A node waits here until a majority of the voters runs.
-        let node = match race(Node::start(runtime.env().clone(), config), signals.next()).await {
+        let node = match race(starting, signals.next()).await {
             Either::First(node) => node.map_err(Failure::start)?,
             Either::Second(signal) => {
                 tracing::info!(?signal, "stopping before the node was ready");
@@ -139,6 +154,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
                 event: "ready".to_owned(),
                 listeners: addresses,
                 advertised,
+                http: http.as_ref().map(|http| http.address.to_string()),
                 cluster_id: node.cluster_id().to_string(),
                 data: data.display().to_string(),
                 took_ms: output::millis(started.elapsed()),
@@ -168,20 +184,14 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
                 .into());
             }
         };
+        if let Some(http) = &http {
+            http.set_stopping();
+        }
         node.stop(STOP_TIMEOUT_MS).await;
         Ok(exit)
     });
     runtime.shutdown(Duration::from_secs(5));
     end
-}
-
-/// Completes when a task has panicked that partitions or the controller cannot do without. A panic in a connection ends
-/// only that connection.
-async fn fatal_panic(env: &TokioEnv) -> &'static str {
-    match env.spawner().panicked().await {
-        "connection" => std::future::pending().await,
-        task => task,
-    }
 }
 
 rows! {
@@ -193,6 +203,8 @@ rows! {
         listeners: Vec<String>,
         /// Advertised address of each listener; null if clients are given the address that they connected to.
         advertised: Vec<Option<String>>,
+        /// Address of the console, the metrics and the probes; null if the node has none.
+        http: Option<String>,
         /// Id of the cluster.
         cluster_id: String,
         /// Data directory.
@@ -212,10 +224,15 @@ fn print_ready(output: Output, ready: &Ready) -> Result<()> {
                 Some(advertised) => format!("{address} (advertised as {advertised})"),
                 None => address.clone(),
             });
+            let console = ready
+                .http
+                .as_ref()
+                .map(|at| format!(", console on http://{at}"));
             writeln!(
                 out,
-                "ready: listening on {}, cluster {}, data in {}, after {:.0} ms",
+                "ready: listening on {}{}, cluster {}, data in {}, after {:.0} ms",
                 listeners.collect::<Vec<_>>().join(", "),
+                console.unwrap_or_default(),
                 ready.cluster_id,
                 ready.data,
                 ready.took_ms

@@ -62,6 +62,8 @@ rows! {
         pid: i32 => "PID",
         /// Data directory.
         data: String => "DATA",
+        /// Address of its console, metrics and probes.
+        http: Option<String> => "HTTP",
     }
 }
 
@@ -71,6 +73,8 @@ struct Plan {
     address: String,
     data: PathBuf,
     args: Vec<String>,
+    /// Known when the node is ready.
+    http: Option<String>,
 }
 
 /// A running process, or the time of the next start.
@@ -80,7 +84,7 @@ enum State {
 }
 
 enum Event {
-    Ready(usize),
+    Ready { index: usize, http: Option<String> },
     Ended(usize, std::io::Result<ExitStatus>),
 }
 
@@ -225,6 +229,7 @@ fn plans(args: &Serve, data: &Path, addresses: &[String], cluster_id: &str) -> V
             address: address.clone(),
             data,
             args: words,
+            http: None,
         }
     };
     (1..).zip(addresses).map(plan).collect()
@@ -264,6 +269,7 @@ impl Cluster {
                 State::Down { .. } => 0,
             },
             data: plan.data.display().to_string(),
+            http: plan.http.clone(),
         };
         self.plans.iter().zip(&self.states).map(row).collect()
     }
@@ -291,7 +297,8 @@ impl Cluster {
             };
             match race3(signals.next(), self.inbox.recv(), pause).await {
                 Either3::First(_) => return Ok(Exit::Ok),
-                Either3::Second(Some(Event::Ready(index))) => {
+                Either3::Second(Some(Event::Ready { index, http })) => {
+                    self.plans[index].http = http;
                     if let State::Running { is_ready, .. } = &mut self.states[index] {
                         *is_ready = true;
                     }
@@ -380,7 +387,9 @@ impl Cluster {
             let mut line = String::new();
             // A node prints one line, when it is ready. The supervisor may have gone.
             if out.read_line(&mut line).is_ok_and(|bytes| bytes > 0) {
-                let _ = events.send(Event::Ready(index));
+                let ready: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
+                let http = ready["http"].as_str().map(str::to_owned);
+                let _ = events.send(Event::Ready { index, http });
             }
             let _ = events.send(Event::Ended(index, child.wait()));
         });

@@ -7,7 +7,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use broker::BrokerConfig;
+use broker::{BrokerConfig, ListenerConfig};
+use metadata::SecurityProtocol;
 use metadata::configs::validate::base_name;
 
 use crate::settings::cluster::address;
@@ -23,19 +24,15 @@ pub(crate) fn keep_new_files_private() {
 
 pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: bool) -> Result<()> {
     let (mut findings, mut open) = (Vec::new(), Vec::new());
-    let is_local =
-        |host: &str| host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
     for listener in config.listeners.iter().filter(|it| !is_local(&it.host)) {
         let (name, at) = (&listener.name, address(&listener.host, listener.port));
         let security = config.security.listener(name);
-        if !security.authenticates() {
+        if is_open(config, listener) {
+            let lines = securing_lines(config).join("\n    ");
             open.push(format!("{name}://{at}"));
             findings.push(format!(
                 "OPEN TO THE NETWORK: whoever can reach {at} gets in without a login. To require one, set\n    \
-                 listener.security.protocol.map={name}:SASL_SSL\n    \
-                 sasl.enabled.mechanisms=SCRAM-SHA-512\n    \
-                 ssl.keystore.location=KEY-AND-CERTIFICATE.pem\n  \
-                 after `ottla user create NAME`; docs/operating/security.md has the rest"
+                 {lines}\n  after `ottla user create NAME`; docs/operating/security.md has the rest"
             ));
         } else if security.tls.is_none() {
             findings.push(format!("the listener {name} has no TLS, so others on the network can read and take over its connections: use SASL_SSL"));
@@ -80,6 +77,37 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
             .insert(OPEN_LISTENERS.to_owned(), open.join(","));
     }
     Ok(())
+}
+
+/// Whether the network gets in without a login.
+pub(crate) fn is_open(config: &BrokerConfig, listener: &ListenerConfig) -> bool {
+    !is_local(&listener.host) && !config.security.listener(&listener.name).authenticates()
+}
+
+/// The settings that make the open listeners require a login. The map replaces the old one, so it has all listeners.
+pub(crate) fn securing_lines(config: &BrokerConfig) -> [String; 3] {
+    let map = config.listeners.iter().map(|it| {
+        let protocol = match (
+            is_open(config, it),
+            config.security.listener(&it.name).protocol(),
+        ) {
+            (true, _) | (_, SecurityProtocol::SaslSsl) => "SASL_SSL",
+            (_, SecurityProtocol::SaslPlaintext) => "SASL_PLAINTEXT",
+            (_, SecurityProtocol::Ssl) => "SSL",
+            (_, SecurityProtocol::Plaintext) => "PLAINTEXT",
+        };
+        format!("{}:{protocol}", it.name)
+    });
+    let map = map.collect::<Vec<_>>().join(",");
+    [
+        format!("listener.security.protocol.map={map}"),
+        "sasl.enabled.mechanisms=SCRAM-SHA-512".to_owned(),
+        "ssl.keystore.location=KEY-AND-CERTIFICATE.pem".to_owned(),
+    ]
+}
+
+fn is_local(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
 }
 
 fn secret_files(settings: &Settings) -> BTreeSet<PathBuf> {

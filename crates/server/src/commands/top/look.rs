@@ -1,0 +1,101 @@
+//! The offsets of a cluster at one time.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use client::group::admin::MemberDescription;
+use client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use env::{Clock, Env as _};
+use env_tokio::TokioEnv;
+use protocol::Str;
+use types::Mono;
+
+use crate::commands::cluster::{NodeRow, nodes};
+use crate::exit::Failure;
+
+pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
+
+#[derive(Default)]
+pub(super) struct Look {
+    pub at: Mono,
+    pub nodes: Vec<NodeRow>,
+    pub leaders: BTreeMap<TopicPartition, i32>,
+    pub ends: Offsets,
+    pub groups: BTreeMap<Str, Group>,
+    /// The first thing that could not be read.
+    pub missing: Option<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Group {
+    pub state: Str,
+    pub members: Vec<MemberDescription>,
+    pub committed: Offsets,
+}
+
+impl Look {
+    pub async fn take(admin: &mut Admin<TokioEnv>) -> Result<Look> {
+        let failed = |error: client::Error| Failure::client("looking at the cluster", &error);
+        let cluster = admin.describe_cluster(true).await.map_err(failed)?;
+        let topics = admin.list_topics().await.map_err(failed)?;
+        let mut look = Look {
+            nodes: nodes::rows(&cluster, &topics, &[]),
+            ..Look::default()
+        };
+        for topic in &topics {
+            for (index, partition) in &topic.partitions {
+                if partition.leader < 0 {
+                    look.missing
+                        .get_or_insert_with(|| format!("{}-{index} has no leader", topic.name));
+                } else {
+                    look.leaders.insert(
+                        TopicPartition::new(topic.name.clone(), *index),
+                        partition.leader,
+                    );
+                }
+            }
+        }
+        // Before the ends, so that no lag is too low.
+        look.add_groups(admin).await;
+        look.at = admin.cluster().env().clock().mono();
+        let places = look
+            .leaders
+            .keys()
+            .map(|at| (at.clone(), OffsetSpec::Latest))
+            .collect();
+        for (at, found) in admin.list_offsets(places, Isolation::ReadUncommitted).await {
+            if let Some(end) = look.note(&at.topic, found).and_then(|it| it.offset) {
+                look.ends.insert(at, end.0);
+            }
+        }
+        Ok(look)
+    }
+
+    async fn add_groups(&mut self, admin: &mut Admin<TokioEnv>) {
+        let listed = self.note("groups", admin.list_groups(&[], &[]).await);
+        let ids: Vec<_> = listed.into_iter().flatten().map(|it| it.group_id).collect();
+        for (id, described) in admin.describe_groups(&ids).await {
+            if let Some(described) = self.note(&id, described)
+                && let Some(offsets) = self.note(&id, admin.group_offsets(&id, None).await)
+            {
+                let committed = offsets
+                    .into_iter()
+                    .filter_map(|(at, it)| Some((at, self.note(&id, it)?.offset.0)));
+                let group = Group {
+                    state: described.state,
+                    members: described.members,
+                    committed: committed.collect(),
+                };
+                self.groups.insert(id, group);
+            }
+        }
+    }
+
+    fn note<T>(&mut self, what: &str, result: client::Result<T>) -> Option<T> {
+        if let Err(error) = &result {
+            self.missing
+                .get_or_insert_with(|| format!("{what}: {error}"));
+        }
+        result.ok()
+    }
+}

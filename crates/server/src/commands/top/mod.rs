@@ -1,0 +1,95 @@
+//! `ottla top`
+//!
+//! It is a Kafka client, so it works from any machine, and shows what its user may describe.
+
+mod look;
+mod ranking;
+
+use std::io::{IsTerminal, stdout};
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use client::Admin;
+use env::{Clock, Env as _};
+
+use self::look::Look;
+use crate::connect::{self, Connect};
+use crate::exit::Exit;
+use crate::output::{self, Output, Row, table, tell};
+
+pub(crate) use self::ranking::Activity;
+
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
+
+/// Watch the nodes, the busiest partitions, and the groups and consumers with the most lag.
+///
+/// Rates are differences of offsets, so they include the markers of transactions. The rate of a group changes only when
+/// it commits.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla top
+  ottla top --interval 1s --rows 20 -n 1
+  ottla top -n 1 --output json | jq .groups")]
+pub(crate) struct Top {
+    #[command(flatten)]
+    connect: Connect,
+    /// Time between two updates.
+    #[arg(long, default_value = "2s", value_name = "DURATION", value_parser = connect::timeout)]
+    interval: Duration,
+    /// Show at most so many partitions, groups and consumers.
+    #[arg(long, default_value_t = 5, value_name = "N")]
+    rows: usize,
+    /// End after so many updates, or at the first failure [default: go on until Ctrl-C].
+    #[arg(short = 'n', long, value_name = "N")]
+    count: Option<u64>,
+}
+
+pub(crate) fn run(args: &Top, output: Output) -> Result<Exit> {
+    let redraws = args.count.is_none()
+        && stdout().is_terminal()
+        && !std::env::var("TERM").is_ok_and(|it| it == "dumb");
+    args.connect.stream(async |env, options| {
+        let (mut admin, clock) = (Admin::new(&env, options), env.clock());
+        let mut before = Look::take(&mut admin).await?;
+        for _ in 0..args.count.unwrap_or(u64::MAX) {
+            clock.sleep_until(clock.mono().after(args.interval)).await;
+            match Look::take(&mut admin).await {
+                Ok(now) => {
+                    print(
+                        output,
+                        &Activity::between(&before, &now, args.rows),
+                        redraws,
+                    )?;
+                    before = now;
+                }
+                Err(error) if args.count.is_some() => return Err(error),
+                Err(error) => tell!("ottla: {error:#}"),
+            }
+        }
+        Ok(Exit::Ok)
+    })
+}
+
+fn print(output: Output, activity: &Activity, redraws: bool) -> Result<()> {
+    if !output.is_text() {
+        return Ok(output::item(&mut stdout().lock(), output, activity)?);
+    }
+    let mut text = String::from(if redraws { CLEAR_SCREEN } else { "" });
+    text += &section(output, &activity.nodes, "there are no brokers");
+    text += &section(output, &activity.partitions, "no partition has new records");
+    text += &section(output, &activity.groups, "no group was found");
+    text += &section(output, &activity.consumers, "no running consumer is behind");
+    if let Some(missing) = &activity.missing {
+        text += &format!("incomplete: {}\n", output::printable(missing));
+    }
+    output::value(output, activity, &text)
+}
+
+fn section<R: Row>(output: Output, rows: &[R], if_empty: &str) -> String {
+    match rows.is_empty() {
+        true => format!("{if_empty}\n\n"),
+        false => table(output, rows) + "\n",
+    }
+}

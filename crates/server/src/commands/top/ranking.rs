@@ -1,0 +1,183 @@
+//! Makes rates and ranks of two looks.
+
+use std::cmp::Reverse;
+
+use client::TopicPartition;
+
+use super::look::{Group, Look, Offsets};
+use crate::output::rows;
+
+rows! {
+    /// What a cluster has done since the last update.
+    struct Activity {
+        /// All brokers.
+        nodes: Vec<BusyNode>,
+        /// The partitions with the most new records.
+        partitions: Vec<BusyPartition>,
+        /// The groups with the most lag.
+        groups: Vec<LaggingGroup>,
+        /// The members of groups with the most lag.
+        consumers: Vec<LaggingConsumer>,
+        /// The first thing that could not be read. The figures do not include it.
+        missing: Option<String>,
+    }
+    /// A broker.
+    struct BusyNode {
+        /// Id of the broker.
+        node: i32 => "NODE",
+        /// `active` or `fenced`.
+        state: String => "STATE",
+        /// Number of partitions that it leads.
+        leads: usize => "LEADS",
+        /// Number of its replicas that are not in sync.
+        behind: usize => "NOT-IN-SYNC",
+        /// New records in the partitions that it leads.
+        records_per_second: i64 => "RECORDS/S",
+    }
+    /// A partition with new records.
+    struct BusyPartition {
+        /// Name of the topic.
+        topic: String => "TOPIC",
+        /// Number of the partition.
+        partition: i32 => "PARTITION",
+        /// Id of the leader.
+        leader: i32 => "LEADER",
+        /// New records.
+        records_per_second: i64 => "RECORDS/S",
+    }
+    /// A group.
+    struct LaggingGroup {
+        /// Name of the group.
+        group: String => "GROUP",
+        /// State of the group.
+        state: String => "STATE",
+        /// Number of members.
+        members: usize => "MEMBERS",
+        /// How fast its committed offsets advance.
+        records_per_second: i64 => "RECORDS/S",
+        /// End offsets minus committed offsets.
+        lag: i64 => "LAG",
+    }
+    /// A member of a group.
+    struct LaggingConsumer {
+        /// Client id.
+        client: String => "CLIENT",
+        /// Address of the client.
+        host: String => "HOST",
+        /// Name of the group.
+        group: String => "GROUP",
+        /// The lag of its partitions.
+        lag: i64 => "LAG",
+    }
+}
+
+impl Activity {
+    pub(super) fn between(before: &Look, now: &Look, rows: usize) -> Activity {
+        let seconds = now.at.since(before.at).as_secs_f64();
+        let rate = |records: i64| (records as f64 / seconds).ceil() as i64;
+        let nodes = now.nodes.iter().map(|it| {
+            let led = now.leaders.iter().filter(|(_, leader)| **leader == it.node);
+            BusyNode {
+                node: it.node,
+                state: it.state.clone(),
+                leads: it.leads,
+                behind: it.behind,
+                records_per_second: rate(distance(&before.ends, &now.ends, led.map(|(at, _)| at))),
+            }
+        });
+        let partitions = now.leaders.iter().map(|(at, leader)| BusyPartition {
+            topic: at.topic.to_string(),
+            partition: at.partition,
+            leader: *leader,
+            records_per_second: rate(distance(&before.ends, &now.ends, [at])),
+        });
+        let groups = now.groups.iter().map(|(id, group)| {
+            let advance =
+                |old: &Group| distance(&old.committed, &group.committed, old.committed.keys());
+            LaggingGroup {
+                group: id.to_string(),
+                state: group.state.to_string(),
+                members: group.members.len(),
+                records_per_second: rate(before.groups.get(id).map_or(0, advance)),
+                lag: distance(&group.committed, &now.ends, group.committed.keys()),
+            }
+        });
+        let consumers = now.groups.iter().flat_map(|(id, group)| {
+            group.members.iter().map(|member| LaggingConsumer {
+                client: member.client_id.to_string(),
+                host: member.host.to_string(),
+                group: id.to_string(),
+                lag: distance(&group.committed, &now.ends, &member.assignment),
+            })
+        });
+        Activity {
+            nodes: nodes.collect(),
+            partitions: highest(
+                rows,
+                partitions.filter(|it| it.records_per_second > 0),
+                |it| it.records_per_second,
+            ),
+            groups: highest(rows, groups, |it| it.lag),
+            consumers: highest(rows, consumers.filter(|it| it.lag > 0), |it| it.lag),
+            missing: now.missing.clone(),
+        }
+    }
+}
+
+/// How far `to` is ahead of `from`, over the partitions that both have.
+fn distance<'a>(
+    from: &Offsets,
+    to: &Offsets,
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> i64 {
+    let of_one = |at| Some(to.get(at)?.saturating_sub(*from.get(at)?).max(0));
+    partitions
+        .into_iter()
+        .filter_map(of_one)
+        .fold(0, i64::saturating_add)
+}
+
+fn highest<T>(count: usize, all: impl Iterator<Item = T>, value: impl Fn(&T) -> i64) -> Vec<T> {
+    let mut all: Vec<T> = all.collect();
+    all.sort_by_key(|it| Reverse(value(it)));
+    all.truncate(count);
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use types::Mono;
+
+    use super::*;
+
+    fn look(at_ms: i64, ends: &[i64], committed: &[i64]) -> Look {
+        let partitions = || (0..4).map(|index| TopicPartition::new("orders", index));
+        let offsets = |all: &[i64]| partitions().zip(all.iter().copied()).collect();
+        let group = Group {
+            committed: offsets(committed),
+            ..Group::default()
+        };
+        Look {
+            at: Mono(0).after_ms(at_ms),
+            leaders: partitions().map(|at| (at, 1)).collect(),
+            ends: offsets(ends),
+            groups: [("billing".into(), group)].into(),
+            ..Look::default()
+        }
+    }
+
+    #[test]
+    fn offsets_that_appear_or_go_back_are_no_traffic() {
+        let before = look(0, &[10, 10, 10], &[0, 9]);
+        let now = look(2000, &[30, 110, 0, 5000], &[20, 0, 7]);
+        let Activity {
+            partitions, groups, ..
+        } = Activity::between(&before, &now, 5);
+        let rates: Vec<_> = partitions
+            .iter()
+            .map(|it| (it.partition, it.records_per_second))
+            .collect();
+        assert_eq!(rates, [(1, 50), (0, 10)]);
+        assert_eq!((groups[0].records_per_second, groups[0].lag), (10, 120));
+    }
+}

@@ -1,0 +1,68 @@
+//! Metrics of the groups that this node coordinates.
+
+use broker::monitor::GroupLag;
+
+use super::text::{Labels, Text};
+
+/// Clients choose the ids of groups and their number, and each series repeats its id.
+const ID_BYTES_MAX: usize = 255;
+const ROWS_MAX: usize = 100_000;
+
+pub(super) fn write(text: &mut Text, all: &[GroupLag]) {
+    let (mut groups, mut topics, mut partitions) = (Vec::new(), Vec::new(), Vec::new());
+    for group in all {
+        let rows: usize = group.topics.iter().map(|(_, lags)| lags.len()).sum();
+        if group.group_id.len() > ID_BYTES_MAX || groups.len() + partitions.len() + rows >= ROWS_MAX
+        {
+            continue;
+        }
+        let labels = Labels::of("consumergroup", &group.group_id);
+        for (topic, lags) in group.topics.iter().filter(|(_, lags)| !lags.is_empty()) {
+            let labels = labels.and("topic", topic);
+            partitions.extend(
+                lags.iter()
+                    .map(|it| (labels.and("partition", &it.index.to_string()), it)),
+            );
+            topics.push((labels, lags));
+        }
+        groups.push((labels, group));
+    }
+    text.gauge(
+        "ottla_consumergroups_omitted",
+        "Groups without series: their id is too long, or there are too many offsets.",
+    )
+    .is(all.len() - groups.len());
+    text.gauge("kafka_consumergroup_members", "Members of the group.")
+        .of(&groups, |it| it.members);
+    text.gauge(
+        "kafka_consumergroup_current_offset",
+        "The committed offset.",
+    )
+    .of(&partitions, |it| it.committed.0);
+    text.gauge(
+        "kafka_consumergroup_lag",
+        "The high watermark minus the committed offset.",
+    )
+    .of_known(&partitions, |it| it.records);
+    text.gauge(
+        "ottla_consumergroup_lag_seconds",
+        "The age of the oldest record that the group has not committed.",
+    )
+    .of_known(&partitions, |it| Some(it.age_ms? as f64 / 1000.0));
+    text.gauge(
+        "kafka_consumergroup_current_offset_sum",
+        "The sum of the committed offsets.",
+    )
+    .of(&topics, |lags| {
+        lags.iter()
+            .map(|it| i128::from(it.committed.0))
+            .sum::<i128>()
+    });
+    text.gauge(
+        "kafka_consumergroup_lag_sum",
+        "The sum of the lags, if all are known.",
+    )
+    .of_known(&topics, |lags| {
+        lags.iter().map(|it| it.records).sum::<Option<i64>>()
+    });
+}

@@ -1,0 +1,102 @@
+//! `/metrics`
+//!
+//! Names that start with `kafka_` are those that Strimzi's rules for the JMX exporter and `kafka_exporter` produce.
+//! `kafka_exporter` runs once for a cluster, and boards add its series up. So only one node reports each of
+//! them: the leader of the partition, the coordinator of the group, or the active controller.
+
+mod groups;
+mod node;
+mod partitions;
+mod process;
+mod quorum;
+mod text;
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant, SystemTime};
+
+use broker::monitor::{QuorumCounts, Sample};
+use broker::{BrokerConfig, Roles};
+use tokio::runtime::{Handle, RuntimeMetrics};
+
+use self::text::Text;
+
+pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// Some of Kafka's metrics are averages. They cover at least this time, whoever else scrapes.
+const WINDOW: Duration = Duration::from_secs(30);
+
+pub(super) struct Metrics {
+    started: SystemTime,
+    runtime: RuntimeMetrics,
+    /// The start of the window, and that of the next one.
+    windows: Mutex<[Totals; 2]>,
+}
+
+#[derive(Clone, Copy)]
+struct Totals {
+    at: Instant,
+    /// The mean of the threads that run tasks.
+    busy: Duration,
+    quorum: QuorumCounts,
+}
+
+impl Metrics {
+    pub fn new() -> Metrics {
+        let zero = Totals {
+            at: Instant::now(),
+            busy: Duration::ZERO,
+            quorum: QuorumCounts::default(),
+        };
+        Metrics {
+            started: SystemTime::now(),
+            runtime: Handle::current().metrics(),
+            windows: Mutex::new([zero; 2]),
+        }
+    }
+
+    /// Without `has_names`, series that name a topic or a group are left out.
+    pub fn write(&self, config: &BrokerConfig, sample: &Sample, has_names: bool) -> String {
+        let (before, now) = self.window(sample);
+        let span = now.at - before.at;
+        let mut text = Text::default();
+        process::write(
+            &mut text,
+            self.started,
+            now.busy.saturating_sub(before.busy).div_duration_f64(span),
+        );
+        node::write(&mut text, config, sample);
+        if let Some(quorum) = &sample.quorum {
+            quorum::write_replica(&mut text, quorum, &before.quorum, span);
+            quorum::write_controller(&mut text, quorum, &sample.image);
+        }
+        // Boards count the brokers by these series.
+        if config.cluster.roles != Roles::Controller {
+            partitions::write_totals(&mut text, sample);
+        }
+        if has_names {
+            partitions::write_each(&mut text, sample);
+            groups::write(&mut text, &sample.groups);
+        } else {
+            text.0.push_str("# Topics and groups are left out, because clients need a login or rights to see them. Set ottla.http.listener to show them here.\n");
+        }
+        text.0
+    }
+
+    fn window(&self, sample: &Sample) -> (Totals, Totals) {
+        let mut windows = self.windows.lock().expect("no holder of this lock panics");
+        let workers = self.runtime.num_workers();
+        let busy = (0..workers).map(|it| self.runtime.worker_total_busy_duration(it));
+        let now = Totals {
+            at: Instant::now(),
+            busy: busy.sum::<Duration>() / workers as u32,
+            quorum: sample
+                .quorum
+                .as_ref()
+                .map_or(windows[1].quorum, |it| it.counts),
+        };
+        if now.at - windows[1].at >= WINDOW {
+            *windows = [windows[1], now];
+        }
+        (windows[0], now)
+    }
+}

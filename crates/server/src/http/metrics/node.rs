@@ -1,0 +1,94 @@
+//! Metrics of listeners, requests and log directories.
+
+use broker::BrokerConfig;
+use broker::monitor::{DirSample, Latencies, ListenerCounts, Sample};
+
+use super::text::{Labels, Text};
+use crate::settings::security::is_open;
+
+pub(super) fn write(text: &mut Text, config: &BrokerConfig, sample: &Sample) {
+    let identity = Labels::of("cluster_id", &sample.image.cluster_id().to_string())
+        .and("node_id", &config.node_id.to_string())
+        .and("version", env!("CARGO_PKG_VERSION"));
+    text.gauge("ottla_node_info", "Always 1.").add(&identity, 1);
+    text.gauge(
+        "ottla_scrape_complete",
+        "0 if a part of the node did not answer, so that series are missing.",
+    )
+    .is(u8::from(sample.is_complete));
+    write_listeners(text, config, &sample.counts.listeners);
+    let mut refused = text.counter(
+        "ottla_rejected_requests_total",
+        "Refused requests and closed connections.",
+    );
+    for (reason, count) in &sample.rejections {
+        refused.add(&Labels::of("reason", reason), count);
+    }
+    let Latencies { counts, sum } = &sample.counts.produce_latencies;
+    text.histogram(
+        "ottla_produce_seconds",
+        "Time from a decoded produce request to its response.",
+        &Latencies::BOUNDS_SECONDS,
+        counts,
+        sum.as_secs_f64(),
+    );
+    text.counter(
+        "kafka_server_brokertopicmetrics_replicationbytesout_total",
+        "Bytes of batches sent to other brokers.",
+    )
+    .is(sample.counts.replication_bytes_out);
+    write_dirs(text, &sample.dirs);
+}
+
+fn write_listeners(text: &mut Text, config: &BrokerConfig, counts: &[ListenerCounts]) {
+    let rows = config.listeners.iter().zip(counts);
+    let rows: Vec<_> = rows
+        .map(|row| (Labels::of("listener", &row.0.name), row))
+        .collect();
+    text.gauge(
+        "ottla_listener_open_without_authentication",
+        "1 if the network gets in without a login.",
+    )
+    .of(&rows, |(it, _)| u8::from(is_open(config, it)));
+    text.gauge(
+        "kafka_server_socket_server_metrics_connection_count",
+        "Open connections.",
+    )
+    .of(&rows, |(_, it)| it.opened - it.closed);
+    text.counter(
+        "kafka_server_socket_server_metrics_connection_creation_total",
+        "Accepted connections.",
+    )
+    .of(&rows, |(_, it)| it.opened);
+    text.counter(
+        "kafka_server_socket_server_metrics_successful_authentication_total",
+        "Logins by SASL or by certificate, repeated ones included.",
+    )
+    .of(&rows, |(_, it)| it.logins);
+    text.counter(
+        "kafka_server_socket_server_metrics_failed_authentication_total",
+        "Failed logins and TLS handshakes.",
+    )
+    .of(&rows, |(_, it)| it.failed_logins);
+}
+
+fn write_dirs(text: &mut Text, dirs: &[DirSample]) {
+    let rows: Vec<_> = dirs
+        .iter()
+        .map(|it| (Labels::of("dir", &it.path.to_string_lossy()), it))
+        .collect();
+    text.gauge(
+        "kafka_log_logmanager_offlinelogdirectorycount",
+        "Log directories that have failed.",
+    )
+    .is(dirs.iter().filter(|it| !it.is_online).count());
+    text.gauge("ottla_log_dir_free_bytes", "Free space of the disk.")
+        .of_known(&rows, |it| it.free_bytes);
+    text.gauge("ottla_log_dir_capacity_bytes", "Size of the disk.")
+        .of_known(&rows, |it| it.total_bytes);
+    text.gauge(
+        "ottla_log_dir_full",
+        "1 if records are refused for lack of space.",
+    )
+    .of(&rows, |it| u8::from(it.is_full));
+}

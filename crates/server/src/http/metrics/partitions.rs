@@ -1,0 +1,215 @@
+//! Metrics of topics, partitions and replicas.
+
+use broker::monitor::{LogSample, ReplicaSample, Sample};
+use metadata::{PartitionRegistration, TopicImage};
+
+use super::text::{Labels, Text};
+
+#[derive(Clone, Copy)]
+struct Partition<'a> {
+    index: i32,
+    state: &'a PartitionRegistration,
+    min_isr: usize,
+    is_hosted: bool,
+    is_led: bool,
+    log: Option<&'a LogSample>,
+}
+
+impl Partition<'_> {
+    /// A replica that a reassignment adds is not missed.
+    fn is_under_replicated(&self) -> bool {
+        self.state.isr.len() + self.state.adding_replicas.len() < self.state.replicas.len()
+    }
+
+    fn is_under_min_isr(&self) -> bool {
+        self.state.isr.len() < self.min_isr
+    }
+}
+
+fn partitions<'a>(
+    sample: &'a Sample,
+    topic: &'a TopicImage,
+) -> impl Iterator<Item = Partition<'a>> {
+    let me = sample.image.node_id();
+    topic
+        .partitions
+        .iter()
+        .map(move |(index, state)| Partition {
+            index: *index,
+            state,
+            min_isr: (topic.config.min_insync_replicas as usize).min(state.replicas.len()),
+            is_hosted: state.replicas.contains(&me),
+            is_led: state.leader == me,
+            log: match sample.replicas.get(&topic.id_of(*index)) {
+                Some(ReplicaSample::Open(log)) => Some(log),
+                _ => None,
+            },
+        })
+}
+
+pub(super) fn write_totals(text: &mut Text, sample: &Sample) {
+    let all = sample.image.topics().flat_map(|it| partitions(sample, it));
+    let hosted: Vec<_> = all.filter(|it| it.is_hosted).collect();
+    let led = || hosted.iter().filter(|it| it.is_led);
+    let offline = sample
+        .replicas
+        .values()
+        .filter(|it| **it == ReplicaSample::Offline);
+    let damaged = hosted
+        .iter()
+        .filter(|it| it.log.is_some_and(|log| log.is_damaged));
+    text.gauge(
+        "kafka_server_replicamanager_partitioncount",
+        "Replicas on this broker.",
+    )
+    .is(hosted.len());
+    text.gauge(
+        "kafka_server_replicamanager_leadercount",
+        "Partitions that this broker leads.",
+    )
+    .is(led().count());
+    text.gauge(
+        "kafka_server_replicamanager_underreplicatedpartitions",
+        "Led partitions with replicas that are not in sync.",
+    )
+    .is(led().filter(|it| it.is_under_replicated()).count());
+    text.gauge(
+        "kafka_server_replicamanager_underminisrpartitioncount",
+        "Led partitions that refuse writes with acks=all.",
+    )
+    .is(led().filter(|it| it.is_under_min_isr()).count());
+    text.gauge(
+        "kafka_server_replicamanager_offlinereplicacount",
+        "Replicas whose log cannot be used.",
+    )
+    .is(offline.count());
+    text.gauge("ottla_damaged_replicas", "Replicas with damaged batches.")
+        .is(damaged.count());
+}
+
+pub(super) fn write_each(text: &mut Text, sample: &Sample) {
+    let is_controller = sample
+        .quorum
+        .as_ref()
+        .is_some_and(|it| it.is_active_controller);
+    let topics: Vec<_> = sample
+        .image
+        .topics()
+        .map(|it| (Labels::of("topic", &it.name), &**it))
+        .collect();
+    if is_controller {
+        text.gauge("kafka_topic_partitions", "Partitions of the topic.")
+            .of(&topics, |it| it.partitions.len());
+    }
+    let is_reported = |it: &Partition| it.is_led || (is_controller && !it.state.has_leader());
+    let mut rows = Vec::new();
+    for (labels, topic) in &topics {
+        let own = partitions(sample, topic).filter(|it| it.is_hosted || is_reported(it));
+        rows.extend(own.map(|it| (labels.and("partition", &it.index.to_string()), it)));
+    }
+    text.gauge("kafka_log_log_size", "Bytes of the replica.")
+        .of_known(&rows, |it| Some(it.log?.size_bytes));
+    rows.retain(|(_, it)| is_reported(it));
+    write_states(text, &rows);
+    write_traffic(text, sample, topics);
+}
+
+fn write_states(text: &mut Text, rows: &[(Labels, Partition)]) {
+    text.gauge(
+        "kafka_topic_partition_current_offset",
+        "The high watermark.",
+    )
+    .of_known(rows, |it| Some(it.log?.latest?.0));
+    text.gauge(
+        "kafka_topic_partition_oldest_offset",
+        "The start of the log.",
+    )
+    .of_known(rows, |it| Some(it.log.filter(|_| it.is_led)?.log_start.0));
+    text.gauge("kafka_topic_partition_leader", "The leader, or -1.")
+        .of(rows, |it| it.state.leader.0);
+    text.gauge(
+        "kafka_topic_partition_leader_is_preferred",
+        "1 if the first replica leads.",
+    )
+    .of(rows, |it| {
+        u8::from(it.state.replicas.first() == Some(&it.state.leader))
+    });
+    for name in [
+        "kafka_topic_partition_replicas",
+        "kafka_cluster_partition_replicascount",
+    ] {
+        text.gauge(name, "Replicas of the partition.")
+            .of(rows, |it| it.state.replicas.len());
+    }
+    text.gauge("kafka_topic_partition_in_sync_replica", "Replicas in sync.")
+        .of(rows, |it| it.state.isr.len());
+    text.gauge(
+        "kafka_topic_partition_under_replicated_partition",
+        "1 if a replica is not in sync.",
+    )
+    .of(rows, |it| u8::from(it.is_under_replicated()));
+    text.gauge(
+        "kafka_cluster_partition_atminisr",
+        "1 if exactly min.insync.replicas are in sync.",
+    )
+    .of(rows, |it| u8::from(it.state.isr.len() == it.min_isr));
+    text.gauge(
+        "kafka_cluster_partition_underminisr",
+        "1 if fewer than min.insync.replicas are in sync.",
+    )
+    .of(rows, |it| u8::from(it.is_under_min_isr()));
+}
+
+fn write_traffic(text: &mut Text, sample: &Sample, topics: Vec<(Labels, &TopicImage)>) {
+    let me = sample.image.node_id();
+    let rows = topics.into_iter().filter_map(|(labels, topic)| {
+        // A rate misses the first requests unless the counter was at 0 before.
+        let zero = || {
+            topic
+                .partitions
+                .values()
+                .any(|it| it.leader == me)
+                .then(Default::default)
+        };
+        Some((
+            labels,
+            sample.counts.topics.get(&topic.id).copied().or_else(zero)?,
+        ))
+    });
+    let rows: Vec<_> = rows.collect();
+    text.counter(
+        "kafka_server_brokertopicmetrics_bytesin_total",
+        "Bytes of acknowledged batches.",
+    )
+    .of(&rows, |it| it.bytes_in);
+    text.counter(
+        "kafka_server_brokertopicmetrics_messagesin_total",
+        "Records of acknowledged batches.",
+    )
+    .of(&rows, |it| it.records_in);
+    text.counter(
+        "kafka_server_brokertopicmetrics_bytesout_total",
+        "Bytes of batches sent to consumers.",
+    )
+    .of(&rows, |it| it.bytes_out);
+    text.counter(
+        "kafka_server_brokertopicmetrics_totalproducerequests_total",
+        "Partitions in responses to producers.",
+    )
+    .of(&rows, |it| it.produces);
+    text.counter(
+        "kafka_server_brokertopicmetrics_failedproducerequests_total",
+        "Partitions with an error in responses to producers.",
+    )
+    .of(&rows, |it| it.failed_produces);
+    text.counter(
+        "kafka_server_brokertopicmetrics_totalfetchrequests_total",
+        "Partitions in responses to consumers.",
+    )
+    .of(&rows, |it| it.fetches);
+    text.counter(
+        "kafka_server_brokertopicmetrics_failedfetchrequests_total",
+        "Partitions with an error in responses to consumers.",
+    )
+    .of(&rows, |it| it.failed_fetches);
+}

@@ -1,0 +1,71 @@
+//! Metrics of the process. What `/proc` does not tell is left out.
+
+use std::fs::{read_dir, read_to_string};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rustix::process::{Resource, getrlimit};
+
+use super::text::Text;
+
+/// `USER_HZ`, the unit of times in `/proc`.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// `busy` is the part of the time in which the threads ran tasks.
+pub(super) fn write(text: &mut Text, started: SystemTime, busy: f64) {
+    let [io, status, stat] = ["io", "status", "stat"]
+        .map(|it| read_to_string(format!("/proc/self/{it}")).unwrap_or_default());
+    text.gauge("process_start_time_seconds", "When the process started.")
+        .is_if_known(
+            started
+                .duration_since(UNIX_EPOCH)
+                .ok()
+                .map(|it| it.as_secs()),
+        );
+    text.counter("process_cpu_seconds_total", "User and system time.")
+        .is_if_known(cpu_seconds(&stat));
+    text.gauge("process_resident_memory_bytes", "Resident memory.")
+        .is_if_known(field(&status, "VmRSS:").map(|kib| kib * 1024));
+    text.gauge("process_open_fds", "Open files and sockets.")
+        .is_if_known(open_files());
+    text.gauge("process_max_fds", "The limit of open files and sockets.")
+        .is_if_known(getrlimit(Resource::Nofile).current);
+    text.counter(
+        "kafka_server_kafkaserver_linux_disk_read_bytes",
+        "Bytes read from disks.",
+    )
+    .is_if_known(field(&io, "read_bytes:"));
+    text.counter(
+        "kafka_server_kafkaserver_linux_disk_write_bytes",
+        "Bytes written to disks.",
+    )
+    .is_if_known(field(&io, "write_bytes:"));
+    // The same threads serve sockets and handle requests.
+    for name in [
+        "kafka_network_socketserver_networkprocessoravgidle_percent",
+        "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
+    ] {
+        text.gauge(name, "How idle the threads were recently, from 0 to 1.")
+            .is((1.0 - busy).max(0.0));
+    }
+}
+
+fn field(file: &str, name: &str) -> Option<u64> {
+    let rest = file.lines().find_map(|line| line.strip_prefix(name))?;
+    rest.split_whitespace().next()?.parse().ok()
+}
+
+fn cpu_seconds(stat: &str) -> Option<f64> {
+    // Fields 14 and 15. Field 2 is in brackets, and can contain spaces.
+    let fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    let ticks: Option<f64> = fields.map(|it| it.parse::<f64>().ok()).sum();
+    Some(ticks? / TICKS_PER_SECOND)
+}
+
+fn open_files() -> Option<u64> {
+    const DIR: &str = "/proc/self/fd";
+    // Since Linux 6.2 the size is the number. Listing thousands takes milliseconds.
+    match std::fs::metadata(DIR).ok()?.len() {
+        0 => Some(read_dir(DIR).ok()?.count() as u64),
+        count => Some(count),
+    }
+}

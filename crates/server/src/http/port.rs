@@ -1,0 +1,81 @@
+//! `ottla.http.listener`
+
+use anyhow::{Context as _, Result};
+use broker::BrokerConfig;
+use env::{Env as _, Listener as _, Network as _};
+use env_tokio::TokioEnv;
+use env_tokio::net::TokioListener;
+
+use crate::exit::{Exit, Failure};
+use crate::settings::Settings;
+use crate::settings::cluster::{address, parse_address};
+
+const KEY: &str = "ottla.http.listener";
+/// Strimzi's Kafka has its metrics on the first of them.
+const DEFAULT_PORTS: std::ops::Range<u16> = 9404..9504;
+
+pub(crate) enum Port {
+    Off,
+    Chosen(String, u16),
+    /// On loopback. A node does not fail for a port that nobody has asked for.
+    FirstFree(Vec<u16>),
+}
+
+impl Port {
+    /// `place` counts the nodes before this one that have the same settings.
+    pub fn of(settings: &Settings, config: &BrokerConfig, place: u16) -> Result<Port> {
+        match settings.get(KEY).map(str::trim) {
+            Some("off") => Ok(Port::Off),
+            Some(text) => parse_address(text)
+                .and_then(|(host, port)| match port {
+                    0 => Some(Port::Chosen(host, 0)),
+                    _ => Some(Port::Chosen(host, port.checked_add(place)?)),
+                })
+                .with_context(|| {
+                    format!("{KEY}={text}: write HOST:PORT, such as 127.0.0.1:9404, or `off`")
+                }),
+            None => {
+                let is_unused = |port: &u16| {
+                    config.listeners.iter().all(|it| it.port != *port)
+                        && config.cluster.voters.values().all(|(_, it)| it != port)
+                };
+                Ok(Port::FirstFree(
+                    DEFAULT_PORTS.skip(place.into()).filter(is_unused).collect(),
+                ))
+            }
+        }
+    }
+
+    pub(super) async fn listen(&self, env: &TokioEnv) -> Result<Option<TokioListener>> {
+        match self {
+            Port::Off => Ok(None),
+            Port::Chosen(host, port) => {
+                let at = address(host, *port);
+                let listener = env.network().listen(host, *port).await.map_err(|error| {
+                    Failure::new(
+                        Exit::Failed,
+                        format!("cannot listen for HTTP on {at}: {error}"),
+                    )
+                    .next(format!("set {KEY} to another HOST:PORT, or to `off`"))
+                })?;
+                if !listener.local_addr().ip().is_loopback() {
+                    tracing::warn!(
+                        "whoever can reach {at} reads the metrics, with the names of topics and groups: let only your monitoring reach it"
+                    );
+                }
+                Ok(Some(listener))
+            }
+            Port::FirstFree(ports) => {
+                for port in ports {
+                    if let Ok(listener) = env.network().listen("127.0.0.1", *port).await {
+                        return Ok(Some(listener));
+                    }
+                }
+                tracing::warn!(
+                    "this node has no metrics, because no port in {DEFAULT_PORTS:?} is free: set {KEY}"
+                );
+                Ok(None)
+            }
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Probes for supervisors and load balancers. They name no topic and no other node.
+//!
+//! The monitor is missing until the node has found its cluster's id and read its metadata log.
+
+use std::sync::Arc;
+
+use broker::Roles;
+use broker::monitor::ReplicaSample;
+use serde_json::json;
+
+use super::Monitor;
+use super::server::Response;
+
+const NO_CONTROLLER: &str = "the node knows no active controller";
+
+/// Fails only if a restart could help.
+pub(super) async fn live(monitor: Option<&Arc<Monitor>>, is_stopping: bool) -> Response {
+    match monitor {
+        Some(monitor) if !is_stopping && !monitor.is_alive().await => {
+            failed("a shard does not answer")
+        }
+        _ => passed(),
+    }
+}
+
+pub(super) async fn started(monitor: Option<&Arc<Monitor>>) -> Response {
+    let Some(monitor) = monitor else {
+        return failed("the node looks for its cluster, or reads its metadata log");
+    };
+    if monitor.has_started() {
+        return passed();
+    }
+    let replicas = monitor.replicas().await.unwrap_or_default();
+    match replicas
+        .values()
+        .filter(|it| **it == ReplicaSample::Opening)
+        .count()
+    {
+        0 if monitor.knows_controller() => failed("the node registers, or copies the metadata"),
+        0 => failed(NO_CONTROLLER),
+        left => failed(&format!(
+            "{} of {} logs are open",
+            replicas.len() - left,
+            replicas.len()
+        )),
+    }
+}
+
+pub(super) fn ready(monitor: Option<&Arc<Monitor>>, is_stopping: bool) -> Response {
+    let Some(monitor) = monitor.filter(|it| it.has_started()) else {
+        return failed("the node is starting");
+    };
+    let (image, config) = (monitor.image(), monitor.config());
+    let is_broker = config.cluster.roles != Roles::Controller;
+    let obstacles = [
+        (is_stopping, "the node is stopping"),
+        (!monitor.knows_controller(), NO_CONTROLLER),
+        (
+            is_broker && !image.is_active(config.node_id),
+            "the node is fenced",
+        ),
+        (
+            is_broker && image.is_drained(config.node_id),
+            "the node is drained",
+        ),
+    ];
+    let first = obstacles.iter().find(|(applies, _)| *applies);
+    first.map_or_else(passed, |(_, reason)| failed(reason))
+}
+
+fn passed() -> Response {
+    Response::check(true, &json!({ "status": "ok" }))
+}
+
+fn failed(reason: &str) -> Response {
+    Response::check(false, &json!({ "status": "unavailable", "reason": reason }))
+}
