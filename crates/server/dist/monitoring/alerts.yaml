@@ -1,0 +1,105 @@
+# Alerts for Prometheus. They expect one job for each cluster.
+groups:
+  - name: ottla
+    rules:
+      - alert: NodeDown
+        expr: up == 0 and on (job, instance) last_over_time(ottla_node_info[1d])
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} does not answer."
+          description: "Start it, or read its log."
+      - alert: BrokerFenced
+        expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Brokers that are down or not ready: {{ $value }}."
+          description: "Run `ottla cluster health`."
+      - alert: AbnormalControllerState
+        expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) != 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster has {{ $value }} active controllers."
+          description: "Start the voters. More than half of them must run."
+      - alert: OfflinePartitions
+        expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions without a leader: {{ $value }}."
+          description: "Run `ottla cluster health`."
+      - alert: UnderMinIsrPartitionCount
+        expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions that refuse writes with acks=all: {{ $value }}."
+          description: "Run `ottla cluster health`."
+      - alert: UnderReplicatedPartitions
+        expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Partitions with replicas that are not in sync: {{ $value }}."
+          description: "Run `ottla cluster health`."
+      - alert: UncleanLeaderElection
+        expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica was elected that may lack committed records."
+          description: "The log of {{ $labels.instance }} names the partition."
+      - alert: OfflineLogDirectoryCount
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A log directory of {{ $labels.instance }} has failed."
+          description: "Read the node's log, and docs/operating/disks.md."
+      - alert: UnusableReplicas
+        expr: kafka_server_replicamanager_offlinereplicacount + ottla_damaged_replicas > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} has offline or damaged replicas."
+          description: "Read the node's log, and docs/operating/disks.md."
+      - alert: DiskFull
+        expr: ottla_log_dir_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} refuses records for {{ $labels.dir }}."
+          description: "Make room, lower the retention, or delete records."
+      - alert: DiskFillsUp
+        expr: predict_linear(ottla_log_dir_free_bytes[6h], 86400) < 0 and ottla_log_dir_free_bytes / ottla_log_dir_capacity_bytes < 0.3
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "On {{ $labels.instance }}, {{ $labels.dir }} will be full within a day."
+          description: "Make room, or lower the retention."
+      - alert: GroupFallsBehind
+        expr: max by (job, consumergroup, topic) (ottla_consumergroup_lag_seconds) > 900
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}."
+          description: "Run `ottla group describe`. Delete the group if nobody uses it."
+      - alert: ListenerOpenWithoutAuthentication
+        expr: ottla_listener_open_without_authentication == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The network gets into {{ $labels.listener }} of {{ $labels.instance }} without a login."
+          description: "The node's log and console show the settings that require one."
+      - alert: LoginsFail
+        expr: increase(kafka_server_socket_server_metrics_failed_authentication_total[5m]) > 100
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Many logins fail on {{ $labels.instance }}."
+          description: "The audit log names the users and addresses."
+      - alert: MetricsAreMissing
+        expr: ottla_scrape_complete == 0 or ottla_consumergroups_omitted > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} leaves series out, so other alerts may not fire."
+          description: "See docs/operating/monitoring.md."
