@@ -378,6 +378,7 @@ impl<E: Env> GroupConsumer<E> {
         let beat = Beat {
             interval: self.options.heartbeat_interval,
             timeout: timeout.min(self.options.session_timeout),
+            last_poll: self.last_poll.clone(),
             poll_max: self.options.rebalance_timeout,
         };
         let member = self.metadata();

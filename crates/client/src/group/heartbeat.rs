@@ -6,30 +6,30 @@
 
 use std::time::Duration;
 
-use env::watch;
 use env::{Clock, Env, Spawner, Task};
 use protocol::leave_group_request::MemberIdentity;
 use protocol::{HeartbeatRequest, LeaveGroupRequest, Str};
 use tokio::sync::mpsc;
 use types::{ErrorCode, Mono};
 
+use super::last_poll::LastPoll;
 use super::offsets::GroupMetadata;
 use crate::connection::Connection;
 use crate::{Error, Result};
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Beat {
     pub interval: Duration,
     /// How long to wait for a response.
     pub timeout: Duration,
     /// The longest time between two polls.
     pub poll_max: Duration,
+    pub last_poll: LastPoll,
 }
 
 /// A running heartbeat. Dropping it stops it.
 pub(super) struct Heartbeat<E: Env> {
     events: mpsc::Receiver<Error>,
-    polled: watch::Sender<Mono>,
     task: <E::Spawner as Spawner>::Task,
 }
 
@@ -43,18 +43,11 @@ impl<E: Env> Heartbeat<E> {
     pub fn start(env: &E, connection: Connection<E>, member: GroupMetadata, beat: Beat) -> Self {
         // One place for a rebalance, and one for the error that ends the task.
         let (sender, events) = mpsc::channel(2);
-        let (polled, seen) = watch::channel(env.clock().mono());
-        let task = run(env.clone(), connection, member, beat, seen, sender);
+        let task = run(env.clone(), connection, member, beat, sender);
         Heartbeat {
             events,
-            polled,
             task: env.spawner().spawn("group heartbeat", task),
         }
-    }
-
-    /// The application has polled.
-    pub fn polled(&self, now: Mono) {
-        self.polled.send_replace(now);
     }
 
     /// Waits for an error that the consumer must handle. Can be cancelled and called again.
@@ -77,7 +70,6 @@ async fn run<E: Env>(
     connection: Connection<E>,
     member: GroupMetadata,
     beat: Beat,
-    polled: watch::Receiver<Mono>,
     events: mpsc::Sender<Error>,
 ) {
     let mut next = env.clock().mono().after(beat.interval);
@@ -85,7 +77,7 @@ async fn run<E: Env>(
         env.clock().sleep_until(next).await;
         let now = env.clock().mono();
         next = now.after(beat.interval);
-        let since = now.since(*polled.borrow());
+        let since = beat.last_poll.age(now);
         if since > beat.poll_max {
             let deadline = now.after(beat.timeout);
             // If this fails, the session still times out later.

@@ -34,6 +34,7 @@ mod session;
 pub mod assignor;
 mod classic;
 mod heartbeat;
+mod last_poll;
 mod protocol_data;
 
 pub use assignor::Assignor;
@@ -43,6 +44,7 @@ pub use subscription::{Batch, RebalanceListener, Subscription};
 
 use classic::Classic;
 use heartbeat::Heartbeat;
+use last_poll::LastPoll;
 use session::{Interest, Session};
 
 /// The result of a poll.
@@ -103,6 +105,7 @@ pub struct GroupConsumer<E: Env> {
     /// The error of the last try.
     trouble: Option<Error>,
     next_commit: Mono,
+    last_poll: LastPoll,
 }
 
 impl<E: Env> GroupConsumer<E> {
@@ -147,6 +150,7 @@ impl<E: Env> GroupConsumer<E> {
             tries: 0,
             trouble: None,
             next_commit: Mono(0),
+            last_poll: LastPoll::default(),
         })
     }
 
@@ -238,12 +242,16 @@ impl<E: Env> GroupConsumer<E> {
     /// Errors that are not temporary: no access, no committed offset with [`crate::Reset::Fail`],
     /// another process with the same instance id (FENCED_INSTANCE_ID), damaged data.
     pub async fn poll(&mut self, wait: Duration) -> Result<Polled> {
-        let until = self.now().after(wait);
-        self.note_poll();
+        let (env, last_poll) = (self.env.clone(), self.last_poll.clone());
+        let (until, age_max) = (self.now().after(wait), self.options.rebalance_timeout);
+        let poll = std::pin::pin!(self.poll_until(until));
+        last_poll.during(env.clock(), age_max, poll).await
+    }
+
+    async fn poll_until(&mut self, until: Mono) -> Result<Polled> {
         self.give_up_revoked();
         self.auto_commit().await;
         loop {
-            self.note_poll();
             self.check_session()?;
             while let Some(event) = self
                 .classic
@@ -278,15 +286,6 @@ impl<E: Env> GroupConsumer<E> {
                 }
                 None => {}
             }
-        }
-    }
-
-    fn note_poll(&self) {
-        if let Some(heartbeat) = &self.classic.heartbeat {
-            heartbeat.polled(self.now());
-        }
-        if let Some(session) = self.session() {
-            session.state().polled = self.now();
         }
     }
 
@@ -371,7 +370,7 @@ impl<E: Env> GroupConsumer<E> {
     /// Waits for records, a response or an error of the heartbeat. `Some` ends the poll.
     async fn wait(&mut self, until: Mono) -> Result<Option<Vec<ConsumerRecord>>> {
         let now = self.now();
-        // The heartbeats must not take a long poll for a missing one.
+        // A long poll looks for new partitions, too.
         let mut wake = until.min(now.after(self.options.rebalance_timeout / 2).after_ms(1));
         if self.not_before > now {
             wake = wake.min(self.not_before);

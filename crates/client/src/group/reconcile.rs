@@ -37,7 +37,7 @@ impl<E: Env> GroupConsumer<E> {
         }
         let state = State {
             interest: self.interest.clone(),
-            polled: self.now(),
+            last_poll: self.last_poll.clone(),
             member_id: self.member_id.clone(),
             ..State::default()
         };

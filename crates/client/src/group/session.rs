@@ -13,8 +13,9 @@ use env::{Clock, Env, Spawner, Task, race};
 use protocol::consumer_group_heartbeat_request::TopicPartitions;
 use protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
 use tokio::sync::Notify;
-use types::{ErrorCode, Mono, Uuid};
+use types::{ErrorCode, Uuid};
 
+use super::last_poll::LastPoll;
 use super::{GroupOptions, not_polled};
 use crate::cluster::{Cluster, CoordinatorKind, Lane, Repeat};
 use crate::{Error, Result, TopicPartition};
@@ -35,7 +36,7 @@ pub(super) struct Interest {
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub interest: Interest,
-    pub polled: Mono,
+    pub last_poll: LastPoll,
     /// The partitions that the consumer has taken and not given up, with their topic ids.
     pub held: BTreeMap<TopicPartition, Uuid>,
     pub member_id: Str,
@@ -132,7 +133,7 @@ impl<E: Env> Beats<E> {
     async fn run(mut self) {
         let mut tries = 0;
         loop {
-            let idle = self.cluster.now().since(self.shared.state().polled);
+            let idle = self.shared.state().last_poll.age(self.cluster.now());
             if idle > self.options.rebalance_timeout {
                 self.end(not_polled(idle));
                 let member_id = self.shared.state().member_id.clone();
