@@ -5,7 +5,8 @@
 //! the producer wait behind it, so their order stays.
 //!
 //! The coordinator's "yes" can be out of date when it arrives. A marker with a new epoch fences the
-//! writes by itself. After any other marker, or another leader, the host must ask again.
+//! writes by itself. After any other marker, or another leader, the writes are refused with a
+//! retriable code. A second question could get the "yes" of the next transaction.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -27,7 +28,7 @@ struct Queue<W> {
     guard: Option<LeaderEpoch>,
 }
 
-/// What the host must do with writes.
+/// What the host must do with a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission<T> {
     /// Append at once.
@@ -79,26 +80,30 @@ impl<W> Gate<W> {
         }
     }
 
-    /// The coordinator has answered, or cannot be reached.
+    /// The coordinator has answered, or cannot be reached. Returns the writes that have waited, and
+    /// whether to append them.
     pub fn verified(
         &mut self,
         replica: &Replica,
         id: ProducerId,
         epoch: ProducerEpoch,
         answer: Result<(), ErrorCode>,
-    ) -> Admission<Vec<W>> {
-        let Entry::Occupied(mut queue) = self.waiting.entry((id, epoch)) else {
-            return Admission::Wait;
+    ) -> (Vec<W>, Result<(), ErrorCode>) {
+        let Some(Queue { writes, guard }) = self.waiting.remove(&(id, epoch)) else {
+            return (Vec::new(), answer);
         };
-        if let Err(error) = check(replica, id, epoch).and(answer) {
-            return Admission::Refuse(queue.remove().writes, error);
-        }
-        match queue.get_mut().guard.replace(replica.leader_epoch()) {
-            Some(asked_in) if asked_in == replica.leader_epoch() || mutant!("TXN-32") => {
-                Admission::Pass(queue.remove().writes)
-            }
-            _ => Admission::Verify,
-        }
+        let is_outdated = match answer {
+            Ok(()) => !guard
+                .is_some_and(|asked_in| asked_in == replica.leader_epoch() || mutant!("TXN-32")),
+            // The producer may have added the partition after the first write, and before the others.
+            Err(error) => error == ErrorCode::TRANSACTION_ABORTABLE && writes.len() > 1,
+        };
+        let answer = if is_outdated {
+            Err(ErrorCode::CONCURRENT_TRANSACTIONS)
+        } else {
+            answer
+        };
+        (writes, check(replica, id, epoch).and(answer))
     }
 
     /// Call this before a marker is appended. `is_bumped` says that the records of its transaction
@@ -156,4 +161,68 @@ fn open_epoch(replica: &Replica, id: ProducerId) -> Option<ProducerEpoch> {
     entry
         .current_txn_first_offset
         .and(Some(entry.producer_epoch))
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{
+        BrokerId, Mono, NextOffset, Offset, PartitionEpoch, PartitionIndex, TopicPartition, Uuid,
+    };
+
+    use super::*;
+    use crate::{Durability, Fence, Input, LogState, Recovered, ReplicaConfig};
+
+    fn leader() -> Replica {
+        let me = BrokerId(1);
+        let config = ReplicaConfig {
+            me,
+            partition: TopicPartition {
+                topic_id: Uuid::ZERO,
+                partition: PartitionIndex(0),
+            },
+            durability: Durability::Synced,
+            min_insync_replicas: 1,
+            producer_id_expiration_ms: i64::MAX,
+        };
+        let log = Recovered {
+            fence: Fence(0),
+            log_start: Offset(0),
+            log_end: NextOffset(0),
+            durable_end: NextOffset(0),
+            high_watermark: None,
+            log: LogState::default(),
+        };
+        let lead = Input::BecomeLeader {
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
+            isr: vec![me],
+            replicas: vec![me],
+        };
+        let mut replica = Replica::new(config, log);
+        replica.step(Mono(0), lead, &mut Vec::new());
+        replica
+    }
+
+    #[test]
+    fn an_answer_that_may_be_about_another_transaction_makes_the_producer_try_again() {
+        let (replica, id, epoch) = (leader(), ProducerId(1), ProducerEpoch(0));
+        let verdict = |writes, has_marker, answer| {
+            let mut gate = Gate::default();
+            for write in 0..writes {
+                gate.admit(&replica, id, epoch, true, write);
+            }
+            if has_marker {
+                gate.admit_marker(&replica, id, epoch, false)?;
+            }
+            gate.verified(&replica, id, epoch, answer).1
+        };
+        let (no, again) = (
+            Err(ErrorCode::TRANSACTION_ABORTABLE),
+            Err(ErrorCode::CONCURRENT_TRANSACTIONS),
+        );
+        assert_eq!(verdict(2, false, Ok(())), Ok(()));
+        assert_eq!(verdict(1, true, Ok(())), again);
+        assert_eq!(verdict(1, false, no), no);
+        assert_eq!(verdict(2, false, no), again);
+    }
 }

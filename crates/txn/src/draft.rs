@@ -61,6 +61,7 @@ impl<'a> Draft<'a> {
 
     /// Decides on a request now, or when the prepared transaction is complete.
     pub fn submit(&mut self, change: Change) {
+        let is_repeated = self.current().is_ok_and(|it| change.repeats_end(it.state));
         match self.with.soft.ending.get_mut(&self.id) {
             None => change.apply(self),
             Some(ending) if ending.waiting.len() >= WAITING_MAX => change.refuse(self.with.out),
@@ -70,7 +71,9 @@ impl<'a> Draft<'a> {
                     Timer::Brokers => self.with.core.config.wait_ms_max,
                     _ => PRODUCER_WAIT_MS,
                 };
-                ending.waiting.push(change);
+                // Behind a request that opens the next transaction, it would end that one.
+                let at = if is_repeated { 0 } else { ending.waiting.len() };
+                ending.waiting.insert(at, change);
                 self.set_timer(timer, ms);
             }
         }

@@ -414,15 +414,10 @@ impl World {
 
     fn verified(&mut self, at: usize, producer: Producer, answer: Result<(), ErrorCode>) {
         let it = &mut *self.partitions[at];
-        match it
+        let (writes, verdict) = it
             .gate
-            .verified(&it.replica, producer.id, producer.epoch, answer)
-        {
-            Admission::Pass(writes) => self.write(at, &writes, Ok(())),
-            Admission::Refuse(writes, error) => self.write(at, &writes, Err(error)),
-            Admission::Verify => self.network.push(Message::Verify(at, producer)),
-            Admission::Wait => {}
-        }
+            .verified(&it.replica, producer.id, producer.epoch, answer);
+        self.write(at, &writes, verdict);
     }
 
     fn write(&mut self, at: usize, writes: &[(Client, bool)], admitted: Result<(), ErrorCode>) {

@@ -93,14 +93,14 @@ impl<E: Env> Hosted<E> {
             return;
         }
         let Producer { id, epoch } = asked.writer.producer;
-        match partition
+        let (writes, verdict) = partition
             .gate
-            .verified(&partition.replica, id, epoch, answer)
-        {
-            Admission::Pass(writes) => writes.into_iter().for_each(|it| self.write(work, it)),
-            Admission::Refuse(writes, error) => writes.into_iter().for_each(|it| it.refuse(error)),
-            Admission::Verify => work.config.errands.add(Errand::Verify(asked)),
-            Admission::Wait => {}
+            .verified(&partition.replica, id, epoch, answer);
+        for write in writes {
+            match verdict {
+                Ok(()) => self.write(work, write),
+                Err(error) => write.refuse(error),
+            }
         }
     }
 

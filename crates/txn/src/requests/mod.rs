@@ -15,6 +15,7 @@ use types::ErrorCode;
 use crate::coordinator::{Out, TransactionCoordinator};
 use crate::draft::Draft;
 use crate::soft::Timer;
+use crate::transaction::State;
 
 pub use add_partitions::{AddPartitions, VerifyPartitions};
 pub use end_transaction::EndTransaction;
@@ -62,6 +63,11 @@ impl Change {
                 draft.with.out.answer(to, answer);
             }
         }
+    }
+
+    /// Whether it is an EndTxn of version 1 that asks for the outcome that is prepared.
+    pub fn repeats_end(&self, state: State) -> bool {
+        matches!(self, Change::End(it, _) if !it.bumps && state.is_prepared() && it.committed == (state == State::PrepareCommit))
     }
 
     /// The timer that limits its wait.
