@@ -2,7 +2,7 @@
 //!
 //! Of two commits for a partition, the later one *in the log* wins, whenever their transactions end.
 //! Compaction keeps that one, too, so every replay has the same result. A pending offset that can no
-//! longer win is forgotten.
+//! longer win loses its value. As in Kafka, its partition stays unstable until the marker.
 //!
 //! **Source**: KIP-98, KIP-447.
 
@@ -18,8 +18,9 @@ type Key = (Str, Str, i32);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PendingOffsets {
-    /// In the order of the log, with one offset of each producer. No list is empty.
-    offsets: BTreeMap<Key, Vec<(ProducerId, OffsetAndMetadata)>>,
+    /// In the order of the log, with one offset of each producer. No list is empty. Those without a
+    /// value come first.
+    offsets: BTreeMap<Key, Vec<(ProducerId, Option<OffsetAndMetadata>)>>,
     by_producer: BTreeMap<ProducerId, BTreeSet<Key>>,
 }
 
@@ -45,10 +46,10 @@ impl PendingOffsets {
         let metadata = value.metadata.detached();
         staged.push((
             producer,
-            OffsetAndMetadata {
+            Some(OffsetAndMetadata {
                 metadata,
                 ..value.clone()
-            },
+            }),
         ));
     }
 
@@ -58,12 +59,16 @@ impl PendingOffsets {
             group_id,
             topic,
             partition,
-            ..
+            value,
         } = record
             && !self.offsets.is_empty()
             && !mutant!("GRP-17")
         {
-            self.forget(&(group_id.clone(), topic.clone(), *partition), ..);
+            let key = (group_id.clone(), topic.clone(), *partition);
+            match (value, self.offsets.get_mut(&key)) {
+                (Some(_), Some(staged)) => staged.iter_mut().for_each(|(_, it)| *it = None),
+                _ => self.forget(&key, ..),
+            }
         }
     }
 
@@ -71,12 +76,13 @@ impl PendingOffsets {
     pub fn end(&mut self, producer: ProducerId, is_commit: bool) -> Vec<Record> {
         let mut committed = Vec::new();
         for key in self.by_producer.remove(&producer).unwrap_or_default() {
-            let staged = &self.offsets[&key];
+            let staged = self.offsets.get_mut(&key).expect("the index lists it");
             let at = staged.iter().position(|(other, _)| *other == producer);
             let at = at.expect("the index lists only staged offsets");
-            if is_commit {
-                let value = Some(staged[at].1.clone());
-                self.forget(&key, ..=at);
+            if is_commit && staged[at].1.is_some() {
+                let value = staged[at].1.take();
+                staged[..at].iter_mut().for_each(|(_, it)| *it = None);
+                self.forget(&key, at..=at);
                 let (group_id, topic, partition) = key;
                 committed.push(Record::OffsetCommit {
                     group_id,
@@ -84,18 +90,29 @@ impl PendingOffsets {
                     partition,
                     value,
                 });
-            } else if !mutant!("GRP-07") {
+            } else if is_commit || !mutant!("GRP-07") {
                 self.forget(&key, at..=at);
             }
         }
         committed
     }
 
-    pub fn contains(&self, group_id: &Str, topic: &Str, partition: i32) -> bool {
+    /// Whether an open transaction has written an offset for the partition.
+    pub fn is_unstable(&self, group_id: &Str, topic: &Str, partition: i32) -> bool {
         !self.offsets.is_empty()
             && self
                 .offsets
                 .contains_key(&(group_id.clone(), topic.clone(), partition))
+    }
+
+    /// Whether such an offset can still win.
+    pub fn contains(&self, group_id: &Str, topic: &Str, partition: i32) -> bool {
+        let staged = self
+            .offsets
+            .get(&(group_id.clone(), topic.clone(), partition));
+        staged
+            .and_then(|it| it.last())
+            .is_some_and(|(_, it)| it.is_some())
     }
 
     /// The topics and partitions in which a group has pending offsets.
@@ -117,7 +134,7 @@ impl PendingOffsets {
     pub fn newest(&self) -> impl Iterator<Item = (&Key, &OffsetAndMetadata)> {
         self.offsets
             .iter()
-            .filter_map(|(key, staged)| Some((key, &staged.last()?.1)))
+            .filter_map(|(key, staged)| Some((key, staged.last()?.1.as_ref()?)))
     }
 
     fn forget(&mut self, key: &Key, range: impl std::ops::RangeBounds<usize>) {

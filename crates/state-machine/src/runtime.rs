@@ -390,13 +390,18 @@ impl<M: StateMachine, W> Runtime<M, W> {
                 Ok(())
             };
             let last = for_each_entry(batches, *at, replay).map_err(|error| error.to_string())?;
-            last.ok_or_else(|| format!("nothing can be read at offset {at}"))
+            let next = last.map(|last| {
+                if last.records_count <= last.last_offset_delta && mutant!("GRP-26") {
+                    return last.base_offset;
+                }
+                last.next_offset().position()
+            });
+            // A load that does not advance would keep its shard busy for ever.
+            next.filter(|next| *next > *at)
+                .ok_or_else(|| format!("nothing can be read at offset {at}"))
         });
         match replayed {
-            Ok(last) if last.records_count <= last.last_offset_delta && mutant!("GRP-26") => {
-                *at = last.base_offset
-            }
-            Ok(last) => *at = last.next_offset().position(),
+            Ok(next) => *at = next,
             Err(_) if mutant!("GRP-08") => *at = Offset(i64::MAX),
             Err(reason) => return self.rest(now, &reason),
         }

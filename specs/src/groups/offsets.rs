@@ -2,6 +2,7 @@
 //!
 //! The specification is a list of writes. A fetch returns the last one that has been committed.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
 use group::{DeleteGroup, OffsetCommit, OffsetFetchGroup, OffsetFetchTopic, TxnOffsetCommit};
@@ -16,7 +17,8 @@ use crate::parts::{Broken, invariants};
 use crate::run::{CORE_CHECKS, survives};
 
 const REGISTER: &str = "G5, G7, T10: a fetch returns the last committed write";
-const STABLE: &str = "a stable fetch fails exactly while a transaction can change the offset";
+const STABLE: &str =
+    "a stable fetch fails exactly while an open transaction has written the offset";
 
 #[derive(Clone)]
 pub(super) struct Offsets {
@@ -40,6 +42,8 @@ pub(super) struct State {
     coordinator: Coordinator,
     /// Offsets, with the producer while its transaction is open. The first one is committed.
     writes: Vec<(Option<i64>, i64)>,
+    /// The producers whose open transactions have written since the last deletion.
+    open: BTreeSet<i64>,
     steps: i64,
     broken: Broken,
 }
@@ -52,6 +56,7 @@ impl Model for Offsets {
         vec![State {
             coordinator: Coordinator::new(),
             writes: vec![(None, -1)],
+            open: BTreeSet::new(),
             steps: 0,
             broken: Broken::default(),
         }]
@@ -110,12 +115,14 @@ impl State {
             Action::Stage(id) => {
                 coordinator.ask(NOBODY, staged(id, request));
                 self.writes.push((Some(id), offset));
+                self.open.insert(id);
             }
             Action::StageAsZombie(id) => {
                 coordinator.ask(NOBODY, staged(id, commit(&"gone".into(), 1, 0, offset)))
             }
             Action::Marker(id, is_commit) => {
                 coordinator.marker(ProducerId(id), is_commit);
+                self.open.remove(&id);
                 self.writes
                     .retain_mut(|(open, _)| open.take_if(|it| *it == id).is_none() || is_commit);
             }
@@ -127,27 +134,32 @@ impl State {
                     }
                     .into(),
                 );
-                self.writes.push((None, -1));
+                self.delete();
             }
             Action::RetentionPasses => {
                 coordinator.advance(RETENTION_MS);
                 if self.writes.len() == 1 {
-                    self.writes.push((None, -1));
+                    self.delete();
                 }
             }
             Action::FailOver => self.broken.unless(coordinator.fail_over(), REPLAY),
         }
-        coordinator.answers.clear();
+        self.coordinator.answers.clear();
         let visible = self.writes.iter().rposition(|(open, _)| open.is_none());
         self.writes.drain(..visible.unwrap_or(0));
         let committed = (ErrorCode::NONE, self.writes[0].1);
-        let stable = if self.writes.len() == 1 {
+        let stable = if self.open.is_empty() {
             committed
         } else {
             (ErrorCode::UNSTABLE_OFFSET_COMMIT, -1)
         };
         self.broken.unless(self.fetch(false) == committed, REGISTER);
         self.broken.unless(self.fetch(true) == stable, STABLE);
+    }
+
+    fn delete(&mut self) {
+        self.writes.push((None, -1));
+        self.open.clear();
     }
 
     fn fetch(&self, require_stable: bool) -> (ErrorCode, i64) {

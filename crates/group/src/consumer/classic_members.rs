@@ -45,7 +45,9 @@ impl Draft<'_, Consumer> {
         };
         if is_new {
             owned.clear();
-        } else if caller.instance_id.is_some() {
+        } else if caller.instance_id.is_some() || !owned.is_empty() {
+            // A removed member must learn that it has lost its partitions, before it gets an epoch
+            // with which it could commit for them.
             self.identify(caller)?;
         }
         let old = self.join(caller, true)?;

@@ -103,7 +103,10 @@ impl GroupCoordinator {
         }
         let stored = self.groups.get(&request.group_id);
         let answer = |topic: &Str, partition, offset| {
-            if request.require_stable && self.pending.contains(&request.group_id, topic, partition)
+            if request.require_stable
+                && self
+                    .pending
+                    .is_unstable(&request.group_id, topic, partition)
             {
                 OffsetFetchResponsePartitions {
                     error_code: ErrorCode::UNSTABLE_OFFSET_COMMIT.0,
