@@ -215,6 +215,7 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     finish(world, scenario, &site)?;
     if site.servers.len() > 1 {
         files::compare(world, &site);
+        files::compare_tables(world, &site, scenario);
     }
     verdict(history)
 }

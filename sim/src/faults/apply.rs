@@ -238,18 +238,25 @@ fn roll(world: &mut World, site: &Site, mut left: Vec<Server>, down_ms: u64) {
 }
 
 fn lose_log(world: &mut World, site: &Site, server: &Server, log: usize) {
-    let topics = site.history.topics();
+    let load = site.history.topics().into_iter();
+    let mut topics: Vec<_> = load.map(|it| (it.name, it.id, it.partitions)).collect();
+    for name in crate::workloads::pipeline::TARGETS {
+        let id = site
+            .history
+            .lock()
+            .catalog
+            .image
+            .topic(name)
+            .map(|it| it.id);
+        topics.extend(id.map(|id| (name.to_owned(), id, 1)));
+    }
     let all = topics
         .iter()
-        .flat_map(|topic| (0..topic.partitions).map(move |index| (topic, index)));
-    if let Some((topic, index)) = all.cycle().nth(log)
-        && world.lose_directory(
-            server.machine,
-            format!("/data/{}-{index}", topic.name).as_ref(),
-        )
+        .flat_map(|(name, id, count)| (0..*count).map(move |index| (name, *id, index)));
+    if let Some((name, id, index)) = all.cycle().nth(log)
+        && world.lose_directory(server.machine, format!("/data/{name}-{index}").as_ref())
     {
-        site.history
-            .wiped(server.id, Some(partition_of(topic.id, index)));
+        site.history.wiped(server.id, Some(partition_of(id, index)));
         site.history.exercised("lose-log");
     }
 }

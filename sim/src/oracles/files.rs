@@ -3,11 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use records::Batches;
-use world::World;
+use world::{NodeId, World};
 
 use crate::faults::supervisor::Site;
 use crate::history::partition_of;
+use crate::scenario::Scenario;
 
 /// Compares the committed batches of the load on all undamaged replicas that are up to date.
 pub fn compare(world: &World, site: &Site) {
@@ -52,6 +54,73 @@ pub fn compare(world: &World, site: &Site) {
             }
         }
     }
+}
+
+/// Compares the newest values of each compacted table, on the replicas that are up to date.
+pub fn compare_tables(world: &World, site: &Site, scenario: &Scenario) {
+    let history = &site.history;
+    // A move between directories can leave an old copy.
+    if scenario.cluster.second_log_dir || history.lock().has_damage() {
+        return;
+    }
+    // Retention deletes at another offset on each replica.
+    for table in scenario
+        .tables
+        .iter()
+        .filter(|it| !it.configs.contains_key("retention.bytes"))
+    {
+        let topic = history.lock().catalog.image.topic(&table.topic).cloned();
+        let Some((at, isr)) =
+            topic.and_then(|it| Some((it.id_of(0), it.partition(0)?.isr.clone())))
+        else {
+            continue;
+        };
+        if history.lock().ledger.has_lost(&at) {
+            continue;
+        }
+        let copies: Vec<_> = site
+            .servers
+            .iter()
+            .filter(|it| isr.contains(&it.id) && history.asking(at, it.id).is_up_to_date)
+            .map(|it| {
+                (
+                    it.id,
+                    newest_values(world, it.machine, &table.topic, history.committed_end(at)),
+                )
+            })
+            .collect();
+        for pair in copies.windows(2) {
+            history.judge("X9", pair[0].1 == pair[1].1, || {
+                format!(
+                    "the keys of {} are at other offsets on two nodes: {pair:?}",
+                    table.topic
+                )
+            });
+        }
+    }
+}
+
+/// The offset of each key that has a value, in the records of partition 0 before `end`.
+fn newest_values(world: &World, node: NodeId, topic: &str, end: i64) -> BTreeMap<Bytes, i64> {
+    let mut log = BTreeMap::new();
+    for path in world
+        .files(node)
+        .into_keys()
+        .filter(|it| partition_in(it) == Some((topic, 0)))
+    {
+        for batch in Batches::new(world.written_bytes(node, path.as_ref())).map_while(Result::ok) {
+            let records = batch.records(16 << 20).into_iter().flatten().flatten();
+            log.extend(records.filter_map(|it| Some((it.offset.0, (it.key?, it.value)))));
+        }
+    }
+    let mut table = BTreeMap::new();
+    for (offset, (key, value)) in log.range(..end) {
+        match value {
+            Some(_) => table.insert(key.clone(), *offset),
+            None => table.remove(key),
+        };
+    }
+    table
 }
 
 /// The directories of replicas that were moved away, on nodes whose disks have always worked.

@@ -35,6 +35,8 @@ pub fn judge_log<'a>(
     judge: &mut Judge,
 ) -> Vec<Ended<'a>> {
     let (mut producers, mut ended) = (BTreeMap::<_, Producer<'a>>::new(), Vec::new());
+    // For each key: the marker that has committed its newest value.
+    let mut needed = BTreeMap::new();
     for batch in log {
         let header = batch.header();
         let producer = producers.entry(header.producer_id).or_default();
@@ -74,12 +76,29 @@ pub fn judge_log<'a>(
                 judge.check("T5", early.is_none(), || {
                     format!("{name} had {early:?} during the transaction from {first} to {last}")
                 });
+                if marker.result == TransactionResult::Commit {
+                    let records = producer
+                        .open
+                        .iter()
+                        .flat_map(|it| it.records(1 << 20))
+                        .flatten()
+                        .flatten();
+                    needed.extend(records.filter_map(|it| Some((it.key?, header))));
+                }
                 ended.push((
                     std::mem::take(&mut producer.open),
                     marker.result == TransactionResult::Commit,
                 ));
             }
         }
+    }
+    for (key, marker) in needed {
+        judge.check("X4", marker.delete_horizon().is_none(), || {
+            format!(
+                "the marker at {} of {name} will expire, and {key:?} still needs it",
+                marker.base_offset
+            )
+        });
     }
     for (id, producer) in producers {
         judge.check("T5", producer.open.is_empty(), || {

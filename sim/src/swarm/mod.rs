@@ -69,8 +69,10 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
         Size::Small
     };
     let cluster = cluster::draw(&mut stream("cluster"), nodes, size);
+    // The pipeline ends at damage that no copy makes up for, so it seldom gets any.
+    let may_lose = !has_pipeline || stream("loss").chance(150_000);
     let damage = (rng.chance(if nodes == 1 { 350_000 } else { 200_000 }) || given.misdirect)
-        && ((nodes == 1 && !has_pipeline) || cluster.survives_a_disk());
+        && ((nodes == 1 && may_lose) || cluster.survives_a_disk());
     // No quorum is safe if a voter loses a write and cannot know it.
     let can_hide = nodes == 1 || cluster.nodes[cluster.fragile].role == Role::Broker;
     let mut scenario = Scenario {
@@ -100,7 +102,7 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
             scheduling: rng.coin(),
             buggify: rng.coin(),
             damage,
-            damage_hides: (rng.coin() || given.misdirect) && damage && can_hide && !has_pipeline,
+            damage_hides: (rng.coin() || given.misdirect) && damage && can_hide && may_lose,
         },
         topics: Vec::new(),
         producers: Vec::new(),
@@ -122,6 +124,9 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
         expose_to_damage(rng, &mut scenario);
     }
     if has_pipeline {
+        if nodes == 1 && !damage && rng.chance(25_000) {
+            fill_the_disk(rng, &mut scenario);
+        }
         let focus = match seed % 16 {
             _ if given.transactions => Focus::Copy,
             7 => Focus::Protocols,
@@ -263,6 +268,17 @@ mod tests {
         assert_eq!(names, Fault::NAMES.into());
         let sizes: BTreeSet<_> = all.iter().map(|it| it.cluster.nodes.len()).collect();
         assert_eq!(sizes, (1..=5).collect());
+    }
+
+    #[test]
+    fn the_exactly_once_copy_meets_every_fault() {
+        let given = Given {
+            transactions: true,
+            ..Given::default()
+        };
+        let faults = (0..5_000).flat_map(|seed| draw_with(seed, given).faults);
+        let names: BTreeSet<_> = faults.map(|planned| planned.fault.name()).collect();
+        assert_eq!(names, Fault::NAMES.into());
     }
 
     #[test]

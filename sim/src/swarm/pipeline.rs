@@ -8,7 +8,7 @@ use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::{Fault, Planned, Target};
 use crate::oracles::table::YEAR_MS;
 use crate::scenario::{Operation, Operator, Scenario, node_id};
-use crate::workloads::pipeline::{Members, Pipeline};
+use crate::workloads::pipeline::{Members, Pipeline, TARGETS};
 
 /// Which clients run beside the writers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,8 +27,8 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, focus: Focus) {
         partitions: (1 + rng.below(3) as i32).max(1 + i32::from(by_hand)),
         writers: 1 + u32::from(rng.chance(300_000)),
         straggler: rng.chance(400_000) || by_hand,
-        bookkeeper: by_hand && rng.chance(700_000),
-        puppeteer: by_hand && rng.chance(700_000),
+        bookkeeper: by_hand && rng.chance(800_000),
+        puppeteer: by_hand && rng.chance(900_000),
         version_1: rng.chance(if by_hand { 400_000 } else { 200_000 }),
         timeout_ms: rng.magnitude(800, 4_000),
         pause_ms_max: rng.magnitude(150, 1_000),
@@ -41,12 +41,16 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, focus: Focus) {
     };
     scenario.world.buggify |= by_hand;
     make_room(scenario);
+    aim_faults(rng, scenario);
     configure(rng, scenario, &pipeline);
     if scenario.cluster.nodes.len() > 1 {
         disturb_coordinators(rng, scenario);
     }
     for _ in 0..rng.below(if by_hand { 3 } else { 2 }) {
         lose_a_moment(rng, scenario);
+    }
+    if pipeline.straggler && pipeline.version_1 && scenario.cluster.nodes.len() > 1 {
+        delay_verifications(rng, scenario);
     }
     scenario.pipeline = Some(pipeline);
 }
@@ -66,7 +70,11 @@ fn members(rng: &mut ChaCha8Rng, focus: Focus) -> Members {
 fn make_room(scenario: &mut Scenario) {
     scenario.topics.truncate(1);
     scenario.topics[0].partitions = 1;
-    scenario.producers.clear();
+    // One producer fills the disk with records that can be deleted.
+    scenario
+        .producers
+        .truncate(crate::cluster::has_full_disk(scenario).into());
+    scenario.producers.iter_mut().for_each(|it| it.topic = 0);
     scenario.consumers.clear();
     scenario.groups.clear();
     scenario.teams.clear();
@@ -75,13 +83,16 @@ fn make_room(scenario: &mut Scenario) {
     scenario.hostiles.clear();
     scenario.explorers.clear();
     scenario.cluster.begins_old = false;
-    // Clients would write to the borrowed disk.
-    scenario.faults.retain(|it| {
-        !matches!(
-            it.fault,
-            Fault::EmptyDisk { .. } | Fault::ForeignDisk { .. }
-        )
-    });
+}
+
+fn aim_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    for planned in &mut scenario.faults {
+        if let Fault::NoSpaceIn { topic } = &mut planned.fault
+            && topic == "load"
+        {
+            *topic = text(TARGETS[rng.index(TARGETS.len())]);
+        }
+    }
 }
 
 fn configure(rng: &mut ChaCha8Rng, scenario: &mut Scenario, pipeline: &Pipeline) {
@@ -117,7 +128,9 @@ fn configure(rng: &mut ChaCha8Rng, scenario: &mut Scenario, pipeline: &Pipeline)
     // The logs of the coordinators are compacted, too.
     if pipeline.table_retention_ms.is_some() || rng.chance(300_000) {
         set("log.cleaner.backoff.ms", rng.magnitude(200, 1_000));
-        cluster.segment_bytes_max = rng.magnitude(2_500, 6_000) as u32;
+        if scenario.producers.is_empty() {
+            cluster.segment_bytes_max = rng.magnitude(2_500, 6_000) as u32;
+        }
     }
 }
 
@@ -148,6 +161,24 @@ fn disturb_coordinators(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             hold_ms: rng.magnitude(30, 3_000),
             victim: [Victim::Actor, Victim::Receiver][rng.index(2)],
             fault: rng.chance(400_000).then(|| Box::new(kill)),
+        };
+        scenario.faults.push(Planned {
+            at_ms: rng.below(scenario.storm_ms),
+            on: Target::All,
+            fault: Fault::Ambush(ambush),
+        });
+    }
+}
+
+/// A marker gets the time to overtake the coordinator's "yes".
+fn delay_verifications(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    for _ in 0..12 {
+        let ambush = Ambush {
+            cue: Cue::Response(ApiKey::ADD_PARTITIONS_TO_TXN.0),
+            skip: rng.below(3) as u32,
+            hold_ms: rng.between(50, 200),
+            victim: Victim::Actor,
+            fault: None,
         };
         scenario.faults.push(Planned {
             at_ms: rng.below(scenario.storm_ms),

@@ -1,6 +1,7 @@
 //! Watches the nodes from outside: the messages between them, and their files. Feeds the oracles,
 //! and tells waiting faults when their moment has come.
 
+mod decisions;
 mod frames;
 
 use std::collections::BTreeMap;
@@ -79,7 +80,7 @@ impl Watcher {
                     continue;
                 };
                 let (api, version) = (header.api_key, header.api_version);
-                let asked = self.request(route.from, api, &mut reader, version);
+                let asked = self.request(world, route.from, api, &mut reader, version);
                 frames
                     .unanswered
                     .push_back((api, version, asked.unwrap_or(Asked::Other)));
@@ -92,6 +93,7 @@ impl Watcher {
 
     fn request(
         &mut self,
+        world: &World,
         from: NodeId,
         api: ApiKey,
         body: &mut Reader,
@@ -110,6 +112,10 @@ impl Watcher {
                 self.leaders
                     .proposes(id, &request, &mut history.lock().judge);
                 Some(Asked::AlterPartition(request))
+            }
+            ApiKey::WRITE_TXN_MARKERS if self.has_sound_files(from) => {
+                decisions::judge(world, history, from, &Message::decode(body, version).ok()?);
+                None
             }
             ApiKey::FETCH => {
                 let request = FetchRequest::decode(body, version).ok()?;

@@ -77,6 +77,10 @@ pub(super) async fn run(actor: &mut Actor<'_>) {
         .iter()
         .for_each(|kind| client.history.exercised(kind.name()));
     client.history.exercised("pipeline-judged");
+    // Nobody frees space any more.
+    if crate::cluster::has_full_disk(&client.scenario) {
+        return;
+    }
     // The coordinators may have been loaded since the last client ended.
     super::writer::commit_once(actor).await;
     super::member::take_over(actor).await;
@@ -152,7 +156,7 @@ async fn final_polls(actor: &Actor<'_>, at: &Place, end: i64) -> Vec<u64> {
         match consumer.poll(POLL).await {
             Ok(records) => {
                 values.extend(records.iter().map(|it| decode(it.value.as_deref())));
-                actor.note(Type::Ok, &actor.polled(&records));
+                actor.note(Type::Ok, &actor.polled(&consumer, &records));
             }
             Err(error) => actor.back_off(&error).await,
         }

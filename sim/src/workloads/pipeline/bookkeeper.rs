@@ -65,9 +65,10 @@ async fn keep_a_book(actor: &mut Actor<'_>) -> Result<()> {
     };
     while !actor.is_draining() {
         match actor.dice.below(10) {
-            0..3 | 8.. if book.is_open => book.end(actor).await?,
+            0..3 | 9 if book.is_open => book.end(actor).await?,
             0..4 => book.stage(actor).await?,
             4 => book.delete(actor).await?,
+            5 if book.is_open => book.delete(actor).await?,
             _ => book.commit(actor).await?,
         }
         book.note(actor, &[]);
@@ -79,7 +80,14 @@ async fn keep_a_book(actor: &mut Actor<'_>) -> Result<()> {
             &book.visible,
         )
         .await?;
-        client.sleep_ms(actor.dice.magnitude(10, 300)).await;
+        // Offsets must get the time to expire, above all beside a pending one.
+        if actor.dice.chance(if book.pending.is_some() {
+            600_000
+        } else {
+            200_000
+        }) {
+            client.sleep_ms(actor.dice.between(50, 300)).await;
+        }
     }
     Ok(())
 }

@@ -205,7 +205,7 @@ impl<'a> Member<'a> {
             return;
         }
         let mut plan = Plan::default();
-        plan.steps = actor.polled(records);
+        plan.steps = actor.polled(self.consumer.consumer(), records);
         plan.commit(GROUP, positions.clone(), self.consumer.metadata());
         if self.spec.copies {
             for record in records {

@@ -29,9 +29,12 @@ use std::time::Duration;
 
 use checker::{Step, Type};
 use client::admin::NewTopic;
-use client::{Admin, ConsumerOptions, ConsumerRecord, Isolation, Reset, TopicPartition as Place};
+use client::{
+    Admin, Consumer, ConsumerOptions, ConsumerRecord, Isolation, Reset, TopicPartition as Place,
+};
 use env::entropy::ChaCha8Rng;
 use types::ErrorCode;
+use world::SimEnv;
 
 pub use self::spec::{Members, Pipeline};
 use super::Client;
@@ -39,6 +42,8 @@ use super::Client;
 const INPUT: &str = "input";
 const OUTPUT: &str = "output";
 const TABLE: &str = "table-of-input";
+/// The topics that faults aim at, beside those of the load.
+pub const TARGETS: [&str; 3] = [INPUT, OUTPUT, metadata::names::TRANSACTIONS_TOPIC];
 const GROUP: &str = "pipeline";
 const RETRY_MS: u64 = 150;
 const POLL: Duration = Duration::from_millis(200);
@@ -190,7 +195,7 @@ impl Actor<'_> {
     }
 
     /// The steps of a poll. The checker cannot judge a compacted topic, so the journal does.
-    fn polled(&self, records: &[ConsumerRecord]) -> Vec<Step> {
+    fn polled(&self, consumer: &Consumer<SimEnv>, records: &[ConsumerRecord]) -> Vec<Step> {
         let mut steps = Vec::new();
         for run in records.chunk_by(|a, b| a.at == b.at) {
             let records = run
@@ -203,7 +208,7 @@ impl Actor<'_> {
                 steps.push(Step::Poll {
                     key: run[0].at.to_string(),
                     records: records.collect(),
-                    to_end: false,
+                    to_end: consumer.lag(&run[0].at) == Some(0),
                 });
             }
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Result, TopicPartition as Place};
 use env::Either;
-use protocol::{ConsumerGroupDescribeRequest, Str};
+use protocol::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, Str};
 use types::ErrorCode;
 use world::seed::Draw;
 
@@ -55,11 +55,13 @@ async fn play(actor: &mut Actor<'_>, steps: &mut usize) -> Result<()> {
     // An empty group without offsets would be deleted, and its epochs would start again.
     wire.commit(offset_commit(&group, 0, &[0]), 9).await?;
     let (classic_ppm, is_static) = (
-        [0, 0, 300_000, 600_000, 1_000_000][actor.dice.index(5)],
+        [0, 0, 300_000, 600_000, 1_000_000, 1_000_000][actor.dice.index(6)],
         actor.dice.coin(),
     );
     let mut puppets = Vec::new();
-    for index in 0..2 + actor.dice.below(2) {
+    // A small group gets one puppet too many.
+    let is_small = actor.client.scenario.cluster.number("group.max.size") == Some(2);
+    for index in 0..2 + u32::from(actor.dice.coin() || (is_small && classic_ppm > 0)) {
         let seat = Seat {
             group: group.clone(),
             topic_id,
@@ -113,6 +115,9 @@ impl Play<'_> {
         }
         let waiting = puppet.waiting.as_mut().expect("it has sent a request");
         let Either::First(answer) = env::race(waiting, actor.client.sleep_ms(TURN_MS)).await else {
+            if self.replaced.contains_key(&index) {
+                self.check_seats(actor).await?;
+            }
             return Ok(());
         };
         let (epoch, owned) = (puppet.epoch, puppet.owned.clone());
@@ -132,6 +137,7 @@ impl Play<'_> {
             .remove(&index)
             .filter(|_| self.puppets[index].epoch > 0)
         {
+            self.check_seats(actor).await?;
             let is_taken = self.can_commit(&former, 0).await?;
             actor.judge("G8", !is_taken, || {
                 format!("{id} has replaced {former:?}, which can still commit")
@@ -140,6 +146,31 @@ impl Play<'_> {
         for partition in gained {
             self.check_owners(actor, partition).await?;
         }
+        Ok(())
+    }
+
+    /// A classic group of static members has at most one member for each instance id, and no others.
+    async fn check_seats(&mut self, actor: &Actor<'_>) -> Result<()> {
+        if self.classic_ppm == 0 || self.puppets[0].seat.instance_id.is_none() {
+            return Ok(());
+        }
+        let request = DescribeGroupsRequest {
+            groups: vec![self.group.clone()],
+            ..Default::default()
+        };
+        let to = self.wire.group_coordinator(&self.group).await?;
+        let answer = self
+            .wire
+            .call(to, request, 5, |it| it.groups[0].error_code)
+            .await?;
+        let members = &answer.groups[0].members;
+        let seats: BTreeSet<_> = members
+            .iter()
+            .filter_map(|it| it.group_instance_id.as_ref())
+            .collect();
+        actor.judge("G8", seats.len() == members.len(), || {
+            format!("{} has kept a replaced member: {members:?}", self.group)
+        });
         Ok(())
     }
 

@@ -36,7 +36,7 @@ pub(super) async fn run(actor: &mut Actor<'_>) {
             _ => consumer
                 .poll(POLL)
                 .await
-                .map(|records| actor.note(Type::Ok, &actor.polled(&records))),
+                .map(|records| actor.note(Type::Ok, &actor.polled(&consumer, &records))),
         };
         if let Err(error) = result {
             actor.back_off(&error).await;

@@ -44,11 +44,11 @@ impl Straggler<'_> {
             let first = actor.dice.index(inputs.len());
             let places = [first, first + usize::from(actor.dice.chance(800_000))]
                 .map(|it| inputs[it % inputs.len()].clone());
-            if actor.dice.chance(400_000) {
+            // The commit would make a record visible that has slipped past the abort.
+            if actor.dice.chance(700_000) {
                 self.abort_in_a_race(actor, &places).await?;
-            } else {
-                self.commit(actor, &places).await?;
             }
+            self.commit(actor, &places).await?;
             if actor.dice.coin() {
                 self.note_stable_offset(actor, &places[0]).await?;
             }
