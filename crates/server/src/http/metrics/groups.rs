@@ -31,7 +31,7 @@ pub(super) fn write(text: &mut Text, all: &[GroupLag]) {
         "ottla_consumergroups_omitted",
         "Groups without series: their id is too long, or there are too many offsets.",
     )
-    .is(all.len() - groups.len());
+    .set(all.len() - groups.len());
     text.gauge("kafka_consumergroup_members", "Members of the group.")
         .of(&groups, |it| it.members);
     text.gauge(

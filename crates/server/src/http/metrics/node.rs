@@ -15,7 +15,7 @@ pub(super) fn write(text: &mut Text, config: &BrokerConfig, sample: &Sample) {
         "ottla_scrape_complete",
         "0 if a part of the node did not answer, so that series are missing.",
     )
-    .is(u8::from(sample.is_complete));
+    .set(u8::from(sample.is_complete));
     write_listeners(text, config, &sample.counts.listeners);
     let mut refused = text.counter(
         "ottla_rejected_requests_total",
@@ -36,7 +36,7 @@ pub(super) fn write(text: &mut Text, config: &BrokerConfig, sample: &Sample) {
         "kafka_server_brokertopicmetrics_replicationbytesout_total",
         "Bytes of batches sent to other brokers.",
     )
-    .is(sample.counts.replication_bytes_out);
+    .set(sample.counts.replication_bytes_out);
     write_dirs(text, &sample.dirs);
 }
 
@@ -81,7 +81,7 @@ fn write_dirs(text: &mut Text, dirs: &[DirSample]) {
         "kafka_log_logmanager_offlinelogdirectorycount",
         "Log directories that have failed.",
     )
-    .is(dirs.iter().filter(|it| !it.is_online).count());
+    .set(dirs.iter().filter(|it| !it.is_online).count());
     text.gauge("ottla_log_dir_free_bytes", "Free space of the disk.")
         .of_known(&rows, |it| it.free_bytes);
     text.gauge("ottla_log_dir_capacity_bytes", "Size of the disk.")

@@ -62,29 +62,29 @@ pub(super) fn write_totals(text: &mut Text, sample: &Sample) {
         "kafka_server_replicamanager_partitioncount",
         "Replicas on this broker.",
     )
-    .is(hosted.len());
+    .set(hosted.len());
     text.gauge(
         "kafka_server_replicamanager_leadercount",
         "Partitions that this broker leads.",
     )
-    .is(led().count());
+    .set(led().count());
     text.gauge(
         "kafka_server_replicamanager_underreplicatedpartitions",
         "Led partitions with replicas that are not in sync.",
     )
-    .is(led().filter(|it| it.is_under_replicated()).count());
+    .set(led().filter(|it| it.is_under_replicated()).count());
     text.gauge(
         "kafka_server_replicamanager_underminisrpartitioncount",
         "Led partitions that refuse writes with acks=all.",
     )
-    .is(led().filter(|it| it.is_under_min_isr()).count());
+    .set(led().filter(|it| it.is_under_min_isr()).count());
     text.gauge(
         "kafka_server_replicamanager_offlinereplicacount",
         "Replicas whose log cannot be used.",
     )
-    .is(offline.count());
+    .set(offline.count());
     text.gauge("ottla_damaged_replicas", "Replicas with damaged batches.")
-        .is(damaged.count());
+        .set(damaged.count());
 }
 
 pub(super) fn write_each(text: &mut Text, sample: &Sample) {

@@ -15,37 +15,37 @@ pub(super) fn write(text: &mut Text, started: SystemTime, busy: f64) {
     let [io, status, stat] = ["io", "status", "stat"]
         .map(|it| read_to_string(format!("/proc/self/{it}")).unwrap_or_default());
     text.gauge("process_start_time_seconds", "When the process started.")
-        .is_if_known(
+        .set_known(
             started
                 .duration_since(UNIX_EPOCH)
                 .ok()
                 .map(|it| it.as_secs()),
         );
     text.counter("process_cpu_seconds_total", "User and system time.")
-        .is_if_known(cpu_seconds(&stat));
+        .set_known(cpu_seconds(&stat));
     text.gauge("process_resident_memory_bytes", "Resident memory.")
-        .is_if_known(field(&status, "VmRSS:").map(|kib| kib * 1024));
+        .set_known(field(&status, "VmRSS:").map(|kib| kib * 1024));
     text.gauge("process_open_fds", "Open files and sockets.")
-        .is_if_known(open_files());
+        .set_known(open_files());
     text.gauge("process_max_fds", "The limit of open files and sockets.")
-        .is_if_known(getrlimit(Resource::Nofile).current);
+        .set_known(getrlimit(Resource::Nofile).current);
     text.counter(
         "kafka_server_kafkaserver_linux_disk_read_bytes",
         "Bytes read from disks.",
     )
-    .is_if_known(field(&io, "read_bytes:"));
+    .set_known(field(&io, "read_bytes:"));
     text.counter(
         "kafka_server_kafkaserver_linux_disk_write_bytes",
         "Bytes written to disks.",
     )
-    .is_if_known(field(&io, "write_bytes:"));
+    .set_known(field(&io, "write_bytes:"));
     // The same threads serve sockets and handle requests.
     for name in [
         "kafka_network_socketserver_networkprocessoravgidle_percent",
         "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
     ] {
         text.gauge(name, "How idle the threads were recently, from 0 to 1.")
-            .is((1.0 - busy).max(0.0));
+            .set((1.0 - busy).max(0.0));
     }
 }
 

@@ -25,62 +25,62 @@ pub(super) fn write_replica(
         "kafka_server_raftmetrics_current_leader",
         "The leader of the quorum, or -1.",
     )
-    .is(quorum.leader.0);
+    .set(quorum.leader.0);
     text.gauge(
         "kafka_server_raftmetrics_current_vote",
         "The vote in this epoch, or -1.",
     )
-    .is(quorum.vote.0);
+    .set(quorum.vote.0);
     text.gauge(
         "kafka_server_raftmetrics_current_epoch",
         "The epoch of the quorum.",
     )
-    .is(quorum.epoch.0);
+    .set(quorum.epoch.0);
     text.gauge(
         "kafka_server_raftmetrics_high_watermark",
         "The end of the committed metadata.",
     )
-    .is(quorum.high_watermark.0);
+    .set(quorum.high_watermark.0);
     text.gauge(
         "kafka_server_raftmetrics_log_end_offset",
         "The end of the metadata log.",
     )
-    .is(quorum.log_end.0);
+    .set(quorum.log_end.0);
     text.gauge(
         "kafka_server_raftmetrics_append_records_rate",
         "Metadata records a second, appended as the leader.",
     )
-    .is(rate(counts.appended_records - before.appended_records));
+    .set(rate(counts.appended_records - before.appended_records));
     text.gauge(
         "kafka_server_raftmetrics_fetch_records_rate",
         "Metadata records a second, fetched from the leader.",
     )
-    .is(rate(counts.fetched_records - before.fetched_records));
+    .set(rate(counts.fetched_records - before.fetched_records));
     text.gauge(
         "kafka_server_raftmetrics_commit_latency_avg",
         "Milliseconds from an append to its commit. NaN without recent commits.",
     )
-    .is(commit_ms / (counts.timed_commits - before.timed_commits) as f64);
+    .set(commit_ms / (counts.timed_commits - before.timed_commits) as f64);
     text.counter(
         "kafka_server_raftchannelmetrics_request_total",
         "Requests to controllers.",
     )
-    .is(links.requests);
+    .set(links.requests);
     text.counter(
         "kafka_server_raftchannelmetrics_response_total",
         "Responses from controllers.",
     )
-    .is(links.responses);
+    .set(links.responses);
     text.counter(
         "kafka_server_raftchannelmetrics_outgoing_byte_total",
         "Bytes of requests to controllers.",
     )
-    .is(links.bytes_out);
+    .set(links.bytes_out);
     text.counter(
         "kafka_server_raftchannelmetrics_incoming_byte_total",
         "Bytes of responses from controllers.",
     )
-    .is(links.bytes_in);
+    .set(links.bytes_in);
 }
 
 pub(super) fn write_controller(text: &mut Text, quorum: &QuorumSample, image: &Image) {
@@ -88,12 +88,12 @@ pub(super) fn write_controller(text: &mut Text, quorum: &QuorumSample, image: &I
         "kafka_controller_kafkacontroller_activecontrollercount",
         "1 on the active controller.",
     )
-    .is(u8::from(quorum.is_active_controller));
+    .set(u8::from(quorum.is_active_controller));
     text.counter(
         "kafka_controller_controllerstats_uncleanleaderelections_total",
         "Elections of a replica that may lack committed records.",
     )
-    .is(quorum.counts.unclean_elections);
+    .set(quorum.counts.unclean_elections);
     if !quorum.is_active_controller {
         return;
     }
@@ -102,15 +102,15 @@ pub(super) fn write_controller(text: &mut Text, quorum: &QuorumSample, image: &I
         "kafka_controller_kafkacontroller_offlinepartitionscount",
         "Partitions without a leader.",
     )
-    .is(partitions.filter(|it| !it.has_leader()).count());
+    .set(partitions.filter(|it| !it.has_leader()).count());
     let (fenced, running): (Vec<_>, Vec<_>) = image.brokers().partition(|it| it.fenced);
     text.gauge(
         "kafka_controller_kafkacontroller_fencedbrokercount",
         "Brokers that are down or not ready.",
     )
-    .is(fenced.len());
+    .set(fenced.len());
     text.gauge("kafka_brokers", "Brokers that are not fenced.")
-        .is(running.len());
+        .set(running.len());
     let mut info = text.gauge("kafka_broker_info", "Always 1.");
     for node in running.into_iter().map(|it| overview::node(it)) {
         info.add(

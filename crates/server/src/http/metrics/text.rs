@@ -47,13 +47,13 @@ impl Text {
 
 impl Family<'_> {
     /// The only series.
-    pub fn is(mut self, value: impl Display) {
+    pub fn set(mut self, value: impl Display) {
         self.add(&Labels::default(), value);
     }
 
-    pub fn is_if_known(self, value: Option<impl Display>) {
+    pub fn set_known(self, value: Option<impl Display>) {
         if let Some(value) = value {
-            self.is(value);
+            self.set(value);
         }
     }
 
