@@ -75,7 +75,7 @@ pub enum Effect {
 pub enum Cut {
     /// Drop the batches that end after `to`.
     Truncate { to: NextOffset },
-    /// Drop everything. The empty log starts at `at`.
+    /// Drop everything. The empty log starts at `at`, with the producers that the leader has sent.
     Restart { at: Offset },
 }
 

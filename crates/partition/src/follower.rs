@@ -3,7 +3,11 @@
 //! ```text
 //! fetch at the log end --> the logs agree  --> append, sync --> fetch again
 //!                      --> the logs differ --> cut the log  --> a new replica fetches again
+//!                      --> the leader has deleted that place --> start anew at its log start
 //! ```
+//!
+//! A follower keeps only what the leader could compare. When it starts anew, the leader's producers
+//! replace its own ([`Replica::producers_for_restart`]).
 //!
 //! The offset of a fetch tells the leader what the follower has. So the follower fetches again only
 //! when its whole log is as safe as the topic's durability demands.
@@ -88,7 +92,7 @@ impl Replica {
         self.log.epochs.epoch_at(Offset(self.log_end.0 - 1))
     }
 
-    fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         !self.log_start.is_before(self.log_end)
     }
 
@@ -170,6 +174,7 @@ impl Replica {
             && self.log_end.position() == leader.log_start
             && self.high_watermark < self.log_end
             && self.last_epoch() != Some(self.leader_epoch)
+            && !mutant!("OWN-18ec8")
     }
 
     pub(crate) fn replicate(

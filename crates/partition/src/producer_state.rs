@@ -142,6 +142,27 @@ impl ProducerState {
         rows
     }
 
+    /// The newest `rows_max` remembered batches before `start`, the oldest first. The rows say nothing
+    /// about transactions and markers, because those can depend on records that are not committed.
+    pub(crate) fn rows_before(&self, start: Offset, rows_max: usize) -> Vec<ProducerRow> {
+        let mut rows = Vec::new();
+        for (producer_id, entry) in self.producers() {
+            let deleted = entry.recent().iter().filter(|it| it.last_offset < start);
+            rows.extend(deleted.map(|span| ProducerRow {
+                producer_id,
+                producer_epoch: entry.producer_epoch,
+                last_sequence: span.last_sequence,
+                last_offset: span.last_offset,
+                offset_delta: span.offset_delta,
+                timestamp: span.timestamp,
+                coordinator_epoch: -1,
+                current_txn_first_offset: None,
+            }));
+        }
+        rows.sort_unstable_by_key(|row| row.last_offset);
+        rows.split_off(rows.len().saturating_sub(rows_max))
+    }
+
     /// The newest row of each producer, for DescribeProducers.
     pub fn newest_rows(&self) -> impl Iterator<Item = ProducerRow> {
         self.producers.iter().map(|(id, entry)| {

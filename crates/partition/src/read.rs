@@ -3,7 +3,11 @@
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset};
 
 use crate::epoch_cache::EpochEnd;
+use crate::producer_state::ProducerRow;
 use crate::replica::{Durability, Replica, Role};
+
+/// How many deleted batches a follower is told of. Producers retry only their newest batches.
+const DELETED_BATCHES_MAX: usize = 4096;
 
 /// Which records a reader can see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -93,6 +97,23 @@ impl Replica {
             return Ok(Readable::UpTo(self.high_watermark));
         }
         Ok(Readable::UpTo(self.end_for(isolation)))
+    }
+
+    /// The producers' batches before the log start, if the answer to a fetch at `from` can make a
+    /// follower start anew. It cannot copy these batches, but must recognise their retries when it leads.
+    #[must_use]
+    pub fn producers_for_restart(
+        &self,
+        last_fetched_epoch: Option<LeaderEpoch>,
+        from: Offset,
+    ) -> Vec<ProducerRow> {
+        let continues_log = self.log_start < from && from <= self.log_end.position();
+        let both_are_empty =
+            from == self.log_start && last_fetched_epoch.is_none() && self.is_empty();
+        if continues_log || both_are_empty || !self.is_leader() || types::mutant!("OWN-4bacd") {
+            return Vec::new();
+        }
+        (self.log.producers).rows_before(self.log_start, DELETED_BATCHES_MAX)
     }
 
     /// The end of what a consumer at `from` can read on this follower (KIP-392). `None` if it must

@@ -51,6 +51,14 @@ fn a_follower_keeps_a_log_that_the_leader_continues() -> bool {
     !script::run(script).contains("restart at")
 }
 
+fn an_end_that_the_leader_cannot_compare_goes() -> bool {
+    let script = "
+        recover end=9 epochs=0@0
+        follower leader=2 epoch=3
+        answered epoch=3 at=9 last=0 hw=9 leader-start=9";
+    script::run(script).contains("restart at 9")
+}
+
 fn a_batch_of_a_later_epoch_is_not_copied() -> bool {
     let script = "
         follower leader=2 epoch=1
@@ -99,6 +107,7 @@ fn the_next_transaction_is_no_duplicate() -> bool {
 fn each_planted_bug_shows() {
     let stories: [(&str, fn() -> bool); _] = [
         ("CTL-06", repeated_metadata_leaves_an_isr_change_pending),
+        ("OWN-18ec8", an_end_that_the_leader_cannot_compare_goes),
         ("REP-28", a_follower_keeps_a_log_that_the_leader_continues),
         ("REP-32", a_batch_of_a_later_epoch_is_not_copied),
         ("REP-34", a_removed_replica_holds_nothing_back),

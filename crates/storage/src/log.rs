@@ -357,6 +357,7 @@ impl<D: Disk> Log<D> {
             gaps_to: self.compacted.gaps_to(),
             high_watermark: self.high_watermark.map(|end| end.min(recovery.offset)),
             truncation: None,
+            producers: Vec::new(),
         }
     }
 

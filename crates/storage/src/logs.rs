@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use env::{Disk, Wall};
+use partition::ProducerRow;
 use tokio::sync::{Mutex, Semaphore};
 use types::{NextOffset, Offset, TopicPartition, Uuid, mutant};
 
@@ -185,10 +186,11 @@ impl<D: Disk> Logs<D> {
         &self,
         log: Log<D>,
         start: Offset,
+        producers: Vec<ProducerRow>,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let _permit = self.opens.acquire().await;
-        log.restart_at(start, now).await
+        log.restart_at(start, producers, now).await
     }
 
     /// Waits until no other log uses the directory.

@@ -1,8 +1,8 @@
 //! Producer snapshots: Kafka's file `<offset>.snapshot` has the state of all producers at that
 //! offset.
 //!
-//! A snapshot only saves time, because recovery can also read the batches. So a snapshot that is
-//! damaged or after the end of the log is ignored.
+//! Recovery ignores a snapshot that is damaged or after the end of the log, and reads the batches
+//! instead. Only a snapshot knows the batches before the log start.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use partition::ProducerRow;

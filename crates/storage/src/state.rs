@@ -11,8 +11,11 @@
 
 use std::fmt::Write as _;
 
-use partition::EpochEntry;
-use types::{LeaderEpoch, NextOffset, Offset, PartitionIndex, Uuid};
+use partition::{EpochEntry, ProducerRow};
+use types::{
+    LeaderEpoch, NextOffset, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence,
+    TimestampMs, Uuid,
+};
 
 use crate::config::LogIdentity;
 use crate::index::BuilderMark;
@@ -100,6 +103,8 @@ pub struct StateFile {
     pub high_watermark: Option<NextOffset>,
     /// A truncation that recovery must finish.
     pub truncation: Option<Truncation>,
+    /// With [`Truncation::All`]: the first snapshot of the new log. It has no transactions.
+    pub producers: Vec<ProducerRow>,
 }
 
 /// What the files still contain, although it was removed from the log.
@@ -166,6 +171,18 @@ impl StateFile {
         for range in &self.faulty {
             let _ = writeln!(out, "faulty {} {}", range.from, range.to);
         }
+        for row in &self.producers {
+            let _ = writeln!(
+                out,
+                "open producer {} {} {} {} {} {}",
+                row.producer_id.0,
+                row.producer_epoch.0,
+                row.last_sequence.0,
+                row.last_offset,
+                row.offset_delta,
+                row.timestamp.0
+            );
+        }
         for point in &self.waypoints {
             let _ = writeln!(out, "open chain {} {:08x}", point.position, point.chain);
         }
@@ -211,6 +228,7 @@ impl StateFile {
             gaps_to: NextOffset(0),
             high_watermark: None,
             truncation: None,
+            producers: Vec::new(),
         };
         for line in lines {
             state
@@ -245,11 +263,16 @@ impl StateFile {
                     chain: u32::from_str_radix(words.next()?, 16).ok()?,
                 };
             }
-            // The chain of the open segment. Older programs skip lines that start with `open`.
-            "open" if words.next() == Some("chain") => self.waypoints.push(Waypoint {
-                position: number(&mut words)?,
-                chain: u32::from_str_radix(words.next()?, 16).ok()?,
-            }),
+            // Older programs skip lines that start with `open`.
+            "open" => match words.next() {
+                Some("chain") => self.waypoints.push(Waypoint {
+                    position: number(&mut words)?,
+                    chain: u32::from_str_radix(words.next()?, 16).ok()?,
+                }),
+                Some("producer") => self.producers.push(producer(&mut words)?),
+                // Older files list open transactions. They are also in the producer snapshot.
+                _ => return Some(()),
+            },
             "claims-floor" => self.claims_floor = number(&mut words)?,
             "compacted" => {
                 self.compacted = Offset(number(&mut words)?);
@@ -286,12 +309,23 @@ impl StateFile {
                 from: Offset(number(&mut words)?),
                 to: NextOffset(number(&mut words)?),
             }),
-            // Older files list open transactions. They are also in the producer snapshot.
-            "open" => return Some(()),
             _ => return None,
         }
         words.next().is_none().then_some(())
     }
+}
+
+fn producer(words: &mut std::str::Split<'_, char>) -> Option<ProducerRow> {
+    Some(ProducerRow {
+        producer_id: ProducerId(number(words)?),
+        producer_epoch: ProducerEpoch(number(words)?),
+        last_sequence: Sequence(number(words)?),
+        last_offset: Offset(number(words)?),
+        offset_delta: number(words)?,
+        timestamp: TimestampMs(number(words)?),
+        coordinator_epoch: -1,
+        current_txn_first_offset: None,
+    })
 }
 
 fn optional(words: &mut std::str::Split<'_, char>, default: i64) -> Option<i64> {
@@ -442,6 +476,7 @@ mod tests {
             gaps_to: NextOffset(10),
             high_watermark: Some(NextOffset(7)),
             truncation: Some(Truncation::End),
+            producers: Vec::new(),
         }
     }
 

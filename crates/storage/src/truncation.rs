@@ -15,12 +15,14 @@
 
 use bytes::Bytes;
 use env::{Disk, Wall};
+use partition::ProducerRow;
 use types::{NextOffset, Offset, mutant};
 
 use crate::error::StorageError;
 use crate::index;
 use crate::log::{Health, Log};
 use crate::names;
+use crate::producer_snapshot;
 use crate::proof::{Waypoint, Waypoints};
 use crate::recovery::{Listing, Recovered};
 use crate::state::{Mark, SegmentRow, StateFile, Truncation};
@@ -48,14 +50,15 @@ impl<D: Disk> Log<D> {
         let (end, waypoints) = log.find_end(to.min(log.log_end_offset())).await?;
         let start = log.log_start_offset();
         let state = if end.offset < start.end_before() {
-            log.state_after_restart(start.min(to.position()))
+            log.state_after_restart(start.min(to.position()), Vec::new())
         } else {
             log.state_after_truncation(end, waypoints)
         };
         log.reopen_with(&state, now).await
     }
 
-    /// Removes all records and producers. The empty log starts at `start`, which can be any offset.
+    /// Removes all records. The empty log starts at `start`, which can be any offset. It knows only the
+    /// batches of `producers` that are before `start`.
     ///
     /// # Errors
     /// As for [`Log::truncate`].
@@ -65,13 +68,15 @@ impl<D: Disk> Log<D> {
     pub async fn restart_at(
         self,
         start: Offset,
+        mut producers: Vec<ProducerRow>,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
         assert!(self.running.is_idle(), "no job or sync is running");
         let dir = self.dir.clone();
         let _turn = dir.turn().await;
         self.dir_for_reads.outdate();
-        let state = self.state_after_restart(start);
+        producers.retain(|row| row.last_offset < start);
+        let state = self.state_after_restart(start, producers);
         self.reopen_with(&state, now).await
     }
 
@@ -160,7 +165,7 @@ impl<D: Disk> Log<D> {
         state
     }
 
-    fn state_after_restart(&self, start: Offset) -> StateFile {
+    fn state_after_restart(&self, start: Offset, producers: Vec<ProducerRow>) -> StateFile {
         StateFile {
             identity: self.identity().clone(),
             log_start: start,
@@ -175,6 +180,7 @@ impl<D: Disk> Log<D> {
             gaps_to: NextOffset(0),
             high_watermark: None,
             truncation: Some(Truncation::All),
+            producers,
         }
     }
 
@@ -218,6 +224,11 @@ impl<D: Disk> Log<D> {
                 let name = names::segment_file(*at, names::SNAPSHOT);
                 self.dir.remove(&name).await?;
             }
+        }
+        if !state.producers.is_empty() {
+            let name = names::segment_file(end.offset.0, names::SNAPSHOT);
+            let snapshot = producer_snapshot::encode(&state.producers);
+            self.dir.replace(&name, snapshot).await?;
         }
         self.dir.sync().await
     }

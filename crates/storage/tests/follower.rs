@@ -62,7 +62,7 @@ fn crashes_while_truncating_after_a_clean_stop() {
 #[test]
 fn crashes_while_restarting() {
     let follower = Follower::new(OpenMode::Buffered, &[FETCH; 4]);
-    let [same, higher, lower] = [6, 50, 3].map(Step::RestartAt);
+    let [same, higher, lower] = [6, 50, 1].map(Step::RestartWithProducers);
     follower.crash_during(&[same, FETCH, higher, FETCH, lower, FETCH]);
 }
 

@@ -261,6 +261,9 @@ impl<E: Env> Poll<E> {
                 records: Some(Records::default()),
                 ..Default::default()
             };
+            if !answer.producers.is_empty() {
+                data.ottla_producers = storage::producer_snapshot::encode(&answer.producers);
+            }
             if let Some((LeaderEpoch(epoch), end)) = answer.diverging {
                 data.diverging_epoch = EpochEndOffset {
                     epoch,

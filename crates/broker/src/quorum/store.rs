@@ -150,7 +150,7 @@ pub(super) async fn run_cut<E: Env>(
     let now = env.clock().wall();
     let (log, found) = match cut {
         Cut::Truncate { to } => logs.truncate(log, to, now).await?,
-        Cut::Restart { at } => logs.restart_at(log, at, now).await?,
+        Cut::Restart { at } => logs.restart_at(log, at, Vec::new(), now).await?,
     };
     report_opened(env, &found);
     Ok((log, found.state.epochs))

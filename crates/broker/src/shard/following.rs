@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use env::Env;
-use partition::{Defect, EpochEnd, FetchPosition, Input, LeaderAnswer, LeaderOffsets, Role};
+use partition::{
+    Defect, EpochEnd, FetchPosition, Input, LeaderAnswer, LeaderOffsets, ProducerRow, Role,
+};
 use protocol::fetch_response::PartitionData;
 use records::Batches;
-use storage::batch_meta;
+use storage::{batch_meta, producer_snapshot};
 use types::{BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset};
 
 use super::partition::Partition;
@@ -23,6 +25,8 @@ pub(crate) struct Following {
     leader: Option<BrokerId>,
     pub paused_until: Option<Mono>,
     failures: u32,
+    /// The producers in the answer that has caused a cut.
+    pub producers: Vec<ProducerRow>,
 }
 
 impl Following {
@@ -99,11 +103,16 @@ impl<E: Env> Partition<E> {
             let throttle = &work.config.replication.follower_throttle;
             throttle.charge(work.now().mono, records.len(), rate);
         }
+        let was_cut = self.cut.is_some();
         let result = leader_answer(&data).and_then(|answer| match self.condition.is_damaged() {
             true => self.trial_answered(asked, answer, records),
             false => self.copy(work, asked, answer, records),
         });
         let following = &mut self.following;
+        if !was_cut && self.cut.is_some() {
+            following.producers =
+                producer_snapshot::decode(&data.ottla_producers).unwrap_or_default();
+        }
         match result {
             _ if asked.leader_epoch != self.replica.leader_epoch() => {}
             Ok(()) if work.env.buggify("follower falls behind") => {

@@ -76,6 +76,8 @@ impl<E: Env> Partition<E> {
         }
         // A follower that is out of range starts anew there.
         answer.log_start = self.replica.log_start();
+        answer.producers =
+            (self.replica).producers_for_restart(wanted.last_fetched_epoch, wanted.offset);
         let committed = answer.high_watermark.min(wanted.offset.end_before());
         answer.has_news = (Offset(0)..answer.log_start.min(wanted.offset))
             .contains(&wanted.log_start)

@@ -183,6 +183,8 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     pub log_start: Offset,
     pub diverging: Option<(LeaderEpoch, NextOffset)>,
     pub preferred_replica: Option<BrokerId>,
+    /// For a follower that may have to start anew.
+    pub producers: Vec<partition::ProducerRow>,
     /// Whether the reader needs this answer at once, even without records.
     pub has_news: bool,
     /// The aborted transactions in the records, for `Isolation::Committed`.
@@ -268,6 +270,7 @@ impl<D: env::Disk> FetchAnswer<D> {
             log_start: Offset(-1),
             diverging: None,
             preferred_replica: None,
+            producers: Vec::new(),
             has_news: false,
             aborted: None,
             plan: None,

@@ -2,7 +2,7 @@
 
 use env::{Clock, Env, OpenMode};
 use metadata::TopicConfig;
-use partition::{Cut, Fence};
+use partition::{Cut, Fence, ProducerRow};
 use storage::error::StorageError;
 use storage::log::Log;
 use storage::recovery::Recovered;
@@ -28,8 +28,8 @@ pub(crate) struct OpenLog<E: Env> {
 /// Where an open log comes from.
 pub(crate) enum Source<E: Env> {
     Disk(Mode),
-    /// What is left of this log after the cut.
-    Cut(Box<Log<E::Disk>>, Cut),
+    /// What is left of this log after the cut. If it starts anew, it has these producers.
+    Cut(Box<Log<E::Disk>>, Cut, Vec<ProducerRow>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -154,8 +154,10 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
         let result = match source {
             Source::Disk(Mode::Existing) => logs.open_existing(identity, settings, wall).await,
             Source::Disk(Mode::OrCreate) => logs.open(identity, settings, wall).await,
-            Source::Cut(log, Cut::Truncate { to }) => logs.truncate(*log, to, wall).await,
-            Source::Cut(log, Cut::Restart { at }) => logs.restart_at(*log, at, wall).await,
+            Source::Cut(log, Cut::Truncate { to }, _) => logs.truncate(*log, to, wall).await,
+            Source::Cut(log, Cut::Restart { at }, producers) => {
+                logs.restart_at(*log, at, producers, wall).await
+            }
             Source::Disk(Mode::OrReplace) => {
                 match logs.open(identity.clone(), settings.clone(), wall).await {
                     Err(error) if !error.is_full() && !error.is_starved() => {

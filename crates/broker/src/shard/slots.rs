@@ -319,7 +319,8 @@ impl<E: Env> Shard<E> {
                 "moving the end of a follower's log"
             );
             work.env.observe(Seen::Truncated { partition: id, to });
-            opening.start(work, Source::Cut(Box::new(partition.driver.log), cut));
+            let log = Box::new(partition.driver.log);
+            opening.start(work, Source::Cut(log, cut, partition.following.producers));
         } else {
             let (log, replica) = (partition.driver.log, partition.replica);
             let closing = async move { Job::Closed(id, log.close(replica.log_state()).await) };

@@ -27,6 +27,7 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-24e", quorum::a_removed_voter_leads_if_only_it_has_its_removal),
     ("OWN-276", founding::a_crash_at_any_time_of_the_founding_only_delays_it),
     ("OWN-30", replication::the_last_eligible_replica_without_its_log_does_not_lead),
+    ("OWN-4bacd", replication::a_replica_that_starts_anew_recognises_retries_of_deleted_batches),
     // The coordinator's own check fails.
     ("OTT-l", replication::a_coordinator_rests_while_its_isr_is_too_small),
 ];

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 
 use env::{Disk, Env};
 use metadata::configs::broker::RACK_AWARE_SELECTOR;
-use protocol::ElectLeadersRequest;
 use protocol::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::{AlterPartitionReassignmentsRequest, FindCoordinatorRequest, Str};
+use protocol::{DeleteRecordsRequest, ElectLeadersRequest};
 use records::{BatchBuilder, Codec};
 use types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
@@ -22,6 +23,46 @@ impl Cluster {
     fn produce(&mut self, broker: i32, topic: &Str) -> ErrorCode {
         let answer = self.ask(broker, produce(topic, RECORD_BYTES), 12);
         ErrorCode(answer.responses[0].partition_responses[0].error_code)
+    }
+
+    /// Sends a batch of an idempotent producer. Returns its offset.
+    fn produce_in_sequence(
+        &mut self,
+        broker: i32,
+        topic: &Str,
+        sequence: i32,
+        records: usize,
+    ) -> Result<i64, ErrorCode> {
+        let mut batch = BatchBuilder::new(Codec::None).producer(
+            ProducerId(5),
+            ProducerEpoch(0),
+            Sequence(sequence),
+        );
+        for _ in 0..records {
+            batch.append(TimestampMs(1_000), None, None, &[]);
+        }
+        let mut request = produce(topic, 0);
+        request.topic_data[0].partition_data[0].records = Some(batch.build().into());
+        let answer = &self.ask(broker, request, 12).responses[0].partition_responses[0];
+        match ErrorCode(answer.error_code) {
+            ErrorCode::NONE => Ok(answer.base_offset),
+            error => Err(error),
+        }
+    }
+
+    fn delete_records(&mut self, broker: i32, topic: &Str, offset: i64) {
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic {
+                name: topic.clone(),
+                partitions: vec![DeleteRecordsPartition {
+                    partition_index: 0,
+                    offset,
+                }],
+            }],
+            timeout_ms: 5_000,
+        };
+        let answer = self.ask(broker, request, 2);
+        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     }
 
     fn fill(&mut self, topic: &Str, records: usize) {
@@ -369,18 +410,10 @@ pub fn answers_to_first_batches() -> [ErrorCode; 4] {
     let mut cluster = Cluster::new(&[]);
     let topic = cluster.create("orders", &[1, 2]);
     [0, 1, 0, 1].map(|sequence| {
-        let mut batch = BatchBuilder::new(Codec::None).producer(
-            ProducerId(5),
-            ProducerEpoch(0),
-            Sequence(sequence),
-        );
-        batch.append(TimestampMs(1_000), None, None, &[]);
-        let mut request = produce(&topic, 0);
-        request.topic_data[0].partition_data[0].records = Some(batch.build().into());
-        let answer = cluster.ask(2, request, 12);
+        let answer = cluster.produce_in_sequence(2, &topic, sequence, 1);
         cluster.world.kill(cluster.nodes[1]);
         cluster.wait(1_000);
-        ErrorCode(answer.responses[0].partition_responses[0].error_code)
+        answer.err().unwrap_or(ErrorCode::NONE)
     })
 }
 
@@ -395,6 +428,32 @@ fn the_second_batch_of_a_producer_does_not_overtake_the_first() {
             ErrorCode::NONE
         ]
     );
+}
+
+/// Seed `0x4bacd`. Broker 1 returns with the whole log, and broker 3 is new. The leader's log starts
+/// at a batch, inside one, or is empty.
+#[test]
+pub fn a_replica_that_starts_anew_recognises_retries_of_deleted_batches() {
+    for (successor, log_start) in [(1, 4), (3, 2), (3, 3), (3, 4)] {
+        let mut cluster = Cluster::new(&[("min.insync.replicas", "1")]);
+        let topic = cluster.create("orders", &[1, 2]);
+        let send = |cluster: &mut Cluster, broker| {
+            [0, 2].map(|sequence| cluster.produce_in_sequence(broker, &topic, sequence, 2))
+        };
+        assert_eq!(send(&mut cluster, 1), [Ok(0), Ok(2)]);
+        cluster.world.kill(cluster.nodes[1]);
+        cluster.wait(1_000);
+        cluster.delete_records(2, &topic, log_start);
+        cluster.world.start(cluster.nodes[1]);
+        cluster.wait(5_000);
+        cluster.reassign(&topic, &[successor]);
+        cluster.wait(3_000);
+        assert_eq!(
+            send(&mut cluster, successor),
+            [Ok(0), Ok(2)],
+            "broker {successor} from {log_start}"
+        );
+    }
 }
 
 /// The answers to a commit below min ISR, and to a fetch of the offset when the ISR is back.

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use env::{OpenMode, Wall};
-use partition::LogState;
+use partition::{LogState, ProducerRow, ProducerState};
 use records::{BatchBuilder, BatchHeader, Codec};
 use storage::compaction::CompactionError;
 use storage::{LogConfig, ReadAhead, ReadError, Recovered, batch_meta};
@@ -25,6 +25,8 @@ pub struct Follower {
 #[derive(Clone, Default)]
 pub struct Content {
     pub start: Offset,
+    /// The batches before `start` that the leader has told of.
+    pub producers: Vec<ProducerRow>,
     pub batches: Vec<Bytes>,
 }
 
@@ -41,6 +43,8 @@ pub enum Step {
     },
     Truncate(i64),
     RestartAt(i64),
+    /// The same, and the leader sends the producers that this log has.
+    RestartWithProducers(i64),
     Stop,
     Kill,
 }
@@ -83,10 +87,9 @@ impl Follower {
                 assert_eq!(flush(&mut self.log, sync).and_then(|job| job.error), None)
             }
             Step::Truncate(to) => assert_eq!(self.truncate(to).alarms, [""; 0]),
-            Step::RestartAt(start) => {
-                self.log = now(self.log.take().restart_at(Offset(start))).unwrap().0;
-                self.content.batches.clear();
-                self.content.start = Offset(start);
+            Step::RestartAt(start) => self.restart_at(Offset(start), Vec::new()),
+            Step::RestartWithProducers(start) => {
+                self.restart_at(Offset(start), self.log.state.producers.rows())
             }
             Step::Stop => {
                 now(self.log.take().close()).unwrap();
@@ -97,6 +100,18 @@ impl Follower {
                 assert_eq!(self.reopen().alarms, [""; 0]);
             }
         }
+    }
+
+    fn restart_at(&mut self, start: Offset, mut producers: Vec<ProducerRow>) {
+        self.log = now(self.log.take().restart_at(start, producers.clone()))
+            .unwrap()
+            .0;
+        producers.retain(|row| row.last_offset < start);
+        self.content = Content {
+            start,
+            producers,
+            batches: Vec::new(),
+        };
     }
 
     fn fetch(&mut self, gap: i64, size: usize) {
@@ -181,6 +196,7 @@ impl Content {
             ));
         }
         let (mut state, mut from) = (LogState::default(), self.start);
+        state.producers = ProducerState::from_rows(Mono(0), self.producers.clone());
         for batch in &self.batches {
             let header = header(batch);
             // The first of these offsets can be in a gap.

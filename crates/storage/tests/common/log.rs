@@ -109,8 +109,12 @@ impl<D: Disk> Log<D> {
         Ok((Log::new(log, recovered.state.clone()), recovered))
     }
 
-    pub async fn restart_at(self, start: Offset) -> Result<(Log<D>, Recovered), StorageError> {
-        let (log, recovered) = self.log.restart_at(start, Wall(0)).await?;
+    pub async fn restart_at(
+        self,
+        start: Offset,
+        producers: Vec<partition::ProducerRow>,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
+        let (log, recovered) = self.log.restart_at(start, producers, Wall(0)).await?;
         Ok((Log::new(log, recovered.state.clone()), recovered))
     }
 
