@@ -132,7 +132,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
             queued_request_bytes_max: cluster.queued_bytes_max,
             request_bytes_max: cluster.queued_bytes_max,
             disk_reserve_bytes: if has_full_disk(scenario) {
-                256 << 10
+                512 << 10
             } else {
                 1 << 20
             },

@@ -145,7 +145,7 @@ impl Damage {
         let (dir, file) = match (names.next(), names.next(), names.next()) {
             (_, Some(dir), Some(file)) => (dir, file),
             // A file without a name cannot be opened any more.
-            (None, _, _) | (_, Some("disk-reserve" | "start-reserve"), _) => return,
+            (None, _, _) | (_, Some("disk-reserve"), _) => return,
             _ => {
                 self.whole.any = true;
                 return;

@@ -331,6 +331,8 @@ pub const MUTANTS: &[Mutant] = &[
         "damage hides the epoch of a snapshot, and the metadata log after it is dropped"),
     bug("OWN-43d", "controller", &["V5"], "controller",
         "a partition that begins below min ISR has no eligible replicas"),
+    bug("OWN-4a8e4", "storage", &["V5"], "storage",
+        "a running node frees reserved space only once"),
     bug("OWN-4bacd", "partition", &["P3"], "broker",
         "a follower that starts anew knows no producers"),
     bug("OWN-6f", "controller", &["V5"], "controller",

@@ -74,7 +74,6 @@ async fn check<D: Disk>(watched: &DataDir, reserve: &mut Reserve<D>, told_full: 
     if room.is_low {
         tracing::error!(
             %dir, free = room.free,
-            reserve_given_back = !reserve.is_held(),
             "the disk is full: produce is refused, everything else goes on; make room, lower \
              retention.bytes, or delete records"
         );

@@ -1,39 +1,31 @@
 //! Keeps a reserve of disk space, in the file `disk-reserve`.
 //!
 //! On a full disk, even deleting needs space: a new `log-state` must be durable before a segment is
-//! deleted. So a file of fixed size is kept, and deleted when the disk is full. Then appends are
-//! refused, but deletions, checkpoints, committed offsets and metadata use the freed space. The
-//! file is created again when there is enough space for it and more.
+//! deleted. A start must write, too. So the node keeps a file, and makes it smaller when the disk
+//! is full. Then appends are refused, but deletions, checkpoints, committed offsets and metadata use
+//! the freed space.
 //!
-//! Another program can take the freed space, and a node cannot start without writing. So a second,
-//! small file `start-reserve` stays. Each start on a full disk frees half of it.
+//! Another program can take the freed space. So each step frees only half of the file:
 //!
-//! States:
+//! * The first step comes when a write fails for lack of space, or less than the margin is free.
+//! * A further step needs both. These steps leave a sixteenth of the reserve.
+//! * A start with less than the margin free always takes a step.
 //!
-//! * *held*: becomes *given back* when a write fails because the disk is full, or when less than
-//!   [`Reserve::margin`] is free.
-//! * *given back*: becomes *held* when the reserve and twice the margin are free. So creating the
-//!   file does not lead straight back.
-//! * *impossible*: the file system cannot allocate space in advance. Then only the free space
-//!   counts.
+//! The file gets its whole size again when that leaves twice the margin free. If the file system
+//! cannot allocate space in advance, only the free space counts.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use env::{Allocation, Disk, File, OpenOptions};
+use types::mutant;
 
 use crate::files;
 use crate::job::is_full;
 
 pub const FILE: &str = "disk-reserve";
-const START_FILE: &str = "start-reserve";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Holding {
-    Held,
-    GivenBack,
-    Impossible,
-}
+/// Older programs kept a part of the reserve in this file.
+const OLD_FILE: &str = "start-reserve";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
@@ -49,151 +41,117 @@ pub struct Reserve<D> {
     disk: D,
     dir: PathBuf,
     bytes: u64,
-    holding: Holding,
+    /// The size of the file.
+    held: u64,
+    can_allocate: bool,
 }
 
 impl<D: Disk> Reserve<D> {
-    /// Opens or creates the reserve of `dir` with `bytes`. Zero means no reserve. If the disk is
-    /// nearly full, an existing reserve is given back at once, because the start needs space.
-    /// Errors are logged, and the next [`Reserve::look`] tries again.
+    /// Opens or creates the reserve of `dir` with `bytes`. Zero means no reserve. Errors are logged,
+    /// and the next [`Reserve::look`] tries again.
     pub async fn open(disk: D, dir: &Path, bytes: u64) -> Reserve<D> {
         let mut reserve = Reserve {
             disk,
             dir: dir.to_path_buf(),
             bytes,
-            holding: Holding::GivenBack,
+            held: 0,
+            can_allocate: true,
         };
-        let taken = match reserve.adopt_file().await {
-            Ok(()) => reserve.look(false).await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = taken {
-            tracing::warn!(path = %reserve.path().display(), %error, "no room is kept back for now");
-        }
-        if let Err(error) = reserve.free_space_for_start().await {
-            tracing::warn!(%error, "cannot use the disk space that is reserved for a start");
+        if let Err(error) = reserve.start().await {
+            tracing::warn!(path = %reserve.path().display(), %error, "cannot reserve disk space: trying again");
         }
         reserve
     }
 
-    async fn free_space_for_start(&self) -> io::Result<()> {
-        if self.is_held() {
-            return Ok(());
-        }
-        let options = OpenOptions {
-            write: true,
-            ..OpenOptions::READ
+    async fn start(&mut self) -> io::Result<()> {
+        self.held = match self.disk.open(&self.path(), OpenOptions::READ).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            file => file?.len().await?,
         };
-        let file = match self.disk.open(&self.dir.join(START_FILE), options).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            opened => opened?,
-        };
-        let half = file.len().await? / 2;
-        if self.disk.free_bytes(&self.dir).await? < half / 2 {
-            file.set_len(half).await?;
+        files::remove(&self.disk, &self.dir.join(OLD_FILE)).await?;
+        if self.held > self.bytes {
+            self.shrink_to(self.bytes).await?;
         }
-        Ok(())
-    }
-
-    /// Uses the file of an earlier process.
-    async fn adopt_file(&mut self) -> io::Result<()> {
-        let path = self.path();
-        match self.disk.open(&path, OpenOptions::READ).await {
-            Ok(file) => {
-                if self.bytes > 0 && file.len().await? == self.bytes {
-                    self.holding = Holding::Held;
-                    return Ok(());
-                }
-                // It has another size.
-                self.remove().await
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(error),
+        if self.free().await? < self.margin() {
+            return self.shrink_to(self.held / 2).await;
         }
+        self.look(false).await.map(drop)
     }
 
-    /// The space that must be free besides the reserve.
-    #[must_use]
-    pub fn margin(&self) -> u64 {
-        self.bytes / 8
-    }
-
-    /// Whether the reserve exists.
+    /// Whether the reserve has its whole size.
     #[must_use]
     pub fn is_held(&self) -> bool {
-        self.holding == Holding::Held
+        self.held == self.bytes
     }
 
-    /// Checks the free space and deletes or creates the reserve. `ran_out` means that a write
+    /// Checks the free space and changes the size of the reserve. `ran_out` means that a write
     /// failed because the disk is full. This can happen with free space, for example with a quota.
     ///
     /// # Errors
     /// The disk fails. The next call tries again.
     pub async fn look(&mut self, ran_out: bool) -> io::Result<Room> {
-        if self.bytes == 0 {
-            let free = self.disk.free_bytes(&self.dir).await?;
-            return Ok(Room {
-                free,
-                is_low: false,
-            });
+        let (held, mut free) = (self.held, self.free().await?);
+        if !self.can_allocate {
+            let is_low = ran_out || free < self.bytes;
+            return Ok(Room { free, is_low });
         }
-        if ran_out && self.holding == Holding::Held {
-            self.remove().await?;
-            let free = self.disk.free_bytes(&self.dir).await?;
-            return Ok(Room { free, is_low: true });
-        }
-        let mut free = self.disk.free_bytes(&self.dir).await?;
-        let is_low = match self.holding {
-            Holding::Held if free < self.margin() => {
-                self.remove().await?;
-                free = self.disk.free_bytes(&self.dir).await?;
-                true
-            }
-            Holding::Held => false,
-            Holding::GivenBack if ran_out || free < self.bytes + 2 * self.margin() => true,
-            Holding::GivenBack => {
-                self.take().await?;
-                free = self.disk.free_bytes(&self.dir).await?;
-                self.holding == Holding::GivenBack
-            }
-            Holding::Impossible => ran_out || free < self.bytes,
+        let is_short = free < self.margin();
+        let must_shrink = match self.is_held() {
+            true => ran_out || is_short,
+            false => ran_out && is_short && held / 2 >= self.bytes / 16 && !mutant!("OWN-4a8e4"),
         };
+        if must_shrink {
+            self.shrink_to(held / 2).await?;
+        } else if held < self.bytes && !ran_out && free >= self.bytes - held + 2 * self.margin() {
+            self.refill().await?;
+        }
+        if self.held != held {
+            free = self.free().await?;
+        }
+        let is_low = self.can_allocate && self.held < self.bytes;
         Ok(Room { free, is_low })
+    }
+
+    /// The space that must be free besides the reserve.
+    fn margin(&self) -> u64 {
+        self.bytes / 8
     }
 
     fn path(&self) -> PathBuf {
         self.dir.join(FILE)
     }
 
-    /// Tries to create the reserve. Too little space is not an error.
-    async fn take(&mut self) -> io::Result<()> {
-        match self.allocate().await {
-            Ok(()) => self.holding = Holding::Held,
-            Err(error) if is_full(&error) => self.remove().await?,
+    async fn free(&self) -> io::Result<u64> {
+        self.disk.free_bytes(&self.dir).await
+    }
+
+    /// Too little space is not an error.
+    async fn refill(&mut self) -> io::Result<()> {
+        let allocating = async {
+            let file = self.disk.open(&self.path(), OpenOptions::CREATE).await?;
+            // Not synced, because the next start checks the reserve.
+            file.allocate(0, self.bytes, Allocation::Extend).await
+        };
+        match allocating.await {
+            Ok(()) => self.held = self.bytes,
+            Err(error) if is_full(&error) => self.shrink_to(self.held).await?,
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-                self.remove().await?;
-                self.holding = Holding::Impossible;
+                self.shrink_to(0).await?;
+                self.can_allocate = false;
             }
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    async fn allocate(&self) -> io::Result<()> {
-        for (name, bytes) in [(FILE, self.bytes), (START_FILE, self.bytes.div_ceil(16))] {
-            let file = self
-                .disk
-                .open(&self.dir.join(name), OpenOptions::CREATE)
-                .await?;
-            // Not synced, because the next start checks the reserve.
-            file.allocate(0, bytes, Allocation::Extend).await?;
+    async fn shrink_to(&mut self, bytes: u64) -> io::Result<()> {
+        if bytes == 0 {
+            files::remove(&self.disk, &self.path()).await?;
+        } else {
+            let file = self.disk.open(&self.path(), OpenOptions::CREATE).await?;
+            file.set_len(bytes).await?;
         }
-        Ok(())
-    }
-
-    async fn remove(&mut self) -> io::Result<()> {
-        files::remove(&self.disk, &self.path()).await?;
-        self.holding = Holding::GivenBack;
+        self.held = bytes;
         Ok(())
     }
 }

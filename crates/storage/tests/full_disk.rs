@@ -96,18 +96,17 @@ fn delete_records_makes_room_on_a_full_disk() {
     let room = now(reserve.look(true)).unwrap();
     assert!(room.is_low, "appends of clients are refused meanwhile");
     assert!(!reserve.is_held());
-    assert!(!disk.names(logs()).contains(&FILE.to_owned()));
     log.delete_records_before(Offset(30));
     let outcome = flush(&mut log, true).unwrap();
     assert_eq!((outcome.error, outcome.log_start), (None, Offset(30)));
-    assert!(free(&disk) > RESERVE, "segments went, too");
+    assert!(free(&disk) > RESERVE / 2, "segments went, too");
     goes_on(&mut log);
     // There is still not enough space for the reserve and the margin.
     assert_ne!(now(reserve.look(false)).unwrap().is_low, reserve.is_held());
     disk.set_free(2 * RESERVE as usize);
     assert!(!now(reserve.look(false)).unwrap().is_low);
     assert!(reserve.is_held(), "taken again when there is room");
-    assert_eq!(free(&disk), RESERVE);
+    assert_eq!(free(&disk), RESERVE * 3 / 2);
     drop(log);
     let (log, recovered) = open(&disk, &small()).unwrap();
     assert_eq!(recovered.log_start, Offset(30));
@@ -178,7 +177,7 @@ fn retention_by_size_makes_room_on_a_full_disk() {
     let retained = log.apply_retention(Wall(200), log.durable_end());
     assert!(retained.segments_removed > 0);
     assert_eq!(flush(&mut log, true).unwrap().error, None);
-    assert!(free(&disk) > RESERVE);
+    assert!(free(&disk) > RESERVE / 2);
     goes_on(&mut log);
 }
 
@@ -203,7 +202,7 @@ fn a_start_on_a_full_disk_gives_back_what_the_last_life_kept() {
     drop((log, held));
     let again = reserve(&disk);
     assert!(!again.is_held());
-    assert_eq!(free(&disk), RESERVE);
+    assert_eq!(free(&disk), RESERVE / 2);
     let made = now(Log::create(
         disk.clone(),
         "/data/new-0".into(),
@@ -229,7 +228,7 @@ fn it_is_given_back_and_taken_without_going_to_and_fro() {
         disk.set_free(if before {
             besides
         } else {
-            besides + RESERVE as usize
+            besides + RESERVE as usize / 2
         });
         for _ in 0..3 {
             let room = now(held.look(false)).unwrap();
@@ -239,7 +238,7 @@ fn it_is_given_back_and_taken_without_going_to_and_fro() {
         changes += u32::from(before != held.is_held());
         assert_eq!(
             disk.read(&logs().join(FILE)).map(|file| file.len() as u64),
-            held.is_held().then_some(RESERVE)
+            Some(if held.is_held() { RESERVE } else { RESERVE / 2 })
         );
     }
     assert_eq!(changes, 2);
@@ -262,7 +261,10 @@ fn none_is_kept_when_none_is_asked_for_and_another_size_replaces_the_old() {
 #[test]
 fn a_log_opens_although_another_program_takes_all_freed_space() {
     let (disk, _, mut held) = full();
-    now(held.look(true)).unwrap();
+    for _ in 0..20 {
+        now(held.look(true)).unwrap();
+        disk.set_free(0);
+    }
     for _ in 0..3 {
         disk.set_free(0);
         assert!(open(&disk, &config()).is_err_and(|error| error.is_full()));

@@ -20,7 +20,7 @@ use env::{Disk, File, OpenOptions, Wall};
 use futures_util::FutureExt;
 use ottla_storage::dir::LogDir;
 use ottla_storage::{
-    AppendError, Health, JobError, LogConfig, LogIdentity, Logs, ReadAhead, ReadError,
+    AppendError, Health, JobError, LogConfig, LogIdentity, Logs, ReadAhead, ReadError, Reserve,
 };
 use partition::{EpochEnd, ProducerRow};
 use proptest::test_runner::{Config as ProptestConfig, TestCaseError, TestRng, TestRunner};
@@ -48,6 +48,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ("CMP-19", compacted_histories),
     ("CMP-20", crashes_while_deleting),
     ("OWN-256", a_deleted_topic_is_not_opened_late),
+    ("OWN-4a8e4", a_failed_write_gets_more_of_the_reserve),
     ("OWN-854", a_vote_that_is_being_written_stays),
     ("REP-30/b", follower::crashes_while_truncating),
     ("STO-01", torn_tails_of_unsynced_writes),
@@ -800,4 +801,16 @@ fn a_vote_that_is_being_written_stays() {
     now(disk.open(&vote, OpenOptions::CREATE)).unwrap();
     open(&disk, &config()).unwrap();
     assert!(now(disk.open(&vote, OpenOptions::READ)).is_ok());
+}
+
+/// Another program takes all that the reserve frees.
+fn a_failed_write_gets_more_of_the_reserve() {
+    let disk = MemDisk::default();
+    drop(create(&disk, &config()));
+    let mut reserve = now(Reserve::open(disk.clone(), "/data".as_ref(), 64 << 10));
+    let freed_kib = [false, false, true, true, true, true].map(|ran_out| {
+        disk.set_free(0);
+        now(reserve.look(ran_out)).unwrap().free >> 10
+    });
+    assert_eq!(freed_kib, [32, 0, 16, 8, 4, 0]);
 }

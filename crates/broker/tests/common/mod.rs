@@ -19,7 +19,7 @@ type Tokio = <TokioEnv as Env>::Disk;
 /// The controls of a test.
 #[derive(Clone, Default)]
 pub struct Knobs {
-    /// Another program uses all free space. When the reserve is deleted, its space is free.
+    /// Another program uses all free space. When the reserve shrinks, its space is free.
     full: Arc<AtomicBool>,
     seen: Arc<Mutex<Vec<Seen>>>,
     reserve: PathBuf,
@@ -31,7 +31,9 @@ impl Knobs {
     }
 
     pub fn holds_reserve(&self) -> bool {
-        self.reserve.exists()
+        self.reserve
+            .metadata()
+            .is_ok_and(|file| file.len() == RESERVE)
     }
 
     pub fn saw(&self, what: impl Fn(&Seen) -> bool) -> bool {
@@ -147,7 +149,7 @@ impl Disk for SmallDisk {
         let (free, knobs) = (self.disk.free_bytes(path), self.knobs.clone());
         async move {
             match (knobs.full.load(Ordering::SeqCst), knobs.holds_reserve()) {
-                // The other program does not use the space of the deleted reserve.
+                // The other program does not use the space that the reserve has freed.
                 (true, _) => Ok(0),
                 (false, _) => free.await,
             }
