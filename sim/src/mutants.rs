@@ -333,6 +333,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a partition that begins below min ISR has no eligible replicas"),
     bug("OWN-4a8e4", "storage", &["V5"], "storage",
         "a running node frees reserved space only once"),
+    bug("OWN-4baa7", "storage", &["V14"], "storage",
+        "the directory of a half-created log is never deleted"),
     bug("OWN-4bacd", "partition", &["P3"], "broker",
         "a follower that starts anew knows no producers"),
     bug("OWN-6f", "controller", &["V5"], "controller",

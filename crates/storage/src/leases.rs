@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
 type Waiting = VecDeque<oneshot::Sender<Lease>>;
@@ -48,6 +49,11 @@ impl Leases {
         }
     }
 
+    /// Takes the name if it is free.
+    pub(crate) fn try_take(&self, name: String) -> Option<Lease> {
+        self.take(name).now_or_never()
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Waiting>> {
         // No code panics while this lock is held.
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
@@ -78,8 +84,6 @@ impl Drop for Lease {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
-
     use super::*;
 
     #[test]

@@ -282,11 +282,32 @@ impl<D: Disk> Logs<D> {
                 continue;
             }
             let path = dir.path.join(&name);
-            if read_metadata(&self.disk, &path).await.ok().flatten() == Some(id) {
-                remove_dir(&self.disk, &path, &name, id).await?;
+            match read_metadata(&self.disk, &path).await {
+                Ok(Some(found)) if found == id => remove_dir(&self.disk, &path, &name, id).await?,
+                Ok(None) if !mutant!("OWN-4baa7") => {
+                    self.delete_unfinished(&path, identity).await?
+                }
+                _ => {}
             }
             // A new topic with the same name may have renamed it.
             self.delete_stray(&dir.path, identity).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a directory without a topic id, which a crash during the creation of a log leaves. It
+    /// stays if a new topic is creating its log there, or if it has records of an unknown topic.
+    async fn delete_unfinished(
+        &self,
+        path: &Path,
+        identity: &LogIdentity,
+    ) -> Result<(), StorageError> {
+        let (name, id) = (identity.dir_name(), identity.topic_id);
+        if let Some(_lease) = self.leases.try_take(name.clone())
+            && matches!(is_anothers(&self.disk, path, id).await, Ok(true))
+            && matches!(read_metadata(&self.disk, path).await, Ok(None))
+        {
+            remove_dir(&self.disk, path, &name, id).await?;
         }
         Ok(())
     }

@@ -161,3 +161,18 @@ fn a_late_open_for_a_deleted_topic_leaves_the_new_log_alone() {
     assert_eq!(directories(&disk), ["orders-0"]);
     assert_eq!(open(&logs, 2).unwrap().log_end_offset(), NextOffset(1));
 }
+
+#[test]
+fn a_directory_without_a_topic_id_stays_if_it_is_in_use_or_has_other_records() {
+    let (disk, logs) = node();
+    let delete_old_topic = || {
+        now(disk.remove_file(&data().join("orders-0/partition.metadata"))).unwrap();
+        now(logs.delete_closed(&identity(1))).unwrap();
+        assert_eq!(directories(&disk), ["orders-0"]);
+    };
+    let log = open(&logs, 2).unwrap();
+    delete_old_topic();
+    drop(log);
+    left_behind(&logs, 2);
+    delete_old_topic();
+}

@@ -49,6 +49,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ("CMP-20", crashes_while_deleting),
     ("OWN-256", a_deleted_topic_is_not_opened_late),
     ("OWN-4a8e4", a_failed_write_gets_more_of_the_reserve),
+    ("OWN-4baa7", a_half_created_log_is_deleted),
     ("OWN-854", a_vote_that_is_being_written_stays),
     ("REP-30/b", follower::crashes_while_truncating),
     ("STO-01", torn_tails_of_unsynced_writes),
@@ -813,4 +814,12 @@ fn a_failed_write_gets_more_of_the_reserve() {
         now(reserve.look(ran_out)).unwrap().free >> 10
     });
     assert_eq!(freed_kib, [32, 0, 16, 8, 4, 0]);
+}
+
+fn a_half_created_log_is_deleted() {
+    let disk = MemDisk::default();
+    now(disk.create_dir_all(&dir())).unwrap();
+    let logs = Logs::new(disk.clone(), "/data".into(), 1000);
+    now(logs.delete_closed(&identity())).unwrap();
+    assert!(now(disk.list("/data".as_ref())).unwrap().is_empty());
 }

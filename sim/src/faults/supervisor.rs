@@ -1,5 +1,5 @@
 //! The supervisor of the simulated machines: starts what is down, restarts a node with an offline
-//! partition, and replaces a damaged disk that a node cannot start from.
+//! partition, and replaces a damaged disk that restarts do not bring back.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -177,7 +177,8 @@ impl Site {
         self.crash(world, server, true, down_ms);
         world.empty_disk(server.machine);
         self.history.wiped(server.id, None);
-        server.state().failures = 0;
+        let mut state = server.state();
+        (state.failures, state.restarts) = (0, 0);
     }
 
     /// Ends all faults and starts all machines.
@@ -235,9 +236,17 @@ impl Site {
         });
     }
 
+    /// The node does not start, or a damaged `meta.properties` keeps its second directory offline.
+    fn restarts_do_not_help(&self, server: &Server) -> bool {
+        let is_directory_damaged = self.history.lock().harmed_whole().any;
+        let state = server.state();
+        let stays_offline = state.restarts >= RESTARTS_MAX / 2 && !state.offline.is_empty();
+        state.failures >= FAILURES_MAX || (is_directory_damaged && stays_offline)
+    }
+
     fn look_after(&self, world: &mut World, server: &Server) {
         self.history.broker_wall(world.wall_ms(server.machine));
-        if server.id == self.fragile().id && server.state().failures >= FAILURES_MAX {
+        if server.id == self.fragile().id && self.restarts_do_not_help(server) {
             let is_covered = self.history.lock().redundancy.covers_damage;
             if is_covered && self.history.lock().has_damage() {
                 self.history.exercised("damaged-disk-replaced");
