@@ -1,17 +1,26 @@
 //! Checks that the tests find the planted bugs. The tests of the producer's queues check theirs.
 
 #![cfg(feature = "mutants")]
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
+#[path = "scripted/broker.rs"]
+mod broker;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
+use env::Connection;
+use ottla_client::admin::{ConfigChange, Resource};
 use ottla_client::group::assignor::Member;
-use ottla_client::{Assignor, Error, Metadata, Outcome, TopicPartition};
+use ottla_client::{Admin, Assignor, Error, Metadata, Outcome, TopicPartition};
 use protocol::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use protocol::{MetadataResponse, Str};
+use protocol::{ApiKey, MetadataResponse, Str};
 use types::mutants::activate;
 use types::{ErrorCode, Mono, Uuid};
+use world::network::SimConnection;
 
 fn answer(leader_id: i32, leader_epoch: i32) -> MetadataResponse {
     answer_of(Uuid([1; 16]), leader_id, leader_epoch)
@@ -95,6 +104,47 @@ fn knows_what_it_does_not_know() -> bool {
     late.outcome() == Outcome::Unknown
 }
 
+/// Counts the changes of settings, and closes the connection after each without an answer.
+async fn drop_changes(socket: SimConnection, changes: Arc<AtomicU32>) {
+    let apis = [
+        (ApiKey::API_VERSIONS, 4),
+        (ApiKey::METADATA, 9),
+        (ApiKey::INCREMENTAL_ALTER_CONFIGS, 1),
+    ];
+    let (mut input, mut output) = socket.split();
+    while let Some((header, _)) = broker::request(&mut input).await {
+        match header.api_key {
+            ApiKey::API_VERSIONS => {
+                broker::answer(&mut output, &header, &broker::versions(&apis)).await
+            }
+            ApiKey::METADATA => {
+                broker::answer(&mut output, &header, &broker::metadata("t", 1)).await
+            }
+            _ => {
+                changes.fetch_add(1, Ordering::Relaxed);
+                return;
+            }
+        }
+    }
+}
+
+/// The first try could arrive after the caller's next change, and undo it.
+fn sends_a_change_of_settings_once() -> bool {
+    let changes = Arc::new(AtomicU32::new(0));
+    let counter = changes.clone();
+    let result = broker::with_broker(
+        move |socket| drop_changes(socket, counter.clone()),
+        |env, options| async move {
+            let change = ("retention.ms".to_owned(), ConfigChange::Set("1".to_owned()));
+            let changes = [(Resource::topic("t"), vec![change])];
+            Admin::new(&env, options)
+                .alter_configs(&changes, false)
+                .await
+        },
+    );
+    result.is_err() && changes.load(Ordering::Relaxed) == 1
+}
+
 // One test, because only one bug can be switched on in a process.
 #[test]
 fn each_planted_bug_shows() {
@@ -105,17 +155,25 @@ fn each_planted_bug_shows() {
             keeps_the_later_answer(),
             knows_another_topic_of_the_name(),
             knows_what_it_does_not_know(),
+            sends_a_change_of_settings_once(),
         ]
     };
-    assert_eq!(all(), [true; 5]);
-    for (at, mutant) in ["GRP-24", "CTL-08", "CTL-08/b", "WIR-08", "WIR-01"]
-        .into_iter()
-        .enumerate()
+    assert_eq!(all(), [true; 6]);
+    for (at, mutant) in [
+        "GRP-24",
+        "CTL-08",
+        "CTL-08/b",
+        "WIR-08",
+        "WIR-01",
+        "OWN-19b71",
+    ]
+    .into_iter()
+    .enumerate()
     {
         activate(Some(mutant));
         let expected = std::array::from_fn(|asked| asked != at);
         assert_eq!(all(), expected, "{mutant}");
     }
     activate(None);
-    assert_eq!(all(), [true; 5]);
+    assert_eq!(all(), [true; 6]);
 }

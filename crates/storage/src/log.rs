@@ -268,7 +268,10 @@ impl<D: Disk> Log<D> {
                 return Err(AppendError::Full);
             }
         }
-        let max = i32::MAX as usize;
+        let max = match size > self.config.segment_bytes as usize && mutant!("OWN-1afff") {
+            true => self.config.segment_bytes as usize,
+            false => i32::MAX as usize,
+        };
         if size > max {
             return Err(AppendError::TooLarge { size, max });
         }

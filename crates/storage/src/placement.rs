@@ -192,7 +192,9 @@ impl Placement {
     fn check_not_lost(&self, assignment: Assignment) -> Result<(), StorageError> {
         let is_lost = match assignment {
             // The controller will say so when it hears of the failure.
-            Assignment::Unknown { working_dirs } => self.online().count() < working_dirs,
+            Assignment::Unknown { working_dirs } => {
+                self.online().count() < working_dirs && !types::mutant!("OWN-19df9")
+            }
             Assignment::Directory(_) => false,
             Assignment::Lost => true,
         };

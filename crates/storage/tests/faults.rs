@@ -779,21 +779,6 @@ fn an_unreadable_end_keeps_the_log_closed_until_somebody_gives_it_up() {
     }
 }
 
-/// Seed 0x1afff: a coordinator was loaded again and again, because its batch was refused.
-#[test]
-fn a_batch_that_is_larger_than_a_segment_gets_its_own() {
-    let config = LogConfig {
-        segment_bytes: 1000,
-        ..small()
-    };
-    let mut log = create(&MemDisk::default(), &config);
-    for size in [100, 2000, 100] {
-        append(&mut log, &batch(1, 1, size, 5), 2);
-    }
-    assert_eq!(flush(&mut log, true).unwrap().durable, NextOffset(3));
-    assert_eq!(log.segments(), 3);
-}
-
 #[test]
 fn refused_batches_leave_no_trace() {
     let disk = MemDisk::default();

@@ -19,6 +19,7 @@ use common::{
 use env::{Disk, File, OpenOptions, Wall};
 use futures_util::FutureExt;
 use ottla_storage::dir::LogDir;
+use ottla_storage::placement::{Assignment, DataDir};
 use ottla_storage::{
     AppendError, Health, JobError, LogConfig, LogIdentity, Logs, ReadAhead, ReadError, Reserve,
 };
@@ -47,6 +48,11 @@ const MUTANTS: &[(&str, Check)] = &[
     ("CMP-18", what_was_deleted_is_not_replaced),
     ("CMP-19", compacted_histories),
     ("CMP-20", crashes_while_deleting),
+    ("OWN-19df9", a_log_in_a_failed_directory_gets_no_second_copy),
+    (
+        "OWN-1afff",
+        a_batch_that_is_larger_than_a_segment_gets_its_own,
+    ),
     ("OWN-256", a_deleted_topic_is_not_opened_late),
     ("OWN-4a8e4", a_failed_write_gets_more_of_the_reserve),
     ("OWN-4baa7", a_half_created_log_is_deleted),
@@ -822,4 +828,27 @@ fn a_half_created_log_is_deleted() {
     let logs = Logs::new(disk.clone(), "/data".into(), 1000);
     now(logs.delete_closed(&identity())).unwrap();
     assert!(now(disk.list("/data".as_ref())).unwrap().is_empty());
+}
+
+fn a_batch_that_is_larger_than_a_segment_gets_its_own() {
+    let config = LogConfig {
+        segment_bytes: 1000,
+        ..config()
+    };
+    let mut log = create(&MemDisk::default(), &config);
+    for size in [100, 2000, 100] {
+        append(&mut log, &batch(1, 1, size, 5), 2);
+    }
+    assert_eq!(flush(&mut log, true).unwrap().durable, NextOffset(3));
+    assert_eq!(log.segments(), 3);
+}
+
+fn a_log_in_a_failed_directory_gets_no_second_copy() {
+    let dirs = [("/data", Some(Uuid([7; 16]))), ("/failed", None)];
+    let dirs = dirs.map(|(path, id)| DataDir::new(path.into(), id));
+    let logs = Logs::in_dirs(MemDisk::default(), dirs.into(), 1000);
+    let place = |working_dirs| now(logs.place(&identity(), Assignment::Unknown { working_dirs }));
+    assert!(place(2).is_err());
+    // The controller knew of the failure when it assigned this replica, so it is new.
+    place(1).unwrap();
 }

@@ -93,13 +93,3 @@ fn neither_copy_is_opened_until_the_metadata_has_decided() {
     assert!(now(logs.open(identity(), config(), Wall(0))).is_err());
     assert!(now(start(&follower.disk).place(&identity(), UNKNOWN)).is_err());
 }
-
-/// Found by the simulator (seeds `0x19df9` and `0x1ad61`).
-#[test]
-fn a_log_that_may_be_in_a_failed_directory_gets_no_second_copy() {
-    let logs = start(&MemDisk::default());
-    logs.placement().dirs()[1].set_offline();
-    assert!(now(logs.place(&identity(), UNKNOWN)).is_err());
-    // The controller knew of the failure when it assigned this replica, so it is new.
-    now(logs.place(&identity(), Assignment::Unknown { working_dirs: 1 })).unwrap();
-}
