@@ -347,6 +347,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a sole replica stays lost when its directory is back"),
     bug("OWN-854", "storage", &["V1"], "storage",
         "a truncation of the metadata log deletes a vote that is being written"),
+    bug("OWN-replay", "storage", &["P3"], "storage",
+        "the replay of producers skips damage and reports nothing"),
     bug("REP-01", "partition", &["R14", "R2"], "specs",
         "a follower truncates to its high watermark"),
     bug("REP-03", "partition", &["R17", "R13"], "specs",

@@ -122,9 +122,6 @@ impl<D: Disk> Log<D> {
                 read => read.unwrap_or_default(),
             };
             bytes.truncate(proven_len(&bytes, self.dir.seed(), tag));
-            if bytes.len() < (end - at) as usize && !self.damage.meets(row) {
-                tracing::error!(path = %path.display(), position = at, "damaged batches are skipped, and their producers may be forgotten: run `ottla log verify`");
-            }
             while let Ok(header) = BatchHeader::parse(&bytes) {
                 let batch = bytes.split_to(header.total_size());
                 let is_valid = verify_crc(&batch).is_ok();

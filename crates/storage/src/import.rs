@@ -41,7 +41,13 @@ impl<D: Disk> Log<D> {
         self.start = LogStart::new(Offset(start));
         self.start_at(self.segment_start(start), Bytes::new());
         let mut state = self
-            .rebuild_state(listing, EpochCache::default(), NextOffset(start), None)
+            .rebuild_state(
+                listing,
+                EpochCache::default(),
+                NextOffset(start),
+                None,
+                alarms,
+            )
             .await?;
         self.segments
             .set_active(self.new_active(start, &state, now));

@@ -1,17 +1,21 @@
 //! Restores the state of a log (leader epochs and producers) when it is opened. Uses the newest
 //! valid producer snapshot and the batches after it.
+//!
+//! A batch that cannot be replayed is reported as damage, so that the replica resigns and repairs
+//! its log. Until then it does not know what that batch did to its producer.
 
 use env::Disk;
 use partition::{EpochCache, LogState, ProducerRow, ProducerState};
-use types::{Mono, NextOffset, mutant};
+use types::{Mono, NextOffset, Offset, mutant};
 
 use crate::error::StorageError;
 use crate::log::Log;
 use crate::names::{self, segment_file};
 use crate::producer_snapshot;
 use crate::recovery::Listing;
+use crate::scan::damage;
 use crate::snapshots::Snapshots;
-use crate::state::SegmentRow;
+use crate::state::{FaultyRange, SegmentRow};
 
 impl<D: Disk> Log<D> {
     /// The state at `end`. `epochs` are the known leader epochs. `active` is the part of the active
@@ -25,6 +29,7 @@ impl<D: Disk> Log<D> {
         epochs: EpochCache,
         end: NextOffset,
         active: Option<SegmentRow>,
+        alarms: &mut Vec<String>,
     ) -> Result<LogState, StorageError> {
         let (rows, from) = self.newest_snapshot(listing, end).await?;
         let mut state = LogState {
@@ -39,16 +44,48 @@ impl<D: Disk> Log<D> {
             .collect();
         for row in rows {
             let path = self.dir.segment_file(row.base, names::LOG);
-            let replayed = self.each_proven_batch(&row, |_, header, meta| {
-                if let Some(meta) = meta.filter(|_| header.next_offset() > from) {
-                    let (epoch, base) = (header.leader_epoch, header.base_offset);
-                    state.apply(Mono::default(), epoch, base, &meta);
+            for mut range in self.replay(&row, from, &mut state).await? {
+                range.from = range.from.max(self.start.offset());
+                if range.to > from && !mutant!("OWN-replay") && self.damage.add(range) {
+                    let place = format!("{}: its producers cannot be restored", path.display());
+                    alarms.push(damage(&range, &place));
                 }
-            });
-            replayed.await?;
-            tracing::debug!(path = %path.display(), "replayed");
+            }
         }
         Ok(state)
+    }
+
+    /// Applies the batches of a segment that end after `from`. Returns the damage in it.
+    async fn replay(
+        &self,
+        row: &SegmentRow,
+        from: NextOffset,
+        state: &mut LogState,
+    ) -> Result<Vec<FaultyRange>, StorageError> {
+        let mut faulty = Vec::new();
+        let (mut next_position, mut next) = (0, Offset(row.base));
+        let replayed = self.each_proven_batch(row, |position, header, meta| {
+            let (base, to) = (header.base_offset, header.next_offset());
+            if position > next_position {
+                faulty.push(with_open_transactions(state, next, base.end_before()));
+            }
+            (next_position, next) = (position + header.total_size() as u32, to.position());
+            match meta {
+                _ if to <= from => {}
+                Some(meta) => {
+                    state.apply(Mono::default(), header.leader_epoch, base, &meta);
+                }
+                None if header.attributes.is_control() => {
+                    faulty.push(with_open_transactions(state, base, to))
+                }
+                None => faulty.push(FaultyRange { from: base, to }),
+            }
+        });
+        replayed.await?;
+        if next_position < row.size {
+            faulty.push(with_open_transactions(state, next, NextOffset(row.next)));
+        }
+        Ok(faulty)
     }
 
     /// The newest valid snapshot that is not after `end`, and its offset. Without one, the start of
@@ -79,4 +116,11 @@ impl<D: Disk> Log<D> {
         self.snapshots = Snapshots::new(kept);
         Ok(found.unwrap_or_else(|| (Vec::new(), self.start.offset().end_before())))
     }
+}
+
+/// Damage that can hide a marker starts with the oldest open transaction, whose outcome is unknown.
+fn with_open_transactions(state: &LogState, from: Offset, to: NextOffset) -> FaultyRange {
+    let oldest = state.producers.open_transactions().next();
+    let from = oldest.map_or(from, |(first, _)| first.min(from));
+    FaultyRange { from, to }
 }

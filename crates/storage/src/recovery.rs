@@ -475,8 +475,10 @@ impl<D: Disk> Log<D> {
         let waypoints = state.waypoints.iter().copied().chain([mark.into()]);
         self.progress.set_waypoints(waypoints.collect());
         self.progress.claimed(marker.claims);
-        let rebuilt = self.rebuild_state(listing, epochs, mark.offset, Some(row));
-        rebuilt.await.ok()
+        let mut alarms = Vec::new();
+        let rebuilt = self.rebuild_state(listing, epochs, mark.offset, Some(row), &mut alarms);
+        // New damage needs a full recovery, which reports and stores it.
+        rebuilt.await.ok().filter(|_| alarms.is_empty())
     }
 
     /// Appends continue at `place`. Everything before is durable.
@@ -517,7 +519,7 @@ impl<D: Disk> Log<D> {
         }
         let epochs = EpochCache::from_entries(state.epochs.iter().copied());
         let epoch = epochs.epoch_at(Offset(base - 1));
-        let before = self.rebuild_state(listing, epochs, NextOffset(base), None);
+        let before = self.rebuild_state(listing, epochs, NextOffset(base), None, alarms);
         let before = before.await?;
         self.keep_snapshot(base, &before);
         let expected = Expectation {

@@ -57,6 +57,10 @@ const MUTANTS: &[(&str, Check)] = &[
     ("OWN-4a8e4", a_failed_write_gets_more_of_the_reserve),
     ("OWN-4baa7", a_half_created_log_is_deleted),
     ("OWN-854", a_vote_that_is_being_written_stays),
+    (
+        "OWN-replay",
+        a_transaction_whose_marker_is_skipped_is_not_served,
+    ),
     ("REP-30/b", follower::crashes_while_truncating),
     ("STO-01", torn_tails_of_unsynced_writes),
     ("STO-01/b", garbage_in_the_last_acknowledged_batch),
@@ -851,4 +855,42 @@ fn a_log_in_a_failed_directory_gets_no_second_copy() {
     assert!(place(2).is_err());
     // The controller knew of the failure when it assigned this replica, so it is new.
     place(1).unwrap();
+}
+
+/// Without snapshots, the producers are replayed from a segment with a damaged abort marker.
+fn a_transaction_whose_marker_is_skipped_is_not_served() {
+    let config = LogConfig {
+        segment_bytes: 1200,
+        index_interval_bytes: 0,
+        ..config()
+    };
+    // In the header of the marker, and in its record.
+    for (byte, is_clean) in [(17, false), (70, false), (17, true)] {
+        let mut model = Model::new(config.clone(), compaction::SETTINGS);
+        model.write(0, Codec::None, &[(0, Some(100))]);
+        model.write(10, Codec::None, &[(1, Some(100))]);
+        let at = model.log.size_bytes() as usize + byte;
+        model.end(10, TransactionResult::Abort);
+        for key in 2..12 {
+            model.write(0, Codec::None, &[(key, Some(250))]);
+        }
+        flush(&mut model.log, true);
+        if is_clean {
+            now(model.log.take().close()).unwrap();
+        }
+        let disk = &model.disk;
+        for name in disk
+            .names(&dir())
+            .iter()
+            .filter(|it| it.ends_with(".snapshot"))
+        {
+            disk.remove(&dir().join(name));
+        }
+        disk.damage(&dir().join(format!("{:020}.log", 0)), |bytes| {
+            bytes[at] ^= 1
+        });
+        let (_, found) = open(disk, &config).unwrap();
+        let faulty: Vec<_> = found.faulty.iter().map(|it| (it.from.0, it.to.0)).collect();
+        assert_eq!((faulty, found.alarms.len()), (vec![(1, 3)], 1));
+    }
 }
