@@ -2,13 +2,14 @@
 //! the next start does not need a scan.
 
 use bytes::Bytes;
-use env::{Disk, File, OpenOptions, SyncKind};
+use env::{Disk, File, SyncKind};
 use partition::LogState;
 use types::mutant;
 
 use crate::closed_segments::write_index_files;
 use crate::epochs;
 use crate::error::StorageError;
+use crate::files;
 use crate::log::{Health, Log};
 use crate::names;
 use crate::state::CleanMarker;
@@ -49,11 +50,7 @@ impl<D: Disk> Log<D> {
         let end = self.tail.place();
         let mark = end.mark;
         let path = self.dir.segment_file(mark.segment, names::LOG);
-        let options = OpenOptions {
-            write: true,
-            ..OpenOptions::READ
-        };
-        match self.dir.disk().open(&path, options).await {
+        match self.dir.disk().open(&path, files::WRITE).await {
             Ok(file) => {
                 let io = || StorageError::io(&path);
                 file.set_len(u64::from(mark.position)).await.map_err(io())?;

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use env::{Disk, EntryKind, File, OpenOptions, SyncKind};
+use env::{Disk, EntryKind, File, SyncKind};
 use types::{BrokerId, ClusterId, Uuid};
 
 use crate::error::StorageError;
@@ -98,12 +98,8 @@ impl LogDir {
     /// The directory is gone, read-only, or its disk fails.
     pub async fn probe<D: Disk>(disk: &D, path: &Path) -> Result<(), StorageError> {
         let meta = path.join(META);
-        let options = OpenOptions {
-            write: true,
-            ..OpenOptions::READ
-        };
         let file = disk
-            .open(&meta, options)
+            .open(&meta, files::WRITE)
             .await
             .map_err(StorageError::io(&meta))?;
         file.sync(SyncKind::All)

@@ -12,6 +12,12 @@ use env::{Disk, File, OpenOptions, SyncKind};
 
 use crate::names;
 
+/// Opens a file for writing, but does not create it.
+pub(crate) const WRITE: OpenOptions = OpenOptions {
+    write: true,
+    ..OpenOptions::READ
+};
+
 /// Reads a whole file. Returns `None` if it does not exist.
 pub async fn read_whole<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<Bytes>> {
     let file = match disk.open(path, OpenOptions::READ).await {

@@ -408,11 +408,7 @@ async fn replace<D: Disk>(plan: &Plan<D>, name: &str, bytes: &Bytes) -> Result<(
 /// accept them, although their appends were refused.
 async fn cut<D: Disk>(plan: &Plan<D>, mark: Mark) -> Result<(), Failure> {
     let path = plan.dir.segment_file(mark.segment, names::LOG);
-    let options = OpenOptions {
-        write: true,
-        ..OpenOptions::READ
-    };
-    let file = match plan.dir.disk().open(&path, options).await {
+    let file = match plan.dir.disk().open(&path, files::WRITE).await {
         Ok(file) => file,
         // The write failed before the file was created.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

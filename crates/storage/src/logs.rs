@@ -331,7 +331,7 @@ async fn create<D: Disk>(
     config: LogConfig,
     now: Wall,
 ) -> Result<(Log<D>, Recovered), StorageError> {
-    let log = Log::create_in(dir, config, Offset(0), now).await?;
+    let log = Log::create_in(dir, config, now).await?;
     let found = Recovered::of_new_log(&log);
     Ok((log, found))
 }

@@ -10,7 +10,6 @@
 //! If there is no `log-state`, the log was written by Kafka, or the file was lost. Then everything
 //! is read (`import`).
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -111,29 +110,13 @@ impl<D: Disk> Log<D> {
         config: LogConfig,
         now: Wall,
     ) -> Result<Log<D>, StorageError> {
-        Self::create_at(disk, dir, identity, config, Offset(0), now).await
-    }
-
-    /// Creates a log that starts at `start`.
-    ///
-    /// # Errors
-    /// As for [`Log::create`].
-    pub async fn create_at(
-        disk: D,
-        dir: PathBuf,
-        identity: LogIdentity,
-        config: LogConfig,
-        start: Offset,
-        now: Wall,
-    ) -> Result<Log<D>, StorageError> {
         let dir = Arc::new(Directory::new(disk, dir, identity));
-        Self::create_in(dir, config, start, now).await
+        Self::create_in(dir, config, now).await
     }
 
     pub(crate) async fn create_in(
         dir: Arc<Directory<D>>,
         config: LogConfig,
-        start: Offset,
         now: Wall,
     ) -> Result<Log<D>, StorageError> {
         let (disk, path) = (dir.disk(), dir.path());
@@ -142,7 +125,7 @@ impl<D: Disk> Log<D> {
         if !list(disk, path).await?.segments.is_empty() {
             return Err(StorageError::damaged(path, "holds a log already"));
         }
-        let mut log = Log::empty(dir, config, start, now);
+        let mut log = Log::empty(dir, config, now);
         log.write_metadata().await?;
         log.write_start().await?;
         log.reset_claims(0).await?;
@@ -184,7 +167,7 @@ impl<D: Disk> Log<D> {
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let mut listing = list(dir.disk(), dir.path()).await?;
         let found_id = read_metadata(dir.disk(), dir.path()).await;
-        let mut log = Log::empty(dir, config, Offset(0), now);
+        let mut log = Log::empty(dir, config, now);
         let mut alarms = Vec::new();
         let file = log.read_state(&mut alarms).await?;
         let expected = log.identity().topic_id;
@@ -274,15 +257,15 @@ impl<D: Disk> Log<D> {
     }
 
     /// An empty log in memory.
-    fn empty(dir: Arc<Directory<D>>, config: LogConfig, start: Offset, now: Wall) -> Log<D> {
-        let segments = Segments::new(start.0, dir.seed(), config.index_interval_bytes, now);
-        let place = Place::segment_start(start.0, dir.seed());
+    fn empty(dir: Arc<Directory<D>>, config: LogConfig, now: Wall) -> Log<D> {
+        let segments = Segments::new(0, dir.seed(), config.index_interval_bytes, now);
+        let place = Place::segment_start(0, dir.seed());
         Log {
             dir_for_reads: Arc::new(dir.for_reads()),
             dir,
             config,
             health: Health::Online,
-            start: LogStart::new(start),
+            start: LogStart::new(Offset(0)),
             segments,
             tail: Tail::new(place, Bytes::new()),
             progress: Progress::new(place, Bytes::new(), 1),
@@ -314,7 +297,7 @@ impl<D: Disk> Log<D> {
             Ok(state) => Ok(Some(state)),
             Err(_) if mutant!("STO-05") => {
                 let (dir, config) = (self.dir.clone(), self.config.clone());
-                let log = Log::empty(dir, config, Offset(0), Wall(0));
+                let log = Log::empty(dir, config, Wall(0));
                 Ok(Some(log.state_at(log.progress.durable())))
             }
             Err(reason) => {
@@ -590,11 +573,7 @@ impl<D: Disk> Log<D> {
     /// Cuts off the torn tail and syncs the rest.
     async fn cut_torn_tail(&mut self, base: i64, scanned: &Scanned) -> Result<(), StorageError> {
         let path = self.dir.segment_file(base, names::LOG);
-        let options = OpenOptions {
-            write: true,
-            ..OpenOptions::READ
-        };
-        let file = match self.dir.disk().open(&path, options).await {
+        let file = match self.dir.disk().open(&path, files::WRITE).await {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(StorageError::io(&path)(error)),
@@ -611,11 +590,7 @@ impl<D: Disk> Log<D> {
 
     /// Durably sets the size of a file.
     pub(crate) async fn trim(&self, path: &Path, size: u32) -> Result<(), StorageError> {
-        let options = OpenOptions {
-            write: true,
-            ..OpenOptions::READ
-        };
-        let file = self.dir.disk().open(path, options).await;
+        let file = self.dir.disk().open(path, files::WRITE).await;
         let file = file.map_err(StorageError::io(path))?;
         file.set_len(u64::from(size))
             .await
@@ -737,7 +712,6 @@ pub(crate) async fn read_metadata<D: Disk>(
 
 async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Listing, StorageError> {
     let mut listing = Listing::default();
-    let mut bases: BTreeMap<i64, ()> = BTreeMap::new();
     for entry in disk.list(dir).await.map_err(StorageError::io(dir))? {
         if entry.kind != EntryKind::File {
             continue;
@@ -757,7 +731,7 @@ async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Listing, StorageError> {
                 }
                 Some((base, suffix)) => {
                     if suffix == names::LOG {
-                        bases.insert(base, ());
+                        listing.segments.push(base);
                     }
                     listing.side_files.push((base, name));
                 }
@@ -765,7 +739,7 @@ async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Listing, StorageError> {
             },
         }
     }
-    listing.segments = bases.into_keys().collect();
+    listing.segments.sort_unstable();
     listing.snapshots.sort_unstable();
     Ok(listing)
 }

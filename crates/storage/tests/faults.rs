@@ -617,15 +617,7 @@ fn claims_and_state_that_are_damaged_prove_nothing() {
     // An empty log keeps its start.
     let disk = MemDisk::default();
     let at = Offset(40);
-    now(Log::create_at(
-        disk.clone(),
-        dir(),
-        identity(),
-        config.clone(),
-        at,
-        Wall(0),
-    ))
-    .unwrap();
+    now(create(&disk, &config).restart_at(at, Vec::new())).unwrap();
     disk.damage(&dir().join("log-state"), |bytes| bytes.fill(0x5a));
     let (log, _) = open(&disk, &config).unwrap();
     assert_eq!(

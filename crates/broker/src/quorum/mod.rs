@@ -287,7 +287,7 @@ impl<E: Env> QuorumTask<E> {
                         self.quorum.change_voters(change, reply)
                     }
                     Some(Message::Sample(reply)) => drop(reply.send(self.sample())),
-                    Some(Message::SnapshotDamaged) => self.quorum.snapshots.hurry(),
+                    Some(Message::SnapshotDamaged) => self.quorum.snapshots.make_due(),
                     Some(Message::Stop) | None => break,
                 },
                 Either3::Second(Either::Second(Some(question))) => self.ask_all(question),
@@ -383,14 +383,14 @@ impl<E: Env> QuorumTask<E> {
                 }
                 quorum.snapshots.applied(now.mono, bytes, &last);
                 if quorum.env.buggify("quorum: early snapshot") {
-                    quorum.snapshots.hurry();
+                    quorum.snapshots.make_due();
                 }
             }
             Job::Served { generation, .. } if generation != quorum.generation => {}
             Job::Served { to, answered, .. } => match answered {
                 Ok(answered) => drop(to.send(Ok(answered))),
                 // The image has these records, so the other replica can get a snapshot instead.
-                Err(_) if self.controller.core().is_some() => quorum.snapshots.hurry(),
+                Err(_) if self.controller.core().is_some() => quorum.snapshots.make_due(),
                 Err(error @ ReadError::Faulty { .. }) => quorum.fail(error.to_string()),
                 Err(_) => {}
             },

@@ -109,8 +109,7 @@ impl Snapshots {
         }
     }
 
-    /// Makes the next snapshot due.
-    pub fn hurry(&mut self) {
+    pub fn make_due(&mut self) {
         self.bytes = self.bytes.max(self.bytes_max);
     }
 

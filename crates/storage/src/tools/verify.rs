@@ -343,70 +343,46 @@ async fn verify_indexes<D: Disk>(
     batches: &[(u32, i64, i64)],
     out: &mut Verified,
 ) {
-    let name = segment_file(base, names::INDEX);
-    match files::read_whole(disk, &dir.join(&name)).await {
-        Ok(Some(bytes)) => match decode_offsets(&bytes) {
-            None => out.add(Severity::Rebuildable, &name, "not whole entries"),
-            Some(entries) => {
-                let wrong = entries.iter().filter(|entry| {
-                    let at = batches.binary_search_by_key(&entry.position, |batch| batch.0);
-                    at.map(|at| batches[at].1) != Ok(base + i64::from(entry.relative_offset))
-                });
-                let wrong = wrong.count();
-                if wrong > 0 {
-                    out.add(
-                        Severity::Rebuildable,
-                        &name,
-                        format!("{wrong} entries are wrong"),
-                    );
-                }
-            }
-        },
-        Ok(None) => {}
-        Err(error) => out.add(Severity::Rebuildable, &name, error.to_string()),
+    for suffix in [names::INDEX, names::TIME_INDEX, names::TXN_INDEX] {
+        let name = segment_file(base, suffix);
+        let problem = match files::read_whole(disk, &dir.join(&name)).await {
+            Ok(None) => continue,
+            Ok(Some(bytes)) => match wrong_entries(suffix, &bytes, base, batches) {
+                Some(0) => continue,
+                Some(wrong) => format!("{wrong} entries are wrong"),
+                None => "not whole entries".to_owned(),
+            },
+            Err(error) => error.to_string(),
+        };
+        out.add(Severity::Rebuildable, &name, problem);
     }
-    let name = segment_file(base, names::TIME_INDEX);
-    match files::read_whole(disk, &dir.join(&name)).await {
-        Ok(Some(bytes)) => match decode_times(&bytes) {
-            None => out.add(Severity::Rebuildable, &name, "not whole entries"),
-            Some(entries) => {
-                let wrong = entries.iter().filter(|entry| {
-                    let offset = base + i64::from(entry.relative_offset);
-                    let at = batches.binary_search_by_key(&offset, |batch| batch.1);
-                    at.map(|at| batches[at].2) != Ok(entry.timestamp)
-                });
-                let wrong = wrong.count();
-                if wrong > 0 {
-                    out.add(
-                        Severity::Rebuildable,
-                        &name,
-                        format!("{wrong} entries are wrong"),
-                    );
-                }
-            }
-        },
-        Ok(None) => {}
-        Err(error) => out.add(Severity::Rebuildable, &name, error.to_string()),
-    }
-    let name = segment_file(base, names::TXN_INDEX);
-    match files::read_whole(disk, &dir.join(&name)).await {
-        Ok(Some(bytes)) => match decode_txns(&bytes) {
-            None => out.add(Severity::Rebuildable, &name, "not whole entries"),
-            Some(entries) => {
-                let in_order =
-                    (entries.windows(2)).all(|pair| pair[0].last_offset < pair[1].last_offset);
-                let wrong = entries.iter().filter(|entry| {
-                    let at = batches.binary_search_by_key(&entry.last_offset, |batch| batch.1);
-                    at.is_err() || entry.first_offset >= entry.last_offset
-                });
-                let wrong = wrong.count();
-                if wrong > 0 || !in_order {
-                    let what = format!("{wrong} entries are wrong, or they are out of order");
-                    out.add(Severity::Rebuildable, &name, what);
-                }
-            }
-        },
-        Ok(None) => {}
-        Err(error) => out.add(Severity::Rebuildable, &name, error.to_string()),
-    }
+}
+
+/// `batches` has the position, the last offset and the timestamp of each batch.
+fn wrong_entries(
+    suffix: &str,
+    index: &[u8],
+    base: i64,
+    batches: &[(u32, i64, i64)],
+) -> Option<usize> {
+    let ending_at = |offset: i64| {
+        let at = batches.binary_search_by_key(&offset, |batch| batch.1);
+        at.ok().map(|at| batches[at])
+    };
+    let batch_at = |relative_offset| ending_at(base + i64::from(relative_offset));
+    let mut previous = -1;
+    Some(match suffix {
+        names::INDEX => (decode_offsets(index)?.iter())
+            .filter(|it| batch_at(it.relative_offset).is_none_or(|batch| batch.0 != it.position))
+            .count(),
+        names::TIME_INDEX => (decode_times(index)?.iter())
+            .filter(|it| batch_at(it.relative_offset).is_none_or(|batch| batch.2 != it.timestamp))
+            .count(),
+        _ => (decode_txns(index)?.iter())
+            .filter(|it| {
+                let before = std::mem::replace(&mut previous, it.last_offset).max(it.first_offset);
+                before >= it.last_offset || ending_at(it.last_offset).is_none()
+            })
+            .count(),
+    })
 }

@@ -39,18 +39,7 @@ impl<D: Disk> Log<D> {
         config: LogConfig,
         now: Wall,
     ) -> Result<Log<D>, StorageError> {
-        Log::create_at(disk, dir, identity, config, Offset(0), now).await
-    }
-
-    pub async fn create_at(
-        disk: D,
-        dir: PathBuf,
-        identity: LogIdentity,
-        config: LogConfig,
-        start: Offset,
-        now: Wall,
-    ) -> Result<Log<D>, StorageError> {
-        let made = storage::Log::create_at(disk, dir, identity, config, start, now).await;
+        let made = storage::Log::create(disk, dir, identity, config, now).await;
         made.map(|log| Log::new(log, LogState::default()))
     }
 
