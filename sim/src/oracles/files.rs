@@ -4,14 +4,16 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use records::Batches;
+use records::{BatchHeader, Batches};
+use types::Uuid;
 use world::{NodeId, World};
 
 use crate::faults::supervisor::Site;
-use crate::history::partition_of;
+use crate::history::{History, partition_of};
 use crate::scenario::Scenario;
 
-/// Compares the committed batches of the load on all undamaged replicas that are up to date.
+/// Compares the committed batches of the load and of the coordinators on all undamaged replicas that
+/// are up to date.
 pub fn compare(world: &World, site: &Site) {
     let history = &site.history;
     let has_damage = history.lock().has_damage();
@@ -23,7 +25,7 @@ pub fn compare(world: &World, site: &Site) {
     {
         for path in world.files(server.machine).into_keys() {
             let at = partition_in(&path)
-                .and_then(|(topic, index)| Some(partition_of(history.topic(topic)?.id, index)));
+                .and_then(|(topic, index)| Some(partition_of(topic_id(history, topic)?, index)));
             let Some(at) = at.filter(|at| {
                 history.asking(*at, server.id).is_up_to_date && !history.lock().ledger.has_lost(at)
             }) else {
@@ -37,6 +39,7 @@ pub fn compare(world: &World, site: &Site) {
             for batch in Batches::new(bytes)
                 .map_while(Result::ok)
                 .take_while(|it| it.header().base_offset.0 < end)
+                .filter(|it| !is_rewritten(it.header()))
             {
                 let offset = batch.header().base_offset.0;
                 let (other, known) = first
@@ -121,6 +124,18 @@ fn newest_values(world: &World, node: NodeId, topic: &str, end: i64) -> BTreeMap
         };
     }
     table
+}
+
+fn topic_id(history: &History, topic: &str) -> Option<Uuid> {
+    match metadata::names::is_internal(topic) {
+        true => history.lock().catalog.image.topic(topic).map(|it| it.id),
+        false => history.topic(topic).map(|it| it.id),
+    }
+}
+
+/// Whether compaction has changed the batch. Each replica compacts at its own time.
+fn is_rewritten(header: &BatchHeader) -> bool {
+    header.records_count <= header.last_offset_delta || header.delete_horizon().is_some()
 }
 
 /// The directories of replicas that were moved away, on nodes whose disks have always worked.

@@ -444,10 +444,14 @@ impl Register {
             return;
         }
         self.members = Some(members);
+        // The candidates from before a loss can lack what was committed at the lost offsets.
+        let is_in_loss = self
+            .loss
+            .is_some_and(|(_, end)| self.committed_end() <= end);
         for node in members.isr.iter().chain(members.elr.iter()) {
             judge.check(
                 "R3",
-                self.is_complete(node, terms) || self.loss.is_some() || terms.may_lose_committed,
+                self.is_complete(node, terms) || is_in_loss || terms.may_lose_committed,
                 || {
                     format!(
                         "{} could be elected ({members:?}), but lacks records before {}",

@@ -154,3 +154,17 @@ fn a_damaged_replica_leaves_the_isr_before_it_cuts() {
         assert_eq!(run.isr(1, isr).cuts(2, 0).verdict(), verdict);
     }
 }
+
+#[test]
+fn a_loss_excuses_candidates_only_at_the_lost_offsets() {
+    for (end, verdict) in [(2, None), (3, Some("R3"))] {
+        let mut run = Run::new();
+        (run.terms.may_lose_committed, run.terms.copies_min) = (true, 1);
+        run.isr(1, &[3]).leads(3, 1);
+        run.terms.may_lose_committed = false;
+        for offset in 0..end {
+            run.stores(3, offset, 1).commits(3, offset + 1);
+        }
+        assert_eq!(run.isr(2, &[2, 3]).verdict(), verdict);
+    }
+}
