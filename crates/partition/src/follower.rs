@@ -92,7 +92,7 @@ impl Replica {
         self.log.epochs.epoch_at(Offset(self.log_end.0 - 1))
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         !self.log_start.is_before(self.log_end)
     }
 

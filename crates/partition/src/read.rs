@@ -99,18 +99,12 @@ impl Replica {
         Ok(Readable::UpTo(self.end_for(isolation)))
     }
 
-    /// The producers' batches before the log start, if the answer to a fetch at `from` can make a
-    /// follower start anew. It cannot copy these batches, but must recognise their retries when it leads.
+    /// The producers' batches before the log start, unless a follower at `from` continues this log.
+    /// If it starts anew, it cannot copy them, but must recognise their retries when it leads.
     #[must_use]
-    pub fn producers_for_restart(
-        &self,
-        last_fetched_epoch: Option<LeaderEpoch>,
-        from: Offset,
-    ) -> Vec<ProducerRow> {
+    pub fn producers_for_restart(&self, from: Offset) -> Vec<ProducerRow> {
         let continues_log = self.log_start < from && from <= self.log_end.position();
-        let both_are_empty =
-            from == self.log_start && last_fetched_epoch.is_none() && self.is_empty();
-        if continues_log || both_are_empty || !self.is_leader() || types::mutant!("OWN-4bacd") {
+        if continues_log || types::mutant!("OWN-4bacd") {
             return Vec::new();
         }
         (self.log.producers).rows_before(self.log_start, DELETED_BATCHES_MAX)

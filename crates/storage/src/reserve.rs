@@ -8,7 +8,8 @@
 //! Another program can take the freed space. So each step frees only half of the file:
 //!
 //! * The first step comes when a write fails for lack of space, or less than the margin is free.
-//! * A further step needs both. These steps leave a sixteenth of the reserve.
+//! * A further step needs both, or many failed writes: a quota does not show in the free space.
+//!   These steps leave a sixteenth of the reserve.
 //! * A start with less than the margin free always takes a step.
 //!
 //! The file gets its whole size again when that leaves twice the margin free. If the file system
@@ -26,6 +27,8 @@ use crate::job::is_full;
 pub const FILE: &str = "disk-reserve";
 /// Older programs kept a part of the reserve in this file.
 const OLD_FILE: &str = "start-reserve";
+/// After so many failed writes, space that shows as free does not count.
+const FAILURES_MAX: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
@@ -43,6 +46,8 @@ pub struct Reserve<D> {
     bytes: u64,
     /// The size of the file.
     held: u64,
+    /// Failed writes since that size has changed.
+    failures: u64,
     can_allocate: bool,
 }
 
@@ -55,6 +60,7 @@ impl<D: Disk> Reserve<D> {
             dir: dir.to_path_buf(),
             bytes,
             held: 0,
+            failures: 0,
             can_allocate: true,
         };
         if let Err(error) = reserve.start().await {
@@ -95,7 +101,8 @@ impl<D: Disk> Reserve<D> {
             let is_low = ran_out || free < self.bytes;
             return Ok(Room { free, is_low });
         }
-        let is_short = free < self.margin();
+        self.failures += u64::from(ran_out);
+        let is_short = free < self.margin() || self.failures >= FAILURES_MAX;
         let must_shrink = match self.is_held() {
             true => ran_out || is_short,
             false => ran_out && is_short && held / 2 >= self.bytes / 16 && !mutant!("OWN-4a8e4"),
@@ -106,6 +113,7 @@ impl<D: Disk> Reserve<D> {
             self.refill().await?;
         }
         if self.held != held {
+            self.failures = 0;
             free = self.free().await?;
         }
         let is_low = self.can_allocate && self.held < self.bytes;

@@ -272,3 +272,15 @@ fn a_log_opens_although_another_program_takes_all_freed_space() {
         open(&disk, &config()).unwrap();
     }
 }
+
+#[test]
+fn writes_that_keep_failing_under_a_quota_get_more_of_the_reserve() {
+    let disk = MemDisk::default();
+    let mut held = reserve(&disk);
+    for (failures, left) in [(5, RESERVE / 2), (100, RESERVE / 16)] {
+        for _ in 0..failures {
+            now(held.look(true)).unwrap();
+        }
+        assert_eq!(disk.read(&logs().join(FILE)).unwrap().len() as u64, left);
+    }
+}

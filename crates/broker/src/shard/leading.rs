@@ -71,13 +71,19 @@ impl<E: Env> Partition<E> {
             }
         }
         let mut answer = self.read_as_leader(wanted, Isolation::LogEnd, budget);
+        // An empty follower starts anew only when it gets a batch.
+        let may_restart = match answer.error {
+            ErrorCode::NONE => answer.plan.is_some() || wanted.last_fetched_epoch.is_some(),
+            error => error == ErrorCode::OFFSET_OUT_OF_RANGE,
+        };
+        if may_restart {
+            answer.producers = self.replica.producers_for_restart(wanted.offset);
+        }
         if let Some(rate) = rate {
             throttle.charge(work.now().mono, answer.size_hint(), rate);
         }
         // A follower that is out of range starts anew there.
         answer.log_start = self.replica.log_start();
-        answer.producers =
-            (self.replica).producers_for_restart(wanted.last_fetched_epoch, wanted.offset);
         let committed = answer.high_watermark.min(wanted.offset.end_before());
         answer.has_news = (Offset(0)..answer.log_start.min(wanted.offset))
             .contains(&wanted.log_start)

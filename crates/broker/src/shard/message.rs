@@ -258,7 +258,7 @@ pub(crate) struct DeleteRecords {
 impl<D: env::Disk> FetchAnswer<D> {
     /// The bytes that are to be read, at most.
     pub fn size_hint(&self) -> usize {
-        self.plan.as_ref().map_or(0, ReadPlan::size_hint)
+        self.plan.as_ref().map_or(0, ReadPlan::size_hint) + size_of_val(&self.producers[..])
     }
 
     pub fn failed(index: usize, error: ErrorCode) -> FetchAnswer<D> {
