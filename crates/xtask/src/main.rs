@@ -10,6 +10,7 @@
 mod ci;
 mod codegen;
 mod conformance;
+mod dist;
 mod hunt;
 mod layers;
 mod licences;
@@ -29,6 +30,8 @@ usage: cargo xtask COMMAND
   ci quick              the same up to the tests: no mutants, simulator, release build, foreign clients
   ci from STEP          go on after a failure, from the step of this name
   hunt [--for 10m]      run the simulator with fresh seeds for a while, and print how to replay what fails
+  dist [--binary FILE] [--out DIR]
+                        archive, Debian package, image and chart, in target/packages
   fix                   format, regenerate, fix what lints can fix
   codegen [--check]     crates/protocol/src/generated from crates/protocol/schemas
   conformance ...       record Kafka's answers, compare others with them (tests/conformance/README.md)
@@ -56,6 +59,7 @@ fn run(args: &[&str]) -> Result<()> {
         ["ci", "from", step] => ci::run(&root, ci::Extent::Full, Some(step)),
         ["ci", "quick"] => ci::run(&root, ci::Extent::Quick, None),
         ["hunt", options @ ..] => hunt::run(&root, options),
+        ["dist", options @ ..] => dist::run(&root, options),
         ["fix"] => fix(&root),
         ["codegen"] => codegen::run(&root, false),
         ["codegen", "--check"] => codegen::run(&root, true),

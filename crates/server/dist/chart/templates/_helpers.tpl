@@ -1,0 +1,40 @@
+{{- define "ottla.labels" -}}
+{app.kubernetes.io/name: ottla, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}
+
+{{- define "ottla.domain" -}}
+{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- define "ottla.secret" -}}
+{{ .Values.secret | default .Release.Name | quote }}
+{{- end }}
+
+{{/* What the containers `format` and `ottla` have in common. */}}
+{{- define "ottla.container" -}}
+image: {{ required "set image to the name under which you have pushed the image" .Values.image | quote }}
+env:
+  - name: POD
+    valueFrom: {fieldRef: {fieldPath: metadata.name}}
+  - name: NODE_PASSWORD
+    valueFrom: {secretKeyRef: {name: {{ include "ottla.secret" . }}, key: node.password}}
+  - name: KAFKA_NODE_ID
+    valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+  - name: KAFKA_ADVERTISED_LISTENERS
+    value: CLIENTS://$(POD).{{ include "ottla.domain" . }}:9092,NODES://$(POD).{{ include "ottla.domain" . }}:9093
+  - name: KAFKA_SASL_JAAS_CONFIG
+    value: org.apache.kafka.common.security.scram.ScramLoginModule required username="node" password="$(NODE_PASSWORD)";
+  - name: OTTLA_CONFIG
+    value: /etc/ottla/config/server.properties
+  - name: OTTLA_COMMAND_CONFIG
+    value: /etc/ottla/secret/admin.properties
+volumeMounts:
+  - {name: data, mountPath: /var/lib/ottla}
+  - {name: config, mountPath: /etc/ottla/config, readOnly: true}
+  - {name: secret, mountPath: /etc/ottla/secret, readOnly: true}
+resources: {{ toJson .Values.resources }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}

@@ -1,0 +1,30 @@
+# Required: the name and tag under which you have pushed the image.
+image: ""
+imagePullSecrets: []
+
+# Required: from `ottla format --random-id`. It can never change.
+clusterId: ""
+
+# The Secret with ca.pem, node.pem, node.password, admin.password and admin.properties. Default: the name of the release.
+# docs/operating/install.md shows how to make it.
+secret: ""
+
+# More settings, such as `num.partitions: 6`. They go into a ConfigMap, so put no secrets here.
+settings: {}
+
+storage:
+  size: 20Gi
+  className: ""
+
+resources:
+  requests: {cpu: 500m, memory: 2Gi}
+  limits: {memory: 2Gi}
+
+# During an update, a node has this time to catch up before the next one stops.
+minReadySeconds: 60
+
+# Each node needs a different value of this label. "" lets nodes share a machine.
+topologyKey: kubernetes.io/hostname
+
+# Who may read /metrics, which has no login: a list of NetworkPolicy peers.
+metricsFrom: []

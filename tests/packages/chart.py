@@ -1,0 +1,132 @@
+"""Renders the Helm chart, and runs its pods as processes."""
+
+import contextlib
+import http.client
+import json
+import re
+import shlex
+import shutil
+import subprocess
+
+from process import STRICT, Node, read_back
+from run import Missing
+from sandbox import LIMIT
+from support.broker import ROOT, WORK, binary
+
+[SECRETS] = re.findall(r"```bash\n(.*?)```", (ROOT / "docs/operating/install.md").read_text(), re.S)
+PORTS = ["9092", "9093", "9404"]
+
+
+def chart(site):
+    objects = render(site)
+    site.run(SECRETS)
+    spec = objects["StatefulSet/ottla"]["spec"]
+    assert objects[f"Service/{spec['serviceName']}"]["spec"]["publishNotReadyAddresses"]
+    pods = [Pod(site, objects, index) for index in range(spec["replicas"])]
+    with contextlib.ExitStack() as running:
+        # Kubernetes must not kill a node that waits for the others.
+        nodes = [running.enter_context(pods[0].start())]
+        nodes[0].until("the first node is alive", lambda: pods[0].probe("liveness") == 200)
+        assert pods[0].probe("readiness") == 503
+        nodes += [running.enter_context(pod.start()) for pod in pods[1:]]
+        for pod, node in zip(pods, nodes):
+            node.until("the node is ready", lambda: pod.probe("readiness") == 200)
+        nodes[2].stop()
+        running.enter_context(pods[2].start()).until("it is ready again", lambda: pods[2].probe("readiness") == 200)
+        site.env |= pods[0].env(pods[0].container) | {"OTTLA_BOOTSTRAP": pods[0].local("localhost:9092")}
+        site.eventually("ottla cluster health --wait 60s")
+        read_back(site, {})
+    site.run("ottla serve -X listener.security.protocol.map=CLIENTS:PLAINTEXT,NODES:SASL_SSL", STRICT, 2)
+
+
+def render(site):
+    """The objects of the chart by `kind/name`."""
+    (site.folder / "bin/helm").symlink_to(helm())
+    site.run("helm show chart out/*.tgz", "appVersion: " + site.run("ottla --version").split()[1])
+    site.write("values.yaml", "image: ottla", "clusterId: MkU3OEVBNTcwNTJENDM2Qg", "settings: {log.retention.ms: 604800000}")
+    site.run("mkdir -p json/templates")
+    site.run("helm template ottla out/*.tgz -n events -f values.yaml --kube-version 1.28.0 > json/rendered")
+    # Python has no YAML parser, so a second chart converts the output.
+    site.write("json/Chart.yaml", "apiVersion: v2", "name: json", "version: 1.0.0")
+    site.write(
+        "json/templates/all.yaml",
+        r'{{ range .Files.Get "rendered" | splitList "\n---\n" }}',
+        "---",
+        "{{ fromYaml . | toJson }}",
+        "{{ end }}",
+    )
+    objects = map(json.loads, re.findall(r"^\{.*", site.run("helm template ./json"), re.M))
+    return {f"{it['kind']}/{it['metadata']['name']}": it for it in objects}
+
+
+def helm():
+    if found := shutil.which("helm") or shutil.which(WORK / "helm/bin/helm"):
+        return found
+    try:
+        install = ["micromamba", "create", "-y", "-p", WORK / "helm", "-c", "conda-forge", "kubernetes-helm=4"]
+        subprocess.run(install, check=True, capture_output=True, timeout=LIMIT)
+    except (OSError, subprocess.SubprocessError) as error:
+        shutil.rmtree(WORK / "helm", ignore_errors=True)
+        raise Missing(f"helm is missing, and micromamba cannot install it: {error}") from error
+    return WORK / "helm/bin/helm"
+
+
+class Pod:
+    """Has its own folder and ports in place of a file system and an address."""
+
+    def __init__(self, site, objects, index):
+        self.site, self.index, self.name = site, index, f"ottla-{index}"
+        spec = objects["StatefulSet/ottla"]["spec"]
+        self.service, self.spec = spec["serviceName"], spec["template"]["spec"]
+        [self.container] = self.spec["containers"]
+        self.mounts = {it["name"]: it["mountPath"] for it in self.container["volumeMounts"]}
+        self.secrets = {"ottla": {file.name: file.read_text() for file in site.folder.glob("secret/*")}}
+        for path in self.mounts.values():
+            (site.folder / self.local(path)).mkdir(parents=True)
+        for volume in self.spec["volumes"]:
+            if source := volume.get("secret"):
+                files = self.secrets[source["secretName"]]
+            else:
+                source = volume["configMap"]
+                files = objects[f"ConfigMap/{source['name']}"]["data"]
+            for name, text in files.items():
+                file = site.folder / self.local(self.mounts[volume["name"]]) / name
+                file.write_text(self.local(text))
+                file.chmod(source.get("defaultMode", 0o644))
+
+    def local(self, text):
+        def address(match):
+            host, index = ("localhost", int(match[1])) if match[1] else ("", self.index)
+            return f"{host}:{self.site.prefix}{index * len(PORTS) + PORTS.index(match[2])}"
+
+        for path in self.mounts.values():
+            text = text.replace(path, self.name + path)
+        return re.sub(rf"(?:ottla-(\d)\.{self.service}\.events\.svc)?:({'|'.join(PORTS)})", address, text)
+
+    def env(self, container):
+        fields = {"metadata.name": self.name, "metadata.labels['apps.kubernetes.io/pod-index']": str(self.index)}
+        env = {}
+        for it in container["env"]:
+            if "value" in it:
+                env[it["name"]] = self.local(re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], it["value"]))
+            elif secret := it["valueFrom"].get("secretKeyRef"):
+                env[it["name"]] = self.secrets[secret["name"]][secret["key"]]
+            else:
+                env[it["name"]] = fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
+        return env
+
+    def command(self, container):
+        return [str(binary()), *map(self.local, container["args"])]
+
+    def start(self):
+        for container in self.spec["initContainers"]:
+            self.site.run(shlex.join(self.command(container)), env=self.env(container))
+        return Node(self.site, self.index, self.command(self.container), self.env(self.container))
+
+    def probe(self, kind):
+        """The HTTP status, or None without an answer."""
+        get = self.container[f"{kind}Probe"]["httpGet"]
+        connection = http.client.HTTPConnection(self.local(f"127.0.0.1:{get['port']}"), timeout=LIMIT)
+        with contextlib.closing(connection), contextlib.suppress(OSError):
+            connection.request("GET", get["path"])
+            return connection.getresponse().status

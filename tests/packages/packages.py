@@ -1,0 +1,98 @@
+#!/usr/bin/env python3
+"""Runs what `cargo xtask dist` makes. docs/operating/install.md says what this shows."""
+
+import hashlib
+import json
+import platform
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "security")]
+from chart import chart  # noqa: E402
+from process import STRICT, Node, read_back  # noqa: E402
+from run import Missing  # noqa: E402
+from sandbox import Site  # noqa: E402
+from support.broker import ROOT, WORK, Results, binary  # noqa: E402
+
+OUT = WORK / "packages"
+
+
+def archive(site):
+    site.run("(cd out; sha256sum -c SHA256SUMS); mkdir usr; tar -xf out/*.tar.gz -C usr --strip-components=1")
+    site.run("usr/bin/ottla --version", site.run("ottla --version"))
+    site.run("zcat usr/share/man/man1/ottla-serve.1.gz", "Run a node")
+    site.run("source usr/share/bash-completion/completions/ottla; complete -p ottla")
+
+
+def package(site):
+    site.run("dpkg-deb --raw-extract out/*.deb root; for script in root/DEBIAN/p*; do sh -n $script; done")
+    unit = dict(re.findall(r"^(\w+)=(.*)", site.read("root/lib/systemd/system/ottla.service"), re.M))
+    command = re.sub(r"(^| )/", r"\1root/", unit["ExecStart"])
+    file = "root" + site.read("root/DEBIAN/conffiles").strip()
+    site.run(f"stat -c %a {file}", "640")
+    settings = site.read(file).replace("=/", "=root/")
+    site.write(file, settings)
+    serve(site, command.split(), {})
+    site.run(f"ls root/var/lib/{unit['StateDirectory']}/data/meta.properties")
+    site.write(file, settings.replace("localhost", "0.0.0.0"))
+    site.run(command, STRICT, int(unit["RestartPreventExitStatus"]))
+
+
+def image(site):
+    def blob(descriptor):
+        path = "blobs/" + descriptor["digest"].replace(":", "/")
+        data = (site.folder / path).read_bytes()
+        assert path.endswith(hashlib.sha256(data).hexdigest()) and len(data) == descriptor["size"], descriptor
+        return path
+
+    site.run("tar -xf out/*-image-*.tar")
+    manifest = json.loads(site.read(blob(json.loads(site.read("index.json"))["manifests"][0])))
+    config = json.loads(site.read(blob(manifest["config"])))["config"]
+    [layer] = map(blob, manifest["layers"])
+    site.run(f"tar -tvf {layer} .{config['WorkingDir']}", config["User"].replace(":", "/"))
+    site.run(f"mkdir root; tar --no-same-owner -xf {layer} -C root")
+    root = site.folder / "root"
+    libraries = ":".join({str(file.parent) for file in root.rglob("lib*.so*")})
+    loader = [root / "lib64/ld-linux-x86-64.so.2", "--library-path", libraries]
+    program, *args = config["Entrypoint"] + config["Cmd"]
+    loaded = subprocess.check_output([*loader, "--list", f"{root}{program}"], text=True, env={})
+    assert loaded.count("=> ") == loaded.count(f"=> {root}"), f"the image lacks a library: {loaded}"
+    env = {"KAFKA_LISTENERS": site.ports("PLAINTEXT://localhost:9092")}
+    serve(site, [*loader, f"{root}{program}", *args], env, f"root{config['WorkingDir']}")
+    [volume] = config["Volumes"]
+    site.run(f"ls root{volume}/data/meta.properties")
+
+
+def serve(site, command, env, folder="."):
+    with Node(site, 1, command, env, folder) as node:
+        node.until("the node is ready", lambda: "ready:" in site.logs())
+        read_back(site, {"OTTLA_BOOTSTRAP": site.ports("localhost:9092")})
+        node.stop()
+
+
+def main():
+    results = Results("packages")
+    if platform.machine() != "x86_64" or not all(map(shutil.which, ["cargo", "dpkg-deb", "strip", "readelf"])):
+        results.skip("all", "needs x86-64, cargo, dpkg-deb and binutils")
+        return results.close()
+    shutil.rmtree(OUT, ignore_errors=True)
+    subprocess.run(["cargo", "xtask", "dist", "--binary", binary(), "--out", OUT], cwd=ROOT, check=True)
+    for test in archive, package, image, chart:
+        try:
+            with Site(test.__name__) as site:
+                (site.folder / "out").symlink_to(OUT)
+                test(site)
+            shutil.rmtree(site.folder)
+            results.ok(test.__name__)
+        except Missing as reason:
+            results.skip(test.__name__, str(reason))
+        except (AssertionError, subprocess.SubprocessError) as error:
+            results.fail(test.__name__, str(error))
+    return results.close()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
