@@ -234,7 +234,7 @@ pub const INVARIANTS: &[Invariant] = &[
     invariant("V1", "live-after-heal",
         "After all faults have ended, every client finishes its work."),
     invariant("V5", "recovers-in-time",
-        "30 seconds after the last fault, every partition has a full ISR and takes records, and every group has its assignment."),
+        "30 seconds after the last fault, every partition has a full ISR and takes records, every group has its assignment, and the metadata explain every refusal."),
     invariant("V14", "moved-replica-goes",
         "A broker deletes a replica that was moved away from it."),
     invariant("V15", "compaction-progresses",

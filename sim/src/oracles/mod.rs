@@ -37,6 +37,7 @@ pub mod producer;
 pub mod quorum;
 pub mod quotas;
 pub mod reads;
+pub mod refusals;
 pub mod replay;
 pub mod replicas;
 pub mod table;

@@ -1,4 +1,5 @@
-//! After the last fault: waits until every partition has a full ISR and takes a new record.
+//! After the last fault: waits until every partition has a full ISR and takes a new record, and no
+//! broker refuses anything without a reason.
 
 use client::{Admin, Cluster, Error, Repeat, TopicPartition as Place};
 use protocol::{ListGroupsRequest, MetadataRequest};
@@ -6,7 +7,7 @@ use records::{BatchBuilder, Codec};
 use types::{ErrorCode, TimestampMs};
 use world::SimEnv;
 
-use super::{Client, produce};
+use super::{Client, produce, survey};
 use crate::history::{TopicFacts, partition_of};
 use crate::payload;
 
@@ -22,6 +23,11 @@ pub async fn run(client: Client) {
     }
     until_replicated(&client).await;
     write_everywhere(&client).await;
+    let mut cluster = Cluster::new(&client.env, client.options());
+    while let Err(trouble) = survey::run(&client, &mut cluster).await {
+        client.history.met(&client.name, &trouble);
+        client.sleep_ms(RETRY_MS).await;
+    }
     client.history.recovered(&client.name);
     client.history.finish(&client.name);
 }

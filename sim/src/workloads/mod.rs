@@ -12,6 +12,7 @@ pub mod operator;
 pub mod pipeline;
 pub mod produce;
 pub mod start;
+mod survey;
 pub mod table;
 pub mod team;
 pub mod tenants;

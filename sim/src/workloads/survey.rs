@@ -1,0 +1,181 @@
+//! After the last fault: asks every broker about every partition, for both kinds of coordinator, for a
+//! producer id and for the controller. [`refusals`] says which answers are right.
+
+use client::{Cluster, Repeat, Topics};
+use metadata::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::metadata_response::{
+    MetadataResponsePartition as Partition, MetadataResponseTopic as Topic,
+};
+use protocol::{
+    DescribeGroupsRequest, DescribeTransactionsRequest, FindCoordinatorRequest,
+    InitProducerIdRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
+    Request,
+};
+use types::{BrokerId, ErrorCode};
+use world::SimEnv;
+
+use super::Client;
+use crate::cluster::has_full_disk;
+use crate::history::partition_of;
+use crate::oracles::refusals;
+
+/// No group and no transaction has this id.
+const UNKNOWN_ID: &str = "survey";
+const LATEST: i64 = -1;
+
+/// Asks each broker once.
+///
+/// # Errors
+/// The first answer that neither the metadata nor damage explain.
+pub async fn run(client: &Client, cluster: &mut Cluster<SimEnv>) -> Result<(), String> {
+    if client.history.lock().harmed_metadata().any {
+        return Ok(());
+    }
+    let refreshed = cluster
+        .refresh_until(Topics::None, cluster.deadline())
+        .await;
+    refreshed.map_err(|error| error.to_string())?;
+    for broker in client.scenario.surviving_brokers() {
+        let mut survey = Survey {
+            client,
+            cluster,
+            broker,
+        };
+        let result = survey.everything().await;
+        result.map_err(|trouble| format!("node {}: {trouble}", broker.0))?;
+    }
+    Ok(())
+}
+
+struct Survey<'a> {
+    client: &'a Client,
+    cluster: &'a mut Cluster<SimEnv>,
+    broker: BrokerId,
+}
+
+impl Survey<'_> {
+    async fn everything(&mut self) -> Result<(), String> {
+        let request = MetadataRequest {
+            topics: None,
+            ..Default::default()
+        };
+        for topic in self.ask(request).await?.topics {
+            self.replicas(&topic).await?;
+            self.coordinator(&topic).await?;
+        }
+        let moves = self
+            .ask(ListPartitionReassignmentsRequest::default())
+            .await?;
+        self.judge("the controller", moves.error_code, is_served)?;
+        // A block of producer ids needs room in the metadata log.
+        if !has_full_disk(&self.client.scenario) {
+            let request = InitProducerIdRequest {
+                transactional_id: None,
+                ..Default::default()
+            };
+            let answer = self.ask(request).await?;
+            self.judge("a producer id", answer.error_code, is_served)?;
+        }
+        Ok(())
+    }
+
+    async fn replicas(&mut self, topic: &Topic) -> Result<(), String> {
+        let name = topic.name.clone().unwrap_or_default();
+        let partitions = topic.partitions.iter().map(|it| ListOffsetsPartition {
+            partition_index: it.partition_index,
+            current_leader_epoch: it.leader_epoch,
+            timestamp: LATEST,
+        });
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics: vec![ListOffsetsTopic {
+                name: name.clone(),
+                partitions: partitions.collect(),
+            }],
+            ..Default::default()
+        };
+        let response = self.ask(request).await?;
+        let answers = response.topics.iter().flat_map(|it| &it.partitions);
+        for (partition, answer) in topic.partitions.iter().zip(answers) {
+            let about = format!("{name}-{}", partition.partition_index);
+            self.judge(&about, answer.error_code, |code| {
+                refusals::fits_replica(self.broker, partition, code)
+                    || self.is_damaged(topic, partition)
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn coordinator(&mut self, topic: &Topic) -> Result<(), String> {
+        let (about, is_group) = match topic.name.as_deref() {
+            Some(OFFSETS_TOPIC) => ("a group", true),
+            Some(TRANSACTIONS_TOPIC) => ("a transaction", false),
+            _ => return Ok(()),
+        };
+        let mut partitions = topic.partitions.iter();
+        if partitions.any(|it| refusals::lacks_a_replica(it) || self.is_damaged(topic, it)) {
+            return Ok(());
+        }
+        let ids = vec![UNKNOWN_ID.into()];
+        let request = FindCoordinatorRequest {
+            key_type: i8::from(!is_group),
+            coordinator_keys: ids.clone(),
+            ..Default::default()
+        };
+        let found = self.ask(request).await?.coordinators.remove(0);
+        self.judge("a coordinator", found.error_code, is_served)?;
+        let answer = if is_group {
+            let request = DescribeGroupsRequest {
+                groups: ids,
+                ..Default::default()
+            };
+            self.ask(request).await?.groups[0].error_code
+        } else {
+            let request = DescribeTransactionsRequest {
+                transactional_ids: ids,
+            };
+            self.ask(request).await?.transaction_states[0].error_code
+        };
+        self.judge(about, answer, |code| {
+            refusals::fits_coordinator(self.broker, BrokerId(found.node_id), code)
+        })
+    }
+
+    async fn ask<R>(&mut self, request: R) -> Result<R::Response, String>
+    where
+        R: Request<Response: Send> + Send + Sync,
+    {
+        let (deadline, build) = (self.cluster.deadline(), |_| request.clone());
+        let call = self
+            .cluster
+            .call_node(self.broker.0, Repeat::Always, deadline, build, |_| Ok(()));
+        call.await
+            .map_err(|error| format!("{}: {error}", R::KEY.name()))
+    }
+
+    fn judge(
+        &self,
+        about: &str,
+        code: i16,
+        fits: impl FnOnce(ErrorCode) -> bool,
+    ) -> Result<(), String> {
+        let answer = ErrorCode(code);
+        if !fits(answer) {
+            return Err(format!("nothing explains the answer {answer} for {about}"));
+        }
+        if !is_served(answer) {
+            self.client.history.exercised("refusal-explained");
+        }
+        Ok(())
+    }
+
+    fn is_damaged(&self, topic: &Topic, partition: &Partition) -> bool {
+        let at = partition_of(topic.topic_id, partition.partition_index);
+        self.client.history.lock().harmed(at).any
+    }
+}
+
+fn is_served(answer: ErrorCode) -> bool {
+    answer == ErrorCode::NONE
+}
