@@ -298,3 +298,29 @@ impl<E: Env> Quorum<E> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use types::{Uuid, Wall};
+
+    use super::*;
+
+    #[test]
+    fn a_node_whose_contact_was_dropped_is_no_stranger() {
+        let now = Now {
+            mono: Mono(0),
+            wall: Wall(0),
+        };
+        let replica = |id| ReplicaKey {
+            id: BrokerId(id),
+            directory_id: Uuid::ZERO,
+        };
+        let mut served = Served::default();
+        assert!(!served.may_have_met(BrokerId(0)));
+        for id in 0..=CONTACTS_MAX as i32 {
+            served.note_fetch(replica(id), now, false);
+        }
+        assert_eq!(served.last_fetch(replica(0)), None);
+        assert!(served.may_have_met(BrokerId(0)));
+    }
+}

@@ -1,9 +1,13 @@
 //! If an operation times out, its error must contain the most useful reason.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use env::Connection;
-use ottla_client::{Cluster, Error, FoundOffset, Isolation, OffsetSpec, TopicPartition, Topics};
+use ottla_client::admin::{ConfigChange, Resource};
+use ottla_client::{
+    Admin, Cluster, Error, FoundOffset, Isolation, OffsetSpec, Outcome, TopicPartition, Topics,
+};
 use protocol::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::{ApiKey, ListOffsetsResponse, Str};
 use types::ErrorCode;
@@ -12,7 +16,8 @@ use world::network::SimConnection;
 
 use crate::broker::{answer, metadata, request, versions, with_broker};
 
-const APIS: [(ApiKey, i16); 3] = [
+const APIS: [(ApiKey, i16); 4] = [
+    (ApiKey::INCREMENTAL_ALTER_CONFIGS, 1),
     (ApiKey::API_VERSIONS, 4),
     (ApiKey::METADATA, 9),
     (ApiKey::LIST_OFFSETS, 5),
@@ -110,4 +115,30 @@ fn a_cluster_that_says_nothing_is_not_one_without_the_topic() {
         cluster.refresh_until(Topics::All, deadline).await
     });
     assert!(is_nothing_done(&error.clone().unwrap_err()), "{error:?}");
+}
+
+/// The first try could arrive after the caller's next change, and undo it.
+#[test]
+fn a_change_of_settings_without_an_answer_is_not_repeated() {
+    static CHANGES: AtomicUsize = AtomicUsize::new(0);
+    let broker = async |socket: SimConnection| {
+        let (mut input, mut output) = socket.split();
+        while let Some((header, _)) = request(&mut input).await {
+            match header.api_key {
+                ApiKey::API_VERSIONS => answer(&mut output, &header, &versions(&APIS)).await,
+                ApiKey::METADATA => answer(&mut output, &header, &metadata("orders", 1)).await,
+                _ => _ = CHANGES.fetch_add(1, Ordering::Relaxed),
+            }
+        }
+    };
+    let result = with_broker(broker, async |env, mut options| {
+        options.timeout = options.request_timeout * 5;
+        let change = ("retention.ms".to_owned(), ConfigChange::Delete);
+        let changes = [(Resource::topic("orders"), vec![change])];
+        Admin::new(&env, options)
+            .alter_configs(&changes, false)
+            .await
+    });
+    assert_ne!(result.unwrap_err().outcome(), Outcome::NotDone);
+    assert_eq!(CHANGES.load(Ordering::Relaxed), 1);
 }

@@ -348,6 +348,28 @@ mod tests {
     }
 
     #[test]
+    fn a_founder_is_reachable_by_what_it_advertises_to_brokers() {
+        let is_reachable = |pairs: &[_]| {
+            broker_config(&settings(pairs), 2)
+                .unwrap()
+                .cluster
+                .is_reachable
+        };
+        let everywhere = ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093");
+        let advertised = |address| ("advertised.listeners", address);
+        assert!(!is_reachable(&[]));
+        assert!(is_reachable(&[everywhere]));
+        assert!(is_reachable(&[
+            everywhere,
+            advertised("PLAINTEXT://one:9092")
+        ]));
+        assert!(!is_reachable(&[
+            everywhere,
+            advertised("PLAINTEXT://localhost:9092")
+        ]));
+    }
+
+    #[test]
     fn kafkas_quickstart_configuration_works() {
         let config = broker_config(
             &settings(&[
