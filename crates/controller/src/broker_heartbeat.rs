@@ -12,6 +12,10 @@ use crate::Controller;
 use crate::draft::Draft;
 use crate::sessions::{Sessions, change_of};
 
+/// With this broker epoch, a heartbeat only asks whether the broker is registered. If it is, the
+/// answer is `STALE_BROKER_EPOCH`. Kafka and earlier versions always answer that.
+pub const NO_SESSION: i64 = -2;
+
 impl Controller {
     pub(crate) fn broker_heartbeat(
         &self,
@@ -96,6 +100,7 @@ impl Controller {
     ) -> Result<&BrokerRegistration, ErrorCode> {
         match self.image.broker(id) {
             Some(broker) if broker.epoch == epoch => Ok(broker),
+            None if epoch == NO_SESSION => Err(ErrorCode::BROKER_ID_NOT_REGISTERED),
             _ => Err(ErrorCode::STALE_BROKER_EPOCH),
         }
     }

@@ -85,6 +85,7 @@ use draft::Draft;
 use reports::Reports;
 use sessions::Sessions;
 
+pub use broker_heartbeat::NO_SESSION;
 pub use delegation_tokens::SentBy;
 pub use record::Record;
 pub use sessions::BrokerGone;

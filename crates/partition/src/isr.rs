@@ -153,7 +153,9 @@ impl Replica {
         let has_committed = at.log_end >= self.high_watermark || mutant!("REP-45");
         // Records before the leader's log start could not be compared.
         let is_compared = at.log_start >= self.log_start;
-        has_older && has_committed && is_compared && !self.in_sync.lags(id)
+        // Below min ISR the high watermark stands still, so a follower can reach it and still lag.
+        let keeps_up = !self.in_sync.lags(id) || (!self.has_min_isr() && mutant!("REP-40"));
+        has_older && has_committed && is_compared && keeps_up
     }
 
     pub(crate) fn check_followers(&mut self, required: Option<NextOffset>, out: &mut Vec<Effect>) {

@@ -78,6 +78,16 @@ fn a_removed_replica_holds_nothing_back() -> bool {
     script::run(script).contains("high watermark 1")
 }
 
+fn a_lagging_follower_does_not_join_below_min_isr() -> bool {
+    let script = "
+        recover min=2
+        leader epoch=1 isr=1 replicas=1,2
+        append t=1 acks=1
+        check-followers required=1
+        fetched from=2 epoch=1 at=0";
+    !script::run(script).contains("propose")
+}
+
 fn written_records_are_not_visible_yet() -> bool {
     let script = "
         leader epoch=1 isr=1,2 replicas=1,2
@@ -112,6 +122,7 @@ fn each_planted_bug_shows() {
         ("REP-32", a_batch_of_a_later_epoch_is_not_copied),
         ("REP-34", a_removed_replica_holds_nothing_back),
         ("REP-37", written_records_are_not_visible_yet),
+        ("REP-40", a_lagging_follower_does_not_join_below_min_isr),
         ("GRP-19", a_decision_of_an_earlier_epoch_is_refused),
         ("TXN-29", the_next_transaction_is_no_duplicate),
         ("TXN-36", a_batch_does_not_pass_a_failed_one),

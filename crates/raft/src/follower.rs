@@ -222,7 +222,7 @@ impl QuorumReplica {
         voters: VoterSet,
         out: &mut Vec<Effect>,
     ) {
-        if snapshot.end <= self.high_watermark {
+        if snapshot.end <= self.high_watermark && !mutant!("CON-32") {
             // The log has already passed this snapshot.
             return self.fetch(out);
         }

@@ -13,7 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use cluster::{Faults, World};
 
 /// The bugs, and how many seeds may be needed to find each.
-const MUTANTS: [(&str, u64); 18] = [
+const MUTANTS: [(&str, u64); 19] = [
     ("CON-02", 300),
     ("CON-06", 300),
     ("CON-06/b", 300),
@@ -24,6 +24,7 @@ const MUTANTS: [(&str, u64); 18] = [
     ("CON-18", 300),
     ("CON-20", 300),
     ("CON-27", 300),
+    ("CON-32", 300),
     ("CON-39", 300),
     ("CON-40", 300),
     ("CON-44", 300),

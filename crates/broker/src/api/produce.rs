@@ -200,7 +200,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                 .responses
                 .iter()
                 .flat_map(|topic| &topic.partition_responses)
-                .find(|partition| partition.error_code != 0);
+                .find(|partition| partition.error_code != 0 && !types::mutant!("REP-36"));
             // With acks=0 there is no other way to tell the client.
             return match failed {
                 Some(failed) => Outcome::Close(Closing::new(

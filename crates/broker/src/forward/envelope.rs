@@ -15,7 +15,7 @@ use crate::quorum::wire::check;
 
 /// Returns the envelope, and the version of the request in it. That is the latest one that loses
 /// nothing, because later versions lack some fields of earlier ones.
-pub(super) fn wrap<R: Request>(sender: &Identity, request: &R) -> Option<(EnvelopeRequest, i16)> {
+pub(crate) fn wrap<R: Request>(sender: &Identity, request: &R) -> Option<(EnvelopeRequest, i16)> {
     let (request_data, version) = (R::VERSIONS.0..=R::VERSIONS.1).rev().find_map(|version| {
         let data = without_size(&encode_request(0, None, request, version).ok()?);
         let mut reader = Reader::new(data.clone());
@@ -33,7 +33,7 @@ pub(super) fn wrap<R: Request>(sender: &Identity, request: &R) -> Option<(Envelo
     Some((envelope, version))
 }
 
-pub(super) fn unwrap<R: Request>(
+pub(crate) fn unwrap<R: Request>(
     envelope: EnvelopeResponse,
     version: i16,
 ) -> Result<R::Response, ErrorCode> {

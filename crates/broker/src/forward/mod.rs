@@ -14,7 +14,7 @@ use metadata::Image;
 use protocol::Request;
 use security::Principal;
 use tokio::sync::Semaphore;
-use types::{BrokerId, ErrorCode};
+use types::{BrokerId, ErrorCode, mutant};
 
 use crate::guard::Identity;
 use crate::peers::{Address, CallError, Peers};
@@ -171,7 +171,13 @@ impl<E: Env> ControllerHandle<E> {
             CallError::Unanswered(_) => ErrorCode::REQUEST_TIMED_OUT,
         };
         if let Route::Direct(error_of) = R::ROUTE {
-            let response = self.peers.call(to, request, 0).await.map_err(failed)?;
+            // A lost heartbeat must time out before the broker's session does.
+            let wait_ms = if mutant!("CTL-05") { 30_000 } else { 0 };
+            let response = self
+                .peers
+                .call(to, request, wait_ms)
+                .await
+                .map_err(failed)?;
             return match ErrorCode(error_of(&response)) {
                 error @ (ErrorCode::NOT_CONTROLLER
                 | ErrorCode::REQUEST_TIMED_OUT

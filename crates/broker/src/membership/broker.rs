@@ -151,8 +151,8 @@ impl<E: Env> Lifecycle<E> {
         let address = endpoint.map(|it| format!("{}:{}", it.host, it.port));
         tracing::warn!(
             address,
-            "another process has this node.id: if it still runs in {seconds} s, this node gives up \
-             and needs another id"
+            "another process has this node.id: if it goes on running, this node gives up within \
+             {seconds} s and needs another id"
         );
     }
 

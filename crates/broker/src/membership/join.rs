@@ -17,8 +17,8 @@ use crate::quorum::QuorumError;
 use crate::wait::pause;
 
 const TIMEOUT_MS: i64 = 2_000;
-const RETRY_MS: i64 = 250;
-const ROUNDS_PER_WARNING: u64 = 40;
+pub(super) const RETRY_MS: i64 = 250;
+pub(super) const ROUNDS_PER_WARNING: u64 = 40;
 
 /// The cluster that the directory must belong to. `None` if any will do. Waits until a node answers.
 pub(crate) async fn cluster_id<E: Env>(
@@ -104,7 +104,7 @@ pub(crate) async fn check_cluster<E: Env>(
     Ok(())
 }
 
-fn controllers(config: &BrokerConfig) -> impl Iterator<Item = &Address> {
+pub(super) fn controllers(config: &BrokerConfig) -> impl Iterator<Item = &Address> {
     let cluster = &config.cluster;
     let others = cluster
         .voters
@@ -117,20 +117,20 @@ fn controllers(config: &BrokerConfig) -> impl Iterator<Item = &Address> {
 }
 
 /// What a controller knows. It can be out of date.
-struct View {
-    cluster_id: ClusterId,
+pub(super) struct View {
+    pub cluster_id: ClusterId,
     voters: BTreeMap<BrokerId, Address>,
     leader_id: BrokerId,
 }
 
 impl View {
     /// The leader, if it is a voter.
-    fn leader(&self) -> Option<(BrokerId, &Address)> {
+    pub fn leader(&self) -> Option<(BrokerId, &Address)> {
         Some((self.leader_id, self.voters.get(&self.leader_id)?))
     }
 }
 
-async fn ask<E: Env>(peers: &Peers<E>, address: &Address) -> Result<View, String> {
+pub(super) async fn ask<E: Env>(peers: &Peers<E>, address: &Address) -> Result<View, String> {
     let request = DescribeClusterRequest {
         endpoint_type: CONTROLLERS,
         ..Default::default()

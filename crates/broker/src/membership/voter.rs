@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use env::Env;
-use futures_util::future::try_join;
+use futures_util::future::try_join3;
 use protocol::{
     AddRaftVoterRequest, ControllerRegistrationRequest, RemoveRaftVoterRequest, Str,
     UpdateRaftVoterRequest,
@@ -27,6 +27,8 @@ use crate::wait::pause;
 const RETRY_MS: i64 = 200;
 /// The time for a new address to reach this node's own log.
 const UPDATE_MS: i64 = 1_000;
+/// Nodes that are started together have joined after this time.
+const THIRD_VOTER_MS: i64 = 10_000;
 /// A voter with this node's id that fetches in so many checks in a row is another running node.
 const SIGNS_OF_LIFE_MAX: usize = 4;
 
@@ -59,9 +61,13 @@ impl<E: Env> Applicant<E> {
             tracing::debug!(%error, "this node is not a voter yet");
             pause(&context.env, RETRY_MS).await;
         }
-        try_join(self.keep_address(), self.register())
-            .await
-            .map(|_| ())
+        try_join3(
+            self.keep_address(),
+            self.register(),
+            self.warn_of_two_voters(),
+        )
+        .await
+        .map(|_| ())
     }
 
     /// Corrects this voter's address in the log whenever it is wrong.
@@ -139,7 +145,13 @@ impl<E: Env> Applicant<E> {
         self.change(&request, |response| response.error_code)
             .await?;
         tracing::info!("this node is a voter of the quorum now");
-        if controller.quorum.status.borrow().voters.iter().count() == 2 {
+        Ok(())
+    }
+
+    async fn warn_of_two_voters(&self) -> Result<(), QuorumError> {
+        pause(&self.context.env, THIRD_VOTER_MS).await;
+        let voters = &self.context.controller.quorum.status.borrow().voters;
+        if voters.contains(self.me) && voters.iter().count() == 2 {
             tracing::warn!(
                 "the quorum has two voters and needs both: add a third, or run `ottla cluster remove` before this node leaves"
             );

@@ -29,7 +29,7 @@ use crate::log_dirs::moves::{self, Moves};
 use crate::log_dirs::{self, assignments};
 use crate::membership::broker::Lifecycle;
 use crate::membership::voter::Applicant;
-use crate::membership::{evidence, join};
+use crate::membership::{evidence, join, returning};
 use crate::memory::Memory;
 use crate::monitor::{Counters, Monitor};
 use crate::peers::Peers;
@@ -143,6 +143,9 @@ impl<E: Env> Node<E> {
                 .await
                 .map_err(|error| StartError::Stopped(Arc::new(error)))?;
         }
+        returning::check_quorum(&env, &config, &logs, &empty, &found)
+            .await
+            .map_err(|error| StartError::Stopped(Arc::new(error)))?;
         let may_be_missed =
             found.is_empty() && config.founds_alone() && config.cluster.is_reachable;
         let wait_ms = if may_be_missed {

@@ -36,6 +36,10 @@ pub enum QuorumError {
         "this node has founded a new cluster, but it is a voter of another one and has lost its disk: move its directory aside, which has anything that clients have written since, and start it with --join, or recover the quorum if it was the only voter; if the other cluster is the mistake, stop that, and delete the file founded-by-mistake"
     )]
     LostDisk,
+    #[error(
+        "the quorum at {address} knows neither this broker nor any of its voters, so it was probably founded again on empty disks: stop it, and recover the quorum from the metadata of a broker (`ottla cluster quorum recover`); if this broker was removed, or a recovery has forgotten it, move its directories aside"
+    )]
+    FoundedAgain { address: String },
     #[error("the quorum was recovered while this node ran: start it again")]
     Recovered,
     #[error(

@@ -81,7 +81,7 @@ use crate::wait::{pause, within};
 pub use self::error::QuorumError;
 pub(crate) use self::handle::{Leader, QuorumHandle, Status};
 pub(crate) use self::identity::Identity;
-pub(crate) use self::open::Found;
+pub(crate) use self::open::{Found, has_partitions};
 pub use self::recover::{QuorumRecovery, recover_quorum};
 pub use self::sample::{QuorumCounts, QuorumSample};
 pub(crate) use self::transfer::{PIECE_BYTES_MAX, read_piece};

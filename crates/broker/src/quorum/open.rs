@@ -155,6 +155,28 @@ impl<E: Env> Found<E> {
         self.opened.log.log_end_offset() == NextOffset(0)
     }
 
+    /// The fetch that continues this log.
+    pub fn first_fetch(&self) -> raft::Request {
+        let Opened {
+            log,
+            epochs,
+            snapshot,
+            ..
+        } = &self.opened;
+        raft::Request::Fetch {
+            epoch: self.election.leader_epoch,
+            replica: self.identity.key,
+            from: log.log_end_offset(),
+            last_epoch: epochs.latest().map_or(snapshot.id.epoch, |it| it.epoch),
+            high_watermark: snapshot.id.end,
+        }
+    }
+
+    /// The last voters that this replica knows.
+    pub fn voters(&self) -> &VoterSet {
+        self.opened.latest_voters()
+    }
+
     /// Whether this replica has no records and has never voted.
     pub fn is_new(&self) -> bool {
         self.is_empty() && self.election == ElectionState::NONE
@@ -301,7 +323,7 @@ async fn renew(
     identity.renew(disk, fresh).await
 }
 
-async fn has_partitions(disk: &impl Disk, log_dir: &Path) -> Result<bool, StorageError> {
+pub(crate) async fn has_partitions(disk: &impl Disk, log_dir: &Path) -> Result<bool, StorageError> {
     let found = storage::log_dir::partitions(disk, log_dir).await?;
     Ok(found.iter().any(|dir| dir.topic != METADATA_TOPIC))
 }

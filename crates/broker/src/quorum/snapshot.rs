@@ -104,7 +104,7 @@ impl Snapshots {
         if let Err(place) = self.kept.binary_search(&snapshot.id) {
             self.kept.insert(place, snapshot.id);
         }
-        if snapshot.id > self.newest.id {
+        if snapshot.id > self.newest.id || mutant!("CON-32") {
             self.newest = snapshot;
         }
     }

@@ -143,7 +143,7 @@ fn bytes_behind_a_body_are_ignored() {
 }
 
 #[test]
-fn a_produce_without_an_answer_that_fails_ends_the_connection() {
+pub fn a_produce_without_an_answer_that_fails_ends_the_connection() {
     let mut site = Site::new(limits(), &[]);
     let heard = site.client(|env| async move {
         let mut wire = Wire::connect(&env).await;

@@ -2,7 +2,7 @@
 
 use broker::{BrokerConfig, QuorumError, Roles};
 use futures_util::FutureExt;
-use protocol::RemoveRaftVoterRequest;
+use protocol::{RemoveRaftVoterRequest, UnregisterBrokerRequest};
 
 use crate::nodes::{Nodes, founder, joiner, single};
 
@@ -123,4 +123,74 @@ pub fn the_last_voter_starts_although_a_node_names_an_old_leader() {
     cluster.kill(2);
     cluster.start(2);
     cluster.ready(2).unwrap();
+}
+
+/// Dedicated controllers, and broker 9, which has a topic and is down.
+fn with_a_stopped_broker(controllers: i32) -> Nodes {
+    let config = |n, roles| {
+        let mut config = founder(n);
+        config.cluster.voters.retain(|id, _| id.0 <= controllers);
+        config.cluster.roles = roles;
+        config
+    };
+    let mut cluster = Nodes::new(1, controllers, |n| config(n, Roles::Controller));
+    cluster.add(9, config(9, Roles::Broker));
+    cluster.ready(9).unwrap();
+    cluster.create(9, "orders", 1);
+    cluster.pause(1_000);
+    cluster.stop(9);
+    cluster
+}
+
+#[test]
+pub fn a_broker_does_not_follow_a_second_founding() {
+    for controllers in [1, 3] {
+        let mut cluster = with_a_stopped_broker(controllers);
+        // After a restart, the new log has a later epoch than that of the broker.
+        for end in [Nodes::destroy, Nodes::kill] {
+            (1..=controllers).for_each(|n| end(&mut cluster, n));
+            (1..=controllers).for_each(|n| cluster.start(n));
+            (1..=controllers).for_each(|n| cluster.ready(n).unwrap());
+        }
+        // The first start leaves the broker's metadata as they were.
+        for _ in 0..2 {
+            cluster.start(9);
+            let error = cluster.ready(9).unwrap_err();
+            assert!(error.contains("founded again"), "{error}");
+            cluster.kill(9);
+        }
+    }
+}
+
+#[test]
+fn a_broker_that_refuses_a_new_founder_stops_it() {
+    let mut cluster = with_a_stopped_broker(1);
+    crate::quorum::start_with_an_emptied_disk(&mut cluster, 1).unwrap();
+    cluster.start(9);
+    cluster.ready(9).unwrap_err();
+    cluster.pause(1_000);
+    assert!(cluster.take(1).failed().now_or_never().is_some());
+}
+
+#[test]
+fn a_broker_returns_after_all_voters_were_replaced() {
+    let mut cluster = with_a_stopped_broker(3);
+    let old = cluster.voters(1);
+    for n in 1..=3 {
+        crate::quorum::start_with_an_emptied_disk(&mut cluster, n).unwrap();
+        cluster.pause(10_000);
+        assert_ne!(cluster.voters(1)[&n], old[&n]);
+    }
+    cluster.start(9);
+    cluster.ready(9).unwrap();
+    assert_eq!(cluster.leaders(9, "orders"), [9; 3]);
+}
+
+#[test]
+fn a_broker_returns_after_it_was_removed() {
+    let mut cluster = with_a_stopped_broker(3);
+    let removed = cluster.ask(1, UnregisterBrokerRequest { broker_id: 9 });
+    assert_eq!(removed.error_code, 0, "{removed:?}");
+    cluster.start(9);
+    cluster.ready(9).unwrap();
 }

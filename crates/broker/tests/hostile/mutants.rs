@@ -8,7 +8,7 @@ use types::ErrorCode;
 use crate::connections::waits_after_resets;
 use crate::coordinator::{told_of_a_commit_under_way, told_of_the_last_commit};
 use crate::nodes::{Nodes, founder};
-use crate::{founding, full_disk, quorum, replication, snapshots};
+use crate::{bad_input, founding, full_disk, quorum, replication, snapshots};
 
 /// Runs a test with an active bug.
 fn with<T>(mutant: &str, told: impl FnOnce() -> T) -> T {
@@ -18,7 +18,7 @@ fn with<T>(mutant: &str, told: impl FnOnce() -> T) -> T {
     told
 }
 
-/// Bugs that Ottla once had, and the tests that fail with them.
+/// Bugs that Ottla or Kafka once had, and the tests that fail with them.
 #[rustfmt::skip]
 const OWN: &[(&str, fn())] = &[
     ("OWN-1a254", founding::damage_allows_a_founding_only_before_the_first_one),
@@ -28,6 +28,9 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-276", founding::a_crash_at_any_time_of_the_founding_only_delays_it),
     ("OWN-30", replication::the_last_eligible_replica_without_its_log_does_not_lead),
     ("OWN-4bacd", replication::a_replica_that_starts_anew_recognises_retries_of_deleted_batches),
+    ("OWN-founded-again", founding::a_broker_does_not_follow_a_second_founding),
+    ("CTL-05", quorum::a_lost_heartbeat_is_repeated_within_the_session),
+    ("REP-36", bad_input::a_produce_without_an_answer_that_fails_ends_the_connection),
     // The coordinator's own check fails.
     ("OTT-l", replication::a_coordinator_rests_while_its_isr_is_too_small),
 ];

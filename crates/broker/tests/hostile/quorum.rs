@@ -550,6 +550,27 @@ pub fn a_late_heartbeat_of_its_predecessor_only_delays_a_node() {
     cluster.ready(2).unwrap();
 }
 
+/// KAFKA-14392.
+#[test]
+pub fn a_lost_heartbeat_is_repeated_within_the_session() {
+    let mut cluster = Nodes::new(1, 1, single);
+    let mut config = joiner(2, 1);
+    config.cluster.roles = Roles::Broker;
+    cluster.add(2, config);
+    cluster.ready(2).unwrap();
+    // Each call blocks half of the open connections. New ones work.
+    (0..10).for_each(|_| {
+        cluster
+            .world
+            .hold_back(cluster.machines[&2], 60_000_000_000)
+    });
+    for second in 0..20 {
+        cluster.pause(1_000);
+        let metadata = cluster.ask(1, protocol::MetadataRequest::default());
+        assert_eq!(metadata.brokers.len(), 2, "after {second} s");
+    }
+}
+
 #[test]
 fn dedicated_controllers_serve_only_their_own_listener() {
     let mut cluster = Nodes::new(1, 5, |n| {
