@@ -254,6 +254,14 @@ pub(crate) async fn dispatch<E: Env>(
         header.client_id.as_deref().unwrap_or(""),
     );
     meter.wait().await;
+    api::delegation_tokens::wait_for_turn(context, peer, key).await;
+    // A client can make these waits long. Its session and its rights count as they are now.
+    if let Some(session) = &peer.sasl
+        && let Err(why) = session.admit(key, context.env.clock().mono())
+    {
+        api::sasl::fail(context, peer, why.into()).await;
+        return Reply::Now(Outcome::Nothing);
+    }
     let call = Call {
         context,
         access: Access::new(context, &peer.identity, key, served.needs),
@@ -288,6 +296,7 @@ pub(crate) async fn decode<M: Message, E: Env>(
         // The decoded form is dropped while the request waits for memory, and made again afterwards.
         drop(decoded);
         call.held.grow(bytes).await;
+        call.access = call.access.renewed(call.context);
     };
     let request = decoded.map_err(|error| {
         let detail = format!(

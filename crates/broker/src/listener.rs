@@ -10,6 +10,7 @@ use futures_util::FutureExt;
 
 use crate::connection;
 use crate::context::Context;
+use crate::guard::machine_of;
 use crate::rejections::Reason;
 use crate::wait::pause;
 
@@ -117,7 +118,7 @@ pub(crate) async fn accept_loop<E: Env>(
         let must_be_node = free.is_none() && is_for_nodes();
         let counted = match must_be_node {
             true => reserved
-                .count(peer.ip(), RESERVED_PER_ADDRESS_MAX)
+                .count(machine_of(peer.ip()), RESERVED_PER_ADDRESS_MAX)
                 .ok_or(Reason::Connections),
             false => counted,
         };

@@ -11,8 +11,8 @@ use protocol::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
 use protocol::{
-    CreateDelegationTokenRequest, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
-    Str,
+    ApiKey, CreateDelegationTokenRequest, DescribeDelegationTokenRequest,
+    DescribeDelegationTokenResponse, Str,
 };
 use security::delegation::{self, Token};
 use security::{Principal, Secret};
@@ -21,6 +21,8 @@ use types::ErrorCode;
 use super::Call;
 use super::quorum::WithError;
 use crate::answer::Reply;
+use crate::connection::Peer;
+use crate::context::Context;
 use crate::forward::ToController;
 use crate::guard::{CreateTokens, DelegationToken, Describe, DescribeTokens, User, needs};
 use crate::wait::pause;
@@ -33,15 +35,15 @@ pub(crate) async fn create<E: Env>(
     call: Call<'_, E>,
     request: CreateDelegationTokenRequest,
 ) -> Reply {
-    wait_for_turn(&call).await;
     let (requester, version) = (&call.peer.identity.principal, call.to.version);
     let owner = delegation::owner(&request, requester);
     let decided = call.forward(key(&call).and_then(|_| {
-        if owner != *requester {
+        if owner == *requester {
+            call.access.audit_some("create a token");
+        } else {
             call.access.check(CreateTokens, User, owner.as_str())?;
+            call.access.audit(format_args!("create a token of {owner}"));
         }
-        call.access
-            .audit_some(format_args!("create a token of {owner}"));
         Ok(request)
     }));
     let mut response = decided.await.unwrap_or_else(WithError::with_error);
@@ -57,7 +59,6 @@ pub(crate) async fn set_expiry<E: Env, R: ToController<Response: WithError>>(
     call: Call<'_, E>,
     request: R,
 ) -> Reply {
-    wait_for_turn(&call).await;
     let allowed = key(&call).inspect(|_| call.access.audit_some("change when a token expires"));
     let decided = call.forward(allowed.map(|_| request));
     call.to
@@ -104,11 +105,16 @@ pub(crate) async fn describe<E: Env>(
     })
 }
 
-/// These requests need no right, and cost the controller work.
-async fn wait_for_turn<E: Env>(call: &Call<'_, E>) {
-    let (env, quotas) = (&call.context.env, &call.context.guard.quotas);
-    let wait_ms = quotas.count_token_change(env.clock().mono(), &call.peer.identity.principal);
-    pause(env, wait_ms.into()).await;
+/// Changes of tokens need no right, and cost the controller work. Other requests do not wait.
+pub(crate) async fn wait_for_turn<E: Env>(context: &Context<E>, peer: &Peer, api: ApiKey) {
+    if let ApiKey::CREATE_DELEGATION_TOKEN
+    | ApiKey::RENEW_DELEGATION_TOKEN
+    | ApiKey::EXPIRE_DELEGATION_TOKEN = api
+    {
+        let (env, quotas) = (&context.env, &context.guard.quotas);
+        let wait_ms = quotas.count_token_change(env.clock().mono(), &peer.identity.principal);
+        pause(env, wait_ms.into()).await;
+    }
 }
 
 /// The key of all tokens, if this client may use these APIs.

@@ -10,8 +10,8 @@ use super::Call;
 use super::quorum::WithError;
 use crate::answer::{Outcome, Reply, Responder};
 use crate::dispatch::{decode, frame_bytes_max};
-use crate::forward::ToController;
 use crate::forward::envelope::{principal, without_size};
+use crate::forward::{Route, ToController};
 use crate::guard::needs;
 
 needs!(EnvelopeRequest: only ClusterAction on Cluster);
@@ -62,6 +62,14 @@ async fn open<E: Env, R: ToController>(
         Ok(request) => request,
         Err(refused) => return refused,
     };
+    if matches!(R::ROUTE, Route::Write) {
+        // A broker has logged the details. A super user who sends an Envelope itself has not.
+        call.access.audit_some(format_args!(
+            "{} for {:.256}",
+            inner.key.name(),
+            sender.as_str()
+        ));
+    }
     let decided = Box::pin(request.ask_here(&call.context.controller.quorum, &sender)).await;
     outer.now(&match decided.map(|response| inner.frame(&response)) {
         Ok(Outcome::Frame(frame)) => EnvelopeResponse {

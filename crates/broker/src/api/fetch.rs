@@ -30,6 +30,7 @@ use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
 use crate::fetch_session::{Answered, Kind, Wanted};
 use crate::guard::needs;
+use crate::rejections::{Closing, Reason};
 use crate::shard::{FetchAnswer, Isolation, Reader, ShardMessage, read_error};
 
 needs!(FetchRequest: Read on Topic, ClusterAction on Cluster);
@@ -130,6 +131,11 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     let (context, is_node) = (call.context.clone(), call.peer.is_node);
     Reply::InTurn(Box::pin(async move {
         meter.wait().await;
+        // A client that reads its earlier answers slowly decides when this one begins.
+        if session_end.is_some_and(|end| context.env.clock().mono() >= end) {
+            let why = "the session has expired before a fetch had its turn";
+            return Outcome::Close(Closing::new(Reason::Authentication, why));
+        }
         let polling = std::pin::pin!(poll.run(kind, superseded));
         let (mut response, held) = meter.timed(polling).await;
         let partitions = response.responses.iter().flat_map(|it| &it.partitions);

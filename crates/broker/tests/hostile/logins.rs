@@ -3,14 +3,17 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use channel::Credentials;
 use client::{Admin, ClientOptions};
+use env::{Clock, Env};
 use protocol::{
     ApiVersionsRequest, CreateDelegationTokenRequest, MetadataRequest, RenewDelegationTokenRequest,
 };
 use security::Secret;
+use security::acl::{Operation, Resource};
 use types::ErrorCode;
 
-use crate::secured::{SCRAM, plain, secured};
-use crate::site::{Heard, Wire, head, pause};
+use crate::answers::produce;
+use crate::secured::{SCRAM, allow, plain, secure, secured};
+use crate::site::{self, Heard, Site, Wire, await_a_record, head, pause};
 
 fn sized(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
@@ -48,10 +51,21 @@ fn answers(frames: &[Vec<u8>]) -> (Vec<Vec<u8>>, bool) {
 #[test]
 fn each_wrong_step_ends_the_connection() {
     let (hello, good) = (|| handshake(1, "PLAIN"), || authenticate(b"\0bob\0bob"));
-    let cases: [(&str, Vec<Vec<u8>>, &[u8]); 15] = [
+    let cases: [(&str, Vec<Vec<u8>>, &[u8]); 18] = [
         ("no login", vec![], &[]),
         ("no handshake", vec![good()], &[]),
         ("only a handshake", vec![hello()], &[0]),
+        (
+            "ApiVersions in a login",
+            vec![hello(), request(18, 0, b"")],
+            &[0, 34],
+        ),
+        ("an empty request", vec![hello(), sized(b"")], &[0]),
+        (
+            "a second handshake of version 0",
+            vec![hello(), good(), handshake(0, "PLAIN")],
+            &[0, 0, 34],
+        ),
         ("two handshakes", vec![hello(), hello(), good()], &[0, 34]),
         (
             "another mechanism",
@@ -117,6 +131,70 @@ fn each_wrong_step_ends_the_connection() {
 }
 
 #[test]
+fn metadata_in_a_login_gets_an_error_and_nothing_else() {
+    let (answers, is_closed) =
+        answers(&[handshake(1, "PLAIN"), request(3, 0, b"\0\0\0\x01\0\x01t")]);
+    // No broker, and the topic with error 34 and no partition.
+    assert_eq!(&answers[1][4..], b"\0\0\0\0\0\0\0\x01\0\x22\0\x01t\0\0\0\0");
+    assert!(is_closed);
+}
+
+#[test]
+fn a_refusal_comes_late() {
+    for wrong in [
+        request(3, 0, &[0; 4]),
+        handshake(1, "GSSAPI"),
+        [handshake(0, "PLAIN"), sized(b"\0bob\0x")].concat(),
+    ] {
+        let took_ms = secured(0).client(|env| async move {
+            let (mut wire, began) = (Wire::connect(&env).await, env.clock().mono());
+            wire.send(&wrong).await;
+            while let Heard::Frame(_) = wire.hear(1_000).await {}
+            env.clock().mono().since(began).as_millis()
+        });
+        assert!((100..150).contains(&took_ms), "{took_ms} ms");
+    }
+}
+
+#[test]
+fn large_tokens_of_strangers_take_no_memory_from_users() {
+    let mut config = secure(site::config(site::limits(), &[]), 0);
+    config.limits.queued_request_bytes_max = 2 << 20;
+    Site::of(world::Profile::calm(), config).client(|env| async move {
+        let (mut admin, topic) = (Wire::of(&env, "admin").await, "t".into());
+        admin.create(&topic, 1).await;
+        let frames = [handshake(1, "OAUTHBEARER"), authenticate(&vec![0; 500_000])].concat();
+        let stranger = async || {
+            let mut wire = Wire::connect(&env).await;
+            wire.send(&frames[..400_000]).await;
+            wire.pause(10_000).await;
+        };
+        let user = async {
+            admin.pause(1_000).await;
+            assert!(
+                admin
+                    .ask(&produce(&topic, 300_000), 9, 1_000)
+                    .await
+                    .is_some()
+            );
+        };
+        futures_util::future::join(
+            futures_util::future::join_all((0..12).map(|_| stranger())),
+            user,
+        )
+        .await;
+    });
+}
+
+#[test]
+fn debug_shows_no_password() {
+    let request = protocol::SaslAuthenticateRequest {
+        auth_bytes: "\0bob\0secret".into(),
+    };
+    assert_eq!(format!("{request:?}"), "SaslAuthenticateRequest { .. }");
+}
+
+#[test]
 fn an_unknown_user_looks_like_a_wrong_password() {
     let told = |message| answers(&[handshake(1, "PLAIN"), authenticate(message)]);
     assert_eq!(told(b"\0bob\0x"), told(b"\0eve\0x"));
@@ -157,7 +235,7 @@ fn many_connections_do_not_guess_faster() {
 }
 
 #[test]
-fn a_session_ends_unless_the_client_logs_in_again() {
+pub fn a_session_ends_unless_the_client_logs_in_again() {
     let mut site = secured(10_000);
     site.client(|env| async move {
         let mut options = ClientOptions::new("broker").unwrap();
@@ -183,7 +261,7 @@ fn a_session_ends_unless_the_client_logs_in_again() {
 
 #[test]
 fn a_delegation_token_cannot_outlive_its_limit() {
-    secured(3_600_000).client(|env| async move {
+    secured(0).client(|env| async move {
         let create = CreateDelegationTokenRequest {
             max_lifetime_ms: 60_000,
             ..Default::default()
@@ -220,8 +298,21 @@ fn a_delegation_token_cannot_outlive_its_limit() {
             Wire::of(&env, "alice").await.log_in(&login).await.is_err(),
             "it began with PLAIN"
         );
-        wire.pause(60_000).await;
-        assert_eq!(wire.ask(&create, 3, 1_000).await, None);
+        let (mut admin, topic) = (Wire::of(&env, "admin").await, "quiet".into());
+        admin.create(&topic, 1).await;
+        admin
+            .set_acls(
+                &[allow("alice", Operation::Read, Resource::Topic, "*")],
+                true,
+            )
+            .await;
+        admin.pause(1_000).await;
+        // The first fetch ends with the session, and the second one gets no turn.
+        wire.send(&site::frame(&await_a_record(&topic, i32::MAX), 12).repeat(2))
+            .await;
+        assert!(!matches!(wire.hear(57_000).await, Heard::Frame(_)));
+        assert!(matches!(wire.hear(3_000).await, Heard::Frame(_)));
+        assert_eq!(wire.hear(1_000).await, Heard::Closed);
         assert!(Wire::connect(&env).await.log_in(&login).await.is_err());
     });
 }

@@ -12,6 +12,7 @@ mod secured;
 mod site;
 
 mod answers;
+mod attacks;
 mod auto_create;
 mod bad_input;
 mod compaction;
@@ -30,8 +31,8 @@ mod opening;
 mod quorum;
 mod quotas;
 mod replication;
+mod revocations;
 mod rights;
 mod slow;
 mod snapshots;
-mod tenants;
 mod upgrade;

@@ -35,10 +35,23 @@ const OWN: &[(&str, fn())] = &[
     ("OTT-l", replication::a_coordinator_rests_while_its_isr_is_too_small),
 ];
 
+#[rustfmt::skip]
+const SECURITY: &[(&str, fn())] = &[
+    ("SEC-a", crate::revocations::a_rule_that_denies_wins_also_after_a_snapshot),
+    ("SEC-b", crate::revocations::only_the_newest_password_counts),
+    ("SEC-d", crate::logins::a_session_ends_unless_the_client_logs_in_again),
+    ("SEC-e", crate::revocations::a_rule_that_denies_wins_also_after_a_snapshot),
+    ("SEC-f", crate::revocations::only_the_newest_password_counts),
+    ("SEC-g", crate::quotas::a_producer_waits_as_told_even_on_a_new_connection),
+    ("SEC-h", crate::quotas::a_producer_waits_as_told_even_on_a_new_connection),
+    ("SEC-i", crate::revocations::a_controller_that_starts_knows_no_old_password),
+];
+
 #[test]
 fn each_planted_bug_shows() {
     let unnoticed = OWN
         .iter()
+        .chain(SECURITY)
         .filter(|(mutant, test)| with(mutant, || std::panic::catch_unwind(test).is_ok()));
     assert_eq!(
         unnoticed.map(|(mutant, _)| *mutant).collect::<Vec<_>>(),
@@ -71,13 +84,6 @@ fn each_planted_bug_shows() {
         quorum::start_with_an_emptied_disk(&mut Nodes::new(1, 3, founder), 2)
     });
     assert!(started.is_err());
-    for mutant in ["SEC-a", "SEC-b"] {
-        assert!(
-            with(mutant, || (0..5)
-                .any(|seed| !crate::tenants::run(seed).violations.is_empty())),
-            "{mutant}"
-        );
-    }
     assert_eq!(
         with("SEC-c", crate::rights::answer_after_losing_the_right),
         ErrorCode::NONE

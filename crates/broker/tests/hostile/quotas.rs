@@ -7,13 +7,14 @@ use security::quota::{CLIENT_ID, IP, Kind, Rate, USER};
 use types::ErrorCode;
 
 use crate::answers::produce;
+use crate::nodes::{Nodes, founder};
 use crate::secured::{add, quota};
-use crate::site::{Site, Wire, await_a_record, limits};
+use crate::site::{PORT, Site, Wire, await_a_record, limits};
 
 const TOPIC: Str = Str::from_static("t");
 
 #[test]
-fn a_producer_waits_as_told_even_on_a_new_connection() {
+pub fn a_producer_waits_as_told_even_on_a_new_connection() {
     for reconnects in [false, true] {
         Site::new(limits(), &[]).client(|env| async move {
             let mut wire = Wire::connect(&env).await;
@@ -133,4 +134,17 @@ fn new_connections_are_limited() {
         ..limits()
     };
     assert_eq!(connect_often(&mut Site::new(slow, &[])), (30, 6));
+}
+
+#[test]
+fn the_rate_of_connections_counts_on_a_listener_that_nodes_use() {
+    let mut nodes = Nodes::new(1, 3, |n| {
+        let mut config = founder(n);
+        config.limits.connection_rate_max = Rate::new(2.0);
+        config
+    });
+    nodes.pause(10_000);
+    let served =
+        (0..30).filter_map(|_| nodes.ask_at(1, PORT, protocol::ListGroupsRequest::default()));
+    assert_eq!(served.count(), 3);
 }
