@@ -2,8 +2,9 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use channel::{Handshake, Stream, TlsAcceptor};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConnection, Connection, ServerConfig, ServerConnection};
@@ -23,8 +24,8 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    /// `properties` is the view of one listener.
-    pub fn new(properties: &Properties, has_sasl: bool) -> Result<Acceptor> {
+    /// `properties` is the view of one listener. If its certificate is for `host`, a new one must be, too.
+    pub fn new(properties: &Properties, has_sasl: bool, host: Option<String>) -> Result<Acceptor> {
         // With SASL, only the listener's own setting counts (KIP-684).
         let client_auth = match has_sasl {
             true => properties.exactly(&properties.full_name("ssl.client.auth")),
@@ -33,10 +34,17 @@ impl Acceptor {
         let asks = client_auth.is_some_and(|it| it != "none");
         let requires_certificate = asks && client_auth != Some("requested");
         let provider = provider(properties)?;
+        let (host, had_name) = (host.unwrap_or_default(), AtomicBool::new(false));
         let config = Stores::follow(properties, move |stores| {
             let (chain, key) = stores
                 .identity()?
                 .context("TLS needs a key and a certificate: set ssl.keystore.location")?;
+            let has_name = names::is_for(&chain[0], &host);
+            let needs_name = had_name.fetch_or(has_name, Ordering::Relaxed);
+            ensure!(
+                has_name || !needs_name,
+                "the new certificate is not for {host}"
+            );
             let verifier = match (asks, stores.roots()?) {
                 (false, _) => WebPkiClientVerifier::no_client_auth(),
                 (true, roots) => {

@@ -32,20 +32,11 @@ enum Public {
 }
 
 impl Key {
-    /// Leaves out keys of other kinds and for other uses.
+    /// Leaves out keys of other kinds and for other uses. None is left if the provider has withdrawn all.
     pub fn parse_all(json: &[u8]) -> Result<Vec<Key>> {
         let set: Value = serde_json::from_slice(json)?;
-        let keys: Vec<_> = set["keys"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Key::parse)
-            .collect();
-        ensure!(
-            !keys.is_empty(),
-            "there is no key for RSA, P-256, P-384 or Ed25519"
-        );
-        Ok(keys)
+        let keys = set["keys"].as_array().context("there is no list `keys`")?;
+        Ok(keys.iter().filter_map(Key::parse).collect())
     }
 
     fn parse(key: &Value) -> Option<Key> {

@@ -41,7 +41,7 @@ impl JwtVerifier {
         let period = Duration::from_millis(
             properties.parsed_or("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?,
         );
-        Ok(JwtVerifier {
+        let verifier = JwtVerifier {
             issuer: properties
                 .required("sasl.oauthbearer.expected.issuer")?
                 .to_owned(),
@@ -59,7 +59,12 @@ impl JwtVerifier {
                 |json| Key::parse_all(json),
             )
             .context(URL)?,
-        })
+        };
+        ensure!(
+            !verifier.keys.get().is_empty(),
+            "{URL}: there is no key for RSA, P-256, P-384 or Ed25519"
+        );
+        Ok(verifier)
     }
 
     fn signed_claims(&self, token: &str) -> Result<Value, &'static str> {
@@ -93,7 +98,11 @@ impl JwtVerifier {
         }
         match candidates.any(|key| key.has_signed(algorithm, signed.as_bytes(), &signature)) {
             true => json(claims),
-            false => Err("the signature of the token is wrong"),
+            false => {
+                // A new key can have the id of the old one.
+                self.keys.hurry();
+                Err("the signature of the token is wrong")
+            }
         }
     }
 }

@@ -24,6 +24,7 @@
 
 mod acceptor;
 mod connector;
+mod expiry;
 mod jaas;
 mod jwks;
 mod jwt;

@@ -49,7 +49,13 @@ pub fn dialer(properties: &Properties) -> Result<Dialer> {
         .unread()
         .find(|it| it.starts_with("ssl.") || it.starts_with("sasl."))
     {
-        bail!("{key} is unknown, or has no effect with security.protocol={name}");
+        match key {
+            "ssl.ca.location" => bail!("{key} is librdkafka's name: write ssl.truststore.location"),
+            "ssl.certificate.location" | "ssl.key.location" => bail!(
+                "{key} is librdkafka's name: write ssl.keystore.location, with key and certificate in one file"
+            ),
+            _ => bail!("{key} is unknown, or has no effect with security.protocol={name}"),
+        }
     }
     Ok(dialer)
 }

@@ -30,7 +30,18 @@ pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join(","))
 }
 
-fn elements(bytes: &[u8]) -> Option<Vec<AnyRef<'_>>> {
+/// Whether a client that connects to `host` finds that name in the certificate.
+pub(crate) fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    match (
+        webpki::EndEntityCert::try_from(certificate),
+        host.try_into(),
+    ) {
+        (Ok(certificate), Ok(name)) => certificate.verify_is_valid_for_subject_name(&name).is_ok(),
+        _ => false,
+    }
+}
+
+pub(crate) fn elements(bytes: &[u8]) -> Option<Vec<AnyRef<'_>>> {
     let mut reader = SliceReader::new(bytes).ok()?;
     std::iter::from_fn(|| (!reader.is_finished()).then(|| reader.decode().ok())).collect()
 }

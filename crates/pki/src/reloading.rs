@@ -3,12 +3,14 @@
 use std::fmt;
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 /// The least time between two looks at a source.
 pub(crate) const PAUSE: Duration = Duration::from_secs(2);
+/// A source that stays unusable is reported again after this time.
+const REMINDER: Duration = Duration::from_secs(60);
 
 pub(crate) struct Reloading<T> {
     current: Arc<Mutex<Arc<T>>>,
@@ -40,14 +42,16 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         std::thread::Builder::new()
             .name("reload".into())
             .spawn(move || {
-                let mut reported = None;
-                while woken.recv_timeout(period.saturating_sub(PAUSE))
+                let (mut reported, mut reported_at, mut wait) = (None, Instant::now(), period);
+                while woken.recv_timeout(wait.saturating_sub(PAUSE))
                     != Err(RecvTimeoutError::Disconnected)
                 {
                     let error = reload().err().map(|error| format!("{error:#}"));
-                    if error.is_some() && error != reported {
+                    if error.is_some() && (error != reported || reported_at.elapsed() >= REMINDER) {
+                        reported_at = Instant::now();
                         tracing::warn!(error, "cannot load new {what}; the old ones stay in use");
                     }
+                    wait = if error.is_some() { PAUSE } else { period };
                     reported = error;
                     std::thread::sleep(PAUSE);
                 }

@@ -29,7 +29,7 @@ impl Stores {
         let trusted = source(properties, "ssl.truststore", &["certificates"])?;
         let read = move || {
             Ok(Stores {
-                keys: keys.read()?,
+                keys: keys.read()?.inspect(|pem| crate::expiry::warn(pem)),
                 trusted: trusted.read()?,
             })
         };

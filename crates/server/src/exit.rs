@@ -121,6 +121,18 @@ impl Failure {
                 let next = "check ssl.truststore.location, and connect to a name that the broker's certificate has";
                 (Exit::NotAuthorised, Some(next.to_owned()))
             }
+            // With TLS 1.3 the broker judges the client's certificate after the client's handshake.
+            Error::Denied { why, .. } | Error::Protocol { detail: why, .. }
+                if why.contains("CertificateRequired") || why.contains("UnknownCA") =>
+            {
+                let next =
+                    "set ssl.keystore.location to a key and a certificate that the broker trusts";
+                (Exit::NotAuthorised, Some(next.to_owned()))
+            }
+            Error::Io { message, .. } if message.contains("tls handshake eof") => {
+                let next = "check security.protocol: this listener may have no TLS";
+                (Exit::Unreachable, Some(next.to_owned()))
+            }
             Error::Denied { .. } => {
                 let next =
                     "check the file of `--command-config`; the broker's log says why it refuses";
@@ -140,7 +152,7 @@ impl Failure {
                 (Exit::Failed, Some(next.to_owned()))
             }
             Error::Protocol { .. } => {
-                let next = "check that a Kafka-compatible broker listens at this address; for TLS, add `--command-config FILE`";
+                let next = "check that a Kafka-compatible broker listens at this address; for TLS, add `--command-config FILE` with security.protocol";
                 (Exit::Failed, Some(next.to_owned()))
             }
             Error::Invalid(_) => (Exit::Usage, None),

@@ -13,7 +13,7 @@ use security::authorizer::{Action, Authorizer, is_in_network};
 use crate::confirm::Consent;
 use crate::connect::{Connect, Deadline};
 use crate::exit::{Exit, Failure};
-use crate::output::{self, Output, counted, rows};
+use crate::output::{self, Output, counted, rows, tell};
 
 /// Say who may do what.
 ///
@@ -192,6 +192,12 @@ async fn create(admin: &mut Admin<TokioEnv>, args: &Create) -> Result<Vec<Acl>> 
                 Failure::usage(format!("{name}: a * can stand only at the end of a name")).into(),
             );
         }
+        if *resource == Resource::Topic && name.contains(',') {
+            return Err(Failure::usage(format!(
+                "{name}: write topic:A topic:B for several topics"
+            ))
+            .into());
+        }
         for operation in &args.operations.0 {
             if *operation != Operation::All {
                 check_fit(*operation, *resource)?;
@@ -227,7 +233,7 @@ async fn delete(
     let acls = selection.of(list(admin).await?);
     if acls.is_empty() {
         return Err(Failure::new(Exit::NotFound, "there is no such rule")
-            .next("`ottla acl list` shows the rules")
+            .next("`ottla acl list` shows the rules; `all` selects only those that name All")
             .into());
     }
     let plan = format!(
@@ -240,6 +246,7 @@ async fn delete(
             .delete_acls(&acls)
             .await
             .map_err(|error| Failure::client("deleting ACLs", &error))?;
+        tell!("deleted:");
     }
     Ok(acls)
 }
@@ -251,7 +258,13 @@ async fn check(admin: &mut Admin<TokioEnv>, args: &Check, output: Output) -> Res
         return Err(Failure::usage("name one resource, without *").into());
     }
     let mut acls = list(admin).await?;
-    acls.retain(|acl| acl.resource == *resource && acl.covers(name));
+    // As in Kafka, these two rights on the cluster are enough, whatever the rules of the topic say.
+    let asks_cluster = *resource == Resource::Topic
+        && matches!(args.operation, Operation::Create | Operation::Delete);
+    acls.retain(|acl| {
+        (acl.resource == *resource && acl.covers(name))
+            || (asks_cluster && acl.resource == Resource::Cluster)
+    });
     let needs_host = |acl: &&Acl| {
         acl.host != WILDCARD && [&args.principal, &Principal::EVERYONE].contains(&&acl.principal)
     };
@@ -267,7 +280,13 @@ async fn check(admin: &mut Admin<TokioEnv>, args: &Check, output: Output) -> Res
         address: args.host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
         operation: args.operation,
     };
-    let verdict = authorizer(admin).await?.decide(action, &acls);
+    let authorizer = authorizer(admin).await?;
+    let decide =
+        |resource| authorizer.decide(action, acls.iter().filter(|it| it.resource == resource));
+    let verdict = match decide(Resource::Cluster) {
+        verdict if asks_cluster && verdict.allows() => verdict,
+        _ => decide(*resource),
+    };
     let (word, exit) = if verdict.allows() {
         ("allowed", Exit::Ok)
     } else {
@@ -407,7 +426,7 @@ fn principal(text: &str) -> Result<Principal, String> {
     match typed.map_or(text, |(_, name)| name) {
         "" => Err("write the name of a user".to_owned()),
         _ if typed.is_none() && text.contains(':') && target(text).is_ok() => Err("this is a resource, and the principal comes first; `ottla acl list --on RESOURCE` needs none".to_owned()),
-name => Ok(Principal::user(name)),
+        name => Ok(Principal::user(name)),
     }
 }
 

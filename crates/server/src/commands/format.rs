@@ -148,6 +148,11 @@ pub(crate) fn run(args: &Format, output: Output) -> Result<Exit> {
             formatted: !before,
         })
     })?;
+    if before && args.user.is_some() {
+        tracing::warn!(
+            "no user was created, because the directory was formatted before: use `ottla user create`"
+        );
+    }
     let how = if before {
         "was already formatted"
     } else {

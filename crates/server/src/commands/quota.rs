@@ -12,7 +12,7 @@ use security::quota::{CLIENT_ID, Entity, IP, Kind, USER};
 use crate::cli::key_value;
 use crate::connect::Connect;
 use crate::exit::{Exit, Failure};
-use crate::output::{self, Output, rows};
+use crate::output::{self, Output, rows, tell};
 
 /// Limit how much a user, a client or an address may use of each broker.
 #[derive(Debug, Args)]
@@ -137,9 +137,11 @@ async fn set(
 ) -> Result<Quotas, Failure> {
     let mut quotas = Quotas::new();
     for (key, text) in given {
-        let value = text
-            .parse()
-            .map_err(|_| Failure::usage(format!("{key}={text}: write a number")))?;
+        let value = text.parse().map_err(|_| {
+            Failure::usage(format!(
+                "{key}={text}: write a number without a unit, such as 1e6"
+            ))
+        })?;
         quotas.insert(
             (
                 entity.clone(),
@@ -178,6 +180,7 @@ async fn delete(
         .set_quotas(entity, &changes)
         .await
         .map_err(|error| Failure::client("removing quotas", &error))?;
+    tell!("deleted:");
     Ok(quotas)
 }
 

@@ -31,7 +31,7 @@ enum Command {
     /// Create a user for SCRAM-SHA-256 and SCRAM-SHA-512.
     #[command(after_help = "\
 Examples:
-  ottla user create bob > bob.password
+  ottla user create bob
   ottla user create bob --password-file password.txt
 
 Needs: Alter on the cluster
@@ -144,6 +144,7 @@ pub(crate) fn run(args: &UserArgs, output: Output) -> Result<Exit> {
                     .await?
                 {
                     change(admin, name, hashes, None).await?;
+                    tell!("deleted; the ACLs and tokens of {name} stay");
                 }
                 output::list(output, &[row(name, hashes)])?;
             }

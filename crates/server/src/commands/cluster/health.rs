@@ -15,7 +15,7 @@ use super::{MIN_ISR, STALE, START_VOTERS, Waiting, if_answered, nodes};
 use crate::connect::{self, Connect};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, counted, rows, tell};
-use crate::settings::security::OPEN_LISTENERS;
+use crate::settings::security::{OPEN_LISTENERS, login_lines};
 
 /// How often `--watch` looks.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -176,20 +176,27 @@ async fn open_listeners(
             .await
     })
     .await?;
-    let open: Vec<_> = (described.into_iter())
-        .filter_map(|(broker, entries)| {
-            Some(format!(
-                "{} of node {}",
-                entries.ok()?.pop()?.value?,
+    let (mut open, mut map) = (Vec::new(), std::collections::BTreeSet::new());
+    for (broker, entries) in described {
+        if let Err(error) = &entries {
+            tell!(
+                "cannot check whether node {} is open to the network: {error}",
                 broker.name
-            ))
-        })
-        .collect();
-    let next = "use SASL_SSL: docs/operating/security.md shows how";
+            );
+        }
+        for listeners in entries.into_iter().flatten().filter_map(|it| it.value) {
+            let names = listeners.split(',').filter_map(|it| it.split_once("://"));
+            map.extend(names.map(|(name, _)| format!("{name}:SASL_SSL")));
+            open.push(format!("{listeners} of node {}", broker.name));
+        }
+    }
+    let lines = login_lines(map).join("\n    ");
     (!open.is_empty()).then(|| Finding {
         severity: RISK.to_owned(),
         what: format!("open to the network without a login: {}", some(&open)),
-        next: next.to_owned(),
+        next: format!(
+            "follow docs/operating/security.md; these lines require a login:\n    {lines}"
+        ),
     })
 }
 

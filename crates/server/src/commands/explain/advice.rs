@@ -97,13 +97,13 @@ const ADVICE: &[Advice] = advice! {
         "Members join again.";
     TOPIC_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the topic.",
-        "Ask an administrator of the cluster for the permission (`ottla acl create`).";
+        "Ask an administrator of the cluster for the permission (`ottla acl create`). The broker's log names it.";
     GROUP_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the group.",
         "Ask an administrator of the cluster for READ on the group.";
     CLUSTER_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the cluster.",
-        "Ask an administrator of the cluster for the permission (`ottla acl create`).";
+        "Ask an administrator of the cluster for the permission (`ottla acl create`). The broker's log names it.";
     INVALID_TIMESTAMP:
         "A record's timestamp is too far from the broker's clock: see `message.timestamp.before.max.ms` and \
          `message.timestamp.after.max.ms`.",

@@ -188,7 +188,17 @@ async fn describe_one(admin: &mut Admin<TokioEnv>, topic: &Topic) -> Result<Desc
         None,
         &format!("topic {}", topic.name),
     )
-    .await?;
+    .await;
+    let settings = match settings {
+        Err(error) if crate::exit::of(&error) == Some(Exit::NotAuthorised) => {
+            output::tell!(
+                "the settings of {} are left out: they need the right DescribeConfigs",
+                topic.name
+            );
+            Vec::new()
+        }
+        other => other?,
+    };
     // A partition without a leader cannot answer.
     let led: Vec<TopicPartition> = topic
         .partitions

@@ -10,6 +10,7 @@ use anyhow::{Result, bail};
 use broker::{BrokerConfig, ListenerConfig};
 use metadata::SecurityProtocol;
 use metadata::configs::validate::base_name;
+use security::Principal;
 
 use crate::settings::cluster::address;
 use crate::settings::{Origin, Settings};
@@ -49,7 +50,22 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
             .as_ref()
             .is_none_or(|it| it.allow_everyone_if_no_acl_found)
     {
-        findings.push("a user needs no rule to act as a node or to set passwords: set authorizer.class.name, and not allow.everyone.if.no.acl.found".to_owned());
+        findings.push(format!(
+            "users need no ACL, so each can act as a node and set passwords. To change that, set\n    \
+             authorizer.class.name={}\n    \
+             super.users=User:NAME\n    \
+             allow.everyone.if.no.acl.found=false", super::AUTHORIZER));
+    }
+    let authorizer = config.security.authorizer.as_ref();
+    if authorizer.is_some_and(|it| it.super_users.contains(&Principal::ANONYMOUS)) {
+        findings.push("whoever gets in without a login may do everything: take User:ANONYMOUS out of super.users".to_owned());
+    }
+    for (key, value) in settings.effective() {
+        if base_name(&key) == "ssl.endpoint.identification.algorithm" && value.trim().is_empty() {
+            findings.push(format!(
+                "any certificate of the authority passes for that of a node: set {key}=https"
+            ));
+        }
     }
     for path in secret_files(settings) {
         if path
@@ -70,7 +86,8 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
     }
     findings
         .iter()
-        .for_each(|finding| tracing::warn!("{finding}"));
+        .flat_map(|finding| finding.lines())
+        .for_each(|line| tracing::warn!("{line}"));
     if !open.is_empty() {
         config
             .static_configs
@@ -98,12 +115,7 @@ pub(crate) fn securing_lines(config: &BrokerConfig) -> [String; 3] {
         };
         format!("{}:{protocol}", it.name)
     });
-    let map = map.collect::<Vec<_>>().join(",");
-    [
-        format!("listener.security.protocol.map={map}"),
-        "sasl.enabled.mechanisms=SCRAM-SHA-512".to_owned(),
-        "ssl.keystore.location=KEY-AND-CERTIFICATE.pem".to_owned(),
-    ]
+    login_lines(map)
 }
 
 fn is_local(host: &str) -> bool {
@@ -123,4 +135,16 @@ fn secret_files(settings: &Settings) -> BTreeSet<PathBuf> {
         }
     }
     files
+}
+
+/// The three settings that require a login. `map` has entries such as `NAME:SASL_SSL`.
+pub(crate) fn login_lines(map: impl IntoIterator<Item = String>) -> [String; 3] {
+    [
+        format!(
+            "listener.security.protocol.map={}",
+            Vec::from_iter(map).join(",")
+        ),
+        "sasl.enabled.mechanisms=SCRAM-SHA-512".to_owned(),
+        "ssl.keystore.location=KEY-AND-CERTIFICATE.pem".to_owned(),
+    ]
 }

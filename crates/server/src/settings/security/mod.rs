@@ -19,7 +19,9 @@ use security::sasl::Mechanism;
 
 use super::{Settings, cluster};
 
-pub(crate) use exposure::{OPEN_LISTENERS, is_open, keep_new_files_private, securing_lines};
+pub(crate) use exposure::{
+    OPEN_LISTENERS, is_open, keep_new_files_private, login_lines, securing_lines,
+};
 
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const TOKEN_VALIDATOR: &str =
@@ -66,12 +68,17 @@ pub(crate) fn configure(settings: &Settings, config: &mut BrokerConfig) -> Resul
         config.security.secrets.token_key = Some(Secret::new(key));
     }
     let mut acceptors = BTreeMap::new();
-    for name in config.listeners.iter().map(|it| &it.name) {
+    for it in &config.listeners {
+        let (name, host) = (
+            &it.name,
+            config.advertised(it, it.port).map(|(host, _)| host),
+        );
         let (protocol, own) = (protocol_of(settings, name)?, of_listener(&properties, name));
         let context = || format!("listener {name}");
         let mut listener = ListenerSecurity::default();
         if protocol.has_tls {
-            let acceptor = Arc::new(Acceptor::new(&own, protocol.has_sasl).with_context(context)?);
+            let acceptor =
+                Arc::new(Acceptor::new(&own, protocol.has_sasl, host).with_context(context)?);
             acceptors.insert(name.clone(), acceptor.clone());
             listener.tls = Some(acceptor);
         }

@@ -29,6 +29,7 @@ pub(super) struct Logins<'a> {
 impl Logins<'_> {
     /// To controllers, and to brokers.
     pub fn dialers(&self) -> Result<(Dialer, Dialer)> {
+        self.check_voter_port()?;
         let dialer = |name, keys: &[&str]| {
             self.dialer(name, keys).with_context(|| {
                 format!("nodes could not connect to each other on the listener {name}")
@@ -54,6 +55,24 @@ impl Logins<'_> {
             dialer(quorum, &[OF_CONTROLLERS])?,
             dialer(brokers, &[OF_BROKERS])?,
         ))
+    }
+
+    /// A listener that is added for the nodes takes the quorum with it.
+    fn check_voter_port(&self) -> Result<()> {
+        let (config, quorum) = (self.config, self.config.controller_listener());
+        let Some((_, port)) = config.cluster.voters.get(&config.node_id) else {
+            return Ok(());
+        };
+        let names: Vec<_> = (config.listeners.iter())
+            .filter(|it| it.port == *port || it.advertised.as_ref().is_some_and(|it| it.1 == *port))
+            .map(|it| &*it.name)
+            .collect();
+        ensure!(
+            config.founds_alone() || names.is_empty() || names.contains(&quorum),
+            "controller.quorum.voters has port {port} of the listener {}, but the quorum uses the listener {quorum}: name its ports",
+            names[0]
+        );
+        Ok(())
     }
 
     fn dialer(&self, listener: &str, mechanism_keys: &[&str]) -> Result<Dialer> {
@@ -113,8 +132,13 @@ impl Logins<'_> {
             && listener == config.controller_listener()
             && !authorizer.super_users.contains(&principal)
         {
+            ensure!(
+                principal != Principal::ANONYMOUS,
+                "it has no login, so ACLs cannot tell nodes from strangers: use SASL_SSL in `listeners` \
+                 (`--listen` is always PLAINTEXT), or require certificates"
+            );
             bail!(
-                "they are {principal} there, and need their rights before they have the ACLs: add that to super.users"
+                "they are {principal} there, and need their rights before they have the ACLs: add that to super.users, with `;` between names"
             );
         }
         Ok(dialer)
