@@ -9,6 +9,7 @@ import http.server
 import json
 import re
 import shlex
+import socket
 import subprocess
 import sys
 import threading
@@ -18,13 +19,14 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "clients"))
 from run import CLIENTS, Member, Missing, java  # noqa: E402
 from sandbox import GUIDE, Site, until  # noqa: E402
-from siege import besiege  # noqa: E402
+from siege import SECRET, ask, besiege, request, sized, trusting  # noqa: E402
 from support.broker import Results  # noqa: E402
 
 AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 SCRAM = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required"
 TRUST = "ssl.truststore.location=ca.pem"
-MEMORY_MAX_KB = 200_000
+# For the siege: the limit for requests, and for the whole process with its 400 connections.
+REQUESTS_MIB, PROCESS_MIB = 16, 200
 results = Results("security")
 
 
@@ -54,11 +56,14 @@ def guide(site):
         site.run(f"seq 9 | ottla produce orders --txn t {alice}", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", 5)
         site.run("ottla acl create alice write transactional-id:t")
         site.eventually(f"seq 9 | ottla produce orders --txn t {alice}")
+        site.run(f"ottla topic describe orders {alice}", "they need the right DescribeConfigs")
+        site.run("ottla acl create maker create cluster")
+        site.eventually("ottla acl check maker create topic:any", "allowed: Allow User:maker to Create Cluster")
         site.run("ottla user passwd alice")
         site.eventually(f"ottla topic list {alice}", "cannot log in", 5)
     with contextlib.ExitStack() as running:
         members = {}
-        for name in sorted(CLIENTS.keys() - {"rust"}):
+        for name in CLIENTS:
             with case(f"{name} produces and consumes"):
                 members[name] = start_client(site, name, running)
         with case("Kafka's tools"):
@@ -66,10 +71,29 @@ def guide(site):
         for name, member in members.items():
             with case(f"{name} loses its rights"):
                 take_rights(site, name, member)
+    with case("the audit log"):
+        audit_log(site)
     with case("secrets stay secret"):
         shown = site.logs() + site.run("ottla config get --broker 1 --output json")
         assert not [file for file in site.folder.glob("*.password") if site.read(file).strip() in shown]
         assert "the key of all tokens" not in shown
+
+
+def audit_log(site):
+    site.run("ottla quota set --user dave producer_byte_rate=77; ottla acl delete maker --yes")
+    site.run("ottla config set --topic orders retention.ms=77777777")
+    for line in (
+        'logged in principal="User:alice"',
+        'login failed user="alice"',
+        "operation=Create resource=Topic",
+        "set a password of alice",
+        "set producer_byte_rate=77 for user=dave",
+        "delete the rules like: Allow User:maker to Create Literal Cluster kafka-cluster from *",
+        "deleted: Allow User:maker to Create Cluster",
+        "change retention.ms of 'orders'",
+        "take over TransactionalId t,",
+    ):
+        until(line, lambda: re.search(f"audit: .*{re.escape(line)}", site.logs()))
 
 
 def start_client(site, name, running):
@@ -122,6 +146,8 @@ def tools(site):
     login("token", f'username="{token}" password="{hmac}" tokenauth=true')
     site.eventually("ottla topic list --command-config token", "orders")
     site.run("ottla user list --command-config token", "CLUSTER_AUTHORIZATION_FAILED", 5)
+    tool("DelegationToken", f"--renew --renew-time-period 3600000 --hmac {hmac}", "Completed renew")
+    tool("DelegationToken", "--describe --owner-principal User:carol", token)
     tool("DelegationToken", f"--expire --expiry-time-period -1 --hmac {hmac}")
     site.eventually("ottla topic list --command-config token", "cannot log in", 5)
     tool("Acl", f"--remove --force {rule}")
@@ -134,6 +160,7 @@ def certificates(site):
     site.run(
         f"""{GUIDE[0]}
         {client} '/O=a, b/emailAddress=c/CN=shop' -CA ca.pem -CAkey ca.key > shop.pem
+        {client} /CN=other -days 3 -CA ca.pem -CAkey ca.key > other.pem
         {client} /CN=node-1 > forged.pem"""
     )
     for n, role, listener in (1, "controller", "CONTROLLER"), (2, "broker", "SSL"):
@@ -167,6 +194,8 @@ def certificates(site):
     shown = "openssl s_client -connect localhost:9092 -cert shop.pem 2>&1 | grep ^subject"
     site.write("node-2.pem", "half a file")
     until("the node warns", lambda: "the old ones stay in use" in site.logs())
+    site.run("cp other.pem node-2.pem")
+    until("the node warns", lambda: "not for localhost" in site.logs() and "is valid only until" in site.logs())
     site.run(shown, "node-2")
     site.run("cp node-3.pem node-2.pem")
     site.eventually(shown, "node-3")
@@ -176,7 +205,7 @@ def encoded(data):
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
-def start_with_all_mechanisms(site):
+def start_with_all_mechanisms(site, *settings):
     """Returns the process id of the node. It gets the keys for tokens by HTTP."""
     site.run(f"{GUIDE[0]} openssl genrsa -out idp.key 2048")
     modulus = site.run("openssl rsa -in idp.key -noout -modulus").partition("=")[2]
@@ -188,11 +217,12 @@ def start_with_all_mechanisms(site):
     site.write(
         "node-1.properties",
         "listeners=SASL_SSL://localhost:9091\nssl.keystore.location=node-1.pem",
-        "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER",
+        "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
         "listener.name.sasl_ssl.plain.sasl.jaas.config="
         'org.apache.kafka.common.security.plain.PlainLoginModule required user_bob="of bob";',
         f"sasl.oauthbearer.jwks.endpoint.url=http://127.0.0.1:{provider.server_port}/jwks",
         "sasl.oauthbearer.expected.issuer=idp\nsasl.oauthbearer.expected.audience=ottla",
+        *settings,
     )
     site.run("echo of admin | ottla format --config node-1.properties --user admin --password-file -")
     site.write("bob", "security.protocol=SASL_SSL", TRUST, "sasl.mechanism=PLAIN\nsasl.username=bob\nsasl.password=of bob")
@@ -203,6 +233,13 @@ def start_with_all_mechanisms(site):
 def tokens(site):
     start_with_all_mechanisms(site)
     site.run("ottla topic create t --command-config bob; seq 3 | ottla produce t --txn t --command-config bob")
+    with trusting(site.folder / "ca.pem").wrap_socket(socket.socket(), server_hostname="localhost") as wire:
+        wire.connect(("127.0.0.1", int(f"{site.prefix}1")))
+        ask(wire, request(17, 1, sized(b"PLAIN", 2)))
+        ask(wire, request(36, 1, sized(b"\0bob\0of bob")))
+        # WriteTxnMarkers, as `ottla txn abort` sends it for a hanging transaction.
+        ask(wire, request(27, 1, b"\0\2" + (77).to_bytes(8, "big") + b"\0\0\0\2\2t\2" + bytes(11)))
+    until("the abort is logged", lambda: "abort the transaction of producer 77 in t [0]" in site.logs())
     oauth = f"security.protocol=SASL_SSL\n{TRUST}\nssl.truststore.type=PEM\nsasl.mechanism=OAUTHBEARER"
     url = f"file:{site.folder}/token"
     site.write("oauth", oauth, f"sasl.oauthbearer.token.endpoint.url={url}")
@@ -221,23 +258,50 @@ def tokens(site):
     site.eventually(listing)
     package = "org.apache.kafka.common.security.oauthbearer"
     site.write(
-        "oauth",
+        "java",
         site.read("oauth"),
         f"sasl.jaas.config={package}.OAuthBearerLoginModule required;",
         f"sasl.login.callback.handler.class={package}.OAuthBearerLoginCallbackHandler",
     )
     jvm = f"{shlex.join(java()[0][:-1])} -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}"
-    site.run(f"{jvm} org.apache.kafka.tools.TopicCommand --list --bootstrap-server localhost:9091 --command-config oauth")
+    site.run(f"{jvm} org.apache.kafka.tools.TopicCommand --list --bootstrap-server localhost:9091 --command-config java")
+    site.write("jwks", '{"keys": []}')
+    # An unknown key makes the node look.
+    for key_id in "unknown", "new":
+        sign(key_id, "ottla")
+        site.eventually(listing, "cannot log in", 5)
 
 
 def siege(site):
-    node = start_with_all_mechanisms(site)
-    count = besiege(int(f"{site.prefix}1"), site.folder / "ca.pem", options.seconds)
-    assert "audit: logged in" not in site.logs() and "login failed" in site.logs()
-    site.run("ottla topic list --command-config bob")
-    peak = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{node}/status").read_text())[1])
-    print(f"{count} attacks; the node had at most {peak // 1024} MiB")
-    assert peak < MEMORY_MAX_KB
+    more = f"queued.max.request.bytes={REQUESTS_MIB << 20}\ndelegation.token.secret.key=the key of all tokens"
+    node = start_with_all_mechanisms(site, more, AUTHORIZER, "super.users=User:admin")
+    site.write("admin", site.read("bob").replace("bob", "admin").replace("PLAIN", "SCRAM-SHA-512"))
+    site.env["OTTLA_COMMAND_CONFIG"] = "admin"
+    site.run(
+        f"""ottla topic create vault {SECRET}; echo {SECRET} | ottla produce vault --txn vault
+        for group in vault {SECRET}; do ottla consume vault -g $group --from-beginning -n 1; done"""
+    )
+    state = """for it in topic group txn acl user quota; do ottla $it list; done; ottla group describe vault
+        ottla config get --broker 1; ottla config get --topic vault; ottla consume vault -o :end"""
+    before, sizes = site.run(state, SECRET), []
+
+    def memory_mib(kind):
+        return int(re.search(rf"{kind}:\s*(\d+)", Path(f"/proc/{node}/status").read_text())[1]) // 1024
+
+    def work():
+        site.run(f"echo {len(sizes)} | ottla produce {SECRET} --timeout 1m")
+        sizes.append(memory_mib("VmRSS"))
+
+    counts = besiege(int(f"{site.prefix}1"), site.folder / "ca.pem", options.seconds, options.pause, work)
+    print(", ".join(f"{count} {what}" for what, count in counts.items()))
+    print(f"MiB of the node: at most {memory_mib('VmHWM')}; every five minutes {sizes[::30]}")
+    assert memory_mib("VmHWM") < PROCESS_MIB
+    assert site.run(state) == before
+    assert sorted(map(int, site.run(f"ottla consume {SECRET} -o :end").split())) == list(range(len(sizes)))
+    logs = site.logs()
+    assert set(re.findall(r'logged in principal="(.*?)" address=127\.1\.', logs)) <= {"User:bob"}
+    # A user needs no right for its own tokens.
+    assert all("Token" in api for api in re.findall(r'allowed principal="User:bob" .*?api=(\S+)', logs))
 
 
 def settings(site):
@@ -261,19 +325,27 @@ def settings(site):
         "-X sasl.jaas.config=a": "is a secret",
         "-X listeners=SASL_SSL://localhost:9091,CONTROLLER://localhost:9094": "add the listener CONTROLLER",
         "-X listeners=SASL_SSL://localhost:9091,PLAINTEXT://:9094": "OPEN TO THE NETWORK",
+        "-X listeners=SASL_SSL://:9091 -X advertised.listeners=SASL_SSL://localhost:9091"
+        " -X allow.everyone.if.no.acl.found=true": "users need no ACL",
+        "-X listeners=SSL://localhost:9091,SASL_SSL://localhost:9094 -X inter.broker.listener.name=SASL_SSL": "name its ports",
+        "-X 'super.users=User:node;User:ANONYMOUS'": "take User:ANONYMOUS out",
+        "-X ssl.endpoint.identification.algorithm=": "passes for that of a node",
+        "--listen localhost:9091": "it has no login",
     }.items():
         site.run(f"ottla serve --config node-1.properties {change}", says, 2)
     site.run("chmod 644 node-1.pem; ottla serve --config node-1.properties", "chmod 600 node-1.pem", 2)
     site.write("node-1.properties", "listeners=PLAINTEXT://:9091")
     site.serve(1)
     assert "OPEN TO THE NETWORK" in site.logs()
-    site.run("ottla cluster health -b localhost:9091", "open to the network")
+    assert "PLAINTEXT:SASL_SSL\n" in site.logs()
+    assert "PLAINTEXT:SASL_SSL\n" in site.run("ottla cluster health -b localhost:9091", "open to the network")
 
 
 PARTS = {part.__name__: part for part in (settings, certificates, tokens, siege, guide)}
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("parts", nargs="*", default=PARTS, help=", ".join(PARTS))
 parser.add_argument("--seconds", type=int, default=3, help="how long the siege lasts")
+parser.add_argument("--pause", type=float, default=0, help="seconds that each attacker rests after an attack")
 options = parser.parse_args()
 for part in options.parts:
     with case(part), Site(part) as place:

@@ -36,10 +36,23 @@ impl ProducerContext for Deliveries {
     }
 }
 
+fn connection(options: &HashMap<String, String>) -> Result<ClientConfig, Problem> {
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", &options["bootstrap"]);
+    if let Ok(user) = std::env::var("CLIENT_USER") {
+        config
+            .set("security.protocol", "SASL_SSL")
+            .set("ssl.ca.location", std::env::var("CLIENT_CA")?)
+            .set("sasl.mechanism", "SCRAM-SHA-512")
+            .set("sasl.username", user)
+            .set("sasl.password", std::env::var("CLIENT_PASSWORD")?);
+    }
+    Ok(config)
+}
+
 fn produce(options: &HashMap<String, String>) -> Result<(), Problem> {
     let deliveries = Deliveries::default();
-    let producer: ThreadedProducer<Deliveries> = ClientConfig::new()
-        .set("bootstrap.servers", &options["bootstrap"])
+    let producer: ThreadedProducer<Deliveries> = connection(options)?
         .set("acks", "all")
         .set("enable.idempotence", "true")
         .set("compression.type", &options["codec"])
@@ -74,8 +87,7 @@ fn consume(options: &HashMap<String, String>) -> Result<(), Problem> {
     let rate: u64 = options.get("rate").map_or(Ok(0), |rate| rate.parse())?;
     let ended = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(signal_hook::consts::SIGTERM, Arc::clone(&ended))?;
-    let consumer: BaseConsumer = ClientConfig::new()
-        .set("bootstrap.servers", &options["bootstrap"])
+    let consumer: BaseConsumer = connection(options)?
         .set("group.id", &options["group"])
         .set("auto.offset.reset", "earliest")
         .set("enable.auto.offset.store", "false")
