@@ -185,6 +185,12 @@ impl Inner {
         let unclean = replicas
             .map(|id| &self.nodes[&id])
             .filter(|it| it.has_crashed || it.disk_may_fail);
+        // Then the longest log wins, even on a node that has lost nothing itself.
+        let is_gone = || {
+            self.registers
+                .get(&at)
+                .is_some_and(Register::has_no_complete_copy)
+        };
         Terms {
             synced,
             compacted: self.may_hold_groups(at),
@@ -194,7 +200,7 @@ impl Inner {
             may_lose_unsynced,
             may_lose_committed: harmed.hides > Hidden::Nothing
                 || self.unclean.contains(&at)
-                || (!synced && may_lose_unsynced && unclean.count() >= min_isr),
+                || (!synced && unclean.count() >= min_isr && (may_lose_unsynced || is_gone())),
         }
     }
 

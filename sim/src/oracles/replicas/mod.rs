@@ -149,6 +149,13 @@ impl Register {
             && self.copies.get(&node).is_none_or(|copy| copy.end == 0)
     }
 
+    /// Whether all replicas lack the last committed batch.
+    #[must_use]
+    pub fn has_no_complete_copy(&self) -> bool {
+        let last = self.committed.last_key_value();
+        last.is_some_and(|(base, batch)| !self.copies.values().any(|it| it.has(*base, *batch)))
+    }
+
     /// Whether no other replica can be elected cleanly.
     #[must_use]
     pub fn depends_on(&self, node: BrokerId) -> bool {
