@@ -51,12 +51,16 @@ static IMAGE: LazyLock<Arc<Image>> = LazyLock::new(|| {
     Arc::new(image)
 });
 
+/// As compaction leaves it. The records of open transactions have their producer.
+type Log = Vec<(Option<ProducerId>, KeyValue)>;
+
 #[derive(Clone)]
 pub(super) struct Coordinator {
     core: GroupCoordinator,
     soft: Soft,
-    /// As compaction leaves it. The records of open transactions have their producer.
-    log: Vec<(Option<ProducerId>, KeyValue)>,
+    log: Log,
+    /// What the followers have, while they lag. All answers wait meanwhile.
+    committed: Option<Log>,
     now_ms: i64,
     loads: u64,
     pub answers: Vec<(Ticket, Response)>,
@@ -68,6 +72,7 @@ impl Coordinator {
             core: empty_core(0),
             soft: Soft::default(),
             log: Vec::new(),
+            committed: None,
             now_ms: 0,
             loads: 0,
             answers: Vec::new(),
@@ -76,8 +81,25 @@ impl Coordinator {
         new
     }
 
-    /// Another node loads the log. Returns whether it comes to the same state.
+    pub fn lag(&mut self) {
+        self.committed.get_or_insert_with(|| self.log.clone());
+    }
+
+    pub fn catch_up(&mut self) {
+        self.committed = None;
+    }
+
+    pub fn lags(&self) -> bool {
+        self.committed.is_some()
+    }
+
+    /// Another node loads the committed log. Returns false if the same log gives it another state.
     pub fn fail_over(&mut self) -> bool {
+        let is_cut = self.lags();
+        if let Some(committed) = self.committed.take() {
+            self.log = committed;
+            self.answers.clear();
+        }
         self.loads += 1;
         let old = std::mem::replace(&mut self.core, empty_core(self.loads));
         for (producer, record) in &self.log {
@@ -89,7 +111,7 @@ impl Coordinator {
         }
         self.soft = Soft::default();
         self.step(GroupCoordinator::activate);
-        self.core == old
+        is_cut || self.core == old
     }
 
     pub fn ask(&mut self, ticket: Ticket, request: Request) {
@@ -150,12 +172,19 @@ impl Coordinator {
 
     /// The log is sorted by key, because only the order within a key may matter.
     fn append(&mut self, producer: Option<ProducerId>, record: KeyValue) {
+        // Compaction leaves open transactions alone. After a tombstone, their records have no effect.
+        let stays =
+            |owner: &Option<_>| producer.is_some() || (owner.is_some() && record.value.is_some());
         self.log
-            .retain(|(_, old)| producer.is_some() || old.key != record.key);
+            .retain(|(owner, old)| stays(owner) || old.key != record.key);
         if record.value.is_some() {
             let at = self.log.partition_point(|(_, old)| old.key <= record.key);
             self.log.insert(at, (producer, record));
         }
+    }
+
+    fn text(&self) -> String {
+        format!("{:?}", (&self.soft, &self.answers))
     }
 
     fn now(&self) -> Now {
@@ -209,17 +238,17 @@ pub(super) fn commit(
 /// The log stands for the core. The soft state has no `Hash`, so its text stands for it.
 impl Hash for Coordinator {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        for (producer, record) in &self.log {
+        for (producer, record) in self.log.iter().chain(self.committed.iter().flatten()) {
             (producer, &record.key, &record.value).hash(hasher);
         }
-        (self.now_ms, format!("{:?}", self.soft)).hash(hasher);
+        (self.now_ms, self.lags(), self.text()).hash(hasher);
     }
 }
 
 impl PartialEq for Coordinator {
     fn eq(&self, other: &Coordinator) -> bool {
-        (self.now_ms, &self.log) == (other.now_ms, &other.log)
-            && format!("{:?}", self.soft) == format!("{:?}", other.soft)
+        (self.now_ms, &self.log, &self.committed) == (other.now_ms, &other.log, &other.committed)
+            && self.text() == other.text()
     }
 }
 

@@ -6,6 +6,7 @@
 use std::fmt::{self, Display};
 
 use group::{GroupCoordinator, OffsetCommit, Request, Response, TxnOffsetCommit};
+use partition::{Acks, BatchMeta, Input, Origin};
 use protocol::Str;
 use records::control::end_transaction_batch;
 use records::{EndTransactionMarker, TransactionResult, layout};
@@ -15,6 +16,7 @@ use types::{LeaderEpoch, LogPosition, NextOffset, Now, Offset, TimestampMs};
 
 use super::coordinator::{commit, empty_core};
 use super::offsets::fetch;
+use crate::instant;
 use crate::parts::end;
 use crate::run::survives;
 
@@ -26,6 +28,8 @@ pub(super) struct OnItsLog {
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
 pub(super) enum Action {
     Commit,
+    /// A commit, with a `Return` between the decision and its append.
+    LateCommit,
     Stage,
     Marker,
     Fetch,
@@ -46,7 +50,9 @@ impl Model for OnItsLog {
     fn actions(&self, past: &Vec<Action>, actions: &mut Vec<Action>) {
         use Action::*;
         if past.len() < self.steps {
-            actions.extend([Commit, Stage, Marker, Fetch, Replicate, Resign, Return]);
+            actions.extend([
+                Commit, LateCommit, Stage, Marker, Fetch, Replicate, Resign, Return,
+            ]);
         }
     }
 
@@ -96,7 +102,7 @@ fn play(actions: &[Action]) {
             runtime.ask(now, request, (step, log.offset(log.batches.len())), log)
         };
         match step.0 {
-            Action::Commit => ask(OffsetCommit {
+            Action::Commit | Action::LateCommit => ask(OffsetCommit {
                 version: 9,
                 request,
             }
@@ -119,10 +125,7 @@ fn play(actions: &[Action]) {
             Action::Marker => {}
             Action::Replicate => log.committed = log.batches.len(),
             Action::Resign => log.leads = false,
-            Action::Return => {
-                log.batches.truncate(log.committed);
-                (log.leads, log.epoch) = (true, log.epoch + 2);
-            }
+            Action::Return => log.lead_again(),
         }
         runtime.follow(now, log);
         if let Some(load) = log.load.take() {
@@ -133,6 +136,30 @@ fn play(actions: &[Action]) {
 }
 
 impl Log {
+    fn lead_again(&mut self) {
+        self.batches.truncate(self.committed);
+        (self.leads, self.epoch) = (true, self.epoch + 2);
+    }
+
+    /// Whether the shipped replica takes a record that was decided at this position.
+    fn takes(&self, decided_at: LogPosition) -> bool {
+        let batch = BatchMeta::plain(1, TimestampMs(0));
+        let mut replica = instant::open(
+            0,
+            &vec![(LeaderEpoch(0), batch.clone()); self.batches.len()],
+        );
+        instant::lead(&mut replica, self.epoch, 1);
+        let append = Input::Append {
+            token: 0,
+            batch,
+            acks: Acks::All,
+            origin: Origin::Coordinator,
+            expected: Some(decided_at),
+        };
+        instant::step(&mut replica, append);
+        replica.log_end() > end(self.batches.len())
+    }
+
     fn push(&mut self, batch: &[u8]) -> NextOffset {
         let mut batch = batch.to_vec();
         layout::set_base_offset(&mut batch, end(self.batches.len()).position());
@@ -176,9 +203,18 @@ impl Host<GroupCoordinator> for Log {
 
     fn append(&mut self, proposal: Proposal) -> Result<NextOffset, Refused> {
         assert_eq!(proposal.records, 1);
-        self.leads
-            .then(|| self.push(&proposal.batch))
-            .ok_or(Refused)
+        if self.step.0 == Action::LateCommit {
+            self.lead_again();
+        }
+        if !self.leads || !self.takes(proposal.at) {
+            return Err(Refused);
+        }
+        assert_eq!(
+            proposal.at,
+            self.standing().position,
+            "the decision is stale"
+        );
+        Ok(self.push(&proposal.batch))
     }
 
     fn answer(&mut self, (step, offset): (Step, i64), answer: Result<Response, Unavailable>) {

@@ -1,5 +1,7 @@
 //! A consumer that follows its protocol, at any speed.
 
+use bytes::Bytes;
+use client::group::assignor::{self, Assignor};
 use group::{
     ConsumerGroupHeartbeat, Heartbeat, JoinGroup, LeaveGroup, Request, Response, SyncGroup,
 };
@@ -11,6 +13,7 @@ use protocol::sync_group_request::SyncGroupRequestAssignment;
 use protocol::{
     ConsumerGroupHeartbeatRequest, ConsumerProtocolAssignment, ConsumerProtocolSubscription,
     HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, Str, SyncGroupRequest,
+    consumer_protocol_subscription,
 };
 use types::ErrorCode;
 
@@ -22,6 +25,8 @@ pub(super) const REBALANCE_MS: i32 = 4_000;
 pub(super) enum Kind {
     /// It gives up all partitions before it joins.
     Classic,
+    /// A classic member that keeps its partitions while it joins, and runs our client's assignor.
+    Cooperative,
     Consumer,
     /// All static members have the same instance id.
     StaticClassic,
@@ -32,8 +37,8 @@ pub(super) enum Kind {
 pub(super) enum Phase {
     Stopped,
     Joining,
-    /// With the members of the generation, for its leader.
-    Syncing(Vec<Str>),
+    /// With the members of the generation and their subscriptions, for its leader.
+    Syncing(Vec<(Str, Bytes)>),
     Running,
 }
 
@@ -46,6 +51,9 @@ pub(super) struct Member {
     /// The last assignment. The application follows it later.
     pub assigned: Vec<i32>,
     pub owned: Vec<i32>,
+    /// The last assignment of a cooperative member, and its generation. It reports them even after
+    /// it has lost the partitions, as Java's client did (KAFKA-12984).
+    reported: (Vec<i32>, i32),
     pub waits: bool,
     /// An answer got lost, so the next heartbeat has all fields.
     pub is_unsure: bool,
@@ -65,6 +73,7 @@ impl Member {
             epoch: 0,
             assigned: Vec::new(),
             owned: Vec::new(),
+            reported: (Vec::new(), -1),
             waits: false,
             is_unsure: false,
         }
@@ -76,7 +85,10 @@ impl Member {
 
     pub fn request(&mut self, index: usize) -> Request {
         if self.phase == Phase::Joining {
-            self.give_up();
+            match self.kind {
+                Kind::Cooperative => self.owned.clone_from(&self.assigned),
+                _ => self.give_up(),
+            }
         }
         let (group_id, member_id, group_instance_id) =
             (GROUP.clone(), self.id.clone(), self.instance_id());
@@ -87,9 +99,14 @@ impl Member {
             Phase::Joining => {
                 let subscription = ConsumerProtocolSubscription {
                     topics: vec![TOPIC.clone()],
+                    owned_partitions: vec![consumer_protocol_subscription::TopicPartition {
+                        topic: TOPIC.clone(),
+                        partitions: self.reported.0.clone(),
+                    }],
+                    generation_id: self.reported.1,
                     ..Default::default()
                 };
-                let metadata = encode_value(&subscription, 0).expect("it is small");
+                let metadata = encode_value(&subscription, 2).expect("it is small");
                 let request = JoinGroupRequest {
                     group_id,
                     member_id,
@@ -112,7 +129,10 @@ impl Member {
                 .into()
             }
             Phase::Syncing(members) => {
-                let assignments = assign(members);
+                let assignments = match self.kind {
+                    Kind::Cooperative => assign_cooperatively(members),
+                    _ => assign(members),
+                };
                 let request = SyncGroupRequest {
                     group_id,
                     member_id,
@@ -145,7 +165,7 @@ impl Member {
         match self.kind {
             Kind::Consumer => self.heartbeat(-1),
             Kind::StaticConsumer => self.heartbeat(-2),
-            Kind::Classic | Kind::StaticClassic => self.removal(),
+            Kind::Classic | Kind::Cooperative | Kind::StaticClassic => self.removal(),
         }
     }
 
@@ -184,8 +204,12 @@ impl Member {
             }
             (ErrorCode::NONE, Response::JoinGroup(it)) => {
                 (self.id, self.epoch) = (it.member_id, it.generation_id);
-                self.phase =
-                    Phase::Syncing(it.members.into_iter().map(|it| it.member_id).collect());
+                self.phase = Phase::Syncing(
+                    it.members
+                        .into_iter()
+                        .map(|it| (it.member_id, it.metadata))
+                        .collect(),
+                );
             }
             (ErrorCode::NONE, Response::SyncGroup(it)) => {
                 let assignment: ConsumerProtocolAssignment =
@@ -195,12 +219,27 @@ impl Member {
                     .into_iter()
                     .flat_map(|it| it.partitions)
                     .collect();
-                (self.phase, self.owned) = (Phase::Running, self.assigned.clone());
+                self.synced();
             }
             (ErrorCode::NONE, _) => {}
             (ErrorCode::MEMBER_ID_REQUIRED, Response::JoinGroup(it)) => self.id = it.member_id,
             (ErrorCode::REBALANCE_IN_PROGRESS, _) => self.phase = Phase::Joining,
             (error, _) => self.fail(error),
+        }
+    }
+
+    fn synced(&mut self) {
+        let must_revoke = self.reported.0.iter().any(|it| !self.assigned.contains(it));
+        self.phase = if must_revoke {
+            Phase::Joining
+        } else {
+            Phase::Running
+        };
+        self.owned = (0..PARTITIONS)
+            .filter(|it| self.owned.contains(it) || self.assigned.contains(it))
+            .collect();
+        if self.kind == Kind::Cooperative {
+            self.reported = (self.assigned.clone(), self.epoch);
         }
     }
 
@@ -258,26 +297,56 @@ impl Member {
 
 impl Kind {
     fn is_classic(self) -> bool {
-        matches!(self, Kind::Classic | Kind::StaticClassic)
+        matches!(
+            self,
+            Kind::Classic | Kind::Cooperative | Kind::StaticClassic
+        )
     }
 }
 
 /// The last members get the partitions, so that each join moves one.
-fn assign(members: &[Str]) -> Vec<SyncGroupRequestAssignment> {
-    let shares = members.iter().rev().zip(0..).map(|(member_id, first)| {
-        let partitions = (first..PARTITIONS).step_by(members.len()).collect();
-        let assigned_partitions = vec![TopicPartition {
-            topic: TOPIC.clone(),
-            partitions,
-        }];
-        let share = ConsumerProtocolAssignment {
-            assigned_partitions,
-            user_data: None,
-        };
-        SyncGroupRequestAssignment {
-            member_id: member_id.clone(),
-            assignment: encode_value(&share, 0).expect("it is small"),
+fn assign(members: &[(Str, Bytes)]) -> Vec<SyncGroupRequestAssignment> {
+    let turns = members.iter().rev().zip(0..);
+    turns
+        .map(|((id, _), first)| share(id, (first..PARTITIONS).step_by(members.len())))
+        .collect()
+}
+
+fn assign_cooperatively(members: &[(Str, Bytes)]) -> Vec<SyncGroupRequestAssignment> {
+    let member = |(id, metadata): &(Str, Bytes)| {
+        let it: ConsumerProtocolSubscription =
+            decode_value(metadata.clone()).expect("a member wrote it");
+        let owned = it.owned_partitions[0].partitions.iter();
+        assignor::Member {
+            id: id.clone(),
+            instance_id: None,
+            topics: [TOPIC.clone()].into(),
+            owned: owned
+                .map(|it| client::TopicPartition::new(TOPIC.clone(), *it))
+                .collect(),
+            generation: it.generation_id,
         }
-    });
-    shares.collect()
+    };
+    let members: Vec<_> = members.iter().map(member).collect();
+    let shares =
+        Assignor::CooperativeSticky.assign(&members, &[(TOPIC.clone(), PARTITIONS)].into());
+    shares
+        .iter()
+        .map(|(id, places)| share(id, places.iter().map(|it| it.partition)))
+        .collect()
+}
+
+fn share(member_id: &Str, partitions: impl Iterator<Item = i32>) -> SyncGroupRequestAssignment {
+    let assigned_partitions = vec![TopicPartition {
+        topic: TOPIC.clone(),
+        partitions: partitions.collect(),
+    }];
+    let share = ConsumerProtocolAssignment {
+        assigned_partitions,
+        user_data: None,
+    };
+    SyncGroupRequestAssignment {
+        member_id: member_id.clone(),
+        assignment: encode_value(&share, 0).expect("it is small"),
+    }
 }

@@ -38,6 +38,8 @@ enum Event {
     LostAnswer,
     /// The rebalance timeout passes. Twice is more than a session.
     Timeout,
+    /// The log stops to commit. A fail-over then cuts off what was decided since.
+    Lag,
     FailOver,
 }
 
@@ -46,6 +48,7 @@ enum Action {
     Send(usize),
     /// The application takes and gives up partitions as it was told.
     Follow(usize),
+    CatchUp,
     Happen(Event, usize),
 }
 
@@ -91,6 +94,7 @@ impl Model for Membership {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        actions.extend(state.coordinator.lags().then_some(Action::CatchUp));
         for (index, member) in state.members.iter().enumerate() {
             actions.extend(member.can_send().then_some(Action::Send(index)));
             actions.extend((member.owned != member.assigned).then_some(Action::Follow(index)));
@@ -98,7 +102,7 @@ impl Model for Membership {
                 Event::Start => member.phase == Phase::Stopped,
                 Event::Leave | Event::LostAnswer => member.can_send(),
                 Event::Evict => member.phase == Phase::Running,
-                Event::Timeout | Event::FailOver => index == 0,
+                Event::Timeout | Event::Lag | Event::FailOver => index == 0,
             });
             actions.extend(events.map(|event| Action::Happen(event, index)));
         }
@@ -138,9 +142,10 @@ impl State {
             Action::Follow(index) => {
                 self.members[index].owned = self.members[index].assigned.clone()
             }
+            Action::CatchUp => self.coordinator.catch_up(),
             Action::Happen(event, index) => self.happen(event, index),
         }
-        if !self.coordinator.answers.is_empty() {
+        if !self.coordinator.answers.is_empty() && !self.coordinator.lags() {
             for (ticket, response) in self
                 .coordinator
                 .answers
@@ -172,6 +177,7 @@ impl State {
                 member.is_unsure = true;
             }
             Event::Timeout => self.coordinator.advance(REBALANCE_MS.into()),
+            Event::Lag => self.coordinator.lag(),
             Event::FailOver => {
                 self.broken.unless(self.coordinator.fail_over(), REPLAY);
                 self.members
@@ -212,6 +218,9 @@ impl State {
 
     /// Lets time pass while the members take turns. Panics if the group does not settle.
     fn settle(&mut self) {
+        if self.coordinator.lags() {
+            self.take(Action::CatchUp);
+        }
         for _ in 0..30 {
             if self.is_settled() {
                 return;

@@ -22,9 +22,12 @@ pub(crate) fn all() -> Vec<Scenario> {
             .kills(&["GRP-31"]),
         Scenario::new("m7-static", model(&[StaticClassic, Classic, StaticClassic], &[(2, Start), (1, Timeout)]))
             .kills(&["GRP-09", "GRP-10"]),
+        Scenario::new("m7-cooperative", model(&[Cooperative; 2], &[(1, Start), (1, Evict)]))
+            .kills(&["GRP-24"]),
         Scenario::new("m8-churn", model(&[Consumer; 3], &[(2, Start), (1, Leave), (1, LostAnswer)]))
             .kills(&["GRP-01", "GRP-13", "GRP-14", "GRP-31/b"]),
         Scenario::new("m8-zombies", model(&[Consumer; 3], &[(2, Start), (1, Evict), (1, FailOver)])),
+        Scenario::new("m8-log", model(&[Consumer; 3], &[(2, Start), (1, Lag), (1, FailOver)])),
         Scenario::new("m8-static", model(&[StaticConsumer, Consumer, StaticConsumer], &[(2, Start), (1, Leave), (1, LostAnswer)]))
             .kills(&["GRP-09/b"]),
         Scenario::new("m8-migration", model(&[Classic, Consumer, Classic], &[(2, Start), (1, Leave)])),
@@ -32,6 +35,6 @@ pub(crate) fn all() -> Vec<Scenario> {
         Scenario::new("m9-offsets", Offsets { steps: 7 })
             .kills(&["GRP-07", "GRP-15", "GRP-16", "GRP-17", "TXN-41"]),
         Scenario::new("m9-log", OnItsLog { steps: 5 })
-            .kills(&["GRP-04", "GRP-18", "GRP-21", "TXN-27", "OTT-e"]),
+            .kills(&["GRP-04", "GRP-18", "GRP-19", "GRP-21", "TXN-27", "OTT-e"]),
     ]
 }
