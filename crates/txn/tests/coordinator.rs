@@ -154,6 +154,24 @@ fn one_decision_ends_a_transaction_and_begins_the_next() {
 }
 
 #[test]
+fn a_repeated_end_of_version_1_does_not_wait_for_the_next_transaction() {
+    let mut host = Host::new();
+    let commit = EndTransaction {
+        transactional_id: "id".into(),
+        producer: Producer::new(7, 0),
+        committed: true,
+        bumps: false,
+        unused_id: None,
+    };
+    host.ask(commit.clone());
+    assert_eq!(host.add(0, 1) + &host.ask(commit), "");
+    assert_eq!(
+        host.marked(0, ErrorCode::NONE),
+        "write CompleteCommit 0; write Ongoing 0; epoch 0; added"
+    );
+}
+
+#[test]
 fn only_missing_markers_are_repeated_and_requests_do_not_wait_for_ever() {
     let mut host = Host::new();
     host.add(0, 1);

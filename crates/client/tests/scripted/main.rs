@@ -4,6 +4,7 @@
 mod broker;
 mod connection;
 mod one_partition_broken;
+mod poll_interval;
 mod several_brokers;
 mod timeouts;
 mod transactions;
