@@ -70,6 +70,16 @@ impl Normaliser {
 
     fn walk(&mut self, api: &str, name: &str, value: &Value) -> Value {
         match value {
+            // An unknown transaction has the producer id 0. That does not mean the producer with this id.
+            Value::Map(members)
+                if value.get("TransactionState") == Some(&Value::Str(String::new())) =>
+            {
+                let member = |(key, value): &(String, Value)| match key.as_str() {
+                    "ProducerId" => (key.clone(), value.clone()),
+                    _ => (key.clone(), self.walk(api, key, value)),
+                };
+                Value::Map(members.iter().map(member).collect())
+            }
             Value::Map(members) => Value::Map(
                 members
                     .iter()
