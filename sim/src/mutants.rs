@@ -290,7 +290,7 @@ pub const MUTANTS: &[Mutant] = &[
         "a waiting fetch keeps a right that was taken away"),
     bug("SEC-d", "security", &["A4"], "broker",
         "a session never expires"),
-    bug("SEC-e", "metadata", &["A1", "A3"], "broker",
+    bug("SEC-e", "metadata", &["A1", "A3", "V1", "V19"], "broker",
         "a snapshot lacks the rules that deny"),
     bug("SEC-f", "metadata", &["A1", "A2"], "broker",
         "a new password does not replace the old one"),
