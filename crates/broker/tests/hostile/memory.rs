@@ -250,7 +250,9 @@ fn requests_are_counted_with_their_decoded_form() {
     let (held, [small_ms, large_ms]) = attack(&mut site, 30, frame(&wait, 4));
     assert!(held < LIMIT + BESIDE, "{held} bytes");
     assert!(small_ms < 100, "{small_ms} ms");
-    assert!(large_ms < LARGE_MS_MAX, "{large_ms} ms");
+    // Such a request needs most of the pool. So the attackers can come one at a time, and each is
+    // disconnected after two seconds.
+    assert!(large_ms < 30 * 2_000, "{large_ms} ms");
 }
 
 #[test]
