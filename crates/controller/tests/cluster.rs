@@ -119,6 +119,10 @@ fn records_of_security_wait_for_the_upgrade() {
     // An older version has written only `metadata.version`.
     host.log.truncate(1);
     host.restart(&BTreeMap::new());
+    host.controller.set_secrets(ottla_controller::Secrets {
+        token_key: Some(security::Secret::new("key")),
+        ..Default::default()
+    });
     let are_refused = |host: &mut Host| {
         let acls = host.call(protocol::CreateAclsRequest {
             creations: vec![Default::default()],
@@ -131,14 +135,19 @@ fn records_of_security_wait_for_the_upgrade() {
             entries: vec![Default::default()],
             ..Default::default()
         });
+        let token = host.call(ottla_controller::SentBy(
+            security::Principal::user("ann"),
+            protocol::CreateDelegationTokenRequest::default(),
+        ));
         [
+            token.error_code,
             acls.results[0].error_code,
             users.results[0].error_code,
             quotas.entries[0].error_code,
         ]
         .map(|it| it == ErrorCode::UNSUPPORTED_VERSION.0)
     };
-    assert_eq!(are_refused(&mut host), [true; 3]);
+    assert_eq!(are_refused(&mut host), [true; 4]);
     let feature_updates = vec![FeatureUpdateKey {
         feature: "group.version".into(),
         max_version_level: 1,
@@ -148,7 +157,7 @@ fn records_of_security_wait_for_the_upgrade() {
         feature_updates,
         ..Default::default()
     });
-    assert_eq!(are_refused(&mut host), [false; 3]);
+    assert_eq!(are_refused(&mut host), [false; 4]);
 }
 
 #[test]
