@@ -352,6 +352,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a follower that starts anew knows no producers"),
     bug("OWN-6f", "controller", &["V5"], "controller",
         "a sole replica stays lost when its directory is back"),
+    bug("OWN-7a62e", "client", &["T17"], "",
+        "a replaced leader makes a consumer reset its committed offset"),
     bug("OWN-854", "storage", &["V1"], "storage",
         "a truncation of the metadata log deletes a vote that is being written"),
     bug("OWN-replay", "storage", &["P3"], "storage",

@@ -86,6 +86,8 @@ struct Asked {
     token: u64,
     position: Offset,
     is_leader: bool,
+    /// Another consumer has read up to the position, from a newer leader than ours (KIP-320).
+    is_leader_outdated: bool,
 }
 
 struct Fetched {

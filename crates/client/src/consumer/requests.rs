@@ -183,6 +183,9 @@ impl<E: Env> Consumer<E> {
                 continue;
             };
             let (leader_id, leader_epoch) = metadata.leader(at)?;
+            // After a first fetch, a lower epoch means that the topic was created again.
+            let is_leader_outdated = assigned.log.is_none()
+                && last_epoch.is_some_and(|epoch| (0..epoch.0).contains(&leader_epoch));
             let last_epoch = last_epoch.filter(|_| version >= 12);
             let partition = FetchPartition {
                 partition: at.partition,
@@ -207,6 +210,7 @@ impl<E: Env> Consumer<E> {
                     token,
                     position,
                     is_leader: id == leader_id,
+                    is_leader_outdated,
                 },
             );
         }

@@ -84,7 +84,13 @@ impl<E: Env> Consumer<E> {
         let Some(assigned) = current.filter(|a| a.waits_for(asked)) else {
             return Ok(());
         };
-        let code = ErrorCode(data.error_code);
+        let mut code = ErrorCode(data.error_code);
+        let refuses_position =
+            code == ErrorCode::OFFSET_OUT_OF_RANGE || data.diverging_epoch.end_offset >= 0;
+        if refuses_position && asked.is_leader_outdated && !mutant!("OWN-7a62e") {
+            // Its log lacks what its successor has committed. A reset would repeat or skip records.
+            code = ErrorCode::UNKNOWN_LEADER_EPOCH;
+        }
         if !asked.is_leader && (!code.is_none() || data.diverging_epoch.end_offset >= 0) {
             // A follower can lag. Only the leader can say that a position is wrong.
             assigned.preferred = None;

@@ -3,6 +3,7 @@
 
 mod broker;
 mod connection;
+mod old_leader;
 mod one_partition_broken;
 mod poll_interval;
 mod several_brokers;
