@@ -151,14 +151,23 @@ impl Damage {
                 return;
             }
         };
-        let log = if dir.starts_with("__cluster_metadata-") {
+        self.log_in(dir).add(file, harm.kind);
+    }
+
+    /// A power loss has left garbage that recovery cannot tell from damage.
+    pub fn note_garbage(&mut self, topic: &str, partition: i32) {
+        self.log_in(&format!("{topic}-{partition}"))
+            .add(".log", HarmKind::TailGarbage);
+    }
+
+    fn log_in(&mut self, dir: &str) -> &mut LogDamage {
+        if dir.starts_with("__cluster_metadata-") {
             &mut self.metadata
         } else if dir.starts_with("__consumer_offsets-") {
             &mut self.offsets
         } else {
             self.others.entry(dir.to_owned()).or_default()
-        };
-        log.add(file, harm.kind);
+        }
     }
 
     /// The damage of a partition.

@@ -148,7 +148,12 @@ impl Site {
         tracing::info!(node = server.id.0, power, down_ms, "crash");
         if power {
             self.history.power_lost(server.id);
+            let garbage = |world: &World| world.strikes().remove("crash-garbage-in-new-sector");
+            let before = garbage(world);
             world.lose_power(server.machine);
+            if garbage(world) > before {
+                self.history.garbage_left(server.id);
+            }
         } else {
             world.kill(server.machine);
         }

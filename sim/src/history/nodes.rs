@@ -1,5 +1,8 @@
 //! Checks the events that nodes report, and keeps the faults that each node has had.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
 use env::Seen;
 use types::{BrokerId, NextOffset, PartitionIndex, TopicPartition, Uuid};
 use world::{HarmLog, SeenAt};
@@ -40,6 +43,10 @@ pub(super) struct Node {
     was_wiped: bool,
     /// A process has ended without a clean stop.
     has_crashed: bool,
+    /// The offsets that were not synced when a power loss left garbage in a new sector.
+    garbled: BTreeMap<TopicPartition, Range<i64>>,
+    /// The logs in which recovery took such garbage for damage.
+    false_alarms: BTreeSet<TopicPartition>,
 }
 
 impl Node {
@@ -114,6 +121,37 @@ impl Inner {
             && self.registers.get(&at).is_some_and(|it| {
                 it.depends_on(BrokerId::NONE) && it.nodes().any(|id| self.nodes[&id].disk_may_fail)
             })
+    }
+
+    /// The damage of a node's log. If a power loss leaves a claim, and garbage but no missing sector,
+    /// recovery must assume that the sync had finished (decision 5). From its report on, that
+    /// garbage counts as damage.
+    fn damage_on(&mut self, id: BrokerId, at: TopicPartition, seen: &Seen) -> Marks {
+        let is_fragile = self.fragile == Some(id);
+        let node = self.nodes.entry(id).or_default();
+        if let Seen::Faulty { to, .. } = seen
+            && node
+                .garbled
+                .get(&at)
+                .is_some_and(|it| it.contains(&(to.0 - 1)))
+        {
+            node.false_alarms.insert(at);
+            let topic = match at == METADATA {
+                true => Some(metadata::names::METADATA_TOPIC),
+                false => self.catalog.name(at.topic_id),
+            };
+            if let Some(topic) = topic.filter(|_| is_fragile) {
+                self.damage.note_garbage(topic, at.partition.0);
+            }
+        }
+        let any = node.false_alarms.contains(&at);
+        match is_fragile {
+            true => self.damage_of(at),
+            false => Marks {
+                any,
+                ..Marks::default()
+            },
+        }
     }
 
     fn check_log(&mut self, id: BrokerId, at: TopicPartition, event: &SeenAt, harmed: Marks) {
@@ -305,6 +343,19 @@ impl History {
         self.lock().nodes.entry(node).or_default().has_lost_power = true;
     }
 
+    /// The power loss has left garbage in a sector that was written for the first time.
+    pub fn garbage_left(&self, node: BrokerId) {
+        let inner = &mut *self.lock();
+        let unsynced =
+            (inner.registers.iter()).filter_map(|(at, it)| Some((*at, it.unsynced(node)?)));
+        inner
+            .nodes
+            .entry(node)
+            .or_default()
+            .garbled
+            .extend(unsynced);
+    }
+
     /// The node's process has ended.
     pub fn stopped(&self, node: BrokerId, is_clean: bool) {
         let mut inner = self.lock();
@@ -465,11 +516,7 @@ impl History {
             return Ok(());
         };
         let (inner, id) = (&mut *self.lock(), node_id(event.node.index()));
-        let harmed = if inner.fragile == Some(id) {
-            inner.damage_of(at)
-        } else {
-            Marks::default()
-        };
+        let harmed = inner.damage_on(id, at, &event.seen);
         if matches!(event.seen, Seen::BecameLeader { .. }) && inner.may_hold_groups(at) {
             inner.groups.load(inner.groups.last_load() + 1);
         }
@@ -482,7 +529,7 @@ impl History {
         }
         inner.check_log(id, at, event, harmed);
         inner.check_replicas(id, at, event, harmed);
-        if harmed.any && inner.depends_on_fragile(at) {
+        if harmed.any && inner.fragile == Some(id) && inner.depends_on_fragile(at) {
             inner.unrepairable.insert(at);
         }
         inner.verdict()

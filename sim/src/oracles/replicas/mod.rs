@@ -149,6 +149,13 @@ impl Register {
             && self.copies.get(&node).is_none_or(|copy| copy.end == 0)
     }
 
+    /// The offsets that the node has appended and not synced, if there are any.
+    #[must_use]
+    pub fn unsynced(&self, node: BrokerId) -> Option<Range<i64>> {
+        let copy = self.copies.get(&node)?;
+        (copy.durable < copy.end).then_some(copy.durable..copy.end)
+    }
+
     /// Whether all replicas lack the last committed batch.
     #[must_use]
     pub fn has_no_complete_copy(&self) -> bool {
