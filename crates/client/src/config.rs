@@ -292,7 +292,7 @@ mod tests {
             ("acks=2", "acks: the value must be one of all, -1, 1, 0"),
             ("fetch.min.bytes=-1", "out of range"),
             ("max.poll.records=0", "out of range"),
-            ("key.serializer=x", "TypedTopic"),
+            ("key.serializer=x", "`typed::TypedTopic`"),
             (
                 "group.protocol=CONSUMER session.timeout.ms=1",
                 "only for group.protocol=classic",

@@ -118,7 +118,16 @@ const NEEDS: &[(&str, Need)] = &[
 ];
 
 /// Lines of documents that begin with these words are for people: they install something or need another program.
-const NOT_RUN: &[&str] = &["cargo ", "kcat ", "git ", "ottla-bench "];
+const NOT_RUN: &[&str] = &[
+    "cargo ",
+    "kcat ",
+    "git ",
+    "ottla-bench ",
+    "sudo ",
+    "docker ",
+    "kubectl ",
+    "helm ",
+];
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -148,7 +157,7 @@ fn examples_of_help(leaf: &str) -> Vec<Example> {
 
 /// The lines of the shell in a document.
 fn examples_of_document(path: &Path) -> Vec<Example> {
-    let text = std::fs::read_to_string(path).unwrap();
+    let text = std::fs::read_to_string(path).unwrap().replace("\\\n  ", "");
     let blocks = text.split("```sh\n").skip(1);
     let lines = blocks.flat_map(|block| block.split("```").next().unwrap().lines());
     let example = |line: &str| {
