@@ -19,9 +19,10 @@ from support.broker import Results  # noqa: E402
 from support.wire import Connection, batch  # noqa: E402
 
 NODES = 1, 2, 3
+MORE_LISTENERS = {1: ",OPEN://:9094,LOGIN://localhost:9095", 2: ",SSL://localhost:9099"}
 # The JVM and Kubernetes report these.
 FOREIGN = re.compile(r"\b(jvm|container|kubelet)_")
-LASTING = {"ListenerOpenWithoutAuthentication", "GroupFallsBehind"}
+LASTING = {"ListenerOpenWithoutAuthentication", "GroupFallsBehind", "CertificateExpires"}
 
 
 class Story:
@@ -33,15 +34,20 @@ class Story:
         self.prometheus = Prometheus(site, self.http)
         self.pids = {}
         site.env["OTTLA_BOOTSTRAP"] = site.ports("localhost:9091")
+        site.run(
+            "umask 077; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3"
+            " -subj /CN=node-2 -addext subjectAltName=DNS:localhost -keyout - > expiring.pem"
+        )
 
     def start(self, n):
         self.site.write(
             f"node-{n}.properties",
             f"node.id={n}\nlog.dirs=data-{n}\ncluster.id=trio\nottla.http.listener={self.http[n]}",
-            f"listeners=PLAINTEXT://localhost:909{n}" + (",OPEN://:9094,LOGIN://localhost:9095" if n == 1 else ""),
-            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OPEN:PLAINTEXT,LOGIN:SASL_PLAINTEXT",
+            f"listeners=PLAINTEXT://localhost:909{n}" + MORE_LISTENERS.get(n, ""),
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OPEN:PLAINTEXT,LOGIN:SASL_PLAINTEXT,SSL:SSL",
             "controller.quorum.voters=1@localhost:9091,2@localhost:9092,3@localhost:9093",
             "sasl.enabled.mechanisms=SCRAM-SHA-512" if n == 1 else "",
+            "ssl.keystore.location=expiring.pem" if n == 2 else "",
             "transaction.state.log.num.partitions=1\noffsets.topic.num.partitions=3\nottla.disk.reserve.bytes=0",
         )
         self.pids[n] = int(self.site.run(f"ottla serve --config node-{n}.properties &>> node-{n}.log & echo $!"))
@@ -133,7 +139,7 @@ class Story:
         logins = 'kafka_server_socket_server_metrics_{}_authentication_total{{listener="LOGIN"}} > 0'.format
         self.has_series([logins("successful"), logins("failed"), 'ottla_rejected_requests_total{reason="authentication"} > 0'])
         self.shows('kafka_server_socket_server_metrics_connection_count{listener="LOGIN"}', 0)
-        self.shows("ottla_listener_open_without_authentication", 0, 0, 0, 0, 1)
+        self.shows("ottla_listener_open_without_authentication", 0, 0, 0, 0, 0, 1)
         self.answers(1, "/", 200, "map=PLAINTEXT:PLAINTEXT,OPEN:SASL_SSL,LOGIN:SASL_PLAINTEXT")
 
     def no_panel_is_empty(self):

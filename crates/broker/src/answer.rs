@@ -5,7 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use protocol::frame::encode_response;
+use protocol::frame::encode_throttled_response;
 use protocol::{ApiKey, Message};
 
 use crate::memory::Held;
@@ -50,6 +50,8 @@ pub(crate) struct Responder {
     pub key: ApiKey,
     pub version: i16,
     pub correlation_id: i32,
+    /// How long the client must wait after this answer, for the time that its requests took.
+    pub throttle_time_ms: i32,
 }
 
 impl Responder {
@@ -62,7 +64,8 @@ impl Responder {
     /// The frame of `response` in another version than that of the request.
     pub fn frame_at<M: Message>(&self, response: &M, version: i16) -> Outcome {
         let header_version = protocol::response_header_version(self.key, version);
-        match encode_response(self.correlation_id, header_version, response, version) {
+        let (id, wait_ms) = (self.correlation_id, self.throttle_time_ms);
+        match encode_throttled_response(id, header_version, response, version, wait_ms) {
             Ok(chunks) => Outcome::Frame(chunks),
             Err(error) => {
                 tracing::error!(api = self.key.name(), version, %error, "an answer cannot be encoded");

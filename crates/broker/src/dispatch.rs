@@ -205,10 +205,11 @@ pub(crate) async fn dispatch<E: Env>(
     let key = ApiKey(i16::from_be_bytes([frame[0], frame[1]]));
     let version = i16::from_be_bytes([frame[2], frame[3]]);
     let correlation_id = i32::from_be_bytes([frame[4], frame[5], frame[6], frame[7]]);
-    let to = Responder {
+    let mut to = Responder {
         key,
         version,
         correlation_id,
+        throttle_time_ms: 0,
     };
     if let Some(session) = &peer.sasl
         && let Err(why) = session.admit(key, context.env.clock().mono())
@@ -254,6 +255,7 @@ pub(crate) async fn dispatch<E: Env>(
         header.client_id.as_deref().unwrap_or(""),
     );
     meter.wait().await;
+    to.throttle_time_ms = meter.settle_request_time();
     api::delegation_tokens::wait_for_turn(context, peer, key).await;
     // A client can make these waits long. Its session and its rights count as they are now.
     if let Some(session) = &peer.sasl

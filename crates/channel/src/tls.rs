@@ -24,6 +24,9 @@ pub trait TlsAcceptor: Debug + Send + Sync {
 
     /// Whether clients without a certificate are refused.
     fn requires_certificate(&self) -> bool;
+
+    /// When the first of the server's own certificates expires, in seconds since 1970.
+    fn valid_until_seconds(&self) -> Option<u64>;
 }
 
 /// The client's side of TLS.

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use anyhow::{Context as _, Result, ensure};
 use channel::{Handshake, Stream, TlsAcceptor};
@@ -13,11 +13,13 @@ use security::Principal;
 use crate::names::{self, Rules};
 use crate::reloading::Reloading;
 use crate::stores::{Stores, handshake_error, provider};
-use crate::{Connector, Properties};
+use crate::{Connector, Properties, expiry};
 
 #[derive(Debug)]
 pub struct Acceptor {
     config: Reloading<ServerConfig>,
+    /// When the chain that is in use expires.
+    valid_until_seconds: Arc<AtomicU64>,
     requires_certificate: bool,
     /// `None` if SASL says who the client is.
     rules: Option<Rules>,
@@ -35,6 +37,8 @@ impl Acceptor {
         let requires_certificate = asks && client_auth != Some("requested");
         let provider = provider(properties)?;
         let (host, had_name) = (host.unwrap_or_default(), AtomicBool::new(false));
+        let valid_until_seconds = Arc::new(AtomicU64::new(0));
+        let valid_until = valid_until_seconds.clone();
         let config = Stores::follow(properties, move |stores| {
             let (chain, key) = stores
                 .identity()?
@@ -58,6 +62,7 @@ impl Acceptor {
                     }
                 }
             };
+            let end = expiry::first_end_seconds(&chain);
             let mut config = ServerConfig::builder_with_provider(provider.clone())
                 .with_safe_default_protocol_versions()?
                 .with_client_cert_verifier(verifier)
@@ -66,6 +71,7 @@ impl Acceptor {
             // A resumed session would outlast the client's certificate.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
+            valid_until.store(end.unwrap_or(0), Ordering::Relaxed);
             Ok(config)
         })?;
         let rules = || {
@@ -81,6 +87,7 @@ impl Acceptor {
             .context("ssl.principal.mapping.rules")?;
         Ok(Acceptor {
             config,
+            valid_until_seconds,
             requires_certificate,
             rules,
         })
@@ -138,6 +145,10 @@ impl TlsAcceptor for Acceptor {
             let principal = self.principal(stream.get_ref().1)?;
             Ok((Box::new(stream) as Box<dyn Stream>, principal))
         })
+    }
+
+    fn valid_until_seconds(&self) -> Option<u64> {
+        Some(self.valid_until_seconds.load(Ordering::Relaxed)).filter(|it| *it > 0)
     }
 
     fn requires_certificate(&self) -> bool {

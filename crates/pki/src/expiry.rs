@@ -1,4 +1,4 @@
-//! Warns once a day about an own certificate that expires soon.
+//! When own certificates expire. The log warns once a day about one that expires soon.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -34,6 +34,12 @@ pub(crate) fn warn(key_store: &[u8]) {
             );
         }
     }
+}
+
+/// The earliest end of a certificate in `chain`, in seconds since 1970.
+pub(crate) fn first_end_seconds(chain: &[CertificateDer<'_>]) -> Option<u64> {
+    let ends = chain.iter().filter_map(|it| not_after(it));
+    Some(ends.min()?.unix_duration().as_secs())
 }
 
 /// RFC 5280, 4.1: the validity follows the algorithm and the issuer.

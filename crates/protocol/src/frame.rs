@@ -101,7 +101,24 @@ pub fn encode_response<M: Message>(
     response: &M,
     version: i16,
 ) -> Result<Vec<Bytes>, EncodeError> {
+    encode_throttled_response(correlation_id, header_version, response, version, 0)
+}
+
+/// The same for a client that must wait (KIP-219). If the response has the field
+/// `throttle_time_ms`, it says at least this time.
+///
+/// # Errors
+///
+/// A value cannot be written in `version`.
+pub fn encode_throttled_response<M: Message>(
+    correlation_id: i32,
+    header_version: i16,
+    response: &M,
+    version: i16,
+    throttle_time_ms: i32,
+) -> Result<Vec<Bytes>, EncodeError> {
     let mut w = Writer::with_capacity(256);
+    w.throttle_time_ms = throttle_time_ms;
     w.i32(0);
     w.i32(correlation_id);
     if header_version >= 1 {

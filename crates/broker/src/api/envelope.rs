@@ -30,6 +30,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, envelope: EnvelopeRequest)
             key: header.api_key,
             version: header.api_version,
             correlation_id: header.correlation_id,
+            throttle_time_ms: 0,
         };
         macro_rules! open {
             ($($request:ident)*) => {$(

@@ -34,6 +34,19 @@ pub(crate) struct Quotas {
     token_changes: Mutex<Buckets<Principal>>,
     accepted: Mutex<Buckets<()>>,
     failed_logins: Mutex<Buckets<IpAddr>>,
+    /// By kind: for how many nanoseconds connections were muted.
+    muted_ns: [AtomicU64; Kind::ALL.len()],
+}
+
+impl Quotas {
+    /// For how long each kind of quota has muted connections, by the key of the quota.
+    pub fn muted(&self) -> Vec<(&'static str, Duration)> {
+        let muting = Kind::ALL.into_iter().filter(|it| *it != Kind::Connections);
+        let nanos = |kind: Kind| self.muted_ns[kind as usize].load(Ordering::Relaxed);
+        muting
+            .map(|kind| (kind.key(), Duration::from_nanos(nanos(kind))))
+            .collect()
+    }
 }
 
 /// Each method counts something, and returns how many milliseconds to wait.
@@ -202,8 +215,18 @@ impl<E: Env> Meter<E> {
         // A muted connection does not notice that its client is gone.
         let until =
             now.after_ms(i64::from(wait_ms).min(context.config.limits.connection_idle_ms_max));
-        let until = until.max(Mono(muted_until.fetch_max(until.0, Ordering::Relaxed)));
-        i32::try_from(until.since(now).as_millis()).unwrap_or(i32::MAX)
+        let before = Mono(muted_until.fetch_max(until.0, Ordering::Relaxed)).max(now);
+        if until > before {
+            let muted_ns = &context.guard.quotas.muted_ns[kind as usize];
+            muted_ns.fetch_add(until.since(before).as_nanos() as u64, Ordering::Relaxed);
+        }
+        i32::try_from(until.max(before).since(now).as_millis()).unwrap_or(i32::MAX)
+    }
+
+    /// Mutes the connection for the time that earlier requests took, and returns `throttle_time_ms`.
+    /// The time of a request is known only when its answer is made, so the next answer tells it.
+    pub fn settle_request_time(&self) -> i32 {
+        self.spend(Kind::RequestTime, 0.0)
     }
 
     /// Counts partitions that are created or deleted (KIP-599). While the quota is exceeded, a client
@@ -260,7 +283,9 @@ impl<E: Env> Meter<E> {
             polled
         })
         .await;
-        self.spend(Kind::RequestTime, busy.as_secs_f64() * 100.0);
+        let (context, percent) = (&it.context, busy.as_secs_f64() * 100.0);
+        let (quotas, image) = (&context.guard.quotas, context.image());
+        quotas.spend(clock.mono(), &image, &it.client, Kind::RequestTime, percent);
         result
     }
 }

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use env::{Disk, Env};
 use futures_util::future::{join_all, join4};
@@ -66,6 +67,8 @@ pub struct Sample {
     pub dirs: Vec<DirSample>,
     pub counts: Counts,
     pub rejections: Vec<(&'static str, u64)>,
+    /// For how long each kind of quota has made connections wait.
+    pub throttled: Vec<(&'static str, Duration)>,
     /// Whether all shards, coordinators and the quorum task have answered.
     pub is_complete: bool,
 }
@@ -117,6 +120,7 @@ impl<E: Env> Monitor<E> {
             dirs,
             counts: context.counters.read(),
             rejections: context.rejections.all().collect(),
+            throttled: context.guard.quotas.muted(),
             image,
             is_complete,
         }

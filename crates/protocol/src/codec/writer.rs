@@ -17,6 +17,8 @@ pub struct Writer {
     /// The chunks, and the position in `buf` where each belongs.
     spliced: Vec<(usize, Bytes)>,
     spliced_bytes: usize,
+    /// The least that a response says in its field `throttle_time_ms`.
+    pub(crate) throttle_time_ms: i32,
 }
 
 /// The start of a tagged field. Returned by [`Writer::begin_tag`].
@@ -100,6 +102,14 @@ impl Writer {
 
     pub fn bool(&mut self, value: bool) {
         self.buf.push(u8::from(value));
+    }
+
+    /// Writes the field `throttle_time_ms`, which most responses have.
+    pub fn throttle_time(&mut self, ms: i32) {
+        self.i32(match self.throttle_time_ms {
+            0 => ms,
+            least => ms.max(least),
+        });
     }
 
     pub fn i8(&mut self, value: i8) {

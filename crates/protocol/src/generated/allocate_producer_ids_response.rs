@@ -39,7 +39,7 @@ impl Message for AllocateProducerIdsResponse {
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.i16(self.error_code);
         w.i64(self.producer_id_start);
         w.i32(self.producer_id_len);

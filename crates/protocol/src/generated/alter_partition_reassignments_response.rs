@@ -55,7 +55,7 @@ impl Message for AlterPartitionReassignmentsResponse {
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         if version == 1 {
             w.bool(self.allow_replication_factor_change);
         }

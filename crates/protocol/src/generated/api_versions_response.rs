@@ -87,7 +87,7 @@ impl Message for ApiVersionsResponse {
         w.i16(self.error_code);
         w.structs(&self.api_keys, flexible, version, ApiVersion::encode)?;
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         if flexible {
             let has_supported_features = !self.supported_features.is_empty();

@@ -148,7 +148,7 @@ impl Message for CreateDelegationTokenResponse {
             "CreateDelegationTokenResponse.token_id",
         )?;
         w.bytes(&self.hmac, flexible)?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         if flexible {
             w.uvarint(0);
         }

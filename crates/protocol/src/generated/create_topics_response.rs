@@ -37,7 +37,7 @@ impl Message for CreateTopicsResponse {
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version >= 5;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.structs(
             &self.topics,
             flexible,

@@ -48,7 +48,7 @@ impl Message for DescribeDelegationTokenResponse {
             version,
             DescribedDelegationToken::encode,
         )?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         if flexible {
             w.uvarint(0);
         }

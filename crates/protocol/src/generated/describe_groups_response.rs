@@ -38,7 +38,7 @@ impl Message for DescribeGroupsResponse {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version >= 5;
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.structs(&self.groups, flexible, version, DescribedGroup::encode)?;
         if flexible {

@@ -31,7 +31,7 @@ impl Message for DescribeProducersResponse {
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.structs(&self.topics, true, version, TopicResponse::encode)?;
         w.uvarint(0);
         Ok(())

@@ -46,7 +46,7 @@ impl Message for DescribeTopicPartitionsResponse {
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.structs(
             &self.topics,
             true,

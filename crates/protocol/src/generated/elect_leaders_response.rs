@@ -40,7 +40,7 @@ impl Message for ElectLeadersResponse {
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version == 2;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         if version >= 1 {
             w.i16(self.error_code);
         } else if self.error_code != 0 {

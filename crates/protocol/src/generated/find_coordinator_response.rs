@@ -82,7 +82,7 @@ impl Message for FindCoordinatorResponse {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version >= 3;
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         if version <= 3 {
             w.i16(self.error_code);

@@ -36,7 +36,7 @@ impl Message for HeartbeatResponse {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version == 4;
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.i16(self.error_code);
         if flexible {

@@ -64,7 +64,7 @@ impl Message for InitProducerIdResponse {
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version >= 2;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.i16(self.error_code);
         w.i64(self.producer_id);
         w.i16(self.producer_epoch);

@@ -86,7 +86,7 @@ impl Message for JoinGroupResponse {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version >= 6;
         if version >= 2 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.i16(self.error_code);
         w.i32(self.generation_id);

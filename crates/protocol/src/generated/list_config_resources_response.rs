@@ -35,7 +35,7 @@ impl Message for ListConfigResourcesResponse {
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.i16(self.error_code);
         w.structs(
             &self.config_resources,

@@ -40,7 +40,7 @@ impl Message for ListGroupsResponse {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version >= 3;
         if version >= 1 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.i16(self.error_code);
         w.structs(&self.groups, flexible, version, ListedGroup::encode)?;

@@ -36,7 +36,7 @@ impl Message for ListOffsetsResponse {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version >= 6;
         if version >= 2 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.structs(
             &self.topics,

@@ -80,7 +80,7 @@ impl Message for MetadataResponse {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version >= 9;
         if version >= 3 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.structs(
             &self.brokers,

@@ -38,7 +38,7 @@ impl Message for OffsetCommitResponse {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version >= 8;
         if version >= 3 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         w.structs(
             &self.topics,

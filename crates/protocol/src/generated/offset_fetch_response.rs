@@ -58,7 +58,7 @@ impl Message for OffsetFetchResponse {
         crate::codec::check_encode::<Self>(version)?;
         let flexible = version >= 6;
         if version >= 3 {
-            w.i32(self.throttle_time_ms);
+            w.throttle_time(self.throttle_time_ms);
         }
         if version <= 7 {
             w.structs(

@@ -55,7 +55,7 @@ impl Message for ProduceResponse {
             version,
             TopicProduceResponse::encode,
         )?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         if version < 10 && !self.node_endpoints.is_empty() {
             return Err(EncodeError::not_in_version(
                 "ProduceResponse.node_endpoints",

@@ -49,7 +49,7 @@ impl Message for ShareAcknowledgeResponse {
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.i16(self.error_code);
         w.opt_str(
             &self.error_message,

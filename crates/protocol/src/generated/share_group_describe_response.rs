@@ -33,7 +33,7 @@ impl Message for ShareGroupDescribeResponse {
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.structs(&self.groups, true, version, DescribedGroup::encode)?;
         w.uvarint(0);
         Ok(())

@@ -41,7 +41,7 @@ impl Message for UpdateRaftVoterResponse {
 
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         crate::codec::check_encode::<Self>(version)?;
-        w.i32(self.throttle_time_ms);
+        w.throttle_time(self.throttle_time_ms);
         w.i16(self.error_code);
         let has_current_leader = self.current_leader != CurrentLeader::default();
         w.uvarint(u32::from(has_current_leader));

@@ -89,6 +89,12 @@ groups:
         annotations:
           summary: "The network gets into {{ $labels.listener }} of {{ $labels.instance }} without a login."
           description: "The node's log and console show the settings that require one."
+      - alert: CertificateExpires
+        expr: ottla_tls_cert_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
+          description: "Replace the file of the key store. The node loads it without a restart."
       - alert: LoginsFail
         expr: increase(kafka_server_socket_server_metrics_failed_authentication_total[5m]) > 100
         for: 5m

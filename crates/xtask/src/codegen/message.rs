@@ -454,6 +454,9 @@ impl StructGenerator<'_> {
         let this = format!("self.{}", field.ident());
         let label = format!("{:?}", format!("{}.{}", self.this.name, field.ident()));
         Ok(match &field.ty {
+            Type::Number(..) if field.ident() == "throttle_time_ms" => {
+                format!("w.throttle_time({this});")
+            }
             Type::Number(_, method, _) => format!("w.{method}({this});"),
             Type::Str if option => {
                 format!("w.opt_str(&{this}, {flexible}, {nullable}, {label})?;")

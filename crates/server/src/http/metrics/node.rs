@@ -24,6 +24,13 @@ pub(super) fn write(text: &mut Text, config: &BrokerConfig, sample: &Sample) {
     for (reason, count) in &sample.rejections {
         refused.add(&Labels::of("reason", reason), count);
     }
+    let mut throttled = text.counter(
+        "ottla_throttled_seconds_total",
+        "Time for which quotas have made connections wait.",
+    );
+    for (quota, time) in &sample.throttled {
+        throttled.add(&Labels::of("quota", quota), time.as_secs_f64());
+    }
     let Latencies { counts, sum } = &sample.counts.produce_latencies;
     text.histogram(
         "ottla_produce_seconds",
@@ -50,6 +57,14 @@ fn write_listeners(text: &mut Text, config: &BrokerConfig, counts: &[ListenerCou
         "1 if the network gets in without a login.",
     )
     .of(&rows, |(it, _)| u8::from(is_open(config, it)));
+    text.gauge(
+        "ottla_tls_cert_expiry_timestamp_seconds",
+        "When the first certificate of the listener's chain expires.",
+    )
+    .of_known(&rows, |(it, _)| {
+        let tls = config.security.listener(&it.name).tls.as_ref()?;
+        tls.valid_until_seconds()
+    });
     text.gauge(
         "kafka_server_socket_server_metrics_connection_count",
         "Open connections.",
