@@ -10,10 +10,12 @@ import json
 import re
 import shlex
 import socket
+import struct
 import subprocess
 import sys
 import threading
 import time
+import urllib.request
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "clients"))
@@ -21,6 +23,7 @@ from run import CLIENTS, Member, Missing, java  # noqa: E402
 from sandbox import GUIDE, Site, until  # noqa: E402
 from siege import SECRET, ask, besiege, request, sized, trusting  # noqa: E402
 from support.broker import Results  # noqa: E402
+from support.wire import Connection  # noqa: E402
 
 AUTHORIZER = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 SCRAM = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required"
@@ -188,6 +191,7 @@ def certificates(site):
     until("the node has refused both", lambda: "no certificates" in site.logs() and "UnknownIssuer" in site.logs())
     any_name = "ssl.endpoint.identification.algorithm="
     assert "UnknownIssuer" in create(node, any_name)[1]
+    assert "this listener speaks TLS" in site.attempt("ottla topic list -b localhost:9092 --timeout 5s")[1]
     assert "not valid for name" in create(TRUST, node, host="127.0.0.1")[1]
     assert create(TRUST, node, any_name, host="127.0.0.1")[0] == 0
 
@@ -341,7 +345,44 @@ def settings(site):
     assert "PLAINTEXT:SASL_SSL\n" in site.run("ottla cluster health -b localhost:9091", "open to the network")
 
 
-PARTS = {part.__name__: part for part in (settings, certificates, tokens, siege, guide)}
+def controller(site):
+    """A broker tells about a controller that is open to the network."""
+    host = socket.gethostname()
+    common = "controller.quorum.voters=1@localhost:9091\ncontroller.listener.names=CONTROLLER"
+    site.write(
+        "node-1.properties",
+        "node.id=1\nprocess.roles=controller\nlog.dirs=data-1\nlisteners=CONTROLLER://:9091",
+        f"advertised.listeners=CONTROLLER://{host}:9091\n{common}",
+    )
+    site.write("node-2.properties", "node.id=2\nprocess.roles=broker\nlog.dirs=data-2\nlisteners=PLAINTEXT://localhost:9092", common)
+    site.serve(1, 2)
+    site.eventually("ottla cluster health -b localhost:9092", site.ports(f"CONTROLLER://{host}:9091 of node 1"))
+
+
+def limits(site):
+    """The limits that need a real clock or a real address."""
+    site.write(
+        "node-1.properties",
+        "listeners=PLAINTEXT://127.0.0.1:9091\nottla.http.listener=127.0.0.1:9092\nlog.dirs=data-1",
+        "max.connections.per.ip.overrides=127.0.0.2:1",
+    )
+    site.serve(1)
+    host, port = site.ports("127.0.0.1:9091").split(":")
+    first, second = (socket.create_connection((host, int(port)), 60, ("127.0.0.2", 0)) for _ in range(2))
+    assert second.recv(1) == b"", "the second connection of this address is closed"
+    first.close()
+
+    site.run("ottla quota set -b 127.0.0.1:9091 --client busy request_percentage=0.05", "0.05")
+    connection = Connection(f"{host}:{port}", client="busy", limit=600)
+    # Version 3 of Metadata begins its answer with throttle_time_ms.
+    waits = (connection.call(3, 3, struct.pack(">i", -1)).num("i") for _ in range(1_000_000))
+    assert any(waits), "no answer tells the client to wait"
+    with urllib.request.urlopen(site.ports("http://127.0.0.1:9092/metrics")) as page:
+        waited = re.search(r'throttled_seconds_total{quota="request_percentage"} (\S+)', page.read().decode())
+    assert float(waited[1]) > 0
+
+
+PARTS = {part.__name__: part for part in (settings, controller, limits, certificates, tokens, siege, guide)}
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("parts", nargs="*", default=PARTS, help=", ".join(PARTS))
 parser.add_argument("--seconds", type=int, default=3, help="how long the siege lasts")

@@ -188,6 +188,12 @@ pub struct BrokerConfig {
     pub static_configs: BTreeMap<String, String>,
 }
 
+/// Whether only this machine can reach `host`.
+#[must_use]
+pub fn is_local_host(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
+}
+
 impl BrokerConfig {
     /// The name of the listener that brokers use to reach each other.
     #[must_use]

@@ -23,6 +23,7 @@
 //! There are no locks held across an await, and hardly any state shared between tasks.
 
 pub mod config;
+pub mod findings;
 pub mod monitor;
 pub mod node;
 

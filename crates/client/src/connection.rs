@@ -33,6 +33,8 @@ const API_VERSIONS_FIRST: i16 = 4;
 const WRITE_BYTES_MAX: usize = 256 * 1024;
 /// How much memory is reserved for a response before it arrives.
 const READ_RESERVE_MAX: usize = 256 * 1024;
+/// How a listener with TLS begins its answer to a request in plain text.
+const TLS_ALERT: [u8; 2] = [21, 3];
 
 /// Clones share the connection. It closes when the last one is dropped.
 #[derive(Debug)]
@@ -376,10 +378,11 @@ impl Input {
                 let size = (&self.buffer[..4]).get_i32();
                 let size = usize::try_from(size).ok();
                 let Some(size) = size.filter(|s| (4..=self.frame_bytes_max).contains(s)) else {
-                    return Err(io::Error::new(
-                        io::ErrorKind::InvalidData,
-                        "the response has an invalid size",
-                    ));
+                    let why = match [self.buffer[0], self.buffer[1]] {
+                        TLS_ALERT => "this listener speaks TLS",
+                        _ => "the response has an invalid size",
+                    };
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, why));
                 };
                 if self.buffer.len() >= 4 + size {
                     self.buffer.advance(4);

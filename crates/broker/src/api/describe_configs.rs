@@ -8,6 +8,7 @@ use types::ErrorCode;
 
 use super::Call;
 use crate::answer::Reply;
+use crate::findings;
 use crate::guard::{Access, DescribeConfigs, Group, Operation, Topic, needs};
 
 needs!(DescribeConfigsRequest:
@@ -42,6 +43,14 @@ pub(crate) async fn handle<E: Env>(
     let bytes = request.resources.len() * RESOURCE_BYTES;
     call.reserve_answer(bytes.min(RESERVED_BYTES_MAX)).await;
     let mut response = call.context.image().describe_configs(&request);
+    for (asked, result) in request.resources.iter().zip(&mut response.results) {
+        if asked.resource_type == ResourceType::Broker.number() && result.error_code == 0 {
+            let keys = asked.configuration_keys.iter().flatten();
+            result
+                .configs
+                .extend(findings::describe(call.context, keys));
+        }
+    }
     response.results.extend(refused);
     call.to.now(&response)
 }

@@ -5,14 +5,15 @@ use channel::Credentials;
 use client::{Admin, ClientOptions};
 use env::{Clock, Env};
 use protocol::{
-    ApiVersionsRequest, CreateDelegationTokenRequest, MetadataRequest, RenewDelegationTokenRequest,
+    AlterUserScramCredentialsRequest, ApiVersionsRequest, CreateDelegationTokenRequest,
+    DescribeUserScramCredentialsRequest, MetadataRequest, RenewDelegationTokenRequest,
 };
 use security::Secret;
 use security::acl::{Operation, Resource};
 use types::ErrorCode;
 
 use crate::answers::produce;
-use crate::secured::{SCRAM, allow, plain, secure, secured};
+use crate::secured::{SCRAM, add, allow, plain, secure, secured};
 use crate::site::{self, Heard, Site, Wire, await_a_record, head, pause};
 
 fn sized(bytes: &[u8]) -> Vec<u8> {
@@ -51,7 +52,7 @@ fn answers(frames: &[Vec<u8>]) -> (Vec<Vec<u8>>, bool) {
 #[test]
 fn each_wrong_step_ends_the_connection() {
     let (hello, good) = (|| handshake(1, "PLAIN"), || authenticate(b"\0bob\0bob"));
-    let cases: [(&str, Vec<Vec<u8>>, &[u8]); 18] = [
+    let cases: [(&str, Vec<Vec<u8>>, &[u8]); 19] = [
         ("no login", vec![], &[]),
         ("no handshake", vec![good()], &[]),
         ("only a handshake", vec![hello()], &[0]),
@@ -110,6 +111,16 @@ fn each_wrong_step_ends_the_connection() {
             &[0; 8],
         ),
         (
+            "another mechanism later",
+            vec![
+                hello(),
+                good(),
+                handshake(1, SCRAM.name()),
+                authenticate(b"n,,n=bob,r=b"),
+            ],
+            &[0, 0, 0, 58],
+        ),
+        (
             "another principal later",
             vec![hello(), good(), hello(), authenticate(b"\0admin\0admin")],
             &[0, 0, 0, 58],
@@ -140,11 +151,51 @@ fn metadata_in_a_login_gets_an_error_and_nothing_else() {
 }
 
 #[test]
+fn a_wrong_mechanism_gets_the_list_of_right_ones() {
+    let (answers, _) = answers(&[handshake(1, "GSSAPI")]);
+    assert_eq!(
+        &answers[0][4..],
+        b"\0\x21\0\0\0\x03\0\x05PLAIN\0\x0dSCRAM-SHA-256\0\x0bOAUTHBEARER"
+    );
+}
+
+#[test]
+fn weak_and_nameless_credentials_are_not_stored() {
+    secured(0).client(|env| async move {
+        let mut admin = Wire::of(&env, "admin").await;
+        let refused = ErrorCode::UNACCEPTABLE_CREDENTIAL.0;
+        for (name, iterations, expected) in [
+            ("a", 4_095, refused),
+            ("a", 16_385, refused),
+            ("", 4_096, refused),
+            ("b", 4_096, 0),
+            ("c", 16_384, 0),
+        ] {
+            let mut request = AlterUserScramCredentialsRequest::default();
+            let it = add(&mut request.upsertions);
+            (it.name, it.mechanism, it.iterations) = (name.into(), 1, iterations);
+            (it.salt, it.salted_password) = ("salt".into(), vec![7; 32].into());
+            let answer = admin.call(&request, 0).await;
+            assert_eq!(
+                answer.results[0].error_code, expected,
+                "{name} {iterations}"
+            );
+        }
+        let stored = admin
+            .call(&DescribeUserScramCredentialsRequest { users: None }, 0)
+            .await;
+        let names: Vec<_> = stored.results.iter().map(|it| &*it.user).collect();
+        assert_eq!(names, ["b", "c"]);
+    });
+}
+
+#[test]
 fn a_refusal_comes_late() {
     for wrong in [
         request(3, 0, &[0; 4]),
         handshake(1, "GSSAPI"),
         [handshake(0, "PLAIN"), sized(b"\0bob\0x")].concat(),
+        [handshake(1, "PLAIN"), authenticate(b"\0bob\0x")].concat(),
     ] {
         let took_ms = secured(0).client(|env| async move {
             let (mut wire, began) = (Wire::connect(&env).await, env.clock().mono());

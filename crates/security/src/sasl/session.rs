@@ -175,6 +175,11 @@ impl Session {
     ) -> Result<Step, Failure> {
         let state = std::mem::replace(&mut self.state, State::Failed);
         let message = str::from_utf8(message).map_err(|_| MALFORMED)?;
+        if let (State::Chosen(chosen), Some((first, _))) = (&state, &self.first_login)
+            && chosen != first
+        {
+            return Err("the connection belongs to another mechanism".into());
+        }
         let (mechanism, (grant, answer)) = match state {
             State::Chosen(it @ Mechanism::Plain) => {
                 (it, (plain::verify(message, accounts)?, String::new()))

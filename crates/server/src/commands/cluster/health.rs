@@ -1,9 +1,10 @@
 //! `ottla cluster health`
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
+use broker::findings::{FULL_LOG_DIRS, OPEN_CONTROLLERS};
 use clap::Args;
 use client::admin::{ClusterDescription, Quorum, Resource};
 use client::{Admin, Topic};
@@ -146,6 +147,17 @@ async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
         min_isr.insert(resource.name, value.unwrap_or(1));
     }
     let mut health = judge(&described, &topics, &min_isr, quorum.as_ref());
+    // Without a controller, a dead broker is not fenced, and the question would wait for it.
+    let told = match quorum {
+        Some(_) => ask_brokers(admin, &described).await,
+        None => Vec::new(),
+    };
+    if let Some(finding) = full_disks(&told) {
+        health.findings.insert(0, finding);
+        if health.status == OK {
+            health.status = DEGRADED.to_owned();
+        }
+    }
     if health.status == OK {
         let drained = nodes::drained(admin).await?.into_iter();
         health.findings.extend(drained.map(|node| Finding {
@@ -153,44 +165,66 @@ async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
             what: format!("node {node} is drained, so the others do its work"),
             next: format!("when it is ready, run `ottla cluster undrain {node}`"),
         }));
-        health
-            .findings
-            .extend(open_listeners(admin, &described).await);
+        health.findings.extend(open_listeners(&told));
     }
     Ok(health)
 }
 
-async fn open_listeners(
+/// What the brokers say about themselves: the node, the key and one item of its list.
+async fn ask_brokers(
     admin: &mut Admin<TokioEnv>,
     cluster: &ClusterDescription,
-) -> Option<Finding> {
-    let brokers: Vec<_> = cluster
-        .brokers
-        .iter()
-        .map(|(node, _)| Resource::broker(node.id))
-        .collect();
-    let keys = [Str::from_static(OPEN_LISTENERS)];
+) -> Vec<(Str, Str, String)> {
+    let running = cluster.brokers.iter().filter(|(_, is_fenced)| !is_fenced);
+    let brokers: Vec<_> = running.map(|(node, _)| Resource::broker(node.id)).collect();
+    let keys = [OPEN_LISTENERS, OPEN_CONTROLLERS, FULL_LOG_DIRS].map(Str::from_static);
     let described = if_answered(admin, async |admin| {
         admin
             .describe_configs(&brokers, Some(&keys), false, false)
             .await
-    })
-    .await?;
-    let (mut open, mut map) = (Vec::new(), std::collections::BTreeSet::new());
-    for (broker, entries) in described {
+    });
+    let mut items = Vec::new();
+    for (broker, entries) in described.await.into_iter().flatten() {
         if let Err(error) = &entries {
             tell!(
-                "cannot check whether node {} is open to the network: {error}",
+                "cannot check the listeners and disks of node {}: {error}",
                 broker.name
             );
         }
-        for listeners in entries.into_iter().flatten().filter_map(|it| it.value) {
-            let names = listeners.split(',').filter_map(|it| it.split_once("://"));
-            map.extend(names.map(|(name, _)| format!("{name}:SASL_SSL")));
-            open.push(format!("{listeners} of node {}", broker.name));
+        for entry in entries.into_iter().flatten() {
+            let list = entry.value.iter().flat_map(|it| it.split_terminator(','));
+            items.extend(list.map(|it| (broker.name.clone(), entry.name.clone(), it.to_owned())));
         }
     }
-    let lines = login_lines(map).join("\n    ");
+    items
+}
+
+fn full_disks(told: &[(Str, Str, String)]) -> Option<Finding> {
+    let full = told.iter().filter(|(_, key, _)| key == FULL_LOG_DIRS);
+    let full: Vec<_> = full
+        .map(|(node, _, dir)| format!("{dir} of node {node}"))
+        .collect();
+    (!full.is_empty()).then(|| Finding {
+        severity: DEGRADED.to_owned(),
+        what: format!(
+            "the disk is full, so its replicas take no records: {}",
+            some(&full)
+        ),
+        next: "make room there, lower retention.bytes, or run `ottla topic trim`".to_owned(),
+    })
+}
+
+fn open_listeners(told: &[(Str, Str, String)]) -> Option<Finding> {
+    let (mut open, mut map) = (BTreeSet::new(), BTreeSet::new());
+    for (broker, _, item) in told.iter().filter(|(_, key, _)| key != FULL_LOG_DIRS) {
+        // Only controllers come with their id.
+        let (node, listener) = item.split_once('=').unwrap_or((broker, item));
+        if let Some((name, _)) = listener.split_once("://") {
+            map.insert(format!("{name}:SASL_SSL"));
+            open.insert(format!("{listener} of node {node}"));
+        }
+    }
+    let (open, lines) = (Vec::from_iter(open), login_lines(map).join("\n    "));
     (!open.is_empty()).then(|| Finding {
         severity: RISK.to_owned(),
         what: format!("open to the network without a login: {}", some(&open)),

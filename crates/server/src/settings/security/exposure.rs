@@ -2,11 +2,11 @@
 //! among them, and errors with `ottla.security.strict`.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use broker::config::is_local_host;
 use broker::{BrokerConfig, ListenerConfig};
 use metadata::SecurityProtocol;
 use metadata::configs::validate::base_name;
@@ -25,15 +25,27 @@ pub(crate) fn keep_new_files_private() {
 
 pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: bool) -> Result<()> {
     let (mut findings, mut open) = (Vec::new(), Vec::new());
-    for listener in config.listeners.iter().filter(|it| !is_local(&it.host)) {
+    for listener in config
+        .listeners
+        .iter()
+        .filter(|it| !is_local_host(&it.host))
+    {
         let (name, at) = (&listener.name, address(&listener.host, listener.port));
         let security = config.security.listener(name);
         if is_open(config, listener) {
-            let lines = securing_lines(config).join("\n    ");
+            let mut lines = securing_lines(config).join("\n    ");
+            // A strict node does not start, so it cannot create a user, and it needs ACLs, too.
+            let first_user = match is_strict {
+                true => {
+                    lines += &format!("\n    {}", acl_lines());
+                    "`ottla format --user NAME` creates the first user"
+                }
+                false => "first run `ottla user create NAME`",
+            };
             open.push(format!("{name}://{at}"));
             findings.push(format!(
                 "OPEN TO THE NETWORK: whoever can reach {at} gets in without a login. To require one, set\n    \
-                 {lines}\n  after `ottla user create NAME`; docs/operating/security.md has the rest"
+                 {lines}\n  {first_user}; docs/operating/security.md has the rest"
             ));
         } else if security.tls.is_none() {
             findings.push(format!("the listener {name} has no TLS, so others on the network can read and take over its connections: use SASL_SSL"));
@@ -42,7 +54,7 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
     let has_users = config
         .listeners
         .iter()
-        .any(|it| !is_local(&it.host) && config.security.listener(&it.name).authenticates());
+        .any(|it| !is_local_host(&it.host) && config.security.listener(&it.name).authenticates());
     if has_users
         && config
             .security
@@ -51,10 +63,9 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
             .is_none_or(|it| it.allow_everyone_if_no_acl_found)
     {
         findings.push(format!(
-            "users need no ACL, so each can act as a node and set passwords. To change that, set\n    \
-             authorizer.class.name={}\n    \
-             super.users=User:NAME\n    \
-             allow.everyone.if.no.acl.found=false", super::AUTHORIZER));
+            "users need no ACL, so each can act as a node and set passwords. To change that, set\n    {}",
+            acl_lines()
+        ));
     }
     let authorizer = config.security.authorizer.as_ref();
     if authorizer.is_some_and(|it| it.super_users.contains(&Principal::ANONYMOUS)) {
@@ -96,9 +107,17 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
     Ok(())
 }
 
+/// The settings that make users need ACLs.
+fn acl_lines() -> String {
+    format!(
+        "authorizer.class.name={}\n    super.users=User:NAME\n    allow.everyone.if.no.acl.found=false",
+        super::AUTHORIZER
+    )
+}
+
 /// Whether the network gets in without a login.
 pub(crate) fn is_open(config: &BrokerConfig, listener: &ListenerConfig) -> bool {
-    !is_local(&listener.host) && !config.security.listener(&listener.name).authenticates()
+    !is_local_host(&listener.host) && !config.security.listener(&listener.name).authenticates()
 }
 
 /// The settings that make the open listeners require a login. The map replaces the old one, so it has all listeners.
@@ -116,10 +135,6 @@ pub(crate) fn securing_lines(config: &BrokerConfig) -> [String; 3] {
         format!("{}:{protocol}", it.name)
     });
     login_lines(map)
-}
-
-fn is_local(host: &str) -> bool {
-    host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
 }
 
 fn secret_files(settings: &Settings) -> BTreeSet<PathBuf> {
