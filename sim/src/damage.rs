@@ -151,6 +151,11 @@ impl Damage {
                 return;
             }
         };
+        // The copy of a move between log directories becomes the log.
+        let moved = dir.strip_suffix(storage::names::MOVE_SUFFIX);
+        let dir = moved
+            .and_then(|it| it.rsplit_once('.'))
+            .map_or(dir, |(log, _)| log);
         self.log_in(dir).add(file, harm.kind);
     }
 

@@ -127,7 +127,8 @@ pub async fn clean_up(client: Client) {
                 for partition in 0..topic.partitions {
                     let at = partition_of(topic.id, partition);
                     let known = client.history.lock().known_end(&at);
-                    if let Some(before) = known {
+                    // A power loss can take the end of a topic without syncs.
+                    if let Some(before) = known.map(|it| it.min(client.history.committed_end(at))) {
                         delete_before(&client, &mut admin, &topic, partition, before).await;
                     }
                 }

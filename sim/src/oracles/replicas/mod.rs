@@ -60,6 +60,7 @@ struct Original {
 #[derive(Clone, Copy, Debug)]
 struct Members {
     partition_epoch: i32,
+    /// Without those that a reassignment is adding.
     replicas: usize,
     isr: BrokerSet,
     elr: BrokerSet,
@@ -145,7 +146,7 @@ impl Register {
     /// Whether the node has no record of a partition with several replicas.
     #[must_use]
     pub fn is_blank(&self, node: BrokerId) -> bool {
-        self.members.is_some_and(|it| it.replicas > 1)
+        (self.copies.keys().any(|id| *id != node) || self.members.is_some_and(|it| it.replicas > 1))
             && self.copies.get(&node).is_none_or(|copy| copy.end == 0)
     }
 
@@ -315,7 +316,7 @@ impl Register {
         let first = *self.leaders.entry(epoch).or_insert((node, process));
         // The only replica keeps its epoch over a restart: nobody has seen what it may have lost.
         let is_alone = terms.synced
-            && self.copies.len() == 1
+            && (self.copies.iter()).all(|(id, copy)| *id == node || copy.end == 0)
             && self.members.is_some_and(|it| it.replicas == 1);
         judge.check(
             self.id("R4", "K1"),
