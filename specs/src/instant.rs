@@ -68,6 +68,8 @@ pub(crate) fn lead(replica: &mut Replica, epoch: i32, nodes: usize) {
             partition_epoch: PartitionEpoch(epoch),
             isr: replicas.clone(),
             replicas,
+            adding: Vec::new(),
+            eligible: Vec::new(),
         },
     );
 }

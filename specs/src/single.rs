@@ -510,6 +510,8 @@ impl Model for Single {
                     partition_epoch: PartitionEpoch(0),
                     isr: vec![ME],
                     replicas: vec![ME],
+                    adding: Vec::new(),
+                    eligible: Vec::new(),
                 };
                 self.step(&mut state, input, false);
             }

@@ -153,6 +153,16 @@ impl PartitionRegistration {
         self.last_known_elr.contains(&broker) && self.directory(broker).is_some()
     }
 
+    /// The number of replicas, without those that a reassignment is adding. It limits
+    /// `min.insync.replicas`, so a partition takes records while it gets its second replica.
+    #[must_use]
+    pub fn replication_factor(&self) -> usize {
+        let replicas = self.replicas.iter();
+        replicas
+            .filter(|id| !self.adding_replicas.contains(id))
+            .count()
+    }
+
     /// The replicas that remain when the reassignment is complete.
     pub fn target_replicas(&self) -> impl Iterator<Item = BrokerId> {
         let replicas = self.replicas.iter().copied();

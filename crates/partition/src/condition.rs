@@ -16,16 +16,23 @@ use crate::follower::{FetchPosition, LeaderAnswer};
 use crate::replica::{Durability, Replica};
 use crate::report::{Extent, Health, Report};
 
-/// After so many disk errors at one offset, the records there count as damaged.
+/// After so many reads that the disk has refused, their records count as damaged.
 const READ_FAILURES_MAX: u32 = 3;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Condition {
     /// See [`Defect::DroppedAppends`].
     dropped_appends_in: Option<LeaderEpoch>,
-    /// The offset of the last read that the disk refused, and how often it did.
-    unreadable: Option<(Offset, u32)>,
+    unreadable: Option<Unreadable>,
     damage: Option<Damage>,
+}
+
+/// The reads that the disk has refused. Readers of one bad sector can begin at different offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Unreadable {
+    lowest: Offset,
+    highest: Offset,
+    failures: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -61,8 +68,13 @@ impl Condition {
     /// The disk has refused a read.
     pub fn read_failed(&mut self, from: Offset) {
         if !self.is_damaged() {
-            let before = self.unreadable.filter(|(at, _)| *at == from);
-            self.unreadable = Some((from, before.map_or(1, |(_, failures)| failures + 1)));
+            let it = self.unreadable.get_or_insert(Unreadable {
+                lowest: from,
+                highest: from,
+                failures: 0,
+            });
+            (it.lowest, it.highest) = (it.lowest.min(from), it.highest.max(from));
+            it.failures = it.failures.saturating_add(1);
         }
     }
 
@@ -97,9 +109,9 @@ impl Condition {
 
     fn first_damaged(&self, faulty: Option<Offset>, log_start: Offset) -> Option<Offset> {
         let unreadable = (self.unreadable)
-            .filter(|(at, failures)| *failures >= READ_FAILURES_MAX && *at >= log_start);
-        let faulty = faulty.map(|from| from.max(log_start));
-        faulty.into_iter().chain(unreadable.map(|(at, _)| at)).min()
+            .filter(|it| it.failures >= READ_FAILURES_MAX && it.highest >= log_start);
+        let first = faulty.into_iter().chain(unreadable.map(|it| it.lowest));
+        first.min().map(|from| from.max(log_start))
     }
 
     /// A new leader or an earlier damage starts the trial again.
@@ -144,5 +156,22 @@ impl Condition {
         };
         let to = damage.from.end_before();
         (!leader_has_more || log_end >= replica.log_end()).then_some(Cut::Truncate { to })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_readers_do_not_hide_an_unreadable_sector() {
+        let mut condition = Condition::default();
+        let damaged = [7, 4, 7].map(|from| {
+            condition.read_failed(Offset(from));
+            condition.first_damaged(None, Offset(0))
+        });
+        assert_eq!(damaged, [None, None, Some(Offset(4))]);
+        assert_eq!(condition.first_damaged(None, Offset(5)), Some(Offset(5)));
+        assert_eq!(condition.first_damaged(None, Offset(8)), None);
     }
 }

@@ -197,6 +197,8 @@ mod tests {
             partition_epoch: PartitionEpoch(0),
             isr: vec![me],
             replicas: vec![me],
+            adding: Vec::new(),
+            eligible: Vec::new(),
         };
         let mut replica = Replica::new(config, log);
         replica.step(Mono(0), lead, &mut Vec::new());

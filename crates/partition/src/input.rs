@@ -25,6 +25,10 @@ pub enum Input {
         partition_epoch: PartitionEpoch,
         isr: Vec<BrokerId>,
         replicas: Vec<BrokerId>,
+        /// The replicas that a reassignment is adding.
+        adding: Vec<BrokerId>,
+        /// The ELR and the last known ELR.
+        eligible: Vec<BrokerId>,
     },
     BecomeFollower {
         leader: BrokerId,

@@ -52,6 +52,10 @@ pub(crate) struct InSync {
     /// The ISR of the latest partition epoch.
     pub(crate) isr: BTreeSet<BrokerId>,
     pub(crate) replicas: BTreeSet<BrokerId>,
+    /// The number of replicas, without those that a reassignment is adding.
+    pub(crate) replication_factor: usize,
+    /// The ELR and the last known ELR.
+    pub(crate) eligible: Vec<BrokerId>,
     /// Whether a change was proposed in this partition epoch.
     pub(crate) is_changing: bool,
     /// The replica that was proposed as a new member in this partition epoch.
@@ -63,6 +67,23 @@ pub(crate) struct InSync {
 }
 
 impl InSync {
+    /// The state at the start of a partition epoch.
+    pub(crate) fn of(
+        isr: Vec<BrokerId>,
+        replicas: Vec<BrokerId>,
+        adding: &[BrokerId],
+        eligible: Vec<BrokerId>,
+    ) -> InSync {
+        let counts = |id: &&BrokerId| !adding.contains(id) || mutant!("OWN-growing");
+        InSync {
+            isr: isr.into_iter().collect(),
+            replication_factor: replicas.iter().filter(counts).count(),
+            replicas: replicas.into_iter().collect(),
+            eligible,
+            ..InSync::default()
+        }
+    }
+
     /// The followers that the controller can elect. `None` stands for one that has not fetched.
     fn electable(&self, me: BrokerId) -> impl Iterator<Item = Option<&Progress>> {
         let joining = self.joining.iter().filter(|_| !mutant!("REP-15"));
@@ -89,12 +110,31 @@ impl InSync {
 }
 
 impl Replica {
-    /// Whether the ISR is large enough for `min.insync.replicas`. As in Kafka, the number of
-    /// replicas is sufficient.
+    /// Whether the ISR is large enough for `min.insync.replicas`. As in Kafka, the replication
+    /// factor is sufficient.
     #[must_use]
     pub fn has_min_isr(&self) -> bool {
         let wanted = usize::try_from(self.config.min_insync_replicas).unwrap_or(0);
-        self.in_sync.isr.len() >= wanted.min(self.in_sync.replicas.len())
+        self.in_sync.isr.len() >= wanted.min(self.in_sync.replication_factor)
+    }
+
+    /// Whether a follower must start anew at this log's start, although its fetch is in range.
+    ///
+    /// An empty log names no epoch, so it cannot be compared. If it starts after this one, it has
+    /// deleted the records in between, but an unclean election may have given their offsets to
+    /// others. As a leader it would delete those on all replicas. A replica that can be elected
+    /// has missed no such election, and must keep its end.
+    #[must_use]
+    pub fn must_start_anew(&self, id: BrokerId, at: &FetchPosition) -> bool {
+        let InSync { isr, eligible, .. } = &self.in_sync;
+        let is_electable =
+            || isr.contains(&id) || eligible.contains(&id) || self.in_sync.joining == Some(id);
+        at.log_start == at.log_end.position()
+            && at.log_start > self.log_start
+            && at.leader_epoch == self.leader_epoch
+            && self.is_leader()
+            && !is_electable()
+            && !mutant!("OWN-empty-follower")
     }
 
     /// The followers in the ISR from which a consumer can read at `offset` (KIP-392).
@@ -144,7 +184,11 @@ impl Replica {
             Err(_) => false,
         };
         let is_replica = self.in_sync.replicas.contains(&id) || mutant!("REP-25");
-        epoch_is_current && agrees && id != self.config.me && is_replica
+        epoch_is_current
+            && agrees
+            && !self.must_start_anew(id, at)
+            && id != self.config.me
+            && is_replica
     }
 
     fn has_caught_up(&self, id: BrokerId, at: &FetchPosition) -> bool {

@@ -5,11 +5,8 @@
 //! list of waiting requests change together. [`Input::AppendFailed`](crate::Input::AppendFailed)
 //! undoes this.
 
-use std::collections::BTreeSet;
-
 use types::{
-    BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, Offset, PartitionEpoch, TimestampMs,
-    mutant,
+    ErrorCode, LeaderEpoch, LogPosition, Mono, Offset, PartitionEpoch, TimestampMs, mutant,
 };
 
 use crate::batch::{Acks, BatchMeta, Origin};
@@ -25,8 +22,7 @@ impl Replica {
         &mut self,
         leader_epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
-        isr: Vec<BrokerId>,
-        replicas: Vec<BrokerId>,
+        members: InSync,
         out: &mut Vec<Effect>,
     ) {
         let stale = (leader_epoch, partition_epoch) <= self.registration() && !mutant!("REP-35");
@@ -41,21 +37,17 @@ impl Replica {
         if new_epoch || !mutant!("REP-18") {
             self.partition_epoch = partition_epoch;
         }
-        let replicas: BTreeSet<BrokerId> = replicas.into_iter().collect();
         // In a new epoch, a follower may have truncated its log. In the same epoch it can only have
         // more. Forget replicas that were removed.
         let mut followers = std::mem::take(&mut self.in_sync.followers);
         if new_epoch && !mutant!("REP-44") {
             followers.clear();
         }
-        followers.retain(|broker, _| replicas.contains(broker) || mutant!("REP-34"));
+        followers.retain(|broker, _| members.replicas.contains(broker) || mutant!("REP-34"));
         self.in_sync = InSync {
-            isr: isr.into_iter().collect(),
-            is_changing: false,
-            joining: None,
             required: self.in_sync.required.filter(|_| !new_epoch),
-            replicas,
             followers,
+            ..members
         };
         if new_epoch {
             self.epoch_start = self.log_end;

@@ -170,7 +170,12 @@ impl Replica {
                 partition_epoch,
                 isr,
                 replicas,
-            } => self.become_leader(leader_epoch, partition_epoch, isr, replicas, out),
+                adding,
+                eligible,
+            } => {
+                let members = InSync::of(isr, replicas, &adding, eligible);
+                self.become_leader(leader_epoch, partition_epoch, members, out);
+            }
             Input::BecomeFollower {
                 leader,
                 leader_epoch,

@@ -190,6 +190,8 @@ impl World {
             partition_epoch: PartitionEpoch(self.partition_epoch),
             isr,
             replicas: replicas.map(BrokerId).collect(),
+            adding: Vec::new(),
+            eligible: Vec::new(),
         });
     }
 

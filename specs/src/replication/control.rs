@@ -238,7 +238,9 @@ impl Control {
         let Metadata {
             partition, rules, ..
         } = &*self.metadata;
-        let min_isr = rules.min_insync_replicas.min(partition.replicas.len());
+        let min_isr = rules
+            .min_insync_replicas
+            .min(partition.replication_factor());
         self.lowest_min_isr = self.lowest_min_isr.min(min_isr);
     }
 }

@@ -145,6 +145,8 @@ impl State {
                 partition_epoch,
                 isr: it.isr.clone(),
                 replicas: it.replicas.clone(),
+                adding: it.adding_replicas.clone(),
+                eligible: [&it.elr[..], &it.last_known_elr].concat(),
             }
         } else {
             Input::BecomeFollower {

@@ -265,6 +265,9 @@ fn judge<E: Env>(
     }
     let limit = call.context.config.limits.decompressed_bytes_max;
     if call.context.logs.placement().is_full(partition) {
+        // If the queue is full, the producer's next try tells the shard.
+        let shard = &call.context.shards[call.context.shard_of(&partition)];
+        let _ = shard.try_send(ShardMessage::RefusedForRoom(partition));
         return Err(Refusal {
             code: ErrorCode::KAFKA_STORAGE_ERROR,
             message: Some("The disk is nearly full".to_owned()),

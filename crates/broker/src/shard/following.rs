@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 use env::Env;
-use partition::{
-    Defect, EpochEnd, FetchPosition, Input, LeaderAnswer, LeaderOffsets, ProducerRow, Role,
-};
+use partition::{EpochEnd, FetchPosition, Input, LeaderAnswer, LeaderOffsets, ProducerRow, Role};
 use protocol::fetch_response::PartitionData;
 use records::Batches;
 use storage::{batch_meta, producer_snapshot};
@@ -138,10 +136,7 @@ impl<E: Env> Partition<E> {
         if !work.logs.placement().is_full(self.id) || metadata::names::is_internal(&self.topic) {
             return Ok(());
         }
-        // Producers need not wait for this replica, if there are enough others.
-        if self.registration.isr.len() > self.config.min_insync_replicas as usize {
-            work.treat(self.id, &self.registration, Defect::Unusable);
-        }
+        self.leave_isr_for_room(work);
         Err(ErrorCode::KAFKA_STORAGE_ERROR)
     }
 

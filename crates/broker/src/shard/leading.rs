@@ -39,12 +39,7 @@ impl<E: Env> Partition<E> {
         follower: Follower,
         wanted: &FetchPartition,
     ) {
-        let at = FetchPosition {
-            leader_epoch: wanted.current_leader_epoch.unwrap_or(LeaderEpoch::NONE),
-            log_start: wanted.log_start,
-            log_end: wanted.offset.end_before(),
-            last_epoch: wanted.last_fetched_epoch,
-        };
+        let at = position_of(wanted);
         self.step(work, Input::FollowerFetched { follower, at }, None);
     }
 
@@ -59,6 +54,14 @@ impl<E: Env> Partition<E> {
     ) -> FetchAnswer<E::Disk> {
         if follower == work.config.me || !self.registration.replicas.contains(&follower) {
             return FetchAnswer::failed(wanted.index, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        if self.replica.must_start_anew(follower, &position_of(wanted)) {
+            let log_start = self.replica.log_start();
+            return FetchAnswer {
+                log_start,
+                producers: self.replica.producers_for_restart(log_start),
+                ..FetchAnswer::failed(wanted.index, ErrorCode::OFFSET_OUT_OF_RANGE)
+            };
         }
         let throttle = &work.config.replication.leader_throttle;
         let rate = self.leader_rate(work, follower);
@@ -113,5 +116,14 @@ impl<E: Env> Partition<E> {
         };
         let follower = self.replica.followers_with(offset).find(is_near);
         follower.filter(|_| !is_near(&work.config.me))
+    }
+}
+
+fn position_of(wanted: &FetchPartition) -> FetchPosition {
+    FetchPosition {
+        leader_epoch: wanted.current_leader_epoch.unwrap_or(LeaderEpoch::NONE),
+        log_start: wanted.log_start,
+        log_end: wanted.offset.end_before(),
+        last_epoch: wanted.last_fetched_epoch,
     }
 }

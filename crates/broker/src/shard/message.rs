@@ -33,6 +33,8 @@ pub(crate) enum ShardMessage<D: env::Disk> {
     /// The settings of the topic have changed.
     Configure(TopicPartition, Arc<TopicConfig>),
     Produce(Vec<Produce>),
+    /// A batch for this partition was refused, because its disk is full.
+    RefusedForRoom(TopicPartition),
     /// The answer of a transaction coordinator.
     Verified(Box<Verification>, Result<(), ErrorCode>),
     Markers(Vec<WriteMarker>),

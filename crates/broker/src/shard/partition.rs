@@ -11,7 +11,7 @@ use metadata::{PartitionRegistration, TopicConfig};
 use partition::{Acks, Condition, Cut, Effect, Gate, Input, Replica, ReplicaConfig};
 use protocol::Str;
 use records::BatchHeader;
-use types::{ErrorCode, TopicPartition};
+use types::{ErrorCode, Mono, TopicPartition};
 
 use super::appends::append_error;
 use super::following::Following;
@@ -53,6 +53,8 @@ pub(crate) struct Partition<E: Env> {
     /// The log is cut as soon as none of its operations is running.
     pub cut: Option<Cut>,
     pub condition: Condition,
+    /// When it last resigned as the leader, because its disk is full.
+    pub resigned_for_room: Option<Mono>,
 }
 
 impl<E: Env> Partition<E> {
@@ -89,6 +91,7 @@ impl<E: Env> Partition<E> {
             following: Following::default(),
             cut: None,
             condition: Condition::default(),
+            resigned_for_room: None,
         }
     }
 
@@ -144,6 +147,12 @@ impl<E: Env> Partition<E> {
             partition_epoch,
             isr: self.registration.isr.clone(),
             replicas: self.registration.replicas.clone(),
+            adding: self.registration.adding_replicas.clone(),
+            eligible: [
+                &self.registration.elr[..],
+                &self.registration.last_known_elr,
+            ]
+            .concat(),
         };
         self.step(work, input, None);
     }

@@ -13,6 +13,10 @@ use types::{ErrorCode, NextOffset, TopicPartition};
 use super::partition::Partition;
 use super::work::Work;
 
+/// If all disks are full, a leader that has resigned is soon in sync and leads again. It waits so
+/// long before it resigns once more.
+const RESIGN_FOR_ROOM_MS: i64 = 30_000;
+
 impl<E: Env> Work<E> {
     /// Reports `defect` if that is due. The periodic check repeats a report that gets lost.
     pub fn treat(
@@ -63,6 +67,27 @@ impl<E: Env> Work<E> {
 }
 
 impl<E: Env> Partition<E> {
+    /// Records were refused here, because the disk is full. Another replica may have room.
+    pub fn refused_for_room(&mut self, work: &Work<E>) {
+        let now = work.now().mono;
+        let is_due =
+            (self.resigned_for_room).is_none_or(|at| at.after_ms(RESIGN_FOR_ROOM_MS) <= now);
+        if self.replica.is_leader()
+            && is_due
+            && !types::mutant!("OWN-full-leader")
+            && self.leave_isr_for_room(work)
+        {
+            self.resigned_for_room = Some(now);
+        }
+    }
+
+    /// Producers need not wait for a replica with a full disk, if there are enough others.
+    /// Returns whether it resigns.
+    pub fn leave_isr_for_room(&self, work: &Work<E>) -> bool {
+        self.registration.isr.len() > self.config.min_insync_replicas as usize
+            && work.treat(self.id, &self.registration, Defect::Unusable) == Remedy::Resign
+    }
+
     pub fn read_failed(&mut self, work: &mut Work<E>, error: &ReadError) {
         match *error {
             ReadError::Faulty { from, to, .. } => {

@@ -28,6 +28,11 @@ impl<E: Env> Shard<E> {
                 Some(Slot::Deleting(None)) | None => {}
             },
             ShardMessage::Produce(batches) => batches.into_iter().for_each(|it| self.produce(it)),
+            ShardMessage::RefusedForRoom(partition) => {
+                if let Ok((partition, work)) = self.open_slot(&partition) {
+                    partition.refused_for_room(work);
+                }
+            }
             ShardMessage::Verified(asked, answer) => {
                 if let Ok((hosted, work)) = self.hosted(&asked.partition) {
                     hosted.verified(work, *asked, answer);

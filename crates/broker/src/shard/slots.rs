@@ -149,7 +149,7 @@ impl<E: Env> Shard<E> {
             partition: install.partition,
             partition_epoch: install.registration.partition_epoch.0,
             leader: install.registration.leader,
-            replicas: install.registration.replicas.len(),
+            replicas: install.registration.replication_factor(),
             isr: BrokerSet::of(&install.registration.isr),
             elr: BrokerSet::of(&install.registration.elr),
         });

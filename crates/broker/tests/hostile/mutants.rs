@@ -29,6 +29,10 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-30", replication::the_last_eligible_replica_without_its_log_does_not_lead),
     ("OWN-4bacd", replication::a_replica_that_starts_anew_recognises_retries_of_deleted_batches),
     ("OWN-founded-again", founding::a_broker_does_not_follow_a_second_founding),
+    ("OWN-empty-follower", replication::an_empty_follower_does_not_delete_what_came_after_an_unclean_election),
+    ("OWN-full-leader", replication::a_leader_with_a_full_disk_makes_way),
+    ("OWN-growing", replication::a_partition_takes_records_while_it_gets_its_second_replica),
+    ("OTT-c", replication::records_that_a_full_disk_takes_back_do_not_stay_on_a_follower),
     ("CTL-05", quorum::a_lost_heartbeat_is_repeated_within_the_session),
     ("REP-36", bad_input::a_produce_without_an_answer_that_fails_ends_the_connection),
     // The coordinator's own check fails.

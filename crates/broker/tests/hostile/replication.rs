@@ -94,6 +94,15 @@ impl Cluster {
         assert_eq!(answer.responses[0].partitions[0].error_code, 0);
     }
 
+    fn elect_uncleanly(&mut self) {
+        let request = ElectLeadersRequest {
+            election_type: 1,
+            topic_partitions: None,
+            timeout_ms: 5_000,
+        };
+        self.ask(3, request, 2);
+    }
+
     /// The durable bytes of a log, without the zeros after its end.
     fn log(&self, broker: usize, topic: &Str) -> Option<Vec<u8>> {
         let bytes = self
@@ -257,6 +266,120 @@ fn a_follower_with_a_full_disk_leaves_the_isr_and_still_deletes_records() {
 }
 
 #[test]
+pub fn a_leader_with_a_full_disk_makes_way() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
+    cluster.world.set_free_bytes(cluster.nodes[1], 0);
+    cluster.wait(20_000);
+    assert_eq!(cluster.produce(1, &topic), ErrorCode::KAFKA_STORAGE_ERROR);
+    cluster.wait(100);
+    assert_eq!(cluster.produce(2, &topic), ErrorCode::NONE);
+    cluster.wait(100);
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![2, 3]));
+}
+
+#[test]
+fn leaders_do_not_change_for_ever_if_all_disks_are_full() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
+    for broker in 1..=3 {
+        cluster.world.set_free_bytes(cluster.nodes[broker], 0);
+    }
+    cluster.wait(20_000);
+    let mut leaders = Vec::new();
+    for _ in 0..100 {
+        let (leader, _) = cluster.leader_and_isr(&topic);
+        assert_eq!(
+            cluster.produce(leader, &topic),
+            ErrorCode::KAFKA_STORAGE_ERROR
+        );
+        leaders.push(leader);
+        cluster.wait(100);
+    }
+    leaders.dedup();
+    assert!(leaders.len() <= 4, "{leaders:?}");
+}
+
+/// The follower copies a batch before the leader finds that it cannot write it.
+#[test]
+pub fn records_that_a_full_disk_takes_back_do_not_stay_on_a_follower() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2]);
+    cluster.world.set_free_bytes(cluster.nodes[1], 0);
+    cluster.world.stall_disk(cluster.nodes[1], 100_000_000);
+    // The controller does not hear of it.
+    cluster.world.cut_link(cluster.nodes[1], cluster.nodes[0]);
+    let refused = cluster.ask(1, produce(&topic, 500_000), 12);
+    assert_ne!(refused.responses[0].partition_responses[0].error_code, 0);
+    assert!(cluster.log(2, &topic).unwrap().len() > 500_000);
+    // If broker 1 still leads, it takes the next batch before the follower learns where the log ends.
+    cluster.world.kill(cluster.nodes[2]);
+    cluster.world.set_free_bytes(cluster.nodes[1], 1 << 30);
+    cluster.wait(5_000);
+    let mut next = produce(&topic, RECORD_BYTES);
+    next.acks = 1;
+    cluster.ask(1, next, 12);
+    cluster.world.heal();
+    cluster.world.start(cluster.nodes[2]);
+    cluster.wait(30_000);
+    assert_eq!(cluster.leader_and_isr(&topic).1, [1, 2]);
+    assert!(cluster.log(1, &topic) == cluster.log(2, &topic));
+}
+
+#[test]
+pub fn a_partition_takes_records_while_it_gets_its_second_replica() {
+    let mut cluster = Cluster::new(&[("min.insync.replicas", "2")]);
+    let topic = cluster.create("orders", &[1]);
+    for broker in [2, 3] {
+        cluster
+            .world
+            .cut_link(cluster.nodes[broker], cluster.nodes[1]);
+    }
+    cluster.reassign(&topic, &[1, 2, 3]);
+    cluster.wait(1_000);
+    cluster.fill(&topic, 1);
+    cluster.world.heal();
+    cluster.wait(60_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 2, 3]));
+}
+
+#[test]
+fn a_replica_in_sync_does_not_make_way_for_one_that_lags() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
+    cluster.set(Some(&topic), "min.insync.replicas", "1");
+    cluster.world.kill(cluster.nodes[2]);
+    cluster.wait(1_000);
+    cluster.reassign(&topic, &[1, 2]);
+    cluster.wait(5_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 3]));
+    cluster.world.start(cluster.nodes[2]);
+    cluster.wait(5_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 2]));
+}
+
+/// Broker 1 has deleted the offsets below 20. An unclean election gives some of them to new records.
+#[test]
+pub fn an_empty_follower_does_not_delete_what_came_after_an_unclean_election() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2]);
+    cluster.set(Some(&topic), "min.insync.replicas", "1");
+    cluster.world.kill(cluster.nodes[2]);
+    cluster.wait(15_000);
+    cluster.fill(&topic, 10);
+    cluster.delete_records(1, &topic, 20);
+    cluster.world.kill(cluster.nodes[1]);
+    cluster.world.start(cluster.nodes[2]);
+    cluster.wait(15_000);
+    cluster.elect_uncleanly();
+    cluster.wait(1_000);
+    for _ in 0..15 {
+        assert_eq!(cluster.produce(2, &topic), ErrorCode::NONE);
+    }
+    cluster.world.start(cluster.nodes[1]);
+    cluster.wait(10_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![1, 2]));
+    cluster.world.kill(cluster.nodes[2]);
+    cluster.wait(1_000);
+    assert!(has_records(&cluster.fetch(1, &topic, 10, "")));
+}
+
+#[test]
 fn a_damaged_leader_resigns_and_repairs_its_log() {
     let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
     let log = cluster.log(1, &topic);
@@ -370,12 +493,7 @@ fn an_unclean_election_chooses_the_longest_log_and_replaces_a_damaged_one() {
     cluster.world.start(cluster.nodes[3]);
     cluster.wait(15_000);
     assert_eq!(cluster.leader_and_isr(&topic).0, -1);
-    let unclean = ElectLeadersRequest {
-        election_type: 1,
-        topic_partitions: None,
-        timeout_ms: 5_000,
-    };
-    cluster.ask(3, unclean, 2);
+    cluster.elect_uncleanly();
     cluster.world.start(cluster.nodes[1]);
     cluster.wait(10_000);
     assert_eq!(cluster.leader_and_isr(&topic), (3, vec![1, 2, 3]));

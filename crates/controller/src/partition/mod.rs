@@ -145,7 +145,7 @@ impl<'a> Change<'a> {
     pub fn rules_changed(&mut self, old: Rules) {
         // A leader that does not know the higher minimum yet could shrink the ISR below it, and
         // then commit records that the ELR lacks.
-        let replicas = self.after.replicas.len();
+        let replicas = self.after.replication_factor();
         self.needs_partition_epoch |= self.rules.min_isr(replicas) > old.min_isr(replicas);
         if (old.durability, self.rules.durability) == (Durability::Replicated, Durability::Synced) {
             // These may have crashed already. From now on that would not count as a loss.
@@ -166,7 +166,7 @@ impl<'a> Change<'a> {
         self.refill_empty_isr();
         self.complete_reassignment();
         self.choose_leader();
-        if self.after.isr.len() >= self.rules.min_isr(self.after.replicas.len())
+        if self.after.isr.len() >= self.rules.min_isr(self.after.replication_factor())
             && !mutant!("REP-22/kept")
         {
             self.after.elr.clear();

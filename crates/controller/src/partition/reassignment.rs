@@ -53,7 +53,10 @@ impl Change<'_> {
             .iter()
             .filter(|id| after.adding_replicas.contains(id));
         let in_sync = target.iter().filter(is_in_sync).count();
-        if new.all(|id| is_in_sync(&id)) && in_sync >= self.rules.min_isr(target.len()) {
+        // A replica in sync must not make way for one that lags.
+        let old = (after.isr.iter()).filter(|id| !after.adding_replicas.contains(id));
+        let needed = (old.count().min(target.len())).max(self.rules.min_isr(target.len()));
+        if new.all(|id| is_in_sync(&id)) && in_sync >= needed {
             self.end_reassignment(target);
         }
     }

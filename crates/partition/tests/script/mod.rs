@@ -235,6 +235,8 @@ fn input(command: &str, args: &Args<'_>) -> Input {
             partition_epoch: PartitionEpoch(args.or("partition-epoch", 0) as i32),
             isr: args.list("isr"),
             replicas: args.list("replicas"),
+            adding: Vec::new(),
+            eligible: Vec::new(),
         },
         "follower" => Input::BecomeFollower {
             leader: BrokerId(args.must("leader") as i32),

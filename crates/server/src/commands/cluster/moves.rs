@@ -300,8 +300,13 @@ pub(super) async fn plan(
     for topic in topics.chunks(1) {
         let now: Vec<Moved> = each(topic).map(under_way).collect();
         let mut placed = Vec::new();
-        for (it, turn) in now.iter().zip(&mut turns) {
-            let to = place(&it.to, wish, turn, &mut brokers);
+        for ((it, (_, partition)), turn) in now.iter().zip(each(topic)).zip(&mut turns) {
+            let mut replicas = it.to.clone();
+            if matches!(wish, Wish::Count(count) if *count < replicas.len()) {
+                // Those that lag go first.
+                replicas.sort_by_key(|id| !partition.isr.contains(id));
+            }
+            let to = place(&replicas, wish, turn, &mut brokers);
             placed.push(to.map_err(|reason| too_few_nodes(&it.at(), &reason))?);
         }
         if *wish == Wish::Balance {

@@ -37,7 +37,7 @@ fn partitions<'a>(
         .map(move |(index, state)| Partition {
             index: *index,
             state,
-            min_isr: (topic.config.min_insync_replicas as usize).min(state.replicas.len()),
+            min_isr: (topic.config.min_insync_replicas as usize).min(state.replication_factor()),
             is_hosted: state.replicas.contains(&me),
             is_led: state.leader == me,
             log: match sample.replicas.get(&topic.id_of(*index)) {
