@@ -16,23 +16,47 @@ use crate::follower::{FetchPosition, LeaderAnswer};
 use crate::replica::{Durability, Replica};
 use crate::report::{Extent, Health, Report};
 
-/// After so many reads that the disk has refused, their records count as damaged.
+/// After so many disk errors at one offset, the records there count as damaged.
 const READ_FAILURES_MAX: u32 = 3;
+/// So many offsets with disk errors are remembered.
+const UNREADABLE_MAX: usize = 4;
+/// After so many errors at other offsets, these take their place.
+const OTHER_FAILURES_MAX: u32 = 256;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Condition {
     /// See [`Defect::DroppedAppends`].
     dropped_appends_in: Option<LeaderEpoch>,
-    unreadable: Option<Unreadable>,
+    unreadable: Unreadable,
     damage: Option<Damage>,
 }
 
-/// The reads that the disk has refused. Readers of one bad sector can begin at different offsets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// The reads that the disk has refused. Readers of one bad sector can begin at different offsets, and
+/// retry in turn. Errors at different offsets do not add up, because a repair cuts the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Unreadable {
-    lowest: Offset,
-    highest: Offset,
-    failures: u32,
+    /// Where reads began, and how often they failed.
+    offsets: [Option<(Offset, u32)>; UNREADABLE_MAX],
+    other_failures: u32,
+}
+
+impl Unreadable {
+    fn add(&mut self, from: Offset) {
+        let mut places = self.offsets.iter_mut();
+        if let Some(place) = places.find(|it| it.is_none_or(|(at, _)| at == from)) {
+            let (_, failures) = place.get_or_insert((from, 0));
+            *failures = failures.saturating_add(1);
+        } else if self.other_failures < OTHER_FAILURES_MAX {
+            self.other_failures += 1;
+        } else {
+            *self = Unreadable::default();
+        }
+    }
+
+    fn damaged(&self) -> impl Iterator<Item = Offset> {
+        let known = self.offsets.iter().flatten();
+        known.filter_map(|(at, failures)| (*failures >= READ_FAILURES_MAX).then_some(*at))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -68,13 +92,7 @@ impl Condition {
     /// The disk has refused a read.
     pub fn read_failed(&mut self, from: Offset) {
         if !self.is_damaged() {
-            let it = self.unreadable.get_or_insert(Unreadable {
-                lowest: from,
-                highest: from,
-                failures: 0,
-            });
-            (it.lowest, it.highest) = (it.lowest.min(from), it.highest.max(from));
-            it.failures = it.failures.saturating_add(1);
+            self.unreadable.add(from);
         }
     }
 
@@ -108,10 +126,9 @@ impl Condition {
     }
 
     fn first_damaged(&self, faulty: Option<Offset>, log_start: Offset) -> Option<Offset> {
-        let unreadable = (self.unreadable)
-            .filter(|it| it.failures >= READ_FAILURES_MAX && it.highest >= log_start);
-        let first = faulty.into_iter().chain(unreadable.map(|it| it.lowest));
-        first.min().map(|from| from.max(log_start))
+        let unreadable = self.unreadable.damaged().filter(|at| *at >= log_start);
+        let faulty = faulty.map(|from| from.max(log_start));
+        unreadable.chain(faulty).min()
     }
 
     /// A new leader or an earlier damage starts the trial again.
@@ -163,15 +180,20 @@ impl Condition {
 mod tests {
     use super::*;
 
-    #[test]
-    fn two_readers_do_not_hide_an_unreadable_sector() {
+    fn damaged_after(failures: impl IntoIterator<Item = i64>) -> Option<Offset> {
         let mut condition = Condition::default();
-        let damaged = [7, 4, 7].map(|from| {
+        for from in failures {
             condition.read_failed(Offset(from));
-            condition.first_damaged(None, Offset(0))
-        });
-        assert_eq!(damaged, [None, None, Some(Offset(4))]);
-        assert_eq!(condition.first_damaged(None, Offset(5)), Some(Offset(5)));
-        assert_eq!(condition.first_damaged(None, Offset(8)), None);
+        }
+        condition.first_damaged(None, Offset(0))
+    }
+
+    #[test]
+    fn only_repeated_errors_are_damage_and_other_readers_do_not_hide_them() {
+        assert_eq!(damaged_after([7, 4, 9, 1, 7]), None);
+        assert_eq!(damaged_after([7, 4, 7, 4, 7]), Some(Offset(7)));
+        assert_eq!(damaged_after((10..50).cycle().take(90)), Some(Offset(10)));
+        let later = (0..4).chain([90; 300]);
+        assert_eq!(damaged_after(later), Some(Offset(90)));
     }
 }

@@ -14,6 +14,8 @@ use super::by_topic;
 pub(crate) struct Ask {
     pub at: FetchPosition,
     pub high_watermark: NextOffset,
+    /// Whether the fetch may count for the ISR. If not, it names no log start.
+    pub is_claim: bool,
 }
 
 #[derive(Default)]
@@ -75,7 +77,7 @@ impl Session {
                 current_leader_epoch: ask.at.leader_epoch.0,
                 fetch_offset: ask.at.log_end.0,
                 last_fetched_epoch: ask.at.last_epoch.unwrap_or(LeaderEpoch::NONE).0,
-                log_start_offset: ask.at.log_start.0,
+                log_start_offset: if ask.is_claim { ask.at.log_start.0 } else { -1 },
                 high_watermark: ask.high_watermark.0,
                 partition_max_bytes,
                 ..Default::default()
@@ -128,6 +130,7 @@ mod tests {
                 last_epoch: None,
             },
             high_watermark: NextOffset(0),
+            is_claim: true,
         });
         session.set(partition, ask)
     }

@@ -23,6 +23,8 @@ pub(crate) struct Following {
     leader: Option<BrokerId>,
     pub paused_until: Option<Mono>,
     failures: u32,
+    /// See [`Partition::stays_out_for_room`].
+    pub stays_out: bool,
     /// The producers in the answer that has caused a cut.
     pub producers: Vec<ProducerRow>,
 }
@@ -55,18 +57,30 @@ impl<E: Env> Partition<E> {
         if self.following.paused_until.is_none() {
             self.following.paused_until = self.throttled_until(work);
         }
-        if self.following.paused_until.is_some() {
+        self.following.stays_out = self.stays_out_for_room(work);
+        let is_claim = !self.following.stays_out;
+        // Without a claim, the leader could not tell an empty log to start anew. It has nothing to free.
+        let is_empty = !self.replica.log_start().is_before(self.replica.log_end());
+        if self.following.paused_until.is_some() || (is_empty && !is_claim) {
             Demand::Paused
         } else if self.condition.is_damaged() {
             // A trial needs an answer even if there are no records, so it names no high watermark.
             let high_watermark = NextOffset(-1);
             let trial = self.condition.trial().filter(|_| self.cut.is_none());
             trial.map_or(Demand::Paused, |at| {
-                Demand::Fetch(Ask { at, high_watermark })
+                Demand::Fetch(Ask {
+                    at,
+                    high_watermark,
+                    is_claim,
+                })
             })
         } else if let Some(at) = self.replica.fetch_position() {
             let high_watermark = self.replica.high_watermark();
-            Demand::Fetch(Ask { at, high_watermark })
+            Demand::Fetch(Ask {
+                at,
+                high_watermark,
+                is_claim,
+            })
         } else if self.driver.is_sound() {
             Demand::Syncing
         } else {
@@ -133,7 +147,7 @@ impl<E: Env> Partition<E> {
     /// A nearly full disk takes only metadata and committed offsets. The follower goes on fetching
     /// all the same, because only the leader's log start can free its space.
     fn check_room(&self, work: &Work<E>) -> Result<(), ErrorCode> {
-        if !work.logs.placement().is_full(self.id) || metadata::names::is_internal(&self.topic) {
+        if !self.lacks_room(work) {
             return Ok(());
         }
         self.leave_isr_for_room(work);

@@ -11,7 +11,7 @@ use metadata::{PartitionRegistration, TopicConfig};
 use partition::{Acks, Condition, Cut, Effect, Gate, Input, Replica, ReplicaConfig};
 use protocol::Str;
 use records::BatchHeader;
-use types::{ErrorCode, Mono, TopicPartition};
+use types::{ErrorCode, TopicPartition};
 
 use super::appends::append_error;
 use super::following::Following;
@@ -53,8 +53,6 @@ pub(crate) struct Partition<E: Env> {
     /// The log is cut as soon as none of its operations is running.
     pub cut: Option<Cut>,
     pub condition: Condition,
-    /// When it last resigned as the leader, because its disk is full.
-    pub resigned_for_room: Option<Mono>,
 }
 
 impl<E: Env> Partition<E> {
@@ -91,7 +89,6 @@ impl<E: Env> Partition<E> {
             following: Following::default(),
             cut: None,
             condition: Condition::default(),
-            resigned_for_room: None,
         }
     }
 

@@ -13,10 +13,6 @@ use types::{ErrorCode, NextOffset, TopicPartition};
 use super::partition::Partition;
 use super::work::Work;
 
-/// If all disks are full, a leader that has resigned is soon in sync and leads again. It waits so
-/// long before it resigns once more.
-const RESIGN_FOR_ROOM_MS: i64 = 30_000;
-
 impl<E: Env> Work<E> {
     /// Reports `defect` if that is due. The periodic check repeats a report that gets lost.
     pub fn treat(
@@ -67,25 +63,28 @@ impl<E: Env> Work<E> {
 }
 
 impl<E: Env> Partition<E> {
-    /// Records were refused here, because the disk is full. Another replica may have room.
-    pub fn refused_for_room(&mut self, work: &Work<E>) {
-        let now = work.now().mono;
-        let is_due =
-            (self.resigned_for_room).is_none_or(|at| at.after_ms(RESIGN_FOR_ROOM_MS) <= now);
-        if self.replica.is_leader()
-            && is_due
-            && !types::mutant!("OWN-full-leader")
-            && self.leave_isr_for_room(work)
-        {
-            self.resigned_for_room = Some(now);
+    /// Records were refused here, because the disk is full. Producers need not wait for this replica,
+    /// if there are enough others. The next refusal repeats a report that gets lost.
+    pub fn leave_isr_for_room(&self, work: &Work<E>) {
+        let stays = self.replica.is_leader() && types::mutant!("OWN-full-leader");
+        if self.registration.isr.len() > self.min_isr() && !stays {
+            work.treat(self.id, &self.registration, Defect::Unusable);
         }
     }
 
-    /// Producers need not wait for a replica with a full disk, if there are enough others.
-    /// Returns whether it resigns.
-    pub fn leave_isr_for_room(&self, work: &Work<E>) -> bool {
-        self.registration.isr.len() > self.config.min_insync_replicas as usize
-            && work.treat(self.id, &self.registration, Defect::Unusable) == Remedy::Resign
+    /// Whether the disk is too full for this partition. It still takes those of the coordinators.
+    pub fn lacks_room(&self, work: &Work<E>) -> bool {
+        work.logs.placement().is_full(self.id) && !metadata::names::is_internal(&self.topic)
+    }
+
+    /// Whether it must not ask to join the ISR. An idle partition would take it back, and elect it.
+    pub fn stays_out_for_room(&self, work: &Work<E>) -> bool {
+        let isr = &self.registration.isr;
+        !isr.contains(&work.config.me) && isr.len() >= self.min_isr() && self.lacks_room(work)
+    }
+
+    fn min_isr(&self) -> usize {
+        (self.config.min_insync_replicas as usize).min(self.registration.replication_factor())
     }
 
     pub fn read_failed(&mut self, work: &mut Work<E>, error: &ReadError) {
@@ -114,7 +113,8 @@ impl<E: Env> Partition<E> {
         let faulty = self.driver.log.faulty().first().map(|range| range.from);
         let report = self.condition.review(&self.replica, faulty, now);
         work.report(self.id, &self.registration, report);
-        if self.condition != before {
+        // Nothing else tells a follower that there is room again.
+        if self.condition != before || self.following.stays_out {
             work.dirty.push(self.id);
         }
     }

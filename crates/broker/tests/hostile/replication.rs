@@ -278,6 +278,29 @@ pub fn a_leader_with_a_full_disk_makes_way() {
 }
 
 #[test]
+fn two_full_replicas_make_way_for_the_third_and_return_with_room() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
+    cluster.set(Some(&topic), "min.insync.replicas", "1");
+    for broker in [1, 2] {
+        cluster.world.set_free_bytes(cluster.nodes[broker], 0);
+    }
+    cluster.wait(20_000);
+    for broker in [1, 2] {
+        assert_eq!(
+            cluster.produce(broker, &topic),
+            ErrorCode::KAFKA_STORAGE_ERROR
+        );
+        cluster.wait(2_000);
+    }
+    assert_eq!(cluster.leader_and_isr(&topic), (3, vec![3]));
+    for broker in [1, 2] {
+        cluster.world.set_free_bytes(cluster.nodes[broker], 1 << 30);
+    }
+    cluster.wait(10_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (3, vec![1, 2, 3]));
+}
+
+#[test]
 fn leaders_do_not_change_for_ever_if_all_disks_are_full() {
     let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
     for broker in 1..=3 {
@@ -295,7 +318,7 @@ fn leaders_do_not_change_for_ever_if_all_disks_are_full() {
         cluster.wait(100);
     }
     leaders.dedup();
-    assert!(leaders.len() <= 4, "{leaders:?}");
+    assert_eq!(leaders, [1, 2]);
 }
 
 /// The follower copies a batch before the leader finds that it cannot write it.
