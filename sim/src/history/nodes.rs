@@ -227,7 +227,7 @@ impl Inner {
         let is_gone = || {
             self.registers
                 .get(&at)
-                .is_some_and(Register::has_no_complete_copy)
+                .is_some_and(|it| it.has_no_complete_copy() || it.equals_a_shortened_log(id))
         };
         Terms {
             synced,

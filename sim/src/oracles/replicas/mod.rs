@@ -164,6 +164,15 @@ impl Register {
         last.is_some_and(|(base, batch)| !self.copies.values().any(|it| it.has(*base, *batch)))
     }
 
+    /// Whether the node's log is at least as long as one that a fault has shortened.
+    #[must_use]
+    pub fn equals_a_shortened_log(&self, node: BrokerId) -> bool {
+        let end = self.copies.get(&node).map_or(0, |it| it.end);
+        self.copies
+            .values()
+            .any(|it| it.is_suspect && it.end <= end)
+    }
+
     /// Whether no other replica can be elected cleanly.
     #[must_use]
     pub fn depends_on(&self, node: BrokerId) -> bool {
