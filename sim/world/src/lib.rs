@@ -30,6 +30,7 @@ pub mod network;
 pub mod spawner;
 
 pub mod inject;
+pub mod listen;
 pub mod meta;
 pub mod seed;
 mod shared;
@@ -46,4 +47,4 @@ pub use node::{NodeId, Stop};
 pub use profile::{DiskProfile, Limits, NetworkProfile, Profile};
 pub use strikes::STRIKES;
 pub use trace::{Event, Fingerprint, Trace, TraceOptions};
-pub use world::{Failure, Observer, SeenAt, World};
+pub use world::{Failure, Observer, SeenAt, World, panic_message};

@@ -5,10 +5,13 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
+
 use crate::disk::DiskState;
 use crate::executor::{Due, ReadyQueue, Scheduler, Tasks, Timers};
+use crate::listen::{Heard, Listener};
 use crate::network::NetworkState;
-use crate::node::NodeState;
+use crate::node::{NodeId, NodeState};
 use crate::profile::Profile;
 use crate::seed::{Draw, Mixer};
 use crate::strikes::Strikes;
@@ -29,6 +32,7 @@ pub(crate) struct Core {
     pub(crate) disks: Vec<DiskState>,
     pub(crate) network: NetworkState,
     pub(crate) trace: Trace,
+    pub(crate) listener: Option<Listener>,
     /// What the observers and the tap get after this poll.
     pub(crate) tapped: Vec<Tapped>,
     pub(crate) tapped_nodes: u32,
@@ -52,6 +56,7 @@ impl Core {
             disks: Vec::new(),
             network: NetworkState::new(profile.network.clone(), stream("network")),
             trace: Trace::new(trace),
+            listener: None,
             tapped: Vec::new(),
             tapped_nodes: 0,
             buggify: profile.buggify,
@@ -63,6 +68,20 @@ impl Core {
     /// Records an event in the trace.
     #[inline]
     pub(crate) fn trace(&mut self, node: u32, event: Event) {
+        self.trace_with(node, event, None);
+    }
+
+    /// The same for an event that has bytes.
+    #[inline]
+    pub(crate) fn trace_with(&mut self, node: u32, event: Event, bytes: Option<&Bytes>) {
+        if let Some(listener) = &mut self.listener {
+            listener(Heard {
+                now_ns: self.now,
+                node: (node != NOBODY).then_some(NodeId(node)),
+                event,
+                bytes,
+            });
+        }
         let name = self.nodes.get(node as usize).map_or("-", |node| &node.name);
         self.trace.event(self.now, name, node, event);
     }

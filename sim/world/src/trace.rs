@@ -16,6 +16,7 @@ thread_local! {
     /// For the run on this thread.
     static MOMENT: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
     static NODE: Cell<u32> = const { Cell::new(0) };
+    static IS_POLLING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The simulated time in nanoseconds and the number of the next event, in the run on this thread.
@@ -31,8 +32,20 @@ pub fn polled_node() -> usize {
     NODE.get() as usize
 }
 
+/// The simulated time and the index of the node, while a task is polled or its events are observed.
+#[must_use]
+pub fn current_poll() -> Option<(u64, usize)> {
+    IS_POLLING.get().then(|| (moment().0, polled_node()))
+}
+
+/// Called when a poll and the observation of its events are over.
+pub(crate) fn end_moment() {
+    IS_POLLING.set(false);
+}
+
 /// Called before a task is polled.
 pub(crate) fn begin_moment(now: u64, ordinal: u64, node: u32) {
+    IS_POLLING.set(true);
     NODE.set(node);
     MOMENT.set((now, ordinal));
 }

@@ -310,7 +310,7 @@ impl SimWriter {
             bytes: taken as u32,
             digest: crate::seed::digest(&data),
         };
-        core.trace(half.handle.node, event);
+        core.trace_with(half.handle.node, event, Some(&data));
         if from.max(to) < core.tapped_nodes {
             let route = Route {
                 connection: ConnectionId(connection),

@@ -14,7 +14,7 @@ use crate::node::{NodeId, Stop};
 use crate::seed::Draw;
 use crate::shared::Core;
 use crate::tap::Tapped;
-use crate::trace::{Event, begin_moment};
+use crate::trace::{Event, begin_moment, end_moment};
 use crate::tripwire;
 
 /// The highest number of events between two polls.
@@ -174,6 +174,7 @@ impl World {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
+        end_moment();
         let polling = match self.next_poll(until) {
             Ok(polling) => polling,
             Err(Step::Spins) => {
@@ -379,7 +380,9 @@ impl World {
     }
 }
 
-fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
+/// The text of a caught panic.
+#[must_use]
+pub fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     if let Some(message) = panic.downcast_ref::<&str>() {
         (*message).to_owned()
     } else if let Some(message) = panic.downcast_ref::<String>() {

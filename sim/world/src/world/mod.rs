@@ -19,6 +19,7 @@ use crate::tap::Tap;
 use crate::trace::{Fingerprint, Trace, TraceOptions};
 
 pub use self::failure::Failure;
+pub use self::main_loop::panic_message;
 
 /// An event that a node reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
