@@ -1,17 +1,18 @@
 //! Runs many seeds, and collects failures, faults and checks.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::path::PathBuf;
 
 use serde::Serialize;
 use world::{STRIKES, TraceOptions};
 
+use crate::coverage::{Coverage, points};
+use crate::failure::Failed;
 use crate::faults::Fault;
-use crate::oracles::{INVARIANTS, NO_PANIC, name_of};
-use crate::run::{Outcome, run_scenario};
-use crate::scenario::Scenario;
-use crate::{shrink, swarm};
+use crate::oracles::{INVARIANTS, NO_PANIC};
+use crate::run::{Outcome, record, run_scenario};
+use crate::shrink::{Effort, shrink};
+use crate::swarm;
 
 /// The seeds to run, and what to do with failures.
 #[derive(Clone, Debug)]
@@ -22,14 +23,14 @@ pub struct Campaign {
     pub start: u64,
     /// The directory for the files of failures. `None`: no files are written.
     pub failures: Option<PathBuf>,
-    /// Whether to remove faults that a failure does not need.
+    /// Whether to remove what a failure does not need.
     pub shrink: bool,
     /// The distance from one seed to the next.
     pub step: u64,
     /// What the seeds do not choose.
     pub given: swarm::Given,
-    /// Stop at this time, even if seeds are left.
-    pub until: Option<Instant>,
+    /// Whether to count what the runs reach.
+    pub coverage: bool,
 }
 
 impl Campaign {
@@ -43,34 +44,9 @@ impl Campaign {
             shrink: false,
             step: 1,
             given: swarm::Given::default(),
-            until: None,
+            coverage: false,
         }
     }
-
-    fn is_over(&self) -> bool {
-        self.until.is_some_and(|until| Instant::now() >= until)
-    }
-}
-
-/// A seed that failed.
-#[derive(Clone, Debug, Serialize)]
-pub struct Failed {
-    /// The seed.
-    pub seed: u64,
-    /// The id of the broken invariant.
-    pub invariant: String,
-    /// What happened.
-    pub detail: String,
-    /// The commit of the sources. A run is the same only on the same commit.
-    pub commit: String,
-    /// The cluster, and the faults of the simulated environment.
-    pub scenario: String,
-    /// The number of faults before and after shrinking.
-    pub shrunk: Option<(usize, usize)>,
-    /// The remaining faults.
-    pub faults: Vec<String>,
-    /// The file for `ottla sim replay`.
-    pub file: Option<String>,
 }
 
 /// The result of a campaign.
@@ -92,6 +68,9 @@ pub struct Report {
     pub events: u64,
     /// Simulated seconds.
     pub simulated_s: f64,
+    /// What the runs reached, if that was counted.
+    #[serde(skip)]
+    pub coverage: Coverage,
 }
 
 impl Report {
@@ -136,41 +115,29 @@ pub fn run_with(campaign: &Campaign, mut after_seed: impl FnMut(Option<&str>)) -
         ..Report::default()
     };
     for number in 0..campaign.seeds {
-        if campaign.is_over() {
-            break;
-        }
         let seed = campaign.start + number * campaign.step;
         let scenario = swarm::draw_with(seed, campaign.given);
-        let (outcome, _) = run_scenario(&scenario, TraceOptions::default());
-        report.take(&outcome);
-        if let Some(failure) = &outcome.failure {
-            let violation = &failure.violation;
-            let (smaller, shrunk) = if campaign.shrink {
-                let smaller = shrink::shrink(&scenario, violation.invariant, || campaign.is_over());
-                let counts = (scenario.faults.len(), smaller.faults.len());
-                (smaller, Some(counts))
-            } else {
-                (scenario, None)
-            };
-            let file = campaign
-                .failures
-                .as_ref()
-                .and_then(|dir| write_failure(dir, &smaller, &violation.to_string()).ok());
-            let failed = Failed {
-                seed,
-                invariant: violation.invariant.to_owned(),
-                detail: violation.detail.clone(),
-                commit: commit(),
-                scenario: summary(&smaller),
-                shrunk,
-                faults: smaller.faults.iter().map(ToString::to_string).collect(),
-                file: file.map(|path| path.display().to_string()),
-            };
-            after_seed(Some(&describe(&failed)));
-            report.failed.push(failed);
+        let outcome = if campaign.coverage {
+            let (outcome, recording) = record(&scenario);
+            report.coverage.add(seed, points(&outcome, &recording));
+            outcome
         } else {
+            run_scenario(&scenario, TraceOptions::default()).0
+        };
+        report.take(&outcome);
+        let Some(failure) = &outcome.failure else {
             after_seed(None);
-        }
+            continue;
+        };
+        let shrunk = shrink(&scenario, failure, Effort::default(), &|| !campaign.shrink);
+        let mut failed = Failed::new(&scenario, &shrunk);
+        let saved = (campaign.failures.as_ref())
+            .map(|dir| failed.save(&shrunk.scenario, &dir.join(format!("{seed:x}.toml"))));
+        after_seed(Some(&match saved {
+            Some(Err(error)) => format!("{failed}not saved: {error}\n"),
+            _ => failed.to_string(),
+        }));
+        report.failed.push(failed);
     }
     report
 }
@@ -185,130 +152,9 @@ pub fn merge(into: &mut Report, part: Report) {
     into.seeds += part.seeds;
     into.events += part.events;
     into.simulated_s += part.simulated_s;
+    into.coverage.merge(part.coverage);
     into.failed.extend(part.failed);
     add(&mut into.exercised, part.exercised);
     add(&mut into.exercised_in, part.exercised_in);
     add(&mut into.evaluations, part.evaluations);
-}
-
-/// Writes the file of a failure.
-///
-/// # Errors
-/// The file cannot be written.
-pub fn write_failure(dir: &Path, scenario: &Scenario, what: &str) -> std::io::Result<PathBuf> {
-    std::fs::create_dir_all(dir)?;
-    let path = dir.join(format!("{:x}.toml", scenario.seed));
-    let comment: String = what.lines().map(|line| format!("# {line}\n")).collect();
-    std::fs::write(&path, format!("{comment}{}", scenario.to_toml()))?;
-    Ok(path)
-}
-
-/// The commit of the sources, if they are still where the program was built. Otherwise its version.
-fn commit() -> String {
-    let mut git = std::process::Command::new("git");
-    git.args([
-        "-C",
-        env!("CARGO_MANIFEST_DIR"),
-        "describe",
-        "--always",
-        "--dirty",
-    ]);
-    match git.output() {
-        Ok(output) if output.status.success() => {
-            String::from_utf8_lossy(&output.stdout).trim().to_owned()
-        }
-        _ => format!("of version {}", env!("CARGO_PKG_VERSION")),
-    }
-}
-
-fn summary(scenario: &Scenario) -> String {
-    let (cluster, world) = (&scenario.cluster, scenario.world);
-    let roles: Vec<_> = cluster.nodes.iter().map(|node| node.role).collect();
-    let classes = [
-        (world.network, ", network faults"),
-        (world.disk_errors, ", disk errors"),
-        (world.disk_slow, ", slow disks"),
-        (world.clocks, ", wrong clocks"),
-        (world.scheduling, ", unfair scheduling"),
-        (world.buggify, ", buggify"),
-        (world.damage, ", damage"),
-        (world.damage_hides, " that hides"),
-    ];
-    let classes: String = classes
-        .iter()
-        .filter_map(|(is_on, name)| is_on.then_some(*name))
-        .collect();
-    format!(
-        "{roles:?}, node {} is fragile, {} replicas, min ISR {}{classes}",
-        cluster.fragile + 1,
-        cluster.replicas(),
-        cluster.min_isr()
-    )
-}
-
-/// A failure as text.
-#[must_use]
-pub fn describe(failed: &Failed) -> String {
-    let Failed {
-        seed,
-        invariant,
-        detail,
-        commit,
-        scenario,
-        ..
-    } = failed;
-    let shrunk = failed.shrunk.map_or(String::new(), |(from, to)| {
-        format!("  shrunk {from} -> {to} faults")
-    });
-    let mut text = format!(
-        "FAIL {} {invariant}  seed {seed:#x}  commit {commit}{shrunk}\n  {detail}\n  {scenario}\n",
-        name_of(invariant)
-    );
-    for (number, fault) in failed.faults.iter().enumerate() {
-        text.push_str(&format!("{:>4}  {fault}\n", number + 1));
-    }
-    if let Some(file) = &failed.file {
-        text.push_str(&format!("replay: ottla sim replay {file} --trace\n"));
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::faults::Planned;
-
-    #[test]
-    fn a_failure_reads_like_this() {
-        let fault = |at_ms: u64, fault: Fault| {
-            Planned {
-                at_ms,
-                on: crate::faults::Target::Controller,
-                fault,
-            }
-            .to_string()
-        };
-        let failed = Failed {
-            seed: 0x1eb,
-            invariant: "R10".to_owned(),
-            detail: "partition 1fd2..-3 offset 22 (0/7, Synced) was acknowledged and is gone"
-                .to_owned(),
-            shrunk: Some((30, 2)),
-            commit: "4aa4678".to_owned(),
-            scenario: "3 replicas".to_owned(),
-            faults: vec![
-                fault(188, Fault::SlowDisk { factor: 8, ms: 49 }),
-                fault(367, Fault::PowerLoss { down_ms: 5 }),
-            ],
-            file: Some("failures/1eb.toml".to_owned()),
-        };
-        insta::assert_snapshot!(describe(&failed), @"
-        FAIL no-acked-loss R10  seed 0x1eb  commit 4aa4678  shrunk 30 -> 2 faults
-          partition 1fd2..-3 offset 22 (0/7, Synced) was acknowledged and is gone
-          3 replicas
-           1     0.188s  SlowDisk { factor: 8, ms: 49 } on Controller
-           2     0.367s  PowerLoss { down_ms: 5 } on Controller
-        replay: ottla sim replay failures/1eb.toml --trace
-        ");
-    }
 }

@@ -4,10 +4,10 @@
 
 use std::ffi::OsString;
 use std::fmt::{self, Write as _};
-use std::io::{self, IsTerminal, Write as _};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, OnceLock};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use tracing_subscriber::EnvFilter;
@@ -17,11 +17,15 @@ use world::TraceOptions;
 use world::meta::{self, Ask, MetaError, Verdict};
 
 use crate::campaign::{Campaign, Report, merge, run_with};
-use crate::gate::{self, Gate, Hunt};
+use crate::failure::{Failed, write};
+use crate::gate::{self, Gate};
+use crate::hunt::{self, Hunt, Hunted};
+use crate::progress::Progress;
 use crate::run::{quiet_panics, run_scenario};
 use crate::scenario::Scenario;
 use crate::scoreboard::Board;
-use crate::{scoreboard, swarm};
+use crate::shrink::Effort;
+use crate::{junit, scoreboard, swarm};
 
 /// The commands of the simulator.
 #[derive(Debug, Subcommand)]
@@ -32,10 +36,40 @@ Examples:
   ottla sim run
   ottla sim run --seeds 2000 --threads 2 --no-holes
   ottla sim run --start 0x1eb --seeds 1 --no-shrink --output json
+  ottla sim run --start today --junit report.xml --coverage coverage.txt
 
-Each failure is written to a file for `ottla sim replay`. `ottla explain ID` explains the invariant that was broken.
+Each failure is shrunk, and written to a file for `ottla sim replay` and to a page for a browser. `ottla explain ID` \
+explains the invariant that was broken.
 The exit code is 1 if a seed failed.")]
     Run(Run),
+    /// Look for new failures for some time. Runs that reach something new are varied.
+    #[command(after_help = "\
+Examples:
+  ottla sim hunt --for 60m
+  ottla sim hunt --for 60m --threads 2 --transactions --junit report.xml
+
+Failures of the same kind are reported once. Ctrl-C ends the hunt with its report. The next hunt with the same \
+directory goes on from there.
+The exit code is 1 if the directory has a failure that still fails.")]
+    Hunt(Hunt),
+    /// Show a run: what led to its failure, and the logs of the replicas.
+    #[command(after_help = "\
+Examples:
+  ottla sim view failures/1eb.toml
+  ottla sim view failures/1eb.toml -o run.html
+  ottla sim view failures/1eb.toml --all > run.txt
+
+The page is one file, and needs no network. It also has all messages and log lines.")]
+    View(View),
+    /// Remove what a failure does not need: faults, clients, nodes, partitions and time.
+    #[command(after_help = "\
+Examples:
+  ottla sim shrink failures/1eb.toml -o small.toml
+  ottla sim shrink failures/1eb.toml -o small.toml --runs 2000 --schedules 20
+
+`run` and `hunt` shrink with the defaults. More runs and schedules help with a failure that depends on timing.
+The exit code is 1 if the scenario does not fail.")]
+    Shrink(Shrink),
     /// Run a failure again, from its file.
     #[command(after_help = "\
 Examples:
@@ -78,7 +112,7 @@ pub struct Run {
     /// Number of seeds.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// The first seed.
+    /// The first seed. `today` is the same all day (UTC), and a million seeds further each day.
     #[arg(long, value_name = "SEED", default_value = "0", value_parser = seed)]
     start: u64,
     /// Number of threads.
@@ -89,12 +123,45 @@ pub struct Run {
     /// Directory for the files of failures.
     #[arg(long, value_name = "DIR", default_value = "failures")]
     failures: PathBuf,
-    /// Do not remove the faults that a failure does not need.
+    /// Do not remove what a failure does not need.
     #[arg(long)]
     no_shrink: bool,
     /// Fail if a kind of fault never occurred or an invariant was never checked, and list them.
     #[arg(long)]
     no_holes: bool,
+    /// Count what the runs reach, and write all points to this file.
+    #[arg(long, value_name = "FILE")]
+    coverage: Option<PathBuf>,
+    /// Also write the result to this file, as JUnit XML.
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+}
+
+/// The options of `view`.
+#[derive(Debug, Args)]
+pub struct View {
+    /// A scenario, from `run`, `hunt`, `shrink` or `draw`.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Write a page for a browser to this file, instead of text to the terminal.
+    #[arg(short = 'o', long, value_name = "FILE")]
+    page: Option<PathBuf>,
+    /// Print every message, log line and event of a replica.
+    #[arg(long, conflicts_with = "page")]
+    all: bool,
+}
+
+/// The options of `shrink`.
+#[derive(Debug, Args)]
+pub struct Shrink {
+    /// A scenario that fails.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// The file for the smaller scenario. Its page is written beside it.
+    #[arg(short = 'o', long, value_name = "FILE")]
+    to: PathBuf,
+    #[command(flatten)]
+    effort: Effort,
 }
 
 /// The options of `replay`.
@@ -148,13 +215,29 @@ pub struct Scoreboard {
     write: Option<PathBuf>,
 }
 
-/// Parses a seed: `491`, or `0x1eb` as in reports of failures.
+/// Parses a seed: `491`, `0x1eb` as in reports of failures, or `today`.
 pub(crate) fn seed(text: &str) -> Result<u64, String> {
     let parsed = match text.strip_prefix("0x") {
+        None if text == "today" => Ok(unix_seconds() / 86_400 * 1_000_000),
         Some(digits) => u64::from_str_radix(digits, 16),
         None => text.parse(),
     };
     parsed.map_err(|error| error.to_string())
+}
+
+pub(crate) fn unix_seconds() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.map_or(0, |now| now.as_secs())
+}
+
+/// The bug that `ottla-sim --plant` has switched on.
+static PLANTED: OnceLock<String> = OnceLock::new();
+
+/// How the commands begin that reports suggest.
+pub(crate) fn program() -> String {
+    (PLANTED.get()).map_or("ottla sim".to_owned(), |bug| {
+        format!("ottla-sim --plant {bug}")
+    })
 }
 
 /// The result of a command.
@@ -169,6 +252,21 @@ pub enum Done {
         /// Whether faults and invariants that were never exercised count as a failure.
         no_holes: bool,
     },
+    /// The result of `hunt`.
+    Hunt(Box<Hunted>),
+    /// The result of `view`.
+    View {
+        /// The broken invariant, and what happened.
+        failure: Option<String>,
+        /// The number of recorded events.
+        events: usize,
+        /// The page, if one was written.
+        page: Option<PathBuf>,
+        /// What to print.
+        text: String,
+    },
+    /// The result of `shrink`. `None` if the scenario passes.
+    Shrink(Option<Box<Failed>>),
     /// The result of `replay`.
     Replay(Replayed),
     /// The result of `draw`.
@@ -214,6 +312,8 @@ pub enum SimError {
     Meta(MetaError),
     /// The program was built without the feature `mutants`.
     NotBuiltIn,
+    /// No planted bug has this name.
+    NoSuchBug(String),
 }
 
 impl fmt::Display for SimError {
@@ -226,6 +326,12 @@ impl fmt::Display for SimError {
             SimError::Seeds => f.write_str("the last seed would be above 2^64-1"),
             SimError::Log(error) => write!(f, "--log: {error}"),
             SimError::Meta(error) => error.fmt(f),
+            SimError::NoSuchBug(name) => {
+                write!(
+                    f,
+                    "no planted bug is called {name}: see docs/internals/mutants.md"
+                )
+            }
             SimError::NotBuiltIn => f.write_str(
                 "this program contains no planted bugs: it was built without the feature `mutants`",
             ),
@@ -251,6 +357,9 @@ struct Alone {
     /// Log level of `replay --trace`, or levels of modules.
     #[arg(long, global = true, value_name = "LEVEL", default_value = "info")]
     log: String,
+    /// Switch on a planted bug, such as REP-01. This needs the feature `mutants`.
+    #[arg(long, global = true, value_name = "BUG")]
+    plant: Option<String>,
     #[command(subcommand)]
     command: Own,
 }
@@ -262,8 +371,6 @@ enum Own {
     Shared(Command),
     /// Run the seeds that each change must pass. Known bugs are reported, and do not fail.
     Gate(Gate),
-    /// Run seeds that nobody has run before, for a given time.
-    Hunt(Hunt),
 }
 
 /// Runs the command line of `ottla-sim`. Returns the exit code: 0 for success, 1 for a failure that was found, 2 for wrong
@@ -276,7 +383,8 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
             return if error.use_stderr() { 2 } else { 0 };
         }
     };
-    let result = match &alone.command {
+    let planted = alone.plant.as_deref().map_or(Ok(()), plant);
+    let result = planted.and_then(|()| match &alone.command {
         Own::Shared(command) => run(command, &alone.log).map(|done| {
             let text = match (&done, alone.output) {
                 (Done::Run { report, .. }, Output::Json) => {
@@ -288,8 +396,7 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
             (text, done.is_good())
         }),
         Own::Gate(args) => gate::gate(args),
-        Own::Hunt(args) => gate::hunt(args),
-    };
+    });
     match result {
         Ok((text, is_good)) => {
             // If the pipe is closed, there is nobody to tell.
@@ -303,6 +410,17 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
     }
 }
 
+fn plant(name: &str) -> Result<(), SimError> {
+    if !scoreboard::is_built_in() {
+        return Err(SimError::NotBuiltIn);
+    }
+    if crate::mutants::MUTANTS.iter().all(|bug| bug.name != name) {
+        return Err(SimError::NoSuchBug(name.to_owned()));
+    }
+    scoreboard::activate(&[PLANTED.get_or_init(|| name.to_owned())]);
+    Ok(())
+}
+
 /// Runs a command. Prints failures and progress on stderr. `log` filters the broker's log in a replay.
 ///
 /// # Errors
@@ -310,24 +428,10 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
 pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
     quiet_panics();
     match command {
-        Command::Run(args) => {
-            if args.start.checked_add(args.seeds).is_none() {
-                return Err(SimError::Seeds);
-            }
-            let campaign = Campaign {
-                failures: Some(args.failures.clone()),
-                shrink: !args.no_shrink,
-                given: args.given,
-                ..Campaign::new(args.start, args.seeds)
-            };
-            let begun = Instant::now();
-            let report = in_threads(&campaign, args.threads);
-            Ok(Done::Run {
-                report,
-                seconds: begun.elapsed().as_secs_f64(),
-                no_holes: args.no_holes,
-            })
-        }
+        Command::Run(args) => run_seeds(args),
+        Command::Hunt(args) => hunt::hunt(args).map(|it| Done::Hunt(Box::new(it))),
+        Command::View(args) => view(args),
+        Command::Shrink(args) => shrink(args),
         Command::Replay(args) => replay(&args.file, args.trace.then_some(args.tail), log),
         Command::Draw(args) => Ok(Done::Draw(Box::new(swarm::draw_with(
             args.seed, args.given,
@@ -343,8 +447,83 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
     }
 }
 
+fn run_seeds(args: &Run) -> Result<Done, SimError> {
+    if args.start.checked_add(args.seeds).is_none() {
+        return Err(SimError::Seeds);
+    }
+    // Find out before the runs whether the files can be written.
+    for path in args.coverage.iter().chain(&args.junit) {
+        write(path, "")?;
+    }
+    let campaign = Campaign {
+        failures: Some(args.failures.clone()),
+        shrink: !args.no_shrink,
+        given: args.given,
+        coverage: args.coverage.is_some(),
+        ..Campaign::new(args.start, args.seeds)
+    };
+    let begun = Instant::now();
+    let report = in_threads(&campaign, args.threads);
+    let seconds = begun.elapsed().as_secs_f64();
+    if let Some(path) = &args.coverage {
+        write(path, &report.coverage.table())?;
+    }
+    if let Some(path) = &args.junit {
+        let holes = if args.no_holes {
+            report.holes()
+        } else {
+            Vec::new()
+        };
+        write(path, &junit::report("run", seconds, &report.failed, &holes))?;
+    }
+    Ok(Done::Run {
+        report,
+        seconds,
+        no_holes: args.no_holes,
+    })
+}
+
+pub(crate) fn read_scenario(file: &Path) -> Result<Scenario, SimError> {
+    let text =
+        std::fs::read_to_string(file).map_err(|error| SimError::File(file.to_path_buf(), error))?;
+    Scenario::from_toml(&text).map_err(|error| SimError::Scenario(file.to_path_buf(), error))
+}
+
+fn view(args: &View) -> Result<Done, SimError> {
+    let view = crate::view::View::of(&read_scenario(&args.file)?, &args.file);
+    let failure = view.violation.as_ref().map(ToString::to_string);
+    let events = view.recording.entries.len();
+    let text = match &args.page {
+        None => view.text(args.all),
+        Some(page) => {
+            write(page, &view.page())?;
+            let verdict = failure
+                .as_ref()
+                .map_or("passed".to_owned(), |it| format!("FAIL {it}"));
+            format!("{verdict}\nwrote {} with {events} events\n", page.display())
+        }
+    };
+    Ok(Done::View {
+        failure,
+        events,
+        page: args.page.clone(),
+        text,
+    })
+}
+
+fn shrink(args: &Shrink) -> Result<Done, SimError> {
+    let scenario = read_scenario(&args.file)?;
+    let Some(failure) = run_scenario(&scenario, TraceOptions::default()).0.failure else {
+        return Ok(Done::Shrink(None));
+    };
+    let shrunk = crate::shrink::shrink(&scenario, &failure, args.effort, &|| false);
+    let mut failed = Failed::new(&scenario, &shrunk);
+    failed.save(&shrunk.scenario, &args.to)?;
+    Ok(Done::Shrink(Some(Box::new(failed))))
+}
+
 impl Done {
-    /// Whether the command found no failure.
+    /// Whether the exit code is 0.
     #[must_use]
     pub fn is_good(&self) -> bool {
         match self {
@@ -352,7 +531,9 @@ impl Done {
                 report, no_holes, ..
             } => report.failed.is_empty() && (!*no_holes || report.holes().is_empty()),
             Done::Replay(replayed) => replayed.failure.is_none(),
-            Done::Draw(_) | Done::Child(_) => true,
+            Done::Hunt(hunted) => hunted.findings.is_empty(),
+            Done::Shrink(failed) => failed.is_some(),
+            Done::View { .. } | Done::Draw(_) | Done::Child(_) => true,
             Done::Meta { verdict, .. } => matches!(verdict, Verdict::Same { .. }),
             Done::Scoreboard(board) => board.control_is_clean(),
         }
@@ -371,67 +552,10 @@ impl Done {
             Done::Draw(scenario) => scenario.to_toml(),
             Done::Meta { seed, verdict } => verdict_text(*seed, verdict),
             Done::Scoreboard(board) => board.to_markdown(),
-            Done::Child(text) => text.clone(),
-        }
-    }
-}
-
-/// Prints failures at once, and how many seeds are done: every second on a terminal, else every ten.
-struct Progress {
-    /// How many there will be, if that is known.
-    seeds: Option<u64>,
-    done: u64,
-    failed: u64,
-    begun: Instant,
-    interval: Duration,
-    next: Instant,
-    is_terminal: bool,
-}
-
-impl Progress {
-    fn new(seeds: Option<u64>) -> Progress {
-        let is_terminal = io::stderr().is_terminal();
-        let interval = Duration::from_secs(if is_terminal { 1 } else { 10 });
-        let begun = Instant::now();
-        Progress {
-            seeds,
-            done: 0,
-            failed: 0,
-            begun,
-            interval,
-            next: begun + interval,
-            is_terminal,
-        }
-    }
-
-    fn after_seed(&mut self, failure: Option<&str>) {
-        self.done += 1;
-        if let Some(failure) = failure {
-            self.failed += 1;
-            self.clear();
-            let _ = write!(io::stderr(), "{failure}");
-        }
-        let now = Instant::now();
-        if now < self.next {
-            return;
-        }
-        self.next = now + self.interval;
-        let rate = self.done as f64 / self.begun.elapsed().as_secs_f64();
-        self.clear();
-        let of = self.seeds.map_or(String::new(), |all| format!(" of {all}"));
-        let _ = write!(
-            io::stderr(),
-            "{}{of} seeds, {} failed, {rate:.1} seeds/s{}",
-            self.done,
-            self.failed,
-            if self.is_terminal { "" } else { "\n" }
-        );
-    }
-
-    /// Removes the line of progress from the terminal.
-    fn clear(&self) {
-        if self.is_terminal {
-            let _ = write!(io::stderr(), "\r\x1b[K");
+            Done::Hunt(hunted) => hunted.to_string(),
+            Done::Shrink(Some(failed)) => failed.to_string(),
+            Done::Shrink(None) => "the scenario passes, so there is nothing to shrink\n".to_owned(),
+            Done::View { text, .. } | Done::Child(text) => text.clone(),
         }
     }
 }
@@ -439,11 +563,18 @@ impl Progress {
 /// Runs a campaign in some threads, each of which takes every so many-th seed.
 pub(crate) fn in_threads(campaign: &Campaign, threads: u64) -> Report {
     quiet_panics();
-    let seeds = campaign.until.is_none().then_some(campaign.seeds);
-    let progress = Mutex::new(Progress::new(seeds));
+    let progress = Mutex::new((Progress::new(), 0_u64, 0_u64));
     let after_seed = |failure: Option<&str>| {
-        let mut progress = progress.lock().expect("printing does not panic");
-        progress.after_seed(failure);
+        let (progress, done, failed) = &mut *progress.lock().expect("printing does not panic");
+        *done += 1;
+        if let Some(failure) = failure {
+            *failed += 1;
+            progress.print(failure);
+        }
+        progress.update(|seconds| {
+            let (all, rate) = (campaign.seeds, *done as f64 / seconds);
+            format!("{done} of {all} seeds, {failed} failed, {rate:.1} seeds/s")
+        });
     };
     let after_seed = &after_seed;
     let reports: Vec<Report> = std::thread::scope(|scope| {
@@ -462,7 +593,6 @@ pub(crate) fn in_threads(campaign: &Campaign, threads: u64) -> Report {
             .map(|report| report.expect("the simulator catches panics"))
             .collect()
     });
-    progress.lock().expect("printing does not panic").clear();
     let mut report = Report {
         start: campaign.start,
         ..Report::default()
@@ -496,6 +626,9 @@ fn report_text(report: &Report, seconds: f64, lists_holes: bool) -> String {
         let name = crate::oracles::name_of(id);
         let _ = writeln!(text, "  {id:<4} {name:<28} {times:>9}");
     }
+    if report.coverage.runs > 0 {
+        text.push_str(&report.coverage.summary());
+    }
     let holes = report.holes();
     if lists_holes {
         for hole in holes {
@@ -524,10 +657,7 @@ impl FormatTime for WorldTime {
 }
 
 fn replay(file: &Path, tail: Option<usize>, log: &str) -> Result<Done, SimError> {
-    let text =
-        std::fs::read_to_string(file).map_err(|error| SimError::File(file.to_path_buf(), error))?;
-    let scenario = Scenario::from_toml(&text)
-        .map_err(|error| SimError::Scenario(file.to_path_buf(), error))?;
+    let scenario = read_scenario(file)?;
     let trace = TraceOptions {
         lines: None,
         tail: tail.unwrap_or(0),
@@ -656,6 +786,7 @@ mod tests {
         assert!(!parsed("run --threads 0"));
         assert!(!parsed("draw --seed x"));
         assert_eq!(seed("0x1eb"), Ok(491));
+        assert!(seed("today").is_ok_and(|it| it > 0 && it.is_multiple_of(1_000_000)));
         assert_eq!(
             main(["run", "--seeds", "2", "--start", "18446744073709551615"]),
             2

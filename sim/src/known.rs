@@ -7,7 +7,8 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-use crate::campaign::{Failed, Report};
+use crate::campaign::Report;
+use crate::failure::Failed;
 
 /// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -77,12 +78,7 @@ mod tests {
         Failed {
             seed,
             invariant: invariant.to_owned(),
-            detail: String::new(),
-            commit: String::new(),
-            scenario: String::new(),
-            shrunk: None,
-            faults: Vec::new(),
-            file: None,
+            ..Failed::default()
         }
     }
 

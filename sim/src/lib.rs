@@ -15,8 +15,11 @@
 //! | [`cluster`], [`run`] | the settings of the nodes; runs a scenario |
 //! | [`campaign`], [`cli`] | runs many seeds; the command line |
 //! | [`gate`], [`known`] | the seeds that each change must pass, and known bugs |
-//! | [`rig`] | tests your own application beside a broker |
-//! | [`shrink`] | removes faults that a failure does not need |
+//! | [`rig`] | tests your own application beside real brokers |
+//! | [`failure`], [`junit`] | the description and the files of a failure; a report for CI services |
+//! | [`shrink`] | removes what a failure does not need |
+//! | [`recording`], [`view`] | writes down a run; shows it as a page or as text |
+//! | [`coverage`], [`hunt`] | what runs have reached; looks for new failures with its help |
 //! | [`mutants`], [`scoreboard`] | planted bugs, and which of them are found |
 #![warn(missing_docs)]
 #![allow(
@@ -30,24 +33,31 @@ pub use ::world::*;
 pub mod campaign;
 pub mod cli;
 pub mod cluster;
+pub mod coverage;
 pub mod damage;
+pub mod failure;
 pub mod faults;
 pub mod gate;
 pub mod history;
+pub mod hunt;
+pub mod junit;
 pub mod known;
 pub mod mutants;
 pub mod oracles;
 pub mod payload;
+mod progress;
+pub mod recording;
 pub mod rig;
 pub mod run;
 pub mod scenario;
 pub mod scoreboard;
 pub mod shrink;
 pub mod swarm;
+pub mod view;
 pub mod watch;
 pub mod workloads;
 
 pub use campaign::{Campaign, Report, run, run_with};
-pub use rig::check;
+pub use rig::{check, find};
 pub use run::{Outcome, RunFailure};
 pub use scenario::Scenario;

@@ -14,6 +14,7 @@ use crate::faults::process::{DiskIn, Server};
 use crate::faults::supervisor::Site;
 use crate::history::History;
 use crate::oracles::{NO_PANIC, Violation, files, liveness};
+use crate::recording::{Recorder, Recording};
 use crate::scenario::{Ending, Role, Scenario};
 use crate::workloads::start::{add_auditor, add_clients};
 
@@ -68,7 +69,24 @@ pub struct Outcome {
 /// Runs a scenario.
 #[must_use]
 pub fn run_scenario(scenario: &Scenario, trace: TraceOptions) -> (Outcome, World) {
-    run(scenario, trace, &History::default())
+    run(new_world(scenario, trace), scenario, &History::default())
+}
+
+/// Runs a scenario, and writes down what happens. The run is the same as without that.
+#[must_use]
+pub fn record(scenario: &Scenario) -> (Outcome, Recording) {
+    let (mut world, history) = (
+        new_world(scenario, TraceOptions::default()),
+        History::default(),
+    );
+    let recorder = Recorder::start(&mut world);
+    let (outcome, world) = run(world, scenario, &history);
+    let mut recording = recorder.finish(&world, outcome.failure.is_some());
+    let load = history.topics().into_iter().map(|it| (it.id, it.name));
+    recording.topics.extend(load);
+    let image = &history.lock().catalog.image;
+    (recording.topics).extend(image.topics().map(|it| (it.id, it.name.to_string())));
+    (outcome, recording)
 }
 
 /// Whether a run passes with exactly these events. It stops early if it does not.
@@ -76,7 +94,11 @@ pub fn run_scenario(scenario: &Scenario, trace: TraceOptions) -> (Outcome, World
 pub fn runs_like(scenario: &Scenario, expected: &Fingerprint) -> bool {
     let history = History::default();
     history.lock().expected = Some(expected.clone());
-    let (outcome, _) = run(scenario, TraceOptions::default(), &history);
+    let (outcome, _) = run(
+        new_world(scenario, TraceOptions::default()),
+        scenario,
+        &history,
+    );
     outcome.failure.is_none() && outcome.fingerprint == *expected
 }
 
@@ -86,9 +108,12 @@ pub(crate) fn draw_hash_keys() {
     std::hint::black_box(std::hash::RandomState::new());
 }
 
-fn run(scenario: &Scenario, trace: TraceOptions, history: &History) -> (Outcome, World) {
+fn new_world(scenario: &Scenario, trace: TraceOptions) -> World {
     draw_hash_keys();
-    let mut world = World::traced(scenario.schedule, profile(scenario), trace);
+    World::traced(scenario.schedule, profile(scenario), trace)
+}
+
+fn run(mut world: World, scenario: &Scenario, history: &History) -> (Outcome, World) {
     let end = drive(&mut world, scenario, history);
     if let Err(failure) = end {
         judge_failure(&failure, history);

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use types::BrokerId;
 
-use crate::faults::{Fault, Planned};
+use crate::faults::{Fault, Planned, Target};
 
 /// A run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -481,20 +481,81 @@ impl Scenario {
                     .to_owned(),
             );
         }
+        if cluster.shards == 0 || scenario.topics.is_empty() {
+            return Err("it needs a shard and a topic".to_owned());
+        }
+        let ids = 1..=cluster.nodes.len() as i32;
+        for planned in &scenario.faults {
+            if matches!(&planned.on, Target::Nodes(hit) if !hit.iter().all(|id| ids.contains(id))) {
+                let (at_ms, last) = (planned.at_ms, ids.end());
+                return Err(format!(
+                    "the fault at {at_ms} ms names a node outside 1 to {last}"
+                ));
+            }
+        }
         let topics = scenario.topics.len();
         let named = (scenario.producers.iter().map(|p| p.topic))
             .chain(scenario.consumers.iter().map(|c| c.topic))
             .chain(scenario.groups.iter().map(|g| g.topic))
             .chain(scenario.teams.iter().map(|t| t.topic));
         match named.into_iter().find(|topic| *topic >= topics) {
-            Some(topic) => Err(format!("topic {topic} of {topics}")),
+            Some(topic) => Err(format!(
+                "a client names topic {topic}, and the last is {}",
+                topics - 1
+            )),
             None => Ok(scenario),
         }
     }
 
-    /// The content of a scenario file.
+    /// The content of a scenario file. The faults stand near the top, each on a line.
     #[must_use]
     pub fn to_toml(&self) -> String {
-        toml::to_string(self).expect("a scenario has only tables, lists and scalars")
+        const PLAIN: &str = "a scenario has only tables, lists and scalars";
+        let rest = Scenario {
+            faults: Vec::new(),
+            ..self.clone()
+        };
+        let rest = toml::to_string(&rest).expect(PLAIN);
+        let (head, tables) = rest.split_once("\n\n").expect("the cluster is a table");
+        let mut lines = Vec::new();
+        for line in head.lines().filter(|line| !line.ends_with(" = []")) {
+            lines.push(
+                match REMARKS.iter().find(|(key, _)| line.starts_with(key)) {
+                    Some((_, remark)) => format!("{line:<27} # {remark}"),
+                    None => line.to_owned(),
+                },
+            );
+        }
+        lines.push("\nfaults = [".to_owned());
+        for Planned { at_ms, on, fault } in &self.faults {
+            let on = toml::Value::try_from(on).expect(PLAIN);
+            let fault = toml::Value::try_from(fault).expect(PLAIN);
+            lines.push(format!(
+                "    {{ at_ms = {at_ms}, on = {on}, fault = {fault} }},"
+            ));
+        }
+        format!("{}\n]\n\n{tables}", lines.join("\n"))
     }
 }
+
+/// What a scenario file says about its first keys.
+const REMARKS: [(&str, &str); 6] = [
+    (
+        "schedule ",
+        "decides delays, the order of tasks, and torn writes",
+    ),
+    (
+        "warm_up_ms ",
+        "the faults wait so long for the topics, at most",
+    ),
+    (
+        "storm_ms ",
+        "then there are faults for so long; their `at_ms` counts from there",
+    ),
+    ("drain_ms ", "then the clients can take so long to finish"),
+    ("last_jump_ms ", "then the wall clocks jump"),
+    (
+        "ending ",
+        "what happens to each node before everything is read back",
+    ),
+];

@@ -59,7 +59,7 @@ pub const fn is_built_in() -> bool {
     cfg!(feature = "mutants")
 }
 
-fn activate(names: &[&str]) {
+pub(crate) fn activate(names: &[&str]) {
     #[cfg(feature = "mutants")]
     types::mutants::activate_all(names);
     assert!(

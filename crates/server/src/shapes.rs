@@ -69,6 +69,12 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         #[cfg(feature = "simulator")]
         ["sim", "run"] => simulator::SimReport::shape(),
         #[cfg(feature = "simulator")]
+        ["sim", "hunt"] => simulator::SimHunt::shape(),
+        #[cfg(feature = "simulator")]
+        ["sim", "view"] => simulator::SimView::shape(),
+        #[cfg(feature = "simulator")]
+        ["sim", "shrink"] => simulator::SimShrink::shape(),
+        #[cfg(feature = "simulator")]
         ["sim", "replay"] => simulator::SimReplay::shape(),
         ["sim", "draw"] => {
             json!({ "type": "object", "description": "A scenario, with the fields of its TOML file." })

@@ -108,6 +108,10 @@ const NEEDS: &[(&str, Need)] = &[
     ),
     ("--seeds 1", Instead("--seeds 2 --start", "--start")),
     ("--no-holes", Code(1)),
+    ("ottla sim hunt", Instead("--for 60m", "--runs 2 --start 0")),
+    ("--start today", Instead("today", "0")),
+    // This scenario passes.
+    ("ottla sim shrink", Code(1)),
     // The bugs are not in this program.
     ("ottla sim scoreboard", Code(7)),
     // These scripts are for other shells.

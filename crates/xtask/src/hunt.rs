@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::cargo;
 
-/// Hunts with the options of `ottla-sim hunt`.
+/// Hunts with the options of `ottla sim hunt`. The program `ottla-sim` has the same command, and builds faster.
 pub(crate) fn run(root: &Path, options: &[&str]) -> Result<()> {
     let hunt = [
         "run",

@@ -29,7 +29,7 @@ usage: cargo xtask COMMAND
   ci                    everything that CI checks, quick things first; writes nothing
   ci quick              the same up to the tests: no mutants, simulator, release build, foreign clients
   ci from STEP          go on after a failure, from the step of this name
-  hunt [--for 10m]      run the simulator with fresh seeds for a while, and print how to replay what fails
+  hunt [--for 10m]      build the simulator and run `ottla sim hunt`, which looks for new failures
   dist [--binary FILE] [--out DIR]
                         archive, Debian package, image and chart, in target/packages
   fix                   format, regenerate, fix what lints can fix

@@ -1,12 +1,14 @@
 //! Faults that wait for a step of a protocol. A fault at a random time almost never hits the
 //! millisecond between a request and its answer.
 
+use protocol::ApiKey;
 use serde::{Deserialize, Serialize};
 use world::tap::Route;
 use world::{NodeId, World};
 
 use super::supervisor::Site;
 use super::{Fault, Planned, Target, apply};
+use crate::recording::{What, note};
 use crate::scenario::node_id;
 
 /// A fault that waits for a cue.
@@ -66,6 +68,17 @@ pub fn spring(world: &mut World, site: &Site, cue: Cue, actor: NodeId, route: Op
         site.history.exercised("ambush");
         if let Some(route) = route {
             world.hold(route, ambush.hold_ms * 1_000_000);
+            if ambush.hold_ms > 0 {
+                note(world.now_ns(), Some(actor.index()), || {
+                    let (ms, to) = (ambush.hold_ms, id(route.to));
+                    let message = match cue {
+                        Cue::Request(api) | Cue::Response(api) => ApiKey(api).name(),
+                        _ => "new voters",
+                    };
+                    let text = format!("has a message to node-{to} ({message}) held for {ms} ms");
+                    What::Fault("ambush", text)
+                });
+            }
         }
         let Some(fault) = ambush.fault else { continue };
         let on = Target::Nodes(match ambush.victim {

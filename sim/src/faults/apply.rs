@@ -8,6 +8,7 @@ use super::process::{DiskIn, Server};
 use super::supervisor::Site;
 use super::{AfterSync, Direction, Fault, Planned, disks, files, links};
 use crate::history::partition_of;
+use crate::recording::{What, note};
 
 const MS: u64 = 1_000_000;
 
@@ -16,6 +17,7 @@ const MS: u64 = 1_000_000;
 pub fn apply(world: &mut World, site: &Site, planned: &Planned) {
     let (fault, hit) = (&planned.fault, site.resolve(&planned.on));
     tracing::info!(nodes = ?hit.iter().map(|server| server.id.0).collect::<Vec<_>>(), "{fault:?}");
+    record(world, site, fault, &hit);
     let mut others: Vec<_> = site.servers.iter().map(|server| server.machine).collect();
     others.retain(|other| hit.iter().all(|server| server.machine != *other));
     match *fault {
@@ -86,6 +88,26 @@ pub fn apply(world: &mut World, site: &Site, planned: &Planned) {
         }
     }
     site.history.exercised(fault.name());
+}
+
+fn record(world: &World, site: &Site, fault: &Fault, hit: &[Server]) {
+    let machines = match *fault {
+        // It is recorded when its cue comes.
+        Fault::Ambush(_) => Vec::new(),
+        Fault::Partition {
+            to_broker: false,
+            from_broker: false,
+            ..
+        } => Vec::new(),
+        Fault::KillClient { client, .. } | Fault::PauseClient { client, .. } => {
+            vec![site.client(client)]
+        }
+        _ => hit.iter().map(|server| server.machine).collect(),
+    };
+    for machine in machines {
+        let what = || What::Fault(fault.name(), fault.to_string());
+        note(world.now_ns(), Some(machine.index()), what);
+    }
 }
 
 fn hit_node(world: &mut World, site: &Site, server: &Server, fault: &Fault) {

@@ -7,6 +7,7 @@ mod files;
 mod links;
 pub mod process;
 pub mod supervisor;
+mod words;
 
 pub use apply::apply;
 pub use disks::{Spares, prepare_disks};
@@ -24,18 +25,6 @@ pub struct Planned {
     pub on: Target,
     /// The fault.
     pub fault: Fault,
-}
-
-impl std::fmt::Display for Planned {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "{:>8.3}s  {:?} on {:?}",
-            self.at_ms as f64 / 1e3,
-            self.fault,
-            self.on
-        )
-    }
 }
 
 /// The nodes that a fault hits.
@@ -248,6 +237,32 @@ impl Fault {
             Fault::NoSpaceIn { .. } => "no-space-in",
             Fault::DamagedFile { .. } => "damaged-file",
             Fault::MisplacedBlock { .. } => "misplaced-block",
+        }
+    }
+
+    /// Whether it only stops, delays or cuts off. Every cluster must survive any number of these.
+    #[must_use]
+    pub fn keeps_data(&self) -> bool {
+        match self {
+            Fault::Ambush(ambush) => ambush.fault.as_deref().is_none_or(Fault::keeps_data),
+            Fault::Kill { .. }
+            | Fault::PowerLoss { .. }
+            | Fault::CrashLoop { .. }
+            | Fault::CleanRestart { .. }
+            | Fault::RollingRestart { .. }
+            | Fault::SlowBoot { .. }
+            | Fault::Pause { .. }
+            | Fault::KillClient { .. }
+            | Fault::PauseClient { .. }
+            | Fault::SlowDisk { .. }
+            | Fault::StallDisk { .. }
+            | Fault::Partition { .. }
+            | Fault::Isolate { .. }
+            | Fault::CutLink { .. }
+            | Fault::Flap { .. }
+            | Fault::MuteUntilReplaced
+            | Fault::HoldBack { .. } => true,
+            _ => false,
         }
     }
 

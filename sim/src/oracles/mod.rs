@@ -79,6 +79,7 @@ impl Judge {
         *self.evaluations.entry(invariant).or_default() += 1;
         if !holds && self.violation.is_none() {
             let detail = detail();
+            crate::recording::note_violation();
             self.violation = Some(Violation { invariant, detail });
         }
     }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes};
 
 /// A connection. `T` is what the reader keeps of a request until its response is sent.
-pub(super) struct Frames<T> {
+pub(crate) struct Frames<T> {
     /// The rest of each direction that is no whole frame yet.
     rests: [Bytes; 2],
     pub unanswered: VecDeque<T>,

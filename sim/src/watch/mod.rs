@@ -2,7 +2,7 @@
 //! and tells waiting faults when their moment has come.
 
 mod decisions;
-mod frames;
+pub(crate) mod frames;
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use sim::cli::{Done, SimError};
+use sim::failure::Failed;
 use sim::meta::Verdict;
 
 use crate::exit::{Exit, Failure};
@@ -59,6 +60,46 @@ rows! {
         faults: Vec<String>,
         /// The file for `ottla sim replay`.
         file: Option<String>,
+        /// The page for a browser.
+        page: Option<String>,
+    }
+    /// The result of a hunt.
+    struct SimHunt {
+        /// Number of runs.
+        runs: u64,
+        /// Number of runs of all hunts in this directory.
+        all_runs: u64,
+        /// Number of points that they have reached.
+        points: usize,
+        /// Estimate of the chance that the next run reaches a new point.
+        chance_of_news: f64,
+        /// The kinds of failures.
+        found: Vec<SimFinding>,
+        /// Real time in milliseconds.
+        took_ms: f64,
+    }
+    /// A kind of failure.
+    struct SimFinding {
+        /// How many runs have failed like this.
+        runs: u64,
+        /// The first of them.
+        first: FailedSeed,
+    }
+    /// A run that was shown.
+    struct SimView {
+        /// The broken invariant, and what happened; null if the run passed.
+        failure: Option<String>,
+        /// Number of recorded events.
+        events: usize,
+        /// The page that was written.
+        page: Option<String>,
+        /// The run as text, or what was written.
+        lines: Vec<String>,
+    }
+    /// The result of shrinking.
+    struct SimShrink {
+        /// The smaller failure; null if the scenario passes.
+        failed: Option<FailedSeed>,
     }
     /// The result of a replay.
     struct SimReplay {
@@ -128,18 +169,10 @@ pub(crate) fn run(args: &SimArgs, log: Option<&str>, output: Output) -> Result<E
         Done::Run {
             report, seconds, ..
         } => {
-            let failed = report.failed.iter().map(|failed| FailedSeed {
-                seed: failed.seed,
-                invariant: failed.invariant.clone(),
-                detail: failed.detail.clone(),
-                faults_before: failed.shrunk.map(|(before, _)| before),
-                faults: failed.faults.clone(),
-                file: failed.file.clone(),
-            });
             let shown = SimReport {
                 start: report.start,
                 seeds: report.seeds,
-                failed: failed.collect(),
+                failed: report.failed.iter().map(failed_seed).collect(),
                 exercised: report.exercised.clone(),
                 exercised_in: report.exercised_in.clone(),
                 evaluations: report.evaluations.clone(),
@@ -149,6 +182,39 @@ pub(crate) fn run(args: &SimArgs, log: Option<&str>, output: Output) -> Result<E
                 took_ms: (seconds * 1000.0).round(),
             };
             output::value(output, &shown, &done.text())?;
+        }
+        Done::Hunt(hunted) => {
+            let found = hunted.findings.iter().map(|finding| SimFinding {
+                runs: finding.runs,
+                first: failed_seed(&finding.first),
+            });
+            let shown = SimHunt {
+                runs: hunted.runs,
+                all_runs: hunted.coverage.runs,
+                points: hunted.coverage.points.len(),
+                chance_of_news: hunted.coverage.chance_of_news(),
+                found: found.collect(),
+                took_ms: (hunted.seconds * 1000.0).round(),
+            };
+            output::value(output, &shown, &done.text())?;
+        }
+        Done::View {
+            failure,
+            events,
+            page,
+            text,
+        } => {
+            let shown = SimView {
+                failure: failure.clone(),
+                events: *events,
+                page: page.as_ref().map(|it| it.display().to_string()),
+                lines: text.lines().map(str::to_owned).collect(),
+            };
+            output::value(output, &shown, text)?;
+        }
+        Done::Shrink(failed) => {
+            let failed = failed.as_deref().map(failed_seed);
+            output::value(output, &SimShrink { failed }, &done.text())?;
         }
         Done::Replay(replayed) => {
             let shown = SimReplay {
@@ -190,6 +256,18 @@ pub(crate) fn run(args: &SimArgs, log: Option<&str>, output: Output) -> Result<E
         true => Exit::Ok,
         false => Exit::Failed,
     })
+}
+
+fn failed_seed(failed: &Failed) -> FailedSeed {
+    FailedSeed {
+        seed: failed.seed,
+        invariant: failed.invariant.clone(),
+        detail: failed.detail.clone(),
+        faults_before: failed.shrunk.map(|gain| gain.0.faults),
+        faults: failed.faults.clone(),
+        file: failed.file.clone(),
+        page: failed.page.clone(),
+    }
 }
 
 fn compared(seed: u64, verdict: &Verdict) -> SimMeta {
@@ -234,7 +312,7 @@ fn failure(error: SimError) -> anyhow::Error {
         SimError::Scenario(..) => Failure::usage(text)
             .next("`ottla sim draw --seed 1` prints a valid scenario")
             .into(),
-        SimError::Seeds | SimError::Log(_) => Failure::usage(text).into(),
+        SimError::Seeds | SimError::Log(_) | SimError::NoSuchBug(_) => Failure::usage(text).into(),
         SimError::NotBuiltIn => Failure::new(Exit::Precondition, text)
             .next("build `ottla-sim` with `--features mutants`")
             .into(),

@@ -1,27 +1,46 @@
-//! Tests an application: it runs beside a real broker, while both crash.
+//! Tests an application: it runs beside real brokers, while all of them crash.
+//!
+//! ```no_run
+//! # use client::{Client, ConsumerRecord, ProducerRecord};
+//! # async fn invoicer(_: Client<ottla_sim::SimEnv>) {}
+//! # fn invoice(_: &ConsumerRecord) -> ProducerRecord { ProducerRecord::new("invoices", "") }
+//! ottla_sim::check(0..100, |w| {
+//!     let brokers = w.broker().topic("orders", 3).topic("invoices", 1).start_nodes(3);
+//!     let bootstrap = w.bootstrap();
+//!     let service = w.service("invoicer", move |env| invoicer(Client::new(&env, &bootstrap).unwrap()));
+//!     w.faults().power_loss(brokers[0]).kill(service).bad_network();
+//!     let sent = w.produce("orders", 500);
+//!     w.heal_and_drain();
+//!     sent.assert_each_in(&w.read_all("invoices"), invoice);
+//! });
+//! ```
 //!
 //! The application must get time, tasks and connections from [`env::Env`], as the client does.
-//! Code that is written against tokio runs in turmoil instead: see `sim/guest`. There are examples
-//! in `sim/tests/services.rs`.
+//! Code that is written against tokio runs in turmoil instead: see `sim/guest`.
+//! `sim/tests/examples` has three services with a mistake that such a test finds.
+
+mod brokers;
+mod sent;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 use std::time::Duration;
 
-use broker::{BrokerConfig, Limits, ListenerConfig};
-use client::admin::NewTopic;
 use client::{
-    Bytes, Client, Config, ConsumerRecord, Isolation, Offset, OffsetSpec, ProducerRecord, Start,
+    Client, Config, ConsumerRecord, Isolation, Offset, OffsetSpec, ProducerRecord, Start,
     TopicPartition,
 };
 use env::entropy::ChaCha8Rng;
 use world::seed::Draw;
 use world::{NodeId, Profile, SimEnv, World};
 
-use crate::cluster::PORT;
-
-const HOST: &str = "broker";
+pub use self::brokers::BrokerBuilder;
+pub use self::sent::Sent;
+use crate::oracles::Violation;
+use crate::recording::{Recorder, What, note};
+use crate::view::View;
 
 /// The time between two records of [`Rig::produce`], and between two looks at stopped processes.
 const STEP: Duration = Duration::from_millis(100);
@@ -35,15 +54,62 @@ const QUIET: Duration = Duration::from_secs(70);
 /// Runs `test` once for each seed. The same seed gives the same run.
 ///
 /// # Panics
-/// If the test, a service or the broker panics. The message names the seed.
+/// If the test, a service or a broker panics. The message has the seed, what led to the failure,
+/// and the path of a page with the whole run, in the directory `failures`.
 pub fn check(seeds: impl IntoIterator<Item = u64>, test: impl Fn(&mut Rig)) {
-    for seed in seeds {
-        let run = catch_unwind(AssertUnwindSafe(|| test(&mut Rig::new(seed))));
-        assert!(
-            run.is_ok(),
-            "seed {seed} failed; `check([{seed}], ..)` repeats it"
+    let Some(view) = find(seeds, test) else {
+        return;
+    };
+    // The thread of a test has the test's name.
+    let name = std::thread::current()
+        .name()
+        .unwrap_or("test")
+        .replace("::", "-");
+    let page = Path::new("failures").join(format!("{name}-{}.html", view.seed));
+    let saved = match crate::failure::write(&page, &view.page()) {
+        Ok(()) => format!(
+            "open {}",
+            std::path::absolute(&page).unwrap_or(page).display()
+        ),
+        Err(error) => format!("the page was not saved: {error}"),
+    };
+    panic!(
+        "{}\n`{}` repeats it; {saved}",
+        view.text(false),
+        view.command
+    );
+}
+
+/// Returns the run of the first seed for which `test` panics. That seed runs twice, the second
+/// time with a recording.
+///
+/// # Panics
+/// If the second run passes.
+pub fn find(seeds: impl IntoIterator<Item = u64>, test: impl Fn(&mut Rig)) -> Option<View> {
+    let run = |rig: &mut Rig| catch_unwind(AssertUnwindSafe(|| test(rig))).err();
+    let seed = seeds
+        .into_iter()
+        .find(|seed| run(&mut Rig::new(*seed)).is_some())?;
+    let mut rig = Rig::new(seed);
+    let recorder = Recorder::start(&mut rig.world);
+    let Some(panic) = run(&mut rig) else {
+        panic!(
+            "seed {seed} failed, and then passed: the test uses real time, randomness or shared state"
         );
-    }
+    };
+    let detail = world::panic_message(&*panic);
+    let mut recording = recorder.finish(&rig.world, true);
+    recording.learn_topics();
+    Some(View {
+        recording,
+        seed,
+        violation: Some(Violation {
+            invariant: "assertion",
+            detail,
+        }),
+        command: format!("check([{seed}], ..)"),
+        scenario: None,
+    })
 }
 
 /// One run. Its methods panic if the run fails.
@@ -52,9 +118,10 @@ pub struct Rig {
     dice: ChaCha8Rng,
     /// The machine of the test's own clients. It has no faults.
     tester: NodeId,
-    /// The broker and the services, with the simulated time before which they stay down.
+    /// The brokers and the services, with the simulated time before which they stay down.
     down_until_ns: BTreeMap<NodeId, u64>,
     faults: Faults,
+    bootstrap: String,
 }
 
 impl Rig {
@@ -67,10 +134,11 @@ impl Rig {
             world,
             down_until_ns: BTreeMap::new(),
             faults: Faults::default(),
+            bootstrap: String::new(),
         }
     }
 
-    /// Describes the broker. There is one, at `broker:9092`.
+    /// Describes the broker, or the nodes of a cluster.
     pub fn broker(&mut self) -> BrokerBuilder<'_> {
         let builder = BrokerBuilder {
             rig: self,
@@ -83,6 +151,12 @@ impl Rig {
             .setting("group.consumer.session.timeout.ms", "6000")
             .setting("offsets.topic.num.partitions", "1")
             .setting("transaction.state.log.num.partitions", "1")
+    }
+
+    /// The addresses of the brokers that were started, for a client.
+    #[must_use]
+    pub fn bootstrap(&self) -> String {
+        self.bootstrap.clone()
     }
 
     /// Starts a service on a machine of its own. It is started again whenever it ends.
@@ -209,7 +283,7 @@ impl Rig {
     }
 
     fn client(&self) -> Client<SimEnv> {
-        let mut config = Config::new(HOST).expect("a valid address");
+        let mut config = Config::new(&self.bootstrap).expect("a broker was started");
         config.client.timeout = Duration::from_secs(600);
         config.client.request_timeout = Duration::from_secs(2);
         config.producer.delivery_timeout = config.client.timeout;
@@ -255,11 +329,26 @@ impl Rig {
         }
         // Most faults are short. Some outlast a session.
         let longest_ns = 10_000_000_000 >> self.dice.below(6);
-        let end_ns = self.world.now_ns() + self.dice.below(longest_ns);
+        let (now_ns, for_ns) = (self.world.now_ns(), self.dice.below(longest_ns));
+        let end_ns = now_ns + for_ns;
+        let record = |node: NodeId, name, text: &str| {
+            let what = || What::Fault(name, format!("{text} for {} ms", for_ns / 1_000_000));
+            note(now_ns, Some(node.index()), what);
+        };
         match self.faults.0[self.dice.index(self.faults.0.len())] {
-            Fault::Stop(node, stop) => {
-                stop(&mut self.world, node);
+            Fault::Kill(node) => {
+                record(node, "kill", "is killed, and down");
+                self.world.kill(node);
                 self.down_until_ns.insert(node, end_ns);
+            }
+            Fault::PowerLoss(node) => {
+                record(node, "power-loss", "loses power");
+                self.world.lose_power(node);
+                self.down_until_ns.insert(node, end_ns);
+            }
+            Fault::Pause(node) => {
+                record(node, "pause", "is paused");
+                self.world.pause(node, for_ns, true);
             }
             Fault::Cut => {
                 let mut nodes: Vec<NodeId> = self.down_until_ns.keys().copied().collect();
@@ -268,84 +357,16 @@ impl Rig {
                     "a bad network needs a broker and a service"
                 );
                 let [from, to] = [(); 2].map(|()| nodes.remove(self.dice.index(nodes.len())));
+                record(
+                    from,
+                    "cut-link",
+                    &format!("cannot send to {}", self.world.node_name(to)),
+                );
                 self.world.cut_link(from, to);
                 self.world
                     .at(end_ns, move |world| world.free_link(from, to));
             }
         }
-    }
-}
-
-/// The topics and settings of the broker.
-#[must_use = "`start` starts the broker"]
-pub struct BrokerBuilder<'a> {
-    rig: &'a mut Rig,
-    topics: Vec<NewTopic>,
-    settings: BTreeMap<String, String>,
-}
-
-impl BrokerBuilder<'_> {
-    /// Adds a topic.
-    pub fn topic(mut self, name: &str, partitions: i32) -> Self {
-        self.topics.push(NewTopic::new(name).partitions(partitions));
-        self
-    }
-
-    /// Sets a setting, by Kafka's name.
-    pub fn setting(mut self, name: &str, value: &str) -> Self {
-        self.settings.insert(name.to_owned(), value.to_owned());
-        self
-    }
-
-    /// Starts the broker and creates the topics.
-    pub fn start(self) -> NodeId {
-        let BrokerBuilder {
-            rig,
-            topics,
-            settings,
-        } = self;
-        let config = broker_config(settings);
-        let node = rig.service(HOST, move |env| serve(env, config.clone()));
-        let mut admin = rig.client().admin();
-        let created = rig.run(|_| async move { admin.create_topics(&topics, false).await });
-        for (_, topic) in created.expect("the broker answers") {
-            topic.expect("a valid topic");
-        }
-        node
-    }
-}
-
-async fn serve(env: SimEnv, config: BrokerConfig) {
-    let node = broker::Node::start(env, config)
-        .await
-        .expect("the broker starts");
-    let error = node.failed().await;
-    panic!("the broker failed: {error}");
-}
-
-fn broker_config(static_configs: BTreeMap<String, String>) -> BrokerConfig {
-    BrokerConfig {
-        node_id: types::BrokerId(1),
-        rack: None,
-        listeners: vec![ListenerConfig {
-            name: "PLAINTEXT".to_owned(),
-            host: "0.0.0.0".to_owned(),
-            port: PORT,
-            advertised: Some((HOST.to_owned(), PORT)),
-        }],
-        cluster_id: None,
-        cluster: Default::default(),
-        security: Default::default(),
-        features: broker::FEATURES,
-        log_dir: "/data".into(),
-        more_log_dirs: Vec::new(),
-        shards: 1,
-        open_mode: env::OpenMode::Buffered,
-        limits: Limits {
-            disk_reserve_bytes: 1 << 20,
-            ..Limits::default()
-        },
-        static_configs,
     }
 }
 
@@ -355,20 +376,28 @@ pub struct Faults(Vec<Fault>);
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    Stop(NodeId, fn(&mut World, NodeId)),
+    Kill(NodeId),
+    PowerLoss(NodeId),
+    Pause(NodeId),
     Cut,
 }
 
 impl Faults {
     /// The machine loses power, and with it some of what it has not synced.
     pub fn power_loss(&mut self, node: NodeId) -> &mut Faults {
-        self.0.push(Fault::Stop(node, World::lose_power));
+        self.0.push(Fault::PowerLoss(node));
         self
     }
 
     /// The process is killed.
     pub fn kill(&mut self, node: NodeId) -> &mut Faults {
-        self.0.push(Fault::Stop(node, World::kill));
+        self.0.push(Fault::Kill(node));
+        self
+    }
+
+    /// The process stands still, as in a long garbage collection, and then goes on.
+    pub fn pause(&mut self, node: NodeId) -> &mut Faults {
+        self.0.push(Fault::Pause(node));
         self
     }
 
@@ -376,54 +405,5 @@ impl Faults {
     pub fn bad_network(&mut self) -> &mut Faults {
         self.0.push(Fault::Cut);
         self
-    }
-}
-
-/// The input of a service. Its checks compare keys and values.
-#[derive(Clone, Debug)]
-pub struct Sent(pub Vec<ConsumerRecord>);
-
-impl Sent {
-    /// Checks that `output` has the `expected` record for each of these, at least once.
-    pub fn assert_each_in(
-        &self,
-        output: &[ConsumerRecord],
-        expected: impl Fn(&ConsumerRecord) -> ProducerRecord,
-    ) {
-        for (record, surplus) in self.surplus(output, expected) {
-            assert!(surplus >= 0, "the output lacks {record:?}");
-        }
-    }
-
-    /// Checks that it has each exactly once, and no others.
-    pub fn assert_each_once_in(
-        &self,
-        output: &[ConsumerRecord],
-        expected: impl Fn(&ConsumerRecord) -> ProducerRecord,
-    ) {
-        for (record, surplus) in self.surplus(output, expected) {
-            assert!(surplus >= 0, "the output lacks {record:?}");
-            assert!(
-                surplus == 0,
-                "the output has {surplus} too many of {record:?}"
-            );
-        }
-    }
-
-    fn surplus(
-        &self,
-        output: &[ConsumerRecord],
-        expected: impl Fn(&ConsumerRecord) -> ProducerRecord,
-    ) -> BTreeMap<[Option<Bytes>; 2], i64> {
-        let mut surplus = BTreeMap::new();
-        for record in output {
-            *surplus
-                .entry([record.key.clone(), record.value.clone()])
-                .or_default() += 1;
-        }
-        for record in self.0.iter().map(expected) {
-            *surplus.entry([record.key, record.value]).or_default() -= 1;
-        }
-        surplus
     }
 }

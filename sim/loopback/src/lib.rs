@@ -1,0 +1,243 @@
+//! A real cluster inside the process of a test. Any Kafka client can connect to it.
+//!
+//! ```no_run
+//! # fn main() -> std::io::Result<()> {
+//! let mut cluster = ottla_loopback::Cluster::builder().nodes(3).topic("orders", 6).start()?;
+//! let address = cluster.bootstrap(); // For `bootstrap.servers`.
+//! cluster.crash(1);
+//! cluster.restart(1)?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Each node has a thread, an address and a temporary directory of its own, so tests can run many
+//! clusters at once. The methods block, and may be called inside or outside a tokio runtime.
+//! Unlike a run of `ottla-sim`, a test with real time and sockets cannot be repeated exactly.
+#![warn(missing_docs)]
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    reason = "native: threads, sockets and directories of the operating system"
+)]
+
+mod node;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::TcpListener;
+use std::path::PathBuf;
+
+use broker::{BrokerConfig, ClusterConfig, Limits, ListenerConfig};
+use client::Client;
+use client::admin::NewTopic;
+use types::BrokerId;
+
+use self::node::Node;
+
+const CLUSTER_ID: &str = "b3R0bGEtbG9vcGJhY2sAAA";
+
+/// Settings that make a small cluster start and fail over quickly.
+const SETTINGS: [(&str, &str); 8] = [
+    ("broker.heartbeat.interval.ms", "500"),
+    ("broker.session.timeout.ms", "3000"),
+    ("controller.quorum.election.backoff.max.ms", "250"),
+    ("controller.quorum.election.timeout.ms", "250"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("offsets.topic.num.partitions", "1"),
+    ("replica.lag.time.max.ms", "5000"),
+    ("transaction.state.log.num.partitions", "1"),
+];
+
+/// What to start.
+#[derive(Debug)]
+#[must_use = "`start` starts the cluster"]
+pub struct Builder {
+    nodes: u8,
+    topics: Vec<NewTopic>,
+    settings: BTreeMap<String, String>,
+}
+
+/// A running cluster. Dropping it ends the nodes and deletes their data.
+///
+/// The nodes have the ids 1, 2, and so on. The methods panic for another id.
+pub struct Cluster {
+    /// A node that has crashed has only its settings.
+    nodes: Vec<(BrokerConfig, Option<Node>)>,
+    dir: PathBuf,
+    /// Holds a port on 127.0.0.1, so that no other cluster gets it. The nodes listen on the same
+    /// port of 127.0.1.1, 127.0.1.2, and so on, and find it free after a crash.
+    _reservation: TcpListener,
+}
+
+impl Builder {
+    /// The number of nodes. The default is 1. All are voters, and topics have up to three replicas.
+    pub fn nodes(mut self, count: u8) -> Builder {
+        self.nodes = count;
+        self
+    }
+
+    /// Adds a topic.
+    pub fn topic(mut self, name: &str, partitions: i32) -> Builder {
+        self.topics.push(NewTopic::new(name).partitions(partitions));
+        self
+    }
+
+    /// Sets a setting of all nodes, by Kafka's name. Listeners, directories and security are fixed.
+    pub fn setting(mut self, name: &str, value: &str) -> Builder {
+        self.settings.insert(name.to_owned(), value.to_owned());
+        self
+    }
+
+    /// Starts the nodes, waits until all serve clients, and creates the topics.
+    ///
+    /// # Errors
+    /// There are no nodes, a setting is wrong, a node cannot start, or a topic is refused.
+    pub fn start(self) -> io::Result<Cluster> {
+        if self.nodes == 0 {
+            return Err(io::Error::other("a cluster needs a node"));
+        }
+        if let Some(problem) = metadata::configs::validate::file(&self.settings).pop() {
+            return Err(io::Error::other(format!(
+                "{}: {}",
+                problem.key, problem.message
+            )));
+        }
+        let reservation = TcpListener::bind("127.0.0.1:0")?;
+        let port = reservation.local_addr()?.port();
+        let dir = std::env::temp_dir().join(format!("ottla-{}-{port}", std::process::id()));
+        std::fs::create_dir(&dir)?;
+        let mut cluster = Cluster {
+            nodes: Vec::new(),
+            dir,
+            _reservation: reservation,
+        };
+        // No node is ready before a majority runs.
+        for id in 1..=self.nodes {
+            let config = self.config(id, port, cluster.dir.join(format!("node-{id}")));
+            cluster
+                .nodes
+                .push((config.clone(), Some(Node::start(config)?)));
+        }
+        (cluster.nodes.iter().flat_map(|it| &it.1)).try_for_each(Node::wait_until_ready)?;
+        if !self.topics.is_empty() {
+            create_topics(&cluster.bootstrap(), &self.topics)?;
+        }
+        Ok(cluster)
+    }
+
+    fn config(&self, id: u8, port: u16, log_dir: PathBuf) -> BrokerConfig {
+        let address = |id: u8| (format!("127.0.1.{id}"), port);
+        let voters = (1..=self.nodes).filter(|_| self.nodes > 1);
+        let copies = self.nodes.min(3).to_string();
+        let copies = ["default", "offsets.topic", "transaction.state.log"]
+            .map(|topics| (format!("{topics}.replication.factor"), copies.clone()));
+        let quick = SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let mut static_configs: BTreeMap<_, _> = copies.into_iter().chain(quick).collect();
+        static_configs.extend(self.settings.clone());
+        BrokerConfig {
+            node_id: BrokerId(id.into()),
+            rack: None,
+            listeners: vec![ListenerConfig {
+                name: "PLAINTEXT".to_owned(),
+                host: address(id).0,
+                port,
+                advertised: Some(address(id)),
+            }],
+            cluster_id: Some(CLUSTER_ID.parse().expect("the text of an id")),
+            cluster: ClusterConfig {
+                voters: voters
+                    .map(|id| (BrokerId(id.into()), address(id)))
+                    .collect(),
+                ..ClusterConfig::default()
+            },
+            security: Default::default(),
+            features: broker::FEATURES,
+            log_dir,
+            more_log_dirs: Vec::new(),
+            shards: 1,
+            open_mode: env::OpenMode::Buffered,
+            limits: Limits {
+                disk_reserve_bytes: 0,
+                ..Limits::default()
+            },
+            static_configs,
+        }
+    }
+}
+
+fn create_topics(bootstrap: &str, topics: &[NewTopic]) -> io::Result<()> {
+    let create = || {
+        let runtime = node::runtime()?;
+        let client = Client::new(runtime.env(), bootstrap).map_err(io::Error::other)?;
+        let created = runtime.block_on(async { client.admin().create_topics(topics, false).await });
+        for (name, topic) in created.map_err(io::Error::other)? {
+            topic.map_err(|error| io::Error::other(format!("topic {name}: {error}")))?;
+        }
+        Ok(())
+    };
+    // The caller's thread may belong to a runtime, and then cannot run another.
+    std::thread::scope(|scope| scope.spawn(create).join()).expect("the client does not panic")
+}
+
+impl Cluster {
+    /// Describes a cluster.
+    pub fn builder() -> Builder {
+        Builder {
+            nodes: 1,
+            topics: Vec::new(),
+            settings: BTreeMap::new(),
+        }
+    }
+
+    /// The addresses of all nodes, with commas between them.
+    #[must_use]
+    pub fn bootstrap(&self) -> String {
+        let listeners = self.nodes.iter().flat_map(|(config, _)| &config.listeners);
+        let addresses: Vec<_> = listeners
+            .map(|it| format!("{}:{}", it.host, it.port))
+            .collect();
+        addresses.join(",")
+    }
+
+    /// Ends a node at once. It closes its connections, tells nobody, and syncs nothing.
+    pub fn crash(&mut self, id: i32) {
+        self.node(id).1 = None;
+    }
+
+    /// Starts a node again, after a crash if it still runs. Waits until it serves clients, which
+    /// needs a majority of the nodes.
+    ///
+    /// # Errors
+    /// The node cannot start, or is not ready within a minute. In the second case it keeps trying.
+    pub fn restart(&mut self, id: i32) -> io::Result<()> {
+        self.crash(id);
+        let (config, node) = self.node(id);
+        node.insert(Node::start(config.clone())?).wait_until_ready()
+    }
+
+    /// Makes a running node stand still. Its connections stay open, and get no answers.
+    pub fn pause(&mut self, id: i32) {
+        self.node(id).1.iter_mut().for_each(Node::pause);
+    }
+
+    /// Lets a paused node go on.
+    pub fn resume(&mut self, id: i32) {
+        self.node(id).1.iter_mut().for_each(Node::resume);
+    }
+
+    fn node(&mut self, id: i32) -> &mut (BrokerConfig, Option<Node>) {
+        let node = self
+            .nodes
+            .iter_mut()
+            .find(|(config, _)| config.node_id.0 == id);
+        node.unwrap_or_else(|| panic!("the cluster has no node {id}"))
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.nodes.clear();
+        // What is left is in the directory for temporary files.
+        let _ = std::fs::remove_dir_all(&self.dir);
+    }
+}

@@ -1,0 +1,264 @@
+//! A failure: its description, and its files.
+
+use std::fmt::{self, Write as _};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cli::{SimError, program};
+use crate::oracles::{NO_PANIC, Violation, name_of};
+use crate::scenario::Scenario;
+use crate::shrink::{Gain, Shrunk, Size};
+use crate::view::View;
+
+/// So many words of a violation tell its kind.
+const KIND_WORDS: usize = 10;
+
+/// A scenario that failed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Failed {
+    /// The seed.
+    pub seed: u64,
+    /// The id of the broken invariant.
+    pub invariant: String,
+    /// What happened.
+    pub detail: String,
+    /// The commit of the sources. A run is the same only on the same commit.
+    pub commit: String,
+    /// The cluster, and the faults of the simulated environment.
+    pub scenario: String,
+    /// The size before and after shrinking.
+    pub shrunk: Option<Gain>,
+    /// The remaining faults.
+    pub faults: Vec<String>,
+    /// The file for `ottla sim replay`.
+    pub file: Option<String>,
+    /// The page of the viewer.
+    pub page: Option<String>,
+}
+
+impl Failed {
+    /// Describes what is left of the `original` scenario.
+    #[must_use]
+    pub fn new(original: &Scenario, shrunk: &Shrunk) -> Failed {
+        let (scenario, violation) = (&shrunk.scenario, &shrunk.failure.violation);
+        Failed {
+            seed: scenario.seed,
+            invariant: violation.invariant.to_owned(),
+            detail: violation.detail.clone(),
+            commit: commit(),
+            scenario: summary(scenario),
+            shrunk: (shrunk.runs > 0).then(|| Gain(Size::of(original), Size::of(scenario))),
+            faults: scenario.faults.iter().map(ToString::to_string).collect(),
+            file: None,
+            page: None,
+        }
+    }
+
+    /// Writes the scenario to `file`, and its page beside it.
+    ///
+    /// # Errors
+    /// A file cannot be written.
+    pub fn save(&mut self, scenario: &Scenario, file: &Path) -> Result<(), SimError> {
+        let Failed {
+            invariant,
+            detail,
+            commit,
+            ..
+        } = self;
+        // Writing to a String cannot fail.
+        let mut head = format!("{invariant} {}: {detail}\n", name_of(invariant));
+        let _ = writeln!(head, "Found on commit {commit}.");
+        if let Some(gain) = self.shrunk {
+            let _ = writeln!(head, "Shrunk: {gain}.");
+        }
+        let head: String = head.lines().map(|line| format!("# {line}\n")).collect();
+        write(file, &format!("{head}{}", scenario.to_toml()))?;
+        self.file = Some(file.display().to_string());
+        let page = file.with_extension("html");
+        write(&page, &View::of(scenario, file).page())?;
+        self.page = Some(page.display().to_string());
+        Ok(())
+    }
+}
+
+impl fmt::Display for Failed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Failed {
+            seed,
+            invariant,
+            detail,
+            commit,
+            scenario,
+            ..
+        } = self;
+        let name = name_of(invariant);
+        writeln!(
+            f,
+            "FAIL {name} {invariant}  seed {seed:#x}  commit {commit}"
+        )?;
+        writeln!(f, "  {detail}\n  {scenario}")?;
+        if let Some(gain) = self.shrunk {
+            writeln!(f, "  shrunk: {gain}")?;
+        }
+        for (number, fault) in self.faults.iter().enumerate() {
+            writeln!(f, "{:>4}  {fault}", number + 1)?;
+        }
+        if let Some(file) = &self.file {
+            writeln!(f, "replay: {} replay {file} --trace", program())?;
+        }
+        if let Some(page) = &self.page {
+            writeln!(f, "open:   {page}")?;
+        }
+        Ok(())
+    }
+}
+
+/// What violations with the same cause probably have in common: the invariant, and the first words
+/// without numbers and ids. For a panic it is the place in the code.
+#[must_use]
+pub fn kind_of(violation: &Violation) -> String {
+    let Violation { invariant, detail } = violation;
+    if let Some((_, place)) = detail
+        .rsplit_once("(at ")
+        .filter(|_| *invariant == NO_PANIC)
+    {
+        return format!("{invariant} {}", place.trim_end_matches(')'));
+    }
+    // Lists and errors vary with the run.
+    let start = detail.split([':', '[', '{']).next().unwrap_or_default();
+    let words = start
+        .split_whitespace()
+        .map(|word| word.trim_end_matches(','));
+    let words = words.filter(|word| word.chars().all(|letter| letter.is_ascii_lowercase()));
+    let words: Vec<_> = [*invariant]
+        .into_iter()
+        .chain(words.take(KIND_WORDS))
+        .collect();
+    words.join(" ")
+}
+
+/// Writes a file, and makes its directory if needed.
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), SimError> {
+    let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+    let written = made.and_then(|()| std::fs::write(path, text));
+    written.map_err(|error| SimError::File(path.to_path_buf(), error))
+}
+
+/// The commit of the sources, if they are still where the program was built. Otherwise its version.
+pub(crate) fn commit() -> String {
+    let mut git = std::process::Command::new("git");
+    git.args([
+        "-C",
+        env!("CARGO_MANIFEST_DIR"),
+        "describe",
+        "--always",
+        "--dirty",
+    ]);
+    match git.output() {
+        Ok(output) if output.status.success() => {
+            String::from_utf8_lossy(&output.stdout).trim().to_owned()
+        }
+        _ => format!("of version {}", env!("CARGO_PKG_VERSION")),
+    }
+}
+
+fn summary(scenario: &Scenario) -> String {
+    let (cluster, world) = (&scenario.cluster, scenario.world);
+    let roles: Vec<_> = cluster.nodes.iter().map(|node| node.role).collect();
+    let classes = [
+        (world.network, ", network faults"),
+        (world.disk_errors, ", disk errors"),
+        (world.disk_slow, ", slow disks"),
+        (world.clocks, ", wrong clocks"),
+        (world.scheduling, ", unfair scheduling"),
+        (world.buggify, ", buggify"),
+        (world.damage, ", damage"),
+        (world.damage_hides, " that hides"),
+    ];
+    let classes: String = classes
+        .iter()
+        .filter_map(|(is_on, name)| is_on.then_some(*name))
+        .collect();
+    format!(
+        "{roles:?}, node {} is fragile, {} replicas, min ISR {}{classes}",
+        cluster.fragile + 1,
+        cluster.replicas(),
+        cluster.min_isr()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::faults::{Fault, Planned, Target};
+
+    #[test]
+    fn a_failure_reads_like_this() {
+        let fault = |at_ms: u64, fault: Fault| {
+            let on = Target::Controller;
+            Planned { at_ms, on, fault }.to_string()
+        };
+        let size = |faults, nodes, storm_ms| Size {
+            faults,
+            nodes,
+            partitions: 1,
+            records: 20,
+            storm_ms,
+        };
+        let failed = Failed {
+            seed: 0x1eb,
+            invariant: "R10".to_owned(),
+            detail: "partition 1fd2..-3 offset 22 (0/7, Synced) was acknowledged and is gone"
+                .to_owned(),
+            shrunk: Some(Gain(size(30, 5, 4_000), size(2, 3, 400))),
+            commit: "4aa4678".to_owned(),
+            scenario: "3 replicas".to_owned(),
+            faults: vec![
+                fault(188, Fault::SlowDisk { factor: 8, ms: 49 }),
+                fault(367, Fault::PowerLoss { down_ms: 5 }),
+            ],
+            file: Some("failures/1eb.toml".to_owned()),
+            page: Some("failures/1eb.html".to_owned()),
+        };
+        insta::assert_snapshot!(failed, @"
+        FAIL no-acked-loss R10  seed 0x1eb  commit 4aa4678
+          partition 1fd2..-3 offset 22 (0/7, Synced) was acknowledged and is gone
+          3 replicas
+          shrunk: 30 -> 2 faults, 5 -> 3 nodes, 1 -> 1 partitions, 20 -> 20 records, 4000 -> 400 ms
+           1     0.188s  the controller has a disk 8 times as slow for 49 ms
+           2     0.367s  the controller loses power for 5 ms
+        replay: ottla sim replay failures/1eb.toml --trace
+        open:   failures/1eb.html
+        ");
+    }
+
+    #[test]
+    fn numbers_and_ids_make_no_new_kind() {
+        let kind = |invariant, detail: &str| {
+            let detail = detail.to_owned();
+            kind_of(&Violation { invariant, detail })
+        };
+        assert_eq!(
+            kind(
+                "R3",
+                "partition abcdef-0 on node 2 is cut to 7, and loses the committed [7..9]"
+            ),
+            "R3 partition on node is cut to and loses the committed"
+        );
+        assert_eq!(
+            kind(
+                "V1",
+                "still waiting after 120000 ms without faults: health (timed out)"
+            ),
+            "V1 still waiting after ms without faults"
+        );
+        assert_eq!(
+            kind(
+                NO_PANIC,
+                "node-2/shard panicked: 3 > 2 (at crates/a.rs:7:9)"
+            ),
+            "A0 crates/a.rs:7:9"
+        );
+    }
+}

@@ -1,0 +1,137 @@
+//! Faults in words, for reports and for the viewer.
+
+use std::fmt::{self, Display, Formatter};
+
+use protocol::ApiKey;
+
+use super::ambush::{Ambush, Cue, Victim};
+use super::{Direction, Fault, Planned, Target};
+
+impl Display for Planned {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{:>8.3}s  ", self.at_ms as f64 / 1e3)?;
+        match &self.fault {
+            Fault::Ambush(ambush) => write!(f, "{ambush}"),
+            fault @ (Fault::KillClient { .. } | Fault::PauseClient { .. }) => {
+                write!(f, "a client {fault}")
+            }
+            fault => write!(f, "{} {fault}", self.on),
+        }
+    }
+}
+
+impl Display for Target {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Target::Fragile => f.write_str("the fragile node"),
+            Target::Nodes(ids) => match ids[..] {
+                [id] => write!(f, "node {id}"),
+                _ => write!(f, "each of the nodes {ids:?}"),
+            },
+            Target::All => f.write_str("each node"),
+            Target::Controller => f.write_str("the controller"),
+            Target::Leader(_) => f.write_str("the leader of a partition"),
+        }
+    }
+}
+
+/// What happens to a machine, without the subject: "is paused for 20 ms".
+impl Display for Fault {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let cut = |direction| match direction {
+            Direction::Both => "is cut off from",
+            Direction::In => "receives nothing from",
+            Direction::Out => "cannot send to",
+        };
+        match *self {
+            Fault::Kill { down_ms } | Fault::KillClient { down_ms, .. } => {
+                write!(f, "is killed, and down for {down_ms} ms")
+            }
+            Fault::PowerLoss { down_ms } => write!(f, "loses power for {down_ms} ms"),
+            Fault::CrashLoop {
+                times,
+                up_ms,
+                power,
+            } => {
+                let how = if power { "loses power" } else { "is killed" };
+                write!(f, "{how} {times} times, {up_ms} ms apart")
+            }
+            Fault::CleanRestart { down_ms, .. } => {
+                write!(f, "is stopped cleanly, and down for {down_ms} ms")
+            }
+            Fault::RollingRestart { .. } => f.write_str("is restarted in its turn"),
+            Fault::Pause { ms, .. } | Fault::PauseClient { ms, .. } => {
+                write!(f, "is paused for {ms} ms")
+            }
+            Fault::Isolate {
+                ms,
+                direction,
+                from_clients,
+            } => {
+                let others = if from_clients {
+                    "all machines"
+                } else {
+                    "other nodes"
+                };
+                write!(f, "{} {others} for {ms} ms", cut(direction))
+            }
+            Fault::CutLink { ms, direction, .. } => {
+                write!(f, "{} one node for {ms} ms", cut(direction))
+            }
+            Fault::Partition { ms, .. } => write!(f, "has no link to a client for {ms} ms"),
+            Fault::Flap { times, down_ms, .. } => {
+                write!(f, "is cut off {times} times, for {down_ms} ms each")
+            }
+            Fault::MuteUntilReplaced => f.write_str("cannot send until a leader changes"),
+            Fault::HoldBack { ms } => write!(f, "has its messages held back for {ms} ms"),
+            Fault::SlowDisk { factor, ms } => {
+                write!(f, "has a disk {factor} times as slow for {ms} ms")
+            }
+            Fault::StallDisk { ms } => write!(f, "has a stalled disk for {ms} ms"),
+            Fault::DiskFull { ms, .. } => write!(f, "has a full disk for {ms} ms"),
+            Fault::WallJump { by_ms } => write!(f, "has its wall clock moved by {by_ms} ms"),
+            Fault::ClockRate { ppm } => write!(f, "has its clocks run {ppm:+} ppm fast"),
+            Fault::ReplaceDisk { .. } => f.write_str("gets an empty disk"),
+            Fault::LoseLog { .. } => f.write_str("is killed, and loses a log"),
+            Fault::LoseNode => f.write_str("is gone for good"),
+            _ => write!(f, "gets the fault {self:?}"),
+        }
+    }
+}
+
+impl Display for Ambush {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "at {}", self.cue)?;
+        if self.skip > 0 {
+            write!(f, " number {}", self.skip + 1)?;
+        }
+        let is_message = matches!(
+            self.cue,
+            Cue::Request(_) | Cue::Response(_) | Cue::VotersChange
+        );
+        if is_message && self.hold_ms > 0 {
+            write!(f, ", which is held for {} ms", self.hold_ms)?;
+        }
+        let victim = match self.victim {
+            Victim::Receiver if is_message => "the receiver",
+            Victim::Actor | Victim::Receiver => "that node",
+            Victim::Laggards => "each node outside an ISR",
+        };
+        (self.fault.iter()).try_for_each(|fault| write!(f, ", {victim} {fault}"))
+    }
+}
+
+impl Display for Cue {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match *self {
+            Cue::Request(api) => write!(f, "a node's {} request", ApiKey(api).name()),
+            Cue::Response(api) => write!(f, "a node's {} response", ApiKey(api).name()),
+            Cue::VotersChange => f.write_str("a node's change of voters"),
+            Cue::Append => f.write_str("a node's append"),
+            Cue::MetadataAppend => f.write_str("a node's append of metadata"),
+            Cue::Truncation => f.write_str("a node's truncation"),
+            Cue::Election => f.write_str("a node's election"),
+            Cue::Rename => f.write_str("a node's renaming of a file"),
+        }
+    }
+}

@@ -1,0 +1,329 @@
+//! Looks for new failures for some time.
+//!
+//! Half of the runs are seeds that nobody has run before. The others change the faults of runs that
+//! have reached a new point of [`crate::coverage`]. Of each kind of failure, the first is shrunk
+//! and written down, and the others are counted.
+
+mod state;
+mod vary;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use env_tokio::{Runtime, RuntimeOptions, Signals, Workers};
+use world::TraceOptions;
+
+pub use self::state::{Finding, Tally};
+use self::state::{Job, State};
+use crate::cli::{SimError, program, read_scenario, seed, unix_seconds};
+use crate::coverage::{Coverage, points};
+use crate::failure::{Failed, commit, kind_of, write};
+use crate::progress::Progress;
+use crate::run::{RunFailure, record, run_scenario};
+use crate::shrink::{Effort, Shrunk, shrink};
+use crate::{junit, swarm};
+
+/// How often the state is saved.
+const SAVE_EVERY: Duration = Duration::from_secs(30);
+
+/// The options of `hunt`.
+#[derive(Debug, Args)]
+pub struct Hunt {
+    /// For how long: `90s`, `10m` or `2h`.
+    #[arg(long = "for", value_name = "TIME", default_value = "10m", value_parser = duration)]
+    time: Duration,
+    /// End after this number of runs, even if time is left.
+    #[arg(long, value_name = "N")]
+    runs: Option<u64>,
+    /// The first seed. Without it, the hunt goes on where the last one ended, or starts where none has.
+    #[arg(long, value_name = "SEED", value_parser = seed)]
+    start: Option<u64>,
+    /// Number of threads.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
+    threads: u64,
+    #[command(flatten)]
+    given: swarm::Given,
+    /// Directory for the files of failures, the coverage, and the state of the hunt.
+    #[arg(long, value_name = "DIR", default_value = "failures")]
+    failures: PathBuf,
+    /// Also write the result to this file, as JUnit XML.
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+}
+
+/// Parses a time such as `10m`.
+fn duration(text: &str) -> Result<Duration, String> {
+    let units = [("s", 1), ("m", 60), ("h", 3_600)];
+    let parsed = units.iter().find_map(|(unit, seconds)| {
+        let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
+        number.checked_mul(*seconds).map(Duration::from_secs)
+    });
+    parsed.ok_or_else(|| "expected a time such as 90s, 10m or 2h".to_owned())
+}
+
+/// The result of a hunt. All but `runs` and `seconds` include the hunts that it has resumed.
+#[derive(Debug)]
+pub struct Hunted {
+    /// The number of runs.
+    pub runs: u64,
+    /// Real time in seconds.
+    pub seconds: f64,
+    /// The runs of seeds.
+    pub drawn: Tally,
+    /// The runs of variations.
+    pub varied: Tally,
+    /// What the runs have reached.
+    pub coverage: Coverage,
+    /// The kinds of failures.
+    pub findings: Vec<Finding>,
+}
+
+struct Hunter<'a> {
+    args: &'a Hunt,
+    begun: Instant,
+    shared: Mutex<Shared>,
+}
+
+struct Shared {
+    state: State,
+    progress: Progress,
+    /// How many runs this hunt has started.
+    runs: u64,
+    saved: Instant,
+}
+
+/// Set by a signal, and by a thread that cannot go on.
+static IS_STOPPED: AtomicBool = AtomicBool::new(false);
+
+/// Hunts until the time is over or a signal comes.
+///
+/// # Errors
+/// The directory cannot be read or written.
+pub fn hunt(args: &Hunt) -> Result<Hunted, SimError> {
+    IS_STOPPED.store(false, Ordering::Relaxed);
+    stop_at_a_signal();
+    let progress = Progress::new();
+    let state = resume(args, &progress)?;
+    // Find out before the runs whether the files can be written.
+    state.save(&args.failures)?;
+    args.junit.iter().try_for_each(|path| write(path, ""))?;
+    let hunter = Hunter {
+        args,
+        begun: Instant::now(),
+        shared: Mutex::new(Shared {
+            state,
+            progress,
+            runs: 0,
+            saved: Instant::now(),
+        }),
+    };
+    let ended = std::thread::scope(|scope| {
+        let work = || (hunter.work()).inspect_err(|_| IS_STOPPED.store(true, Ordering::Relaxed));
+        let threads: Vec<_> = (0..args.threads).map(|_| scope.spawn(work)).collect();
+        (threads.into_iter()).try_for_each(|it| it.join().expect("the simulator catches panics"))
+    });
+    let seconds = hunter.begun.elapsed().as_secs_f64();
+    let Shared { state, runs, .. } = hunter.shared.into_inner().expect("no thread has panicked");
+    state.save(&args.failures).and(ended)?;
+    let findings: Vec<_> = state.findings.into_values().collect();
+    if let Some(path) = &args.junit {
+        let failed: Vec<_> = findings.iter().map(|it| it.first.clone()).collect();
+        write(path, &junit::report("hunt", seconds, &failed, &[]))?;
+    }
+    Ok(Hunted {
+        runs,
+        seconds,
+        drawn: state.drawn,
+        varied: state.varied,
+        coverage: state.coverage,
+        findings,
+    })
+}
+
+fn resume(args: &Hunt, progress: &Progress) -> Result<State, SimError> {
+    let setup = format!("{} {} {:?}", program(), commit(), args.given);
+    let mut state = State::load(&args.failures)?.unwrap_or_else(|| {
+        // A million seeds further on with each second.
+        State::starting_at(unix_seconds() * 1_000_000)
+    });
+    state.next = args.start.unwrap_or(state.next);
+    if state.setup == setup {
+        progress.print(&format!("going on after {} runs\n", state.coverage.runs));
+    } else {
+        // Other code has other points. The failures are tried again in any case.
+        let findings = std::mem::take(&mut state.findings);
+        state = State::starting_at(state.next);
+        (state.setup, state.findings) = (setup, findings);
+    }
+    state.findings.retain(|_, finding| {
+        let file = finding.first.file.as_deref().unwrap_or_default();
+        let scenario = read_scenario(Path::new(file));
+        let outcome = scenario.map(|it| run_scenario(&it, TraceOptions::default()).0);
+        let still_fails = outcome.is_ok_and(|it| it.failure.is_some());
+        if !still_fails {
+            progress.print(&format!("{file} passes now, or is gone\n"));
+        }
+        still_fails
+    });
+    Ok(state)
+}
+
+/// The first signal ends the hunt after the runs that are under way. The second ends the process.
+fn stop_at_a_signal() {
+    let options = RuntimeOptions {
+        workers: Workers::Caller,
+        ..RuntimeOptions::default()
+    };
+    // Without a handler, a signal ends the process, and the next hunt goes on from the last save.
+    let Ok(runtime) = Runtime::new(&options) else {
+        return;
+    };
+    let Ok(mut signals) = runtime.block_on(async { Signals::listen() }) else {
+        return;
+    };
+    std::thread::spawn(move || {
+        runtime.block_on(signals.next());
+        IS_STOPPED.store(true, Ordering::Relaxed);
+        runtime.block_on(signals.next());
+        std::process::exit(130);
+    });
+}
+
+impl Hunter<'_> {
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().expect("no thread has panicked")
+    }
+
+    fn is_over(&self) -> bool {
+        IS_STOPPED.load(Ordering::Relaxed) || self.begun.elapsed() >= self.args.time
+    }
+
+    fn next_job(&self) -> Option<Job> {
+        let mut shared = self.shared();
+        if self.is_over() || Some(shared.runs) == self.args.runs {
+            return None;
+        }
+        shared.runs += 1;
+        Some(shared.state.next_job(self.args.given))
+    }
+
+    fn work(&self) -> Result<(), SimError> {
+        while let Some(job) = self.next_job() {
+            let (outcome, recording) = record(&job.scenario);
+            let points = points(&outcome, &recording);
+            drop(recording);
+            self.shared()
+                .state
+                .count(&job, points, outcome.failure.is_some());
+            if let Some(failure) = outcome.failure {
+                self.found(&job, failure)?;
+            }
+            self.report()?;
+        }
+        Ok(())
+    }
+
+    fn found(&self, job: &Job, failure: RunFailure) -> Result<(), SimError> {
+        let (kind, scenario) = (kind_of(&failure.violation), &job.scenario);
+        let whole = Shrunk {
+            scenario: scenario.clone(),
+            failure,
+            runs: 0,
+        };
+        let is_new = {
+            // The entry comes first, so that no other thread shrinks the same kind meanwhile.
+            let findings = &mut self.shared().state.findings;
+            let finding = findings.entry(kind.clone()).or_insert_with(|| Finding {
+                runs: 0,
+                first: Failed::new(scenario, &whole),
+            });
+            finding.runs += 1;
+            finding.runs == 1
+        };
+        if !is_new {
+            return Ok(());
+        }
+        let shrunk = shrink(scenario, &whole.failure, Effort::default(), &|| {
+            self.is_over()
+        });
+        let mut failed = Failed::new(scenario, &shrunk);
+        let name = match job.is_varied {
+            true => format!("{:x}-varied-{:x}.toml", scenario.seed, job.number),
+            false => format!("{:x}.toml", scenario.seed),
+        };
+        let saved = failed.save(&shrunk.scenario, &self.args.failures.join(name));
+        let mut shared = self.shared();
+        shared.progress.print(&failed.to_string());
+        (shared.state.findings.entry(kind)).and_modify(|it| it.first = failed);
+        saved.and_then(|()| shared.state.save(&self.args.failures))
+    }
+
+    fn report(&self) -> Result<(), SimError> {
+        let Shared {
+            state,
+            progress,
+            runs,
+            saved,
+        } = &mut *self.shared();
+        progress.update(|seconds| {
+            format!(
+                "{:.0} s left, {runs} runs, {:.1}/s, {} points, {:.1} % of runs new, {} failures",
+                (self.args.time.as_secs_f64() - seconds).max(0.0),
+                *runs as f64 / seconds,
+                state.coverage.points.len(),
+                100.0 * state.coverage.chance_of_news(),
+                state.findings.len()
+            )
+        });
+        if saved.elapsed() >= SAVE_EVERY {
+            *saved = Instant::now();
+            state.save(&self.args.failures)?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Hunted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (runs, seconds) = (self.runs, self.seconds);
+        let rate = runs as f64 / seconds.max(1e-3);
+        writeln!(f, "{runs} runs in {seconds:.0} s ({rate:.1} runs/s)")?;
+        writeln!(
+            f,
+            "all hunts in this directory (runs, with a new point, failed):"
+        )?;
+        for (name, it) in [("drawn", self.drawn), ("varied", self.varied)] {
+            writeln!(
+                f,
+                "  {name:<7} {:>5} {:>5} {:>5}",
+                it.runs, it.with_news, it.failed
+            )?;
+        }
+        f.write_str(&self.coverage.summary())?;
+        writeln!(f, "kinds of failures: {}", self.findings.len())?;
+        for Finding { runs, first } in &self.findings {
+            let file = first.file.as_deref().unwrap_or("not saved");
+            let name = crate::oracles::name_of(&first.invariant);
+            writeln!(f, "  {runs:>5} x {} {name}: {file}", first.invariant)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times() {
+        assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));
+        assert_eq!(duration("10m"), Ok(Duration::from_secs(600)));
+        for wrong in ["", "m", "10", "1d", "-1s", "99999999999999999999h"] {
+            assert!(duration(wrong).is_err(), "{wrong}");
+        }
+    }
+}

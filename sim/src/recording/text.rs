@@ -1,0 +1,264 @@
+//! The entries of a recording in words.
+
+use std::fmt::Write as _;
+
+use env::Seen;
+use types::{ErrorCode, Uuid};
+use world::Stop;
+
+use super::{Recording, What};
+
+/// Longer texts are cut.
+const TEXT_BYTES_MAX: usize = 1_200;
+
+impl What {
+    /// One word for the kind of entry.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            What::Message(message) if message.request.is_some() => "response",
+            What::Message(_) => "request",
+            What::Replica(_, seen) => match seen {
+                Seen::LogOpened { .. } => "open",
+                Seen::Appended { .. } => "append",
+                Seen::Synced { .. } => "sync",
+                Seen::HighWatermark { .. } => "commit",
+                Seen::LogStart { .. } => "log-start",
+                Seen::Acked { .. } => "ack",
+                Seen::BecameLeader { .. } => "leader",
+                Seen::Assigned { .. } => "isr",
+                Seen::Truncated { .. } => "truncate",
+                Seen::WentOffline { .. } => "offline",
+                _ => "damage",
+            },
+            What::Started(_) => "start",
+            What::Stopped(_) => "stop",
+            What::Paused(true) => "pause",
+            What::Paused(false) => "resume",
+            What::Link { is_cut: true, .. } => "cut",
+            What::Link { .. } => "mend",
+            What::Fault(..) => "fault",
+            What::Effect(_) => "effect",
+            What::Healed => "heal",
+            What::Log(..) => "log",
+            What::Violation => "violation",
+        }
+    }
+}
+
+impl Recording {
+    /// What the machine of an entry does. For a message see [`Recording::brief`].
+    #[must_use]
+    pub fn describe(&self, what: &What) -> String {
+        match what {
+            What::Message(message) => {
+                let (api, to) = (message.api.name(), &self.machines[message.to]);
+                match message.request {
+                    Some(_) => format!("answers {api} of {to}"),
+                    None => format!("sends {api} to {to}"),
+                }
+            }
+            What::Replica(at, seen) => describe_replica(&self.name_of(*at), seen),
+            What::Started(1) => "starts".to_owned(),
+            What::Started(_) => "starts again".to_owned(),
+            What::Stopped(Stop::Exited) => "has stopped".to_owned(),
+            What::Stopped(Stop::Killed) => "is killed".to_owned(),
+            What::Stopped(Stop::PowerLost) => "loses power".to_owned(),
+            What::Paused(true) => "is paused".to_owned(),
+            What::Paused(false) => "continues".to_owned(),
+            What::Link { to, is_cut: true } => format!("cannot reach {}", self.machines[*to]),
+            What::Link { to, .. } => format!("reaches {} again", self.machines[*to]),
+            What::Fault(_, text) => text.clone(),
+            What::Effect(kind) => kind.replace('-', " "),
+            What::Healed => "the faults end".to_owned(),
+            What::Log(_, text) => self.with_names(cut(text.trim().to_owned())),
+            What::Violation => "an invariant is broken".to_owned(),
+        }
+    }
+
+    /// The fields of a message without the names of types and without empty values.
+    #[must_use]
+    pub fn brief(&self, mut fields: &str) -> String {
+        let text = value(&mut fields);
+        let inner = text.strip_prefix('{').and_then(|it| it.strip_suffix('}'));
+        cut(self.with_names(inner.unwrap_or(&text).to_owned()))
+    }
+
+    /// Replaces the ids of topics with their names.
+    #[must_use]
+    pub fn with_names(&self, mut text: String) -> String {
+        let metadata = (&Uuid::METADATA_TOPIC, "metadata");
+        let topics = self.topics.iter().map(|(id, name)| (id, name.as_str()));
+        for (id, name) in topics.chain([metadata]) {
+            let id = id.to_string();
+            for (old, new) in [(&id[..], name), (&format!("{id:.6}-"), &format!("{name}-"))] {
+                if text.contains(old) {
+                    text = text.replace(old, new);
+                }
+            }
+        }
+        text
+    }
+}
+
+fn describe_replica(name: &str, seen: &Seen) -> String {
+    let offsets = |first: i64, end: i64| match end - first {
+        1 => format!("offset {first}"),
+        _ => format!("offsets {first} to {}", end - 1),
+    };
+    match *seen {
+        Seen::LogOpened { log_end, .. } => format!("opens {name}, which ends at {}", log_end.0),
+        Seen::Appended {
+            leader_epoch,
+            base_offset,
+            next_offset,
+            ..
+        } => {
+            let offsets = offsets(base_offset.0, next_offset.0);
+            format!("appends {offsets} of epoch {} to {name}", leader_epoch.0)
+        }
+        Seen::Synced { upto, .. } => format!("has synced {name} up to {}", upto.0),
+        Seen::HighWatermark { high_watermark, .. } => {
+            format!("moves the high watermark of {name} to {}", high_watermark.0)
+        }
+        Seen::LogStart { log_start, .. } => format!("moves the start of {name} to {}", log_start.0),
+        Seen::Acked {
+            base_offset,
+            next_offset,
+            acks,
+            ..
+        } => {
+            let offsets = offsets(base_offset.0, next_offset.0);
+            let acks = if acks == 1 { "1" } else { "all" };
+            format!("acknowledges {offsets} of {name} with acks={acks}")
+        }
+        Seen::BecameLeader {
+            leader_epoch,
+            log_end,
+            ..
+        } => format!(
+            "leads {name} in epoch {}, from offset {}",
+            leader_epoch.0, log_end.0
+        ),
+        Seen::Assigned {
+            leader, isr, elr, ..
+        } => {
+            let mut text = match leader.0 {
+                -1 => format!("learns that {name} has no leader, ISR {isr:?}"),
+                id => format!("learns that {name} has leader {id}, ISR {isr:?}"),
+            };
+            if elr.iter().next().is_some() {
+                let _ = write!(text, ", ELR {elr:?}");
+            }
+            text
+        }
+        Seen::Truncated { to, .. } => format!("truncates {name} to {}", to.0),
+        Seen::WentOffline { .. } => format!("takes {name} offline"),
+        Seen::Faulty { from, to, .. } => {
+            format!("finds {} of {name} damaged", offsets(from.0, to.0))
+        }
+        _ => format!("{seen:?}"),
+    }
+}
+
+fn cut(mut text: String) -> String {
+    if text.len() > TEXT_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+        text.push('…');
+    }
+    text
+}
+
+/// Reads one value of `Debug` output. Returns it in short, or nothing if it is empty.
+fn value(rest: &mut &str) -> String {
+    if rest.starts_with('"') || rest.starts_with("b\"") {
+        return quoted(rest);
+    }
+    let word = take(
+        rest,
+        rest.find(['{', '}', '[', ']', '(', ')', ','])
+            .unwrap_or(rest.len()),
+    );
+    let (open, close) = match rest.chars().next() {
+        Some('{') => ('{', '}'),
+        Some('[') => ('[', ']'),
+        Some('(') => ('(', ')'),
+        _ => {
+            let is_empty = ["None", "false", "-1", "0 bytes", "AAAAAAAAAAAAAAAAAAAAAA"];
+            let word = Some(word.trim()).filter(|it| !is_empty.contains(it));
+            return word.unwrap_or_default().to_owned();
+        }
+    };
+    let mut items = Vec::new();
+    while !rest.is_empty() && !rest.starts_with(close) {
+        // The opening bracket, or a comma.
+        take(rest, rest.ceil_char_boundary(1));
+        *rest = rest.trim_start();
+        let item = if open == '{' {
+            field(rest)
+        } else {
+            value(rest)
+        };
+        items.extend(Some(item).filter(|it| !it.is_empty()));
+        *rest = rest.trim_start();
+    }
+    take(rest, rest.len().min(1));
+    match open {
+        _ if items.is_empty() => String::new(),
+        '(' => items.join(", "),
+        _ => format!("{open}{}{close}", items.join(", ")),
+    }
+}
+
+fn field(rest: &mut &str) -> String {
+    let name = take(rest, rest.find(": ").map_or(0, |at| at + 2));
+    let value = value(rest);
+    match value.parse() {
+        _ if value.is_empty() => value,
+        Ok(0) if name.ends_with("error_code: ") || name == "throttle_time_ms: " => String::new(),
+        Ok(code) if name.ends_with("error_code: ") => format!("{name}{}", ErrorCode(code).name()),
+        _ => format!("{name}{value}"),
+    }
+}
+
+fn quoted(rest: &mut &str) -> String {
+    let is_binary = take(rest, usize::from(rest.starts_with('b'))) == "b";
+    let mut is_escaped = true;
+    let end = rest.find(|letter| {
+        let is_end = letter == '"' && !is_escaped;
+        is_escaped = letter == '\\' && !is_escaped;
+        is_end
+    });
+    match take(rest, end.map_or(rest.len(), |at| at + 1)) {
+        "\"\"" => String::new(),
+        _ if is_binary => "(bytes)".to_owned(),
+        text => text.to_owned(),
+    }
+}
+
+fn take<'a>(rest: &mut &'a str, bytes: usize) -> &'a str {
+    let taken;
+    (taken, *rest) = rest.split_at(bytes);
+    taken
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_shows_only_what_is_set() {
+        let fields = r#"FetchResponse { throttle_time_ms: 0, error_code: 0, name: "a\", }", empty: "", id: b"\0", topics: [Topic { topic_id: AAAAAAAAAAAAAAAAAAAAAQ, index: 0, error_code: 6, leader: Leader { id: -1 }, aborted: Some([]), records: Some(Records(61 bytes)) }], nodes: [] }"#;
+        insta::assert_snapshot!(
+            Recording::default().brief(fields),
+            @r#"name: "a\", }", id: (bytes), topics: [{topic_id: metadata, index: 0, error_code: NOT_LEADER_OR_FOLLOWER, records: 61 bytes}]"#
+        );
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn any_text_is_read_to_an_end(text in r#"[\[\]{}(),:"\\ bé1]{0,30}"#) {
+            let _ = Recording::default().brief(&text);
+        }
+    }
+}

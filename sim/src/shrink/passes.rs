@@ -1,0 +1,141 @@
+//! The changes that are tried. Those that gain most, or make runs cheaper, come first.
+
+use super::{Search, nodes};
+use crate::scenario::{Ending, Scenario};
+
+/// Times below this are not made shorter.
+const TIME_MS_MIN: u64 = 100;
+
+pub(super) fn round(search: &mut Search<'_>) {
+    // The faults begin after the warm-up, so nothing that is planned later than this has happened.
+    let failed_ms = search.best.failure.at_ns / 1_000_000 + 1;
+    search.attempt(|it| end_at(it, failed_ms));
+    search.thin(|it| &mut it.faults);
+    clients(search);
+    for switch in SWITCHES {
+        search.attempt(switch);
+    }
+    for index in (0..search.best.scenario.cluster.nodes.len()).rev() {
+        search.attempt(|it| nodes::remove(it, index));
+    }
+    topics(search);
+    operations(search);
+    time(search);
+}
+
+const SWITCHES: [fn(&mut Scenario); 11] = [
+    |it| it.world.network = false,
+    |it| it.world.disk_errors = false,
+    |it| it.world.disk_slow = false,
+    |it| it.world.clocks = false,
+    |it| it.world.scheduling = false,
+    |it| it.world.buggify = false,
+    |it| {
+        if it.faults.iter().all(|planned| planned.fault.keeps_data()) {
+            (it.world.damage, it.world.damage_hides) = (false, false);
+        }
+    },
+    |it| (it.ending, it.last_jump_ms) = (Ending::Nothing, 0),
+    |it| it.cluster.shards = 1,
+    |it| it.cluster.second_log_dir &= it.operator.is_some(),
+    |it| it.cluster.open_files_max = None,
+];
+
+fn clients(search: &mut Search<'_>) {
+    search.attempt(|it| it.tenants = None);
+    search.attempt(|it| it.pipeline = None);
+    search.attempt(|it| it.operator = None);
+    search.thin(|it| &mut it.explorers);
+    search.thin(|it| &mut it.hostiles);
+    search.thin(|it| &mut it.admins);
+    search.thin(|it| &mut it.tables);
+    search.thin(|it| &mut it.teams);
+    search.thin(|it| &mut it.groups);
+    search.thin(|it| &mut it.consumers);
+    search.thin(|it| &mut it.producers);
+}
+
+fn topics(search: &mut Search<'_>) {
+    for index in (0..search.best.scenario.topics.len()).rev() {
+        if !search.attempt(|it| remove_topic(it, index)) {
+            search.repeat(|it| {
+                it.topics[index].partitions = (it.topics[index].partitions / 2).max(1)
+            });
+        }
+    }
+}
+
+/// The clients of the topic move to the first one that is left.
+fn remove_topic(scenario: &mut Scenario, index: usize) {
+    if scenario.topics.len() == 1 {
+        return;
+    }
+    scenario.topics.remove(index);
+    let named = (scenario.producers.iter_mut().map(|it| &mut it.topic))
+        .chain(scenario.consumers.iter_mut().map(|it| &mut it.topic))
+        .chain(scenario.groups.iter_mut().map(|it| &mut it.topic))
+        .chain(scenario.teams.iter_mut().map(|it| &mut it.topic));
+    for topic in named {
+        *topic = match *topic == index {
+            true => 0,
+            false => *topic - usize::from(*topic > index),
+        };
+    }
+}
+
+fn operations(search: &mut Search<'_>) {
+    for index in 0..search.best.scenario.producers.len() {
+        search.repeat(|it| it.producers[index].records = it.producers[index].records.div_ceil(2));
+    }
+    search.repeat(|it| {
+        let counts = (it.admins.iter_mut().map(|it| &mut it.operations))
+            .chain(it.hostiles.iter_mut().map(|it| &mut it.operations))
+            .chain(it.explorers.iter_mut().map(|it| &mut it.operations));
+        counts.for_each(|count| *count = count.div_ceil(2));
+    });
+    search.repeat(|it| {
+        it.tables
+            .iter_mut()
+            .for_each(|it| it.updates = it.updates.div_ceil(2))
+    });
+    search.repeat(|it| {
+        let counts = (it.groups.iter_mut().map(|it| &mut it.members))
+            .chain(it.teams.iter_mut().map(|it| &mut it.members));
+        counts.for_each(|count| *count = count.div_ceil(2));
+    });
+    let operator = search.best.scenario.operator.as_ref();
+    for index in (0..operator.map_or(0, |it| it.operations.len())).rev() {
+        search.attempt(|it| {
+            if let Some(operator) = it.operator.as_mut().filter(|it| it.operations.len() > 1) {
+                operator.operations.remove(index);
+            }
+        });
+    }
+}
+
+fn time(search: &mut Search<'_>) {
+    // Halve the wait before each fault. The later ones move with it.
+    for index in 0..search.best.scenario.faults.len() {
+        search.repeat(|it| {
+            let before = index.checked_sub(1).map_or(0, |last| it.faults[last].at_ms);
+            let wait = it.faults[index].at_ms.saturating_sub(before);
+            let gain = if wait > TIME_MS_MIN { wait / 2 } else { 0 };
+            for planned in &mut it.faults[index..] {
+                planned.at_ms = planned.at_ms.saturating_sub(gain);
+            }
+            it.storm_ms = it.storm_ms.saturating_sub(gain);
+        });
+    }
+    search.repeat(|it| {
+        let last = it.faults.iter().map(|it| it.at_ms).max().unwrap_or(0);
+        let rest = it.storm_ms.saturating_sub(last);
+        if rest > TIME_MS_MIN {
+            end_at(it, last + rest / 2);
+        }
+    });
+}
+
+fn end_at(scenario: &mut Scenario, ms: u64) {
+    scenario.storm_ms = scenario.storm_ms.min(ms);
+    scenario.faults.retain(|planned| planned.at_ms <= ms);
+}

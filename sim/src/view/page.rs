@@ -1,0 +1,183 @@
+//! Writes the page: the files of this folder, and the recording as compressed JSON.
+
+use std::collections::BTreeMap;
+use std::io::BufWriter;
+
+use base64::Engine as _;
+use env::Seen;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use protocol::ApiKey;
+use serde::Serialize;
+
+use super::View;
+use crate::recording::{Entry, Message, Replicas, What};
+
+const SCRIPTS: [&str; 4] = [
+    include_str!("model.js"),
+    include_str!("lanes.js"),
+    include_str!("panels.js"),
+    include_str!("main.js"),
+];
+
+/// Without an error or records, these say nothing new, and the page hides them at first.
+const ROUTINE: [ApiKey; 6] = [
+    ApiKey::FETCH,
+    ApiKey::METADATA,
+    ApiKey::API_VERSIONS,
+    ApiKey::HEARTBEAT,
+    ApiKey::BROKER_HEARTBEAT,
+    ApiKey::CONSUMER_GROUP_HEARTBEAT,
+];
+
+/// What `model.js` reads. Times are in microseconds.
+#[derive(Serialize)]
+struct Run<'a> {
+    seed: String,
+    commit: String,
+    command: &'a str,
+    scenario: Option<&'a str>,
+    invariant: Option<(String, &'static str)>,
+    end: u64,
+    machines: &'a [String],
+    partition: Option<String>,
+    offset: Option<i64>,
+    story: Vec<usize>,
+    events: Vec<Event>,
+}
+
+#[derive(Serialize)]
+struct Event {
+    t: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    machine: Option<usize>,
+    kind: &'static str,
+    text: String,
+    #[serde(flatten)]
+    more: BTreeMap<&'static str, serde_json::Value>,
+}
+
+impl Event {
+    fn set(&mut self, key: &'static str, value: impl Into<serde_json::Value>) {
+        let value = value.into();
+        if !value.is_null() {
+            self.more.insert(key, value);
+        }
+    }
+}
+
+impl View {
+    /// The page. It needs no other file and no network.
+    #[must_use]
+    pub fn page(&self) -> String {
+        let (story, recording) = (self.story(), &self.recording);
+        let run = Run {
+            seed: format!("{:#x}", self.seed),
+            commit: crate::failure::commit(),
+            command: &self.command,
+            scenario: self.scenario.as_deref(),
+            invariant: self.invariant(),
+            end: recording.end_ns / 1_000,
+            machines: &recording.machines,
+            partition: story.partition.map(|at| recording.name_of(at)),
+            offset: story.offset,
+            story: story.entries,
+            events: self.events(),
+        };
+        let mut packer = GzEncoder::new(Vec::new(), Compression::new(3));
+        serde_json::to_writer(BufWriter::new(&mut packer), &run).expect("it writes to memory");
+        let packed = packer.finish().expect("it writes to memory");
+        include_str!("page.html")
+            .replace("/*STYLE*/", include_str!("page.css"))
+            .replace("/*SCRIPTS*/", &SCRIPTS.join("\n"))
+            .replace("/*RUN*/", &base64::prelude::BASE64_STANDARD.encode(packed))
+    }
+
+    fn events(&self) -> Vec<Event> {
+        let mut replicas = Replicas::new(&self.recording);
+        let mut events: Vec<Event> = Vec::new();
+        for entry in &self.recording.entries {
+            replicas.apply(entry);
+            let mut event = Event {
+                t: entry.at_ns / 1_000,
+                machine: entry.machine,
+                kind: entry.what.kind(),
+                text: self.describe(&entry.what),
+                more: BTreeMap::new(),
+            };
+            match &entry.what {
+                What::Message(message) => self.add_message(&mut event, message, &mut events),
+                What::Replica(..) => self.add_replica(&mut event, entry, &replicas),
+                What::Link { to, .. } => event.set("to", *to),
+                What::Fault(name, _) => event.set("name", *name),
+                What::Log(site, _) => {
+                    event.set("level", site.level().as_str().to_lowercase());
+                    event.set("site", site.name().trim_start_matches("event "));
+                }
+                _ => {}
+            }
+            events.push(event);
+        }
+        events
+    }
+
+    fn add_message(&self, event: &mut Event, message: &Message, earlier: &mut [Event]) {
+        let fields = message
+            .fields()
+            .unwrap_or_else(|| "cannot be decoded".to_owned());
+        let errors: Vec<_> = Message::errors_in(&fields)
+            .iter()
+            .map(|it| it.name())
+            .collect();
+        let brief = self.recording.brief(&fields);
+        let has_news = brief.contains("records: ") || brief.contains("diverging_epoch");
+        if let Some(request) = message.request
+            && ROUTINE.contains(&message.api)
+            && errors.is_empty()
+            && !has_news
+        {
+            event.set("routine", true);
+            earlier[request].set("routine", true);
+        }
+        let arrived_ns = (message.arrived_ns).filter(|it| *it <= self.recording.end_ns);
+        event.set("to", message.to);
+        event.set("arrived", arrived_ns.map(|it| it / 1_000));
+        event.set("api", message.api.name());
+        event.set("version", message.version);
+        event.set("request", message.request);
+        event.set("bytes", message.frame.len());
+        event.set("error", (!errors.is_empty()).then(|| errors.join(", ")));
+        event.set("fields", brief);
+    }
+
+    /// The event gets the state of its replica, so that the page need not know the rules.
+    fn add_replica(&self, event: &mut Event, entry: &Entry, replicas: &Replicas) {
+        let (What::Replica(at, seen), Some(machine)) = (&entry.what, entry.machine) else {
+            return;
+        };
+        let replica = &replicas.all[&(*at, machine)];
+        event.set("partition", self.recording.name_of(*at));
+        event.set("end", replica.end);
+        event.set("synced", replica.synced);
+        event.set("hw", replica.high_watermark);
+        event.set("leads", replica.leads);
+        match *seen {
+            Seen::Appended {
+                leader_epoch,
+                base_offset,
+                crc,
+                ..
+            } => {
+                event.set("epoch", leader_epoch.0);
+                event.set("offset", base_offset.0);
+                event.set("crc", crc);
+            }
+            Seen::BecameLeader { leader_epoch, .. } => event.set("epoch", leader_epoch.0),
+            Seen::Assigned { isr, .. } => event.set("isr", format!("{isr:?}")),
+            Seen::LogOpened { log_start, .. } | Seen::LogStart { log_start, .. } => {
+                event.set("start", log_start.0);
+            }
+            _ => {}
+        }
+    }
+}

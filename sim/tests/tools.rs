@@ -1,0 +1,145 @@
+//! Tests the tools around a run: the recording, the viewer's text, shrinking, and the hunt.
+//! `tests/viewer` tests the page in a browser.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    clippy::unwrap_used,
+    reason = "tests of a program: processes and files"
+)]
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use ottla_sim::coverage::points;
+use ottla_sim::recording::What;
+use ottla_sim::run::{record, run_scenario};
+use ottla_sim::{Scenario, TraceOptions, swarm};
+
+const FAILING: &str = include_str!("lost-quorum.toml");
+
+/// An empty directory, but for the scenario that fails.
+fn directory(name: &str) -> PathBuf {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("sim-{name}"));
+    let _ = std::fs::remove_dir_all(&dir);
+    std::fs::create_dir_all(&dir).unwrap();
+    std::fs::write(dir.join("failing.toml"), FAILING).unwrap();
+    dir
+}
+
+fn command(dir: &Path, line: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla-sim"));
+    command.args(line.split(' ')).current_dir(dir);
+    command
+}
+
+/// Returns stdout and stderr.
+fn sim(dir: &Path, line: &str, code: i32) -> String {
+    let output = command(dir, line).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{line}: {text}");
+    text
+}
+
+fn read(dir: &Path, name: &str) -> String {
+    std::fs::read_to_string(dir.join(name)).unwrap()
+}
+
+#[test]
+fn a_recording_changes_nothing_and_pairs_the_messages() {
+    let mut families = BTreeSet::new();
+    // Seed 7 has transactions, and seed 18 has logins.
+    for scenario in [0, 7, 18].map(swarm::draw) {
+        let (plain, _) = run_scenario(&scenario, TraceOptions::default());
+        let (recorded, recording) = record(&scenario);
+        assert_eq!(recorded.fingerprint, plain.fingerprint);
+        for entry in &recording.entries {
+            let What::Message(response) = &entry.what else {
+                continue;
+            };
+            let Some(asked) = response.request.map(|it| &recording.entries[it]) else {
+                continue;
+            };
+            let What::Message(request) = &asked.what else {
+                panic!("{asked:?}")
+            };
+            assert_eq!(
+                (asked.machine, entry.machine),
+                (Some(response.to), Some(request.to))
+            );
+            assert!((asked.at_ns..=entry.at_ns).contains(&request.arrived_ns.unwrap()));
+            assert!(response.fields().is_some(), "{response:?}");
+        }
+        let points = points(&recorded, &recording).into_iter();
+        families.extend(points.map(|it| it.split(' ').next().unwrap().to_owned()));
+    }
+    assert_eq!(
+        Vec::from_iter(families),
+        ["answer", "check", "event", "fault", "log", "step"]
+    );
+}
+
+#[test]
+fn a_failure_is_shrunk_to_its_fault_and_shown() {
+    let dir = directory("shrink");
+    let report = sim(&dir, "shrink failing.toml -o out/small.toml --runs 8", 0);
+    assert!(report.contains("shrunk: 4 -> 1 faults"), "{report}");
+    let small = Scenario::from_toml(&read(&dir, "out/small.toml")).unwrap();
+    assert_eq!(small.faults[0].fault.name(), "lose-node");
+    assert!(read(&dir, "out/small.html").starts_with("<!doctype html>"));
+    let text = sim(&dir, "view out/small.toml", 0);
+    for part in [
+        "FAIL V5",
+        "FAULT node-2 is gone for good",
+        "VIOLATION still waiting",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    std::fs::write(dir.join("typo.toml"), FAILING.replace("[1, 2]", "[1, 4]")).unwrap();
+    let error = sim(&dir, "view typo.toml", 2);
+    assert!(error.contains("names a node outside 1 to 3"), "{error}");
+}
+
+#[test]
+fn a_hunt_ends_at_a_signal_and_goes_on() {
+    let dir = directory("hunt");
+    sim(&dir, "hunt --start 0 --runs 2 --nodes 1", 0);
+    let state =
+        || serde_json::from_str::<serde_json::Value>(&read(&dir, "failures/hunt.json")).unwrap();
+    let mut hunt = command(&dir, "hunt --for 2h --nodes 1");
+    let mut hunt = hunt
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(hunt.stderr.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "going on after 2 runs");
+    let kill = format!("kill -INT {}", hunt.id());
+    assert!(
+        Command::new("sh")
+            .args(["-c", &kill])
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert_eq!(hunt.wait().unwrap().code(), Some(0));
+    assert_eq!(state()["next"], state()["coverage"]["runs"]);
+    assert!(read(&dir, "failures/coverage.txt").contains("  check L1\n"));
+
+    // A failure of an earlier hunt counts for as long as its file fails.
+    let mut with_failure = state();
+    let first = ottla_sim::failure::Failed {
+        invariant: "V5".to_owned(),
+        file: Some("failing.toml".to_owned()),
+        ..Default::default()
+    };
+    with_failure["findings"]["V5"] = serde_json::json!({ "runs": 3, "first": first });
+    std::fs::write(dir.join("failures/hunt.json"), with_failure.to_string()).unwrap();
+    let text = sim(&dir, "hunt --runs 0 --junit report.xml", 1);
+    assert!(text.contains("3 x V5"), "{text}");
+    assert!(read(&dir, "report.xml").contains("failures=\"1\""));
+    std::fs::write(dir.join("failing.toml"), swarm::draw(0).to_toml()).unwrap();
+    let text = sim(&dir, "hunt --runs 0", 0);
+    assert!(text.contains("failing.toml passes now"), "{text}");
+}
