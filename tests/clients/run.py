@@ -62,6 +62,15 @@ def program(name, package=None):
     return found
 
 
+def conda_program(name, package):
+    """The path of a program that Debian does not have. Installs its package from conda-forge if possible."""
+    folder = WORK / name
+    if not (found := shutil.which(name) or shutil.which(folder / "bin" / name)):
+        shutil.rmtree(folder, ignore_errors=True)
+        run(["micromamba", "create", "-y", "-p", folder, "-c", "conda-forge", package])
+    return found or folder / "bin" / name
+
+
 def cached(name, sources, build):
     """The folder tests/.work/NAME. It is built again when a source has changed."""
     folder = WORK / name

@@ -73,7 +73,7 @@ class Node(Broker):
             "controller.quorum.voters": ",".join(f"{voter.id}@{voter.controller}" for voter in voters),
             "log.dirs": self.data,
         }
-        self.file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+        self.file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()) + "\n".join(self.settings))
         self.options = ["--config", self.file]
         self.format()
 

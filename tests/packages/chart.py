@@ -5,13 +5,11 @@ import http.client
 import json
 import re
 import shlex
-import shutil
-import subprocess
 
 from process import STRICT, Node, read_back
-from run import Missing
+from run import conda_program
 from sandbox import LIMIT
-from support.broker import ROOT, WORK, binary
+from support.broker import ROOT, binary
 
 [SECRETS] = re.findall(r"```bash\n(.*?)```", (ROOT / "docs/operating/install.md").read_text(), re.S)
 PORTS = ["9092", "9093", "9404"]
@@ -41,7 +39,7 @@ def chart(site):
 
 def render(site):
     """The objects of the chart by `kind/name`."""
-    (site.folder / "bin/helm").symlink_to(helm())
+    (site.folder / "bin/helm").symlink_to(conda_program("helm", "kubernetes-helm=4"))
     site.run("helm show chart out/*.tgz", "appVersion: " + site.run("ottla --version").split()[1])
     site.write("values.yaml", "image: ottla", "clusterId: MkU3OEVBNTcwNTJENDM2Qg", "settings: {log.retention.ms: 604800000}")
     site.run("mkdir -p json/templates")
@@ -57,18 +55,6 @@ def render(site):
     )
     objects = map(json.loads, re.findall(r"^\{.*", site.run("helm template ./json"), re.M))
     return {f"{it['kind']}/{it['metadata']['name']}": it for it in objects}
-
-
-def helm():
-    if found := shutil.which("helm") or shutil.which(WORK / "helm/bin/helm"):
-        return found
-    try:
-        install = ["micromamba", "create", "-y", "-p", WORK / "helm", "-c", "conda-forge", "kubernetes-helm=4"]
-        subprocess.run(install, check=True, capture_output=True, timeout=LIMIT)
-    except (OSError, subprocess.SubprocessError) as error:
-        shutil.rmtree(WORK / "helm", ignore_errors=True)
-        raise Missing(f"helm is missing, and micromamba cannot install it: {error}") from error
-    return WORK / "helm/bin/helm"
 
 
 class Pod:

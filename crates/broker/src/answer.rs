@@ -68,7 +68,8 @@ impl Responder {
         match encode_throttled_response(id, header_version, response, version, wait_ms) {
             Ok(chunks) => Outcome::Frame(chunks),
             Err(error) => {
-                tracing::error!(api = self.key.name(), version, %error, "an answer cannot be encoded");
+                tracing::error!(event = "internal_error",
+                    api = self.key.name(), version, %error, "an answer cannot be encoded");
                 Outcome::Close(Closing::internal(format!(
                     "the answer cannot be encoded: {error}"
                 )))

@@ -95,6 +95,7 @@ fn room<E: Env>(context: &Context<E>, image: &Image, wanted: usize) -> usize {
     let room = limit.saturating_sub(partitions) / each.max(1);
     if wanted > room && context.rejections.count(Reason::AutoCreate) {
         tracing::warn!(
+            event = "auto_create_refused",
             topics = wanted,
             partitions,
             limit,

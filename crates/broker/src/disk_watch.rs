@@ -63,7 +63,8 @@ async fn check<D: Disk>(watched: &DataDir, reserve: &mut Reserve<D>, told_full: 
     let room = match reserve.look(told_full).await {
         Ok(room) => room,
         Err(error) => {
-            tracing::warn!(%dir, %error, "the disk does not say how much room it has, or the reserve \
+            tracing::warn!(event = "disk_reserve_failed",
+                %dir, %error, "the disk does not say how much room it has, or the reserve \
                 could not be changed");
             return;
         }
@@ -73,12 +74,13 @@ async fn check<D: Disk>(watched: &DataDir, reserve: &mut Reserve<D>, told_full: 
     }
     if room.is_low {
         tracing::error!(
+            event = "disk_full",
             %dir, free = room.free,
             "the disk is full: produce is refused, everything else goes on; make room, lower \
              retention.bytes, or delete records"
         );
     } else {
-        tracing::info!(%dir, free = room.free, "the disk has room again");
+        tracing::info!(event = "disk_has_room", %dir, free = room.free, "the disk has room again");
     }
     watched.set_full(room.is_low);
 }

@@ -194,7 +194,7 @@ impl Failures {
         {
             let failures = std::mem::take(&mut self.count);
             self.reported = Some(now);
-            tracing::warn!(%error, failures, "connections cannot be accepted");
+            tracing::warn!(event = "accept_failed", %error, failures, "connections cannot be accepted");
         }
         self.pause_ms = (self.pause_ms * 2).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
         self.pause_ms

@@ -161,7 +161,11 @@ pub(crate) async fn report<E: Env>(env: E, rejections: Arc<Rejections>, guard: A
         clock.sleep_until(clock.mono().after_ms(REPORT_MS)).await;
         guard.audit.end_minute();
         if let Some(counts) = rejections.report() {
-            tracing::info!(counts, "refused in the last minute");
+            tracing::info!(
+                event = "requests_refused",
+                counts,
+                "refused in the last minute"
+            );
         }
     }
 }

@@ -66,7 +66,8 @@ impl History {
 pub(crate) async fn sweep<D: Disk>(disk: &D, logs: &Logs<D>, image: &Image, history: &History) {
     for dir in logs.placement().online() {
         if let Err(error) = try_sweep(disk, logs, &dir.path, image, history).await {
-            tracing::error!(%error, "directories that no topic owns could not be set aside");
+            tracing::error!(event = "leftover_log",
+                %error, "directories that no topic owns could not be set aside");
         }
     }
 }
@@ -89,6 +90,7 @@ async fn try_sweep<D: Disk>(
         }
         let to = set_aside(disk, &dir.path, dir.topic_id).await?;
         tracing::error!(
+            event = "leftover_log",
             from = %dir.path.display(), to = %to.display(),
             topic_id = dir.topic_id.map(tracing::field::display),
             "no topic owns this log: set aside; remove it if the topic was deleted, or look with \

@@ -41,6 +41,7 @@ impl Controller {
             request.want_shut_down || broker.in_controlled_shutdown || log_dirs.is_empty();
         if !log_dirs.is_empty() && log_dirs != broker.log_dirs {
             tracing::warn!(
+                event = "log_dir_failed",
                 broker = id.0,
                 "a log directory has failed: its replicas are offline"
             );

@@ -142,6 +142,7 @@ fn log_unclean_election(
     let logs = outcome.reports.values().filter_map(|it| it.extent);
     let last_in_sync = [&before.isr[..], &before.elr, &before.last_known_elr].concat();
     tracing::warn!(
+        event = "unclean_election",
         topic = %topic.name,
         partition,
         leader,

@@ -103,7 +103,12 @@ impl Controller {
             };
             draft.push(record.into());
             if !self.is_single_node(broker.id) {
-                tracing::info!(broker = broker.id.0, reason, "a broker is fenced");
+                tracing::info!(
+                    event = "broker_fenced",
+                    broker = broker.id.0,
+                    reason,
+                    "a broker is fenced"
+                );
                 leaving.push(broker.id);
             }
         }

@@ -70,7 +70,12 @@ impl Spawner for TokioSpawner {
         // An `async` block would reserve memory for the future twice.
         let guarded = AssertUnwindSafe(future).catch_unwind().map(move |ended| {
             if let Err(panic) = ended {
-                tracing::error!(task = name, message = message(&*panic), "a task panicked");
+                tracing::error!(
+                    event = "internal_error",
+                    task = name,
+                    message = message(&*panic),
+                    "a task panicked"
+                );
                 panicked.send_if_modified(|names| {
                     let is_new = !names.contains(&name);
                     names.extend(is_new.then_some(name));

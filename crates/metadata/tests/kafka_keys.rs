@@ -35,6 +35,7 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.disk.direct",
     "ottla.disk.reserve.bytes",
     "ottla.http.listener",
+    "ottla.log.level",
     "ottla.security.strict",
     "ottla.security.open.listeners",
     // Kafka's authorizer reads these.

@@ -217,6 +217,7 @@ impl Replica {
     fn cut(&mut self, to: NextOffset, out: &mut Vec<Effect>) {
         if to < self.high_watermark {
             tracing::warn!(
+                event = "committed_records_lost",
                 partition = ?self.config.partition, from = to.0, to = self.high_watermark.0,
                 "committed records are dropped, because the leader does not have them"
             );

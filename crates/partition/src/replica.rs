@@ -121,6 +121,7 @@ impl Replica {
             && checkpointed > log_end
         {
             tracing::error!(
+                event = "committed_records_lost",
                 partition = ?config.partition,
                 high_watermark = checkpointed.0,
                 log_end = log_end.0,
@@ -392,7 +393,8 @@ impl Replica {
         if self.is_offline() {
             return;
         }
-        tracing::error!(partition = ?self.config.partition, %reason, "the replica goes offline");
+        tracing::error!(event = "replica_offline",
+            partition = ?self.config.partition, %reason, "the replica goes offline");
         if !mutant!("STO-13") {
             self.role = Role::Offline {
                 reason: reason.clone(),

@@ -29,6 +29,7 @@ pub(crate) fn warn(key_store: &[u8]) {
         {
             let subject = subject(&certificate);
             tracing::warn!(
+                event = "certificate_expiring",
                 subject,
                 "a certificate is valid only until {end}: replace the key store"
             );

@@ -3,8 +3,6 @@
 //! Only asymmetric algorithms are known. So no token can choose `none`, or use a public key as the
 //! secret of an HMAC.
 
-use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -13,7 +11,8 @@ use ring::signature::{
     self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
 use serde_json::Value;
-use ureq::tls::{Certificate, TlsConfig};
+
+use crate::web::{is_local, web_client};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const BYTES_MAX: u64 = 1024 * 1024;
@@ -105,27 +104,11 @@ pub(crate) fn fetch(url: &str) -> Result<Vec<u8>> {
         return std::fs::read(path).with_context(|| format!("cannot read {path}"));
     }
     let uri: ureq::http::Uri = url.parse()?;
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let is_local = host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
     ensure!(
-        is_local || uri.scheme_str() == Some("https"),
+        is_local(&uri) || uri.scheme_str() == Some("https"),
         "use https: whoever can change the keys on their way can log in as anybody"
     );
-    let roots = rustls_native_certs::load_native_certs().certs;
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(Arc::new(crate::stores::ring_provider()))
-        .root_certs(
-            roots
-                .iter()
-                .map(|it| Certificate::from_der(it).to_owned())
-                .into(),
-        );
-    let config = ureq::Agent::config_builder()
-        .tls_config(tls.build())
-        .max_redirects(0)
-        .timeout_global(Some(TIMEOUT));
-    let config = if is_local { config.proxy(None) } else { config };
-    let mut response = config.build().new_agent().get(uri).call()?;
+    let mut response = web_client(&uri, TIMEOUT).get(uri).call()?;
     ensure!(
         response.status().is_success(),
         "the answer is {}",

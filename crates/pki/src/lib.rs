@@ -33,6 +33,7 @@ mod names;
 mod properties;
 mod reloading;
 mod stores;
+mod web;
 
 pub use acceptor::Acceptor;
 pub use connector::Connector;
@@ -40,3 +41,4 @@ pub use jaas::Jaas;
 pub use jwt::JwtVerifier;
 pub use login::{Protocol, credentials, dialer};
 pub use properties::Properties;
+pub use web::web_client;

@@ -49,7 +49,11 @@ impl<T: Send + Sync + 'static> Reloading<T> {
                     let error = reload().err().map(|error| format!("{error:#}"));
                     if error.is_some() && (error != reported || reported_at.elapsed() >= REMINDER) {
                         reported_at = Instant::now();
-                        tracing::warn!(error, "cannot load new {what}; the old ones stay in use");
+                        tracing::warn!(
+                            event = "keys_reload_failed",
+                            error,
+                            "cannot load new {what}; the old ones stay in use"
+                        );
                     }
                     wait = if error.is_some() { PAUSE } else { period };
                     reported = error;

@@ -11,8 +11,8 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    acl, check, cluster, config, consume, explain, format, group, log, produce, quota, serve,
-    shell, top, topic, txn, user, version,
+    acl, backup, check, cluster, config, consume, doctor, explain, format, group, log, produce,
+    quota, serve, shell, top, topic, txn, user, version,
 };
 use crate::completion;
 use crate::exit::{self, Exit};
@@ -89,6 +89,8 @@ enum Command {
     Acl(acl::AclArgs),
     Quota(quota::QuotaArgs),
     Config(config::Config),
+    Backup(backup::BackupArgs),
+    Doctor(doctor::DoctorArgs),
     Explain(explain::Explain),
     Log(log::LogArgs),
     Check(check::Check),
@@ -101,9 +103,9 @@ enum Command {
 
 /// Run a node. Without options: one node on localhost:9092 with its data in ./data.
 ///
-/// Prints one line on stdout when the node is ready. SIGTERM, SIGHUP and Ctrl-C stop it cleanly. The configuration
-/// is Kafka's: a server.properties file (--config), KAFKA_* variables, and -X. `ottla config explain KEY` describes a
-/// key.
+/// Prints one line on stdout when the node is ready. SIGTERM and Ctrl-C stop it cleanly. The configuration is
+/// Kafka's: a server.properties file (--config), KAFKA_* variables, and -X. `ottla config explain KEY` describes a key.
+/// SIGHUP reads the file again; without a file it stops the node.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -276,7 +278,7 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         _ => Some("warn"),
     };
     if let Some(level) = level {
-        logging::start(cli.log.as_deref().unwrap_or(level), cli.log_format)?;
+        logging::start(cli.log.as_deref(), level, cli.log_format)?;
     }
     match &cli.command {
         Command::Serve(args) => {
@@ -294,6 +296,8 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Acl(args) => acl::run(args, output),
         Command::Quota(args) => quota::run(args, output),
         Command::Config(args) => config::run(args, output),
+        Command::Backup(args) => backup::run(args, output),
+        Command::Doctor(args) => doctor::run(args, output),
         Command::Explain(args) => explain::run(args, output),
         Command::Log(args) => log::run(args, output),
         Command::Check(args) => check::run(args, output),

@@ -94,6 +94,20 @@ pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
 }
 
 impl Connect {
+    /// The same options for another process.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let file = self.command_config.iter();
+        let mut arguments: Vec<_> = file
+            .map(|it| format!("--command-config={}", it.display()))
+            .collect();
+        arguments.extend([
+            format!("--bootstrap={}", self.bootstrap),
+            format!("--timeout={}ms", self.timeout.as_millis()),
+            format!("--client-id={}", self.client_id),
+        ]);
+        arguments
+    }
+
     pub(crate) fn options(&self) -> Result<ClientOptions> {
         let mut options = ClientOptions::new(&self.bootstrap)
             .map_err(|error| Failure::usage(format!("--bootstrap: {error}")))?;

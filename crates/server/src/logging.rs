@@ -1,15 +1,25 @@
 //! Logs on stderr, as text or JSON.
 
 use std::io::IsTerminal;
+use std::sync::OnceLock;
 
 use anyhow::Result;
 use clap::ValueEnum;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 use crate::exit::Failure;
 use crate::output::printable;
+use crate::settings::Settings;
+
+pub(crate) const LEVEL_KEY: &str = "ottla.log.level";
+const HOW: &str = "write a level (`info`), or levels of modules (`warn,ottla_broker=debug`)";
+
+type ReplaceFilter = Box<dyn Fn(EnvFilter) -> Result<()> + Send + Sync>;
+/// Empty if `--log` was given.
+static REPLACE_FILTER: OnceLock<ReplaceFilter> = OnceLock::new();
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
@@ -30,26 +40,56 @@ pub(crate) fn variables(filter: &Option<String>, format: LogFormat) -> Vec<(&'st
         .collect()
 }
 
-/// Starts logging. `filter` is a level (`info`), or a list with levels of modules (`info,ottla_broker=debug`).
+/// Starts logging. `option` is a level (`info`), or a list with levels of modules (`info,ottla_broker=debug`).
 ///
 /// # Errors
-/// The filter is invalid.
-pub(crate) fn start(filter: &str, format: LogFormat) -> Result<()> {
-    let filter = EnvFilter::try_new(filter).map_err(|error| {
-        Failure::usage(format!("--log {filter}: {error}"))
-            .next("write a level (`info`), or levels of modules (`warn,ottla_broker=debug`)")
-    })?;
+/// The option is invalid.
+pub(crate) fn start(option: Option<&str>, default: &str, format: LogFormat) -> Result<()> {
+    let text = option.unwrap_or(default);
+    let filter = EnvFilter::try_new(text)
+        .map_err(|error| Failure::usage(format!("--log {text}: {error}")).next(HOW))?;
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         // It would report a closed stderr on stderr, and panic.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none());
-    match format {
-        LogFormat::Text => builder.fmt_fields(Printable).init(),
-        LogFormat::Json => builder.json().flatten_event(true).init(),
+    // The two builders have different types.
+    macro_rules! install {
+        ($builder:expr) => {{
+            let builder = $builder.with_filter_reloading();
+            let handle = builder.reload_handle();
+            builder.init();
+            Box::new(move |filter| Ok(handle.reload(filter)?))
+        }};
+    }
+    let replace: ReplaceFilter = match format {
+        LogFormat::Text => install!(builder.fmt_fields(Printable)),
+        LogFormat::Json => install!(builder.json().flatten_event(true)),
+    };
+    if option.is_none() {
+        REPLACE_FILTER.get_or_init(|| replace);
     }
     Ok(())
+}
+
+/// Logs from now on as the settings of a node say, unless `--log` was given.
+pub(crate) fn follow(settings: &Settings) -> Result<()> {
+    let filter = filter_of(settings)?;
+    REPLACE_FILTER
+        .get()
+        .map_or(Ok(()), |replace| replace(filter))
+}
+
+pub(crate) fn filter_of(settings: &Settings) -> Result<EnvFilter> {
+    let text = settings.get(LEVEL_KEY).unwrap_or("info").trim();
+    // The library takes a misspelt level for a module, and logs nothing else.
+    let has_level = |part: &str| {
+        part.contains('=') || (!part.is_empty() && part.parse::<LevelFilter>().is_ok())
+    };
+    let filter = EnvFilter::try_new(text).ok();
+    let filter = filter.filter(|_| text.split(',').all(has_level));
+    Ok(filter.ok_or_else(|| Failure::usage(format!("{LEVEL_KEY}={text} is invalid")).next(HOW))?)
 }
 
 /// Keeps an event on one line, whatever the ids in it contain.

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    acl, check, cluster, config, explain, format, group, log, produce, quota, serve, top, topic,
-    txn, user, version,
+    acl, backup, check, cluster, config, doctor, explain, format, group, log, produce, quota,
+    serve, top, topic, txn, user, version,
 };
 use crate::formats::json::JsonRecord;
 use crate::output::Shape;
@@ -55,11 +55,19 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         ["config", "get"] => Vec::<config::Setting>::shape(),
         ["config", "set" | "unset"] => Vec::<config::Changed>::shape(),
         ["config", "explain"] => Vec::<config::explain::KeyExplained>::shape(),
+        ["config", "lint"] => config::Linted::shape(),
+        ["backup", "create"] => backup::Created::shape(),
+        ["backup", "list" | "prune"] => Vec::<backup::Listed>::shape(),
+        ["backup", "verify"] => Vec::<backup::Verified>::shape(),
+        ["backup", "restore"] => Vec::<backup::Restored>::shape(),
+        ["doctor", "host" | "connect" | "cluster"] => Vec::<doctor::Check>::shape(),
+        ["doctor", "bundle"] => doctor::Bundled::shape(),
         ["explain"] => json!({
             "anyOf": [
                 explain::ErrorExplained::shape(),
                 Vec::<config::explain::KeyExplained>::shape(),
                 explain::InvariantExplained::shape(),
+                Vec::<explain::EventExplained>::shape(),
             ]
         }),
         ["check"] => check::Verdict::shape(),

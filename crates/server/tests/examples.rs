@@ -31,7 +31,8 @@ done
 seq 300 | ottla produce payments -k customer-7
 for group in billing shipping; do
     ottla group seek $group --to +10 --topic orders --topic payments --yes
-done";
+done
+ottla backup create backups --topic orders";
 
 /// Files in the directory in which the examples run. The data directory `data` is there, too.
 const FILES: &str = "
@@ -63,6 +64,7 @@ const NEEDS: &[(&str, Need)] = &[
         "ottla format --config server.properties",
         Instead("--config", "--data new-data --config"),
     ),
+    ("s3://", Instead("s3://acme-backups/events", "backups")),
     ("ottla topic create", Instead("orders", "new-orders")),
     ("ottla topic create", Instead("payments", "new-payments")),
     ("ottla topic create", Instead("greetings", "new-greetings")),

@@ -249,7 +249,7 @@ fn a_plan_is_shown_once() {
     assert!(ran.stderr.ends_with("done\r\n"), "{}", ran.stderr);
 }
 
-/// What closing a terminal does. Under `nohup` the node must survive it.
+/// What closing a terminal does to a node without a configuration file. Under `nohup` the node must survive it.
 #[test]
 fn a_hangup_stops_a_node_cleanly() {
     let hang_up = |node: &Node| {

@@ -283,7 +283,8 @@ impl<M: StateMachine, W> Runtime<M, W> {
                 _ => Ok(()),
             };
             if let Err(reason) = &checked {
-                tracing::error!(name = %self.name, reason, "a decision is invalid and is not written: please report this bug");
+                tracing::error!(event = "internal_error",
+                    name = %self.name, reason, "a decision is invalid and is not written: please report this bug");
             }
             let appended = checked
                 .map_err(|_| Refused)
@@ -304,7 +305,8 @@ impl<M: StateMachine, W> Runtime<M, W> {
                     }
                 }
                 _ => {
-                    tracing::warn!(name = %self.name, "the log refused an append: the core is loaded again");
+                    tracing::warn!(event = "decision_refused",
+                        name = %self.name, "the log refused an append: the core is loaded again");
                     let retry_at = now.mono.after_ms(REST_MS);
                     return self.drop_core(Phase::Failed { retry_at });
                 }
@@ -428,7 +430,8 @@ impl<M: StateMachine, W> Runtime<M, W> {
     fn rest(&mut self, now: Now, reason: &str) {
         self.failures += 1;
         let rest_ms = REST_MS << self.failures.min(REST_DOUBLED_MAX);
-        tracing::error!(name = %self.name, reason, rest_ms, "the log cannot be replayed: trying again later");
+        tracing::error!(event = "coordinator_load_failed",
+            name = %self.name, reason, rest_ms, "the log cannot be replayed: trying again later");
         let retry_at = now.mono.after_ms(rest_ms);
         self.drop_core(Phase::Failed { retry_at });
     }

@@ -293,7 +293,8 @@ pub(crate) async fn write_index_files<D: Disk>(
         match write_side_file(dir.disk(), &path, bytes).await {
             // An incomplete file fails its checks later, and is rebuilt.
             Err(error) if is_full(&error) => {
-                tracing::warn!(path = %path.display(), %error, "no room for an index: made again when it is needed");
+                tracing::warn!(event = "disk_full",
+                    path = %path.display(), %error, "no room for an index: made again when it is needed");
                 return Ok(());
             }
             written => written.map_err(StorageError::io(&path))?,

@@ -257,7 +257,8 @@ impl<D: Disk> Log<D> {
     }
 
     pub(crate) fn go_offline(&mut self, failure: &Failure) -> JobError {
-        tracing::error!(dir = %self.dir.path().display(), what = failure.what, error = %failure.error,
+        tracing::error!(event = "replica_offline",
+            dir = %self.dir.path().display(), what = failure.what, error = %failure.error,
             "the disk failed: log offline");
         self.health = Health::Offline;
         JobError::Failed {
@@ -269,7 +270,7 @@ impl<D: Disk> Log<D> {
     /// The disk is full. Refuses appends until there is space, and rolls back appends that are not
     /// written.
     pub(crate) fn handle_shortage(&mut self, failure: &Failure) -> Option<NextOffset> {
-        tracing::warn!(dir = %self.dir.path().display(), error = %failure.error,
+        tracing::warn!(event = "appends_refused", dir = %self.dir.path().display(), error = %failure.error,
             "{}: appends are refused", failure.shortage());
         if self.health != Health::Offline {
             self.health = Health::Full;

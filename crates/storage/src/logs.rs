@@ -157,7 +157,7 @@ impl<D: Disk> Logs<D> {
             let parent = self.placement.path_for(dir.identity().topic_partition())?;
             self.delete_stray(parent, dir.identity()).await?;
             let to = set_aside(&self.disk, dir.path(), Some(dir.identity().topic_id)).await?;
-            tracing::warn!(from = %dir.path().display(), to = %to.display(),
+            tracing::warn!(event = "leftover_log", from = %dir.path().display(), to = %to.display(),
                 "the log cannot be opened and was renamed: delete it when the replica is in sync again");
         }
         drop(renaming);
@@ -251,7 +251,8 @@ impl<D: Disk> Logs<D> {
             });
         }
         let to = set_aside(&self.disk, dir.path(), Some(found)).await?;
-        tracing::warn!(from = %dir.path().display(), to = %to.display(), topic_id = %found,
+        tracing::warn!(event = "leftover_log",
+            from = %dir.path().display(), to = %to.display(), topic_id = %found,
             "a topic of this name that was deleted has left its log: set aside");
         Ok(())
     }

@@ -270,7 +270,7 @@ impl<D: Disk> Logs<D> {
         for other in copies.into_iter().filter(|dir| *dir != home) {
             self.delete_stray(&dirs[other].path, identity).await?;
             let to = set_aside(&self.disk, &path(other), Some(identity.topic_id)).await?;
-            tracing::warn!(used = %path(home).display(), renamed = %to.display(),
+            tracing::warn!(event = "leftover_log", used = %path(home).display(), renamed = %to.display(),
                 "a log has a second copy, which is not used and can be deleted");
         }
         placement.set(partition, home, false);

@@ -46,7 +46,8 @@ impl<D: Disk> Log<D> {
             let path = self.dir.segment_file(row.base, names::LOG);
             for mut range in self.replay(&row, from, &mut state).await? {
                 if from < range.to && range.to <= self.start.offset().end_before() {
-                    tracing::error!(path = %path.display(), "deleted batches are damaged, so their \
+                    tracing::error!(event = "log_damaged",
+                        path = %path.display(), "deleted batches are damaged, so their \
                         transactions can seem open: look for hanging transactions");
                 }
                 range.from = range.from.max(self.start.offset());

@@ -251,7 +251,7 @@ impl<D: Disk> Log<D> {
             alarms,
         };
         for alarm in &recovered.alarms {
-            tracing::error!(dir = %log.dir().display(), "{alarm}");
+            tracing::error!(event = "log_damaged", dir = %log.dir().display(), "{alarm}");
         }
         Ok((log, recovered))
     }

@@ -64,7 +64,8 @@ impl<D: Disk> Reserve<D> {
             can_allocate: true,
         };
         if let Err(error) = reserve.start().await {
-            tracing::warn!(path = %reserve.path().display(), %error, "cannot reserve disk space: trying again");
+            tracing::warn!(event = "disk_reserve_failed",
+                path = %reserve.path().display(), %error, "cannot reserve disk space: trying again");
         }
         reserve
     }

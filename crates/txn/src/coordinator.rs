@@ -106,6 +106,7 @@ impl StateMachine for TransactionCoordinator {
             match timer {
                 Timer::Timeout => {
                     tracing::info!(
+                        event = "transaction_timed_out",
                         transactional_id = &*id,
                         "a transaction is aborted: it has taken longer than its transaction.timeout.ms"
                     );

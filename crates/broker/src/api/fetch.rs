@@ -312,6 +312,7 @@ impl<E: Env> Poll<E> {
                     Err(ReadError::Replaced | ReadError::Gone) => {}
                     Err(error) => {
                         tracing::error!(
+                            event = "read_failed",
                             topic = self.topic_name(&wanted), partition = wanted.partition, %error,
                             "a read failed"
                         );

@@ -44,12 +44,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
             Ok(()) => None,
             Err(ErrorCode::INVALID_REPLICATION_FACTOR) => {
                 if call.context.rejections.count(Reason::AutoCreate) {
-                    tracing::warn!("{TOO_FEW_BROKERS}");
+                    tracing::warn!(event = "internal_topic_missing", "{TOO_FEW_BROKERS}");
                 }
                 Some((ErrorCode::COORDINATOR_NOT_AVAILABLE, Some(TOO_FEW_BROKERS)))
             }
             Err(error) => {
-                tracing::warn!(topic, %error, "the coordinators' topic cannot be made");
+                tracing::warn!(event = "internal_topic_missing",
+                    topic, %error, "the coordinators' topic cannot be made");
                 Some((ErrorCode::COORDINATOR_NOT_AVAILABLE, None))
             }
         },

@@ -92,7 +92,8 @@ pub(crate) async fn watch<E: Env>(context: Arc<Context<E>>, index: usize) {
 }
 
 fn report_failure(error: &StorageError) {
-    tracing::error!(%error, "a log directory has failed, and its replicas are offline: repair or \
+    tracing::error!(event = "log_dir_failed",
+        %error, "a log directory has failed, and its replicas are offline: repair or \
         replace the disk, then restart the node");
 }
 

@@ -97,7 +97,7 @@ pub(crate) async fn run<E: Env>(context: Arc<Context<E>>) {
             match move_log(&context, identity, to).await {
                 Ok(()) => tracing::info!(log, %dir, "a replica is in the requested directory"),
                 Err(MoveError::Replaced) => continue,
-                Err(error) => tracing::error!(log, %dir, %error,
+                Err(error) => tracing::error!(event = "replica_move_failed", log, %dir, %error,
                     "moving a replica has failed: check where it is, and request the move again"),
             }
         }

@@ -150,6 +150,7 @@ impl<E: Env> Lifecycle<E> {
             .and_then(|it| it.endpoints.first());
         let address = endpoint.map(|it| format!("{}:{}", it.host, it.port));
         tracing::warn!(
+            event = "duplicate_node_id",
             address,
             "another process has this node.id: if it goes on running, this node gives up within \
              {seconds} s and needs another id"

@@ -31,6 +31,7 @@ pub(crate) async fn store(disk: &impl Disk, log_dir: &Path, broker_epoch: i64) {
     })
     .expect("numbers always print");
     if let Err(error) = files::replace_durably(disk, &log_dir.join(NAME), text.into()).await {
-        tracing::warn!(%error, "the clean stop could not be noted: the controller will take it for a crash");
+        tracing::warn!(event = "unclean_stop",
+            %error, "the clean stop could not be noted: the controller will take it for a crash");
     }
 }

@@ -44,6 +44,7 @@ pub(crate) async fn cluster_id<E: Env>(
                 Err(reason) if round % ROUNDS_PER_WARNING == 0 => {
                     let (host, port) = address;
                     tracing::warn!(
+                        event = "controller_unreachable",
                         host,
                         port,
                         reason,

@@ -107,7 +107,12 @@ impl<E: Env> Returning<'_, E> {
                 Ok(answer) => return (answer, address),
                 // An election takes a few rounds.
                 Err(reason) if round % ROUNDS_PER_WARNING == 4 => {
-                    tracing::warn!(address, reason, "waiting for an active controller");
+                    tracing::warn!(
+                        event = "controller_unreachable",
+                        address,
+                        reason,
+                        "waiting for an active controller"
+                    );
                 }
                 Err(_) => {}
             }

@@ -153,6 +153,7 @@ impl<E: Env> Applicant<E> {
         let voters = &self.context.controller.quorum.status.borrow().voters;
         if voters.contains(self.me) && voters.iter().count() == 2 {
             tracing::warn!(
+                event = "two_voters",
                 "the quorum has two voters and needs both: add a third, or run `ottla cluster remove` before this node leaves"
             );
         }

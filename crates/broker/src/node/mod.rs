@@ -7,6 +7,7 @@ mod shards;
 mod start;
 mod tasks;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use env::{Clock, Env, Spawner, Task, race};
@@ -66,6 +67,13 @@ impl<E: Env> Node<E> {
     #[must_use]
     pub fn rejections(&self) -> Vec<(&'static str, u64)> {
         self.context.rejections.totals()
+    }
+
+    /// Replaces [`crate::BrokerConfig::static_configs`]. Only keys that can be changed at runtime
+    /// may differ, and none that the controller decides with: it keeps the values that it began with.
+    pub async fn reconfigure(&self, static_configs: BTreeMap<String, String>) {
+        let quorum = &self.context.controller.quorum;
+        quorum.reconfigure(static_configs).await;
     }
 
     /// Returns when the node cannot continue.

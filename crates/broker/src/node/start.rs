@@ -380,7 +380,10 @@ impl<E: Env> Node<E> {
                 }
                 None => "the quorum has no leader; start a majority of the voters",
             };
-            tracing::warn!("this node is not ready yet: {reason}");
+            tracing::warn!(
+                event = "node_not_ready",
+                "this node is not ready yet: {reason}"
+            );
         }
     }
 }

@@ -1,5 +1,6 @@
 //! How other tasks reach the quorum task of their own node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use controller::{Request, Response};
@@ -43,6 +44,7 @@ pub(super) enum Message {
     ChangeVoters(VoterChange, Reply<Result<(), ChangeRefusal>>),
     Sample(Reply<QuorumSample>),
     SnapshotDamaged,
+    Reconfigure(BTreeMap<String, String>),
     Stop,
 }
 
@@ -121,6 +123,13 @@ impl QuorumHandle {
     /// Tells the task to write a new snapshot, because one cannot be read.
     pub async fn snapshot_damaged(&self) {
         let _ = self.messages.send(Message::SnapshotDamaged).await;
+    }
+
+    /// Tells the task to publish the image with other settings of this node.
+    pub async fn reconfigure(&self, static_configs: BTreeMap<String, String>) {
+        let message = Message::Reconfigure(static_configs);
+        // The task may have failed.
+        let _ = self.messages.send(message).await;
     }
 
     /// Tells the task to resign and to close the log.

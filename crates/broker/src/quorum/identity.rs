@@ -115,7 +115,8 @@ impl Identity {
             if others != self.voters && (!others.is_empty() || all.is_only(self.key)) {
                 self.voters = others;
                 if let Err(error) = self.store(context.env.disk()).await {
-                    tracing::warn!(%error, "the addresses of the voters could not be stored");
+                    tracing::warn!(event = "metadata_write_failed",
+                        %error, "the addresses of the voters could not be stored");
                 }
             }
             if status.changed().await.is_err() {

@@ -204,7 +204,11 @@ impl<E: Env> Quorum<E> {
             Effect::Resigned { reason, .. } => log.failure = reason,
             // The caller sees that the log has not grown.
             Effect::Rejected { reason, .. } => {
-                tracing::warn!(?reason, "the quorum refused what the controller decided");
+                tracing::warn!(
+                    event = "decision_refused",
+                    ?reason,
+                    "the quorum refused what the controller decided"
+                );
             }
         }
     }

@@ -111,7 +111,7 @@ pub(super) async fn mark(disk: &impl Disk, log_dir: &Path) -> QuorumError {
         disk.sync_dir(log_dir).await
     };
     if let Err(error) = marking.await {
-        tracing::warn!(%error, "cannot create the file {MARK}");
+        tracing::warn!(event = "metadata_write_failed", %error, "cannot create the file {MARK}");
     }
     QuorumError::LostDisk
 }

@@ -288,6 +288,9 @@ impl<E: Env> QuorumTask<E> {
                     }
                     Some(Message::Sample(reply)) => drop(reply.send(self.sample())),
                     Some(Message::SnapshotDamaged) => self.quorum.snapshots.make_due(),
+                    Some(Message::Reconfigure(settings)) => {
+                        self.quorum.replay.reconfigure(settings)
+                    }
                     Some(Message::Stop) | None => break,
                 },
                 Either3::Second(Either::Second(Some(question))) => self.ask_all(question),
@@ -337,6 +340,7 @@ impl<E: Env> QuorumTask<E> {
         }
         if is_active && !old.is_active && !voters.is_only(self.quorum.me) {
             tracing::info!(
+                event = "controller_elected",
                 epoch = self.quorum.stored.leader_epoch.0,
                 "this node is the active controller"
             );

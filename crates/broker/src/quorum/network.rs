@@ -264,7 +264,8 @@ impl<E: Env> Quorum<E> {
             let is_lost = self.network.searches > QUICK_SEARCHES
                 && !matches!(call.request, Request::BeginEpoch { .. });
             if is_lost && self.network.may_warn(now) {
-                tracing::warn!(address, %failure, "this node finds no leader of the quorum, and a controller does not answer");
+                tracing::warn!(event = "controller_unreachable",
+                    address, %failure, "this node finds no leader of the quorum, and a controller does not answer");
             }
             if matches!(
                 failure,

@@ -96,7 +96,7 @@ impl<E: Env> Found<E> {
                     partition: METADATA_PARTITION,
                     to: NextOffset(0),
                 });
-                tracing::error!(%error, to = %to.display(),
+                tracing::error!(event = "metadata_damaged", %error, to = %to.display(),
                     "the metadata log is damaged: it is set aside, and copied again from the other voters");
                 Found::read(env, logs, empty, identity).await?
             }

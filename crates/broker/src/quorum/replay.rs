@@ -3,6 +3,7 @@
 //! All records are read from the log, even if this node wrote them. So leaders and followers do the
 //! same.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -55,6 +56,10 @@ pub(super) struct Replay<E: Env> {
     goal: NextOffset,
     pub is_reading: bool,
     is_publishing: bool,
+    /// The node's own settings, if they have changed since it started.
+    static_configs: Option<BTreeMap<String, String>>,
+    /// Whether the image has other settings than the published one.
+    is_reconfigured: bool,
     /// Failed reads in a row.
     failures: usize,
     /// How many were applied since the task has last taken this number.
@@ -73,6 +78,8 @@ impl<E: Env> Replay<E> {
             goal,
             is_reading: false,
             is_publishing: false,
+            static_configs: None,
+            is_reconfigured: false,
             failures: 0,
             unclean_elections: 0,
         }
@@ -88,8 +95,10 @@ impl<E: Env> Replay<E> {
         jobs: &mut Jobs<E>,
     ) {
         let (end, _) = self.image.position();
-        if !self.is_publishing && end == self.goal && self.published < end {
+        let has_news = self.published < end || self.is_reconfigured;
+        if !self.is_publishing && end == self.goal && has_news {
             self.is_publishing = true;
+            self.is_reconfigured = false;
             let (publisher, image) = (self.publisher.clone(), self.image.clone());
             let (env, history) = (env.clone(), self.history.clone().unwrap_or_default());
             jobs.push(Box::pin(async move {
@@ -168,7 +177,18 @@ impl<E: Env> Replay<E> {
             }
             self.goal = image.position().0;
             self.image = image;
+            if let Some(static_configs) = self.static_configs.take() {
+                self.reconfigure(static_configs);
+            }
         }
+    }
+
+    /// Replaces the node's own settings, in this image and in all later ones.
+    pub fn reconfigure(&mut self, static_configs: BTreeMap<String, String>) {
+        let node_id = self.image.node_id();
+        self.image = self.image.clone().on_node(node_id, static_configs.clone());
+        self.static_configs = Some(static_configs);
+        self.is_reconfigured = true;
     }
 
     /// The image up to `end` is published.

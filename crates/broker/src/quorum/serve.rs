@@ -102,7 +102,7 @@ impl<E: Env> Quorum<E> {
         let (now, request) = (self.now(), asked.request);
         if asked.cluster_id.as_deref() != Some(self.replay.image.cluster_id().as_str()) {
             if self.network.may_warn(now.mono) {
-                tracing::error!(its_cluster = ?asked.cluster_id,
+                tracing::error!(event = "other_cluster", its_cluster = ?asked.cluster_id,
                     "a node of another cluster takes this node for a controller; if this node has lost \
                      its disk, move its directory aside and start it with --join");
             }
@@ -127,6 +127,7 @@ impl<E: Env> Quorum<E> {
             _ if log.replica.voters().latest().is_only(self.me) && log.replica.is_leader() => {
                 if self.network.may_warn(now.mono) {
                     tracing::error!(
+                        event = "other_cluster",
                         ?request,
                         "this node is the only voter, but another quorum has the same cluster id; if this node \
                          has lost its disk, move its directory aside and start it with --join"

@@ -56,7 +56,8 @@ impl Snapshots {
                     break;
                 }
                 Err(error) => {
-                    tracing::error!(%error, "a snapshot of the metadata log cannot be read: the one before it is taken");
+                    tracing::error!(event = "metadata_damaged",
+                        %error, "a snapshot of the metadata log cannot be read: the one before it is taken");
                     kept.pop();
                     // One that the disk refused may be sound.
                     let is_damaged = matches!(error, StorageError::Damaged { .. });
@@ -178,7 +179,8 @@ impl Snapshots {
             Ok(Some(made)) => self.add(made),
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(%error, "a snapshot of the metadata log has to wait");
+                tracing::warn!(event = "metadata_write_failed",
+                    %error, "a snapshot of the metadata log has to wait");
                 self.bytes = self.bytes.max(1);
                 self.not_before = now.after_ms(REST_MS);
             }

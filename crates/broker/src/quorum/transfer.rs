@@ -112,6 +112,7 @@ impl<E: Env> Quorum<E> {
         self.is_downloading = false;
         if self.network.may_warn(self.now().mono) {
             tracing::warn!(
+                event = "snapshot_copy_failed",
                 reason,
                 "the leader's snapshot could not be copied: trying again"
             );

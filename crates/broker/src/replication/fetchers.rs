@@ -174,7 +174,8 @@ impl<E: Env> Fetchers<E> {
                 fetcher.session.answered(0);
                 fetcher.failures = fetcher.failures.saturating_add(1);
                 if fetcher.failures == FAILURES_TO_REPORT {
-                    tracing::warn!(leader = fetched.leader.0, %error, "cannot fetch from a leader: trying again");
+                    tracing::warn!(event = "replication_failed",
+                        leader = fetched.leader.0, %error, "cannot fetch from a leader: trying again");
                 }
                 return answers;
             }

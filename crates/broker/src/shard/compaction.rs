@@ -260,7 +260,8 @@ impl<E: Env> Partition<E> {
                 if let CompactionError::Damaged { offset, .. } = error {
                     self.check_records(work, offset);
                 }
-                tracing::warn!(topic = &*self.topic, partition = self.id.partition.0, %error,
+                tracing::warn!(event = "compaction_failed",
+                    topic = &*self.topic, partition = self.id.partition.0, %error,
                     "a compaction ended early: it is tried again later");
                 Next::Failed
             }

@@ -122,7 +122,8 @@ impl<E: Env> Partition<E> {
                 following.paused_until = Some(work.now().mono.after_ms(pause_ms));
                 following.failures = following.failures.saturating_add(1);
                 if following.failures == FAILURES_TO_REPORT {
-                    tracing::warn!(topic = &*self.topic, partition = self.id.partition.0,
+                    tracing::warn!(event = "replication_failed",
+                        topic = &*self.topic, partition = self.id.partition.0,
                         offset = asked.log_end.0, %error, "cannot copy the leader's log: trying again. If it is damaged there, see \
                         \"The only copy is damaged\" in docs/operating/cluster.md");
                 }

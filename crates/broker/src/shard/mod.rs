@@ -228,13 +228,15 @@ impl<E: Env> Shard<E> {
             Job::Compacted(step) => self.compacted(*step),
             Job::Closed(partition, result) => {
                 if let Err(error) = result {
-                    tracing::error!(?partition, %error, "a log could not be closed cleanly");
+                    tracing::error!(event = "unclean_stop",
+                        ?partition, %error, "a log could not be closed cleanly");
                     self.is_clean = false;
                 }
             }
             Job::Deleted(partition, result) => {
                 if let Err(error) = result {
-                    tracing::error!(?partition, %error, "a deleted log could not be removed");
+                    tracing::error!(event = "leftover_log",
+                        ?partition, %error, "a deleted log could not be removed");
                 }
                 self.deleted(partition);
             }

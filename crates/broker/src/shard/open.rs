@@ -67,7 +67,8 @@ impl OpenFailures {
         self.waiting += usize::from(is_new);
         if (is_new && self.waiting == 1) || now >= self.reported.after_ms(REPORT_MS) {
             self.reported = now;
-            tracing::warn!(topic = &*install.topic, partition = install.partition.partition.0, %error,
+            tracing::warn!(event = "log_open_delayed",
+                topic = &*install.topic, partition = install.partition.partition.0, %error,
                 waiting = self.waiting, "logs cannot be opened for now: trying again");
         }
     }
@@ -185,6 +186,7 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
             }
             if found.torn_bytes > 0 {
                 tracing::info!(
+                    event = "torn_tail_cut",
                     ?partition,
                     bytes = found.torn_bytes,
                     "a torn tail was cut off"

@@ -295,7 +295,8 @@ impl<E: Env> Partition<E> {
             Effect::ChangeIsr(change) => work.config.replication.isr_changes.add(partition, change),
             Effect::Cut(cut) => self.cut = Some(cut),
             Effect::WentOffline { reason } => {
-                tracing::error!(topic = &*self.topic, partition = partition.partition.0,
+                tracing::error!(event = "replica_offline",
+                    topic = &*self.topic, partition = partition.partition.0,
                     %reason, "a partition went offline");
                 work.env.observe(Seen::WentOffline { partition });
                 self.wake_fetches();

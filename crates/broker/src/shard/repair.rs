@@ -137,6 +137,7 @@ impl<E: Env> Partition<E> {
         let sent = last.map(|last| last.header().next_offset());
         if let Some(cut) = (self.condition).trial_answered(&self.replica, asked, answer, sent) {
             tracing::warn!(
+                event = "log_repairing",
                 topic = &*self.topic,
                 partition = self.id.partition.0,
                 "repairing a damaged log: the records from the damage on are copied from the leader again"

@@ -210,7 +210,8 @@ impl<E: Env> Shard<E> {
             Ok(log) => self.host(*opening, log),
             Err(error) if tries_again => self.open_later(opening, &error),
             Err(error) => {
-                tracing::error!(topic = &*opening.install.topic, partition = partition.partition.0,
+                tracing::error!(event = "replica_offline",
+                    topic = &*opening.install.topic, partition = partition.partition.0,
                     %error, "a log cannot be opened: the partition is offline");
                 self.work.env.observe(Seen::WentOffline { partition });
                 opening.refuse_all(ErrorCode::KAFKA_STORAGE_ERROR);

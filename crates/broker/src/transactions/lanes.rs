@@ -107,7 +107,8 @@ impl<E: Env, R: Batched> Lanes<E, R> {
             if !lane.is_failing.swap(results.is_err(), Ordering::Relaxed)
                 && let Err(error) = &results
             {
-                tracing::warn!(%broker, %error, "transactions wait, because requests to a broker fail");
+                tracing::warn!(event = "transaction_waiting",
+                    %broker, %error, "transactions wait, because requests to a broker fail");
             }
             for (reply, result) in replies.into_iter().zip(results.unwrap_or_default()) {
                 let _ = reply.send(result);

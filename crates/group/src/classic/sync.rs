@@ -94,7 +94,7 @@ impl ClassicGroup {
         }
         let record = self.record();
         if record.size_max() > turn.config.batch_bytes_max {
-            warn!(group_id = %self.group_id, bytes = record.size_max(),
+            warn!(event = "group_too_large", group_id = %self.group_id, bytes = record.size_max(),
                 "the assignment is too large for the log");
             self.drop_assignment(turn, ErrorCode::UNKNOWN_SERVER_ERROR);
             self.prepare_rebalance(turn, "the assignment was too large");

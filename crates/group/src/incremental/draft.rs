@@ -60,7 +60,7 @@ impl<P: Protocol> Draft<'_, P> {
         };
         let result = Self::run(with, group_id, attempt);
         if result.as_ref().is_err_and(|it| it.message == TOO_LARGE) {
-            warn!(%group_id, "{TOO_LARGE}");
+            warn!(event = "group_too_large", %group_id, "{TOO_LARGE}");
             if let Some(live) = with.soft.live.get_mut(group_id)
                 && live.too_large_until <= with.now.mono
             {

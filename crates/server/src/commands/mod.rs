@@ -1,10 +1,12 @@
 //! A file or folder for each command.
 
 pub(crate) mod acl;
+pub(crate) mod backup;
 pub(crate) mod check;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod consume;
+pub(crate) mod doctor;
 pub(crate) mod explain;
 pub(crate) mod format;
 pub(crate) mod group;

@@ -60,6 +60,7 @@ impl Port {
                 })?;
                 if !listener.local_addr().ip().is_loopback() {
                     tracing::warn!(
+                        event = "config_warning",
                         "whoever can reach {at} reads the metrics, with the names of topics and groups: let only your monitoring reach it"
                     );
                 }
@@ -72,6 +73,7 @@ impl Port {
                     }
                 }
                 tracing::warn!(
+                    event = "config_warning",
                     "this node has no metrics, because no port in {DEFAULT_PORTS:?} is free: set {KEY}"
                 );
                 Ok(None)

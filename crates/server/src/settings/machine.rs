@@ -47,7 +47,7 @@ impl Machine {
         let mut limit = getrlimit(Resource::Nofile);
         limit.current = limit.maximum;
         if let Err(error) = setrlimit(Resource::Nofile, limit) {
-            tracing::warn!(%error, "cannot raise the limit on open files");
+            tracing::warn!(event = "config_warning", %error, "cannot raise the limit on open files");
         }
     }
 }

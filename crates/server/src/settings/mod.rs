@@ -43,6 +43,10 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
+    pub(crate) fn has_file(&self) -> bool {
+        self.config.is_some()
+    }
+
     /// The same options for another process.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let file = self

@@ -70,6 +70,7 @@ pub(crate) fn broker_config(
     let open_files = machine.open_files(connections_max);
     if open_files.connections < connections_max {
         tracing::warn!(
+            event = "config_warning",
             "max.connections={connections_max} is too high: only {} connections are accepted, because the process may have \
              {} files open and logs need half of them; raise that limit (`ulimit -Hn`) or lower max.connections",
             open_files.connections,
@@ -158,7 +159,7 @@ pub(super) fn log_dir(settings: &Settings) -> Result<PathBuf> {
 }
 
 /// At least one.
-fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>> {
+pub(crate) fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>> {
     let text = settings
         .get("log.dirs")
         .or_else(|| settings.get("log.dir"))

@@ -157,7 +157,8 @@ impl Filter {
         let kept = retain(batch, is_mapped.then_some(horizon), self.unpacked_max, keep);
         kept.inspect_err(|error| {
             let offset = batch.header().base_offset.0;
-            tracing::warn!(offset, %error, "a batch cannot be unpacked: it stays as it is");
+            tracing::warn!(event = "compaction_failed",
+                offset, %error, "a batch cannot be unpacked: it stays as it is");
         })
         .ok()
     }

@@ -59,7 +59,8 @@ impl Ask<TransactionCoordinator> for MarkersWritten {
         }
         ending.failures = ending.failures.saturating_add(1);
         if ending.failures == FAILURES_TO_REPORT {
-            tracing::warn!(transactional_id = &*draft.id, results = ?self.results,
+            tracing::warn!(event = "transaction_waiting",
+                transactional_id = &*draft.id, results = ?self.results,
                 "a transaction cannot end yet: each of its partitions needs a leader and enough replicas in sync");
         }
         let pause_ms = 1 << ending.failures.min(DOUBLINGS_MAX);

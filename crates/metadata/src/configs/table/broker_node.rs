@@ -13,6 +13,8 @@ keys! {
         "What the node is: broker, controller or both." Implemented;
     hidden "ottla.http.listener" String null [Any] Medium ReadOnly
         "HOST:PORT for metrics, probes and the console, or `off`. If it is not set, the node takes the first free port from 127.0.0.1:9404 on." Implemented;
+    hidden "ottla.log.level" String "info" [Any] Low ReadOnly
+        "What the node logs: a level, or levels of modules such as info,ottla_broker=debug. The option --log takes precedence. SIGHUP reads it again." Implemented;
     "auto.create.topics.enable" Boolean "true" [Any] High ReadOnly
         "Whether a topic is created when a client asks for it and it does not exist." Implemented;
     "delete.topic.enable" Boolean "true" [Any] High ReadOnly

@@ -118,7 +118,7 @@ async fn watch(env: &TokioEnv, options: client::ClientOptions, output: Output) -
     }
 }
 
-async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
+pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
     let failed = |error: client::Error| Failure::client("looking at the cluster", &error);
     // A refusal is no outage.
     let quorum = if_answered(admin, async |admin| match admin.describe_quorum().await {

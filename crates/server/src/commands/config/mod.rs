@@ -1,6 +1,7 @@
 //! `ottla config`
 
 pub(crate) mod explain;
+mod lint;
 
 use std::collections::BTreeMap;
 
@@ -21,6 +22,8 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, rows};
 use crate::when;
 
+pub(crate) use lint::Linted;
+
 /// Show, change and explain the settings of topics, brokers and groups.
 #[derive(Debug, Args)]
 pub(crate) struct Config {
@@ -36,6 +39,7 @@ enum Command {
     Set(Set),
     Unset(Unset),
     Explain(explain::ExplainKey),
+    Lint(lint::Lint),
 }
 
 /// What the settings belong to.
@@ -187,6 +191,7 @@ rows! {
 pub(crate) fn run(args: &Config, output: Output) -> Result<Exit> {
     match &args.command {
         Command::Explain(explain) => explain::run(explain, output),
+        Command::Lint(lint) => lint::run(lint, output),
         Command::Get(get) => {
             let settings = args
                 .connect

@@ -1,28 +1,35 @@
 //! `ottla explain`
 
 pub(crate) mod advice;
+mod events;
 
 use anyhow::Result;
 use clap::Args;
 use metadata::configs::{self, Scope};
 use types::ErrorCode;
 
+use self::events::EVENTS;
 use crate::commands::config::explain;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, rows};
 use crate::settings::Settings;
 
-/// Explain an error code, a setting, an anomaly, or an invariant of the simulator.
+/// Explain an error code, a setting, a log event, an anomaly, or an invariant of the simulator.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   ottla explain 19                       an error code
   ottla explain NOT_ENOUGH_REPLICAS      an error code by its name
   ottla explain retention.ms             a setting; `ottla config explain` shows more
+  ottla explain disk_full                the field `event` of a log line
+  ottla explain events                   all log events
   ottla explain G1a                      an anomaly that `ottla check` has found
   ottla explain R10                      an invariant that `ottla sim run` has found broken")]
 pub(crate) struct Explain {
-    #[arg(value_name = "ERROR|KEY|ANOMALY|INVARIANT", allow_hyphen_values = true)]
+    #[arg(
+        value_name = "ERROR|KEY|EVENT|ANOMALY|INVARIANT",
+        allow_hyphen_values = true
+    )]
     what: String,
 }
 
@@ -42,6 +49,15 @@ rows! {
         /// What to do.
         next: Option<String>,
     }
+    /// An event in the log of a node.
+    struct EventExplained {
+        /// Name of the event.
+        event: String => "EVENT",
+        /// What has happened.
+        what: String => "WHAT",
+        /// What to do.
+        next: String,
+    }
     /// An invariant of the simulator.
     struct InvariantExplained {
         /// Id of the invariant.
@@ -55,6 +71,18 @@ rows! {
 
 pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
     let what = args.what.trim();
+    // Events come first: names of error codes match in any case.
+    match &events(what)[..] {
+        [] => {}
+        [it] => {
+            let text = format!(
+                "{} (log event)\n\nwhat:  {}\nnext:  {}",
+                it.event, it.what, it.next
+            );
+            return output::list_as(output, std::slice::from_ref(it), &text).map(|()| Exit::Ok);
+        }
+        all => return output::list(output, all).map(|()| Exit::Ok),
+    }
     let code = match what.parse::<i16>() {
         Ok(number) => {
             Some(ErrorCode(number)).filter(|code| ErrorCode::all().any(|known| known == *code))
@@ -84,7 +112,9 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
     }
     let failure = Failure::new(
         Exit::NotFound,
-        format!("`{what}` is not an error code, a setting, an anomaly or an invariant"),
+        format!(
+            "`{what}` is not an error code, a setting, a log event, an anomaly or an invariant"
+        ),
     );
     if let Some(why) = configs::removed::why(what) {
         return Err(failure.next(why).into());
@@ -94,6 +124,19 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
         None => failure.next("write the number or name of an error code, or the key of a setting"),
     }
     .into())
+}
+
+/// The log event with this name, or all.
+fn events(what: &str) -> Vec<EventExplained> {
+    let found = EVENTS
+        .iter()
+        .filter(|it| it.name == what || what == "events");
+    let row = |it: &events::Event| EventExplained {
+        event: it.name.to_owned(),
+        what: it.what.to_owned(),
+        next: it.next.to_owned(),
+    };
+    found.map(row).collect()
 }
 
 /// The anomaly and the invariant with this name, each with a title.
@@ -163,8 +206,9 @@ fn text(explained: &ErrorExplained) -> String {
 fn suggest(what: &str) -> Option<String> {
     let upper = what.to_uppercase().replace('-', "_");
     let names = ErrorCode::all().map(ErrorCode::name);
+    let names = names.chain(EVENTS.iter().map(|it| it.name));
     let error = names
-        .filter_map(|name| Some((configs::distance(name, &upper)?, name)))
+        .filter_map(|name| Some((configs::distance(&name.to_uppercase(), &upper)?, name)))
         .min()
         .filter(|(distance, name)| *distance <= 2 + name.len() / 6)
         .map(|(_, name)| name.to_owned());

@@ -1,5 +1,6 @@
 //! `ottla serve`
 
+pub(crate) mod configure;
 mod nodes;
 
 use std::io::Write;
@@ -12,14 +13,16 @@ use env_tokio::{Runtime, RuntimeOptions, Signals, Workers};
 
 use storage::StorageError;
 
+use self::configure::{Checked, Reloader};
 use crate::cli::Serve;
 use crate::exit::{self, Exit, Failure};
-use crate::http::{self, Http, Port};
+use crate::http::{self, Http};
+use crate::logging;
 use crate::output::{self, Output, rows};
 use crate::progress::bytes;
-use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, address, is_loopback};
+use crate::settings::cluster::address;
 use crate::settings::machine::Machine;
-use crate::settings::{node, security};
+use crate::settings::security;
 
 /// How long a stopping node may take to close its logs.
 const STOP_TIMEOUT_MS: i64 = 30_000;
@@ -39,15 +42,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         set_parent_process_death_signal(Some(Signal::TERM)).context("cannot follow the parent")?;
     }
     let started = Instant::now();
-    let listen = args.listen.as_ref();
-    let data = args.data.as_ref();
-    let settings = args.sources.gather(&[
-        ("listeners", listen.map(|at| format!("PLAINTEXT://{at}"))),
-        ("log.dirs", data.map(|dir| dir.display().to_string())),
-        ("node.id", args.node_id.map(|id| id.to_string())),
-        (BOOTSTRAP_SERVERS, args.join.clone()),
-        (AUTO_JOIN, args.join.as_ref().map(|_| "true".to_owned())),
-    ])?;
+    let settings = args.sources.gather(&configure::options(args))?;
     if args.join.is_some()
         && settings
             .get("node.id")
@@ -59,20 +54,14 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
             .next(next)
             .into());
     }
-    for warning in settings.check(args.lenient).map_err(exit::configuration)? {
-        tracing::warn!("{warning}");
-    }
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    logging::follow(&settings).map_err(exit::configuration)?;
     Machine::claim_descriptors();
-    let mut config =
-        node::broker_config(&settings, cores, Machine::this()).map_err(exit::configuration)?;
-    security::configure(&settings, &mut config).map_err(exit::configuration)?;
-    // The nodes of `--nodes` count their HTTP ports up, as their other ports.
-    let place = u16::try_from(config.node_id.0 - 1)
-        .ok()
-        .filter(|_| args.with_parent);
-    let http_port =
-        Port::of(&settings, &config, place.unwrap_or(0)).map_err(exit::configuration)?;
+    let Checked {
+        config,
+        http_port,
+        sockets,
+    } = configure::check(&settings, args.lenient, args.with_parent)?;
+    let mut reloader = Reloader::new(args, &config)?;
     if config.log_dir.join("node-1/meta.properties").exists() {
         let text = format!("{} has the data of several nodes", config.log_dir.display());
         return Err(Failure::new(Exit::Precondition, text)
@@ -84,6 +73,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         && !config.log_dir.join("meta.properties").exists()
     {
         tracing::warn!(
+            event = "two_voters",
             "this node becomes a voter, and more than half of the voters must run (of two: both); before you stop it \
              for good, run `ottla cluster remove {}`",
             config.node_id
@@ -98,8 +88,8 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         .map_err(StorageError::io(&config.log_dir))
         .map_err(|error| Failure::storage("cannot create the data directory", error))?;
     let options = RuntimeOptions {
-        workers: Workers::Count(cores),
-        sockets: node::socket_buffers(&settings).map_err(exit::configuration)?,
+        workers: Workers::Count(config.shards),
+        sockets,
         ..RuntimeOptions::default()
     };
     let runtime = Runtime::new(&options).context("cannot start the runtime")?;
@@ -115,7 +105,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
             }
         });
         // A node waits here until a majority of the voters runs.
-        let node = match race(starting, signals.next()).await {
+        let node = match race(starting, reloader.until_stopped(&mut signals, None)).await {
             Either::First(node) => node.map_err(Failure::start)?,
             Either::Second(signal) => {
                 tracing::info!(?signal, "stopping before the node was ready");
@@ -136,18 +126,6 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
                     .map(|(host, port)| address(host, *port))
             })
             .collect();
-        for listener in &listeners {
-            if let Some((host, _)) = &listener.advertised
-                && host == "localhost"
-                && !is_loopback(&listener.host)
-            {
-                tracing::warn!(
-                    listener = listener.name,
-                    "clients on other machines cannot connect, because this listener is advertised as `localhost`: \
-                     change advertised.listeners"
-                );
-            }
-        }
         let printed = print_ready(
             output,
             &Ready {
@@ -165,13 +143,14 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
             Err(error) if exit::of(&error).is_none() => {}
             printed => printed?,
         }
-        let exit = match race3(signals.next(), node.failed(), panicked).await {
+        let stopped = reloader.until_stopped(&mut signals, Some(&node));
+        let exit = match race3(stopped, node.failed(), panicked).await {
             Either3::First(signal) => {
                 tracing::info!(?signal, "stopping");
                 Exit::Ok
             }
             Either3::Second(error) => {
-                tracing::error!(%error, "the node cannot go on");
+                tracing::error!(event = "node_failed", %error, "the node cannot go on");
                 Exit::Failed
             }
             // A clean stop would write down a state that may be wrong.
@@ -180,7 +159,9 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
                     Exit::Failed,
                     format!("the node stopped because its task `{task}` panicked"),
                 )
-                .next("start it again: it recovers all acknowledged records; please report the panic")
+                .next(
+                    "start it again: it recovers all acknowledged records; please report the panic",
+                )
                 .into());
             }
         };

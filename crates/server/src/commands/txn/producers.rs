@@ -15,6 +15,8 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, Time, rows, tell};
 use crate::{completion, when};
 
+const OLDER_THAN: &str = "15m";
+
 /// Show the idempotent and transactional producers of topics.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -48,12 +50,12 @@ pub(super) struct Hanging {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Search {
+pub(crate) struct Search {
     /// Look for hanging transactions only in this topic. Can be repeated.
     #[arg(long, value_name = "TOPIC", add = completion::topics())]
     topic: Vec<String>,
     /// A transaction counts as hanging only if its last record is older than this.
-    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = when::duration_ms)]
+    #[arg(long, value_name = "DURATION", default_value = OLDER_THAN, value_parser = when::duration_ms)]
     older_than: i64,
 }
 
@@ -104,6 +106,14 @@ pub(super) async fn hanging(
 }
 
 impl Search {
+    /// The search of `ottla txn hanging` without options.
+    pub fn everywhere() -> Search {
+        Search {
+            topic: Vec::new(),
+            older_than: when::duration_ms(OLDER_THAN).expect("it is a duration"),
+        }
+    }
+
     pub async fn run(&self, admin: &mut Admin<TokioEnv>) -> Result<Found, Failure> {
         let newest = jiff::Timestamp::now()
             .as_millisecond()

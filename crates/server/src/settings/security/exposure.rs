@@ -98,7 +98,7 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
     findings
         .iter()
         .flat_map(|finding| finding.lines())
-        .for_each(|line| tracing::warn!("{line}"));
+        .for_each(|line| tracing::warn!(event = "config_warning", "{line}"));
     if !open.is_empty() {
         config
             .static_configs

@@ -117,7 +117,7 @@ pub(super) fn is_security_key(key: &str) -> bool {
     starts.iter().any(|start| key.starts_with(start))
 }
 
-pub(super) fn is_secret(key: &str) -> bool {
+pub(crate) fn is_secret(key: &str) -> bool {
     configs::find(Scope::Broker, base_name(key)).is_some_and(|it| it.is_sensitive())
 }
 

@@ -1,0 +1,247 @@
+//! Copies the committed records of one partition into chunks.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use env_tokio::TokioEnv;
+use protocol::fetch_response::PartitionData;
+use records::filter::{Filtered, retain};
+use records::{Batch, BatchError, Batches, ControlRecord, TransactionResult};
+use types::{ErrorCode, Uuid};
+
+use super::leader;
+use super::manifest::{BATCH_BYTES_MAX, CHUNKS, Chunk, Partition, sha256};
+use super::store::Store;
+use crate::exit::Failure;
+use crate::progress::Progress;
+
+const CHUNK_BYTES: usize = 16 << 20;
+/// How often a partition is begun, if its log changes under the copy.
+const TRIES: usize = 3;
+
+/// What the partitions of a backup have in common.
+pub(super) struct Download<'a> {
+    pub store: &'a Store,
+    /// The names of the chunks that need not be written.
+    pub stored: BTreeSet<String>,
+    pub written_bytes: Cell<u64>,
+    pub progress: RefCell<Progress>,
+}
+
+pub(super) struct Source<'a> {
+    pub at: TopicPartition,
+    pub topic_id: Uuid,
+    pub is_compacted: bool,
+    /// The last stable offset when the backup began.
+    pub end: i64,
+    /// The partition in the backup before this one.
+    pub previous: Option<&'a Partition>,
+}
+
+impl Download<'_> {
+    pub async fn partition(
+        &self,
+        admin: &mut Admin<TokioEnv>,
+        mut source: Source<'_>,
+    ) -> Result<Partition> {
+        let at = source.at.clone();
+        let find = async |admin: &mut Admin<TokioEnv>, place| {
+            let found = leader::offsets(admin, [at.clone()], place, Isolation::ReadCommitted);
+            anyhow::Ok(found.await?[&at])
+        };
+        for _ in 0..TRIES {
+            let start = find(admin, OffsetSpec::Earliest).await?;
+            let copied = self.try_from(admin, &source, start).await;
+            if let Some(partition) = copied.with_context(|| format!("cannot copy {at}"))? {
+                return Ok(partition);
+            }
+            source.previous = None;
+            source.end = find(admin, OffsetSpec::Latest).await?;
+        }
+        bail!("cannot copy {at}: its records are deleted faster than they are copied");
+    }
+
+    /// `None` if the log was truncated, or records were deleted before they were read.
+    async fn try_from(
+        &self,
+        admin: &mut Admin<TokioEnv>,
+        source: &Source<'_>,
+        start: i64,
+    ) -> Result<Option<Partition>> {
+        let mut partition = Partition {
+            start,
+            end: start,
+            last_epoch: -1,
+            last_crc: 0,
+            chunks: Vec::new(),
+        };
+        if let Some(previous) = source.previous
+            && self.is_usable(previous, source, start)
+            && has_same_end(admin, source, previous).await?
+        {
+            // A chunk must not have deleted records, so the rest of the first one is read again.
+            let mut chunks = previous.chunks.iter();
+            if let Some(cut) = chunks.find(|it| it.start < start && start < it.end)
+                && !self.extend(admin, source, &mut partition, cut.end).await?
+            {
+                return Ok(None);
+            }
+            let whole = previous.chunks.iter().filter(|it| it.start >= start);
+            partition.chunks.extend(whole.cloned());
+            (partition.end, partition.last_epoch) = (previous.end, previous.last_epoch);
+            partition.last_crc = previous.last_crc;
+        }
+        let is_whole = self.extend(admin, source, &mut partition, source.end);
+        Ok(is_whole.await?.then_some(partition))
+    }
+
+    /// A compacted log is always read again: a tombstone can come and go between two backups.
+    fn is_usable(&self, previous: &Partition, source: &Source<'_>, start: i64) -> bool {
+        let mut needed = previous.chunks.iter().filter(|it| it.start >= start);
+        !source.is_compacted
+            && (previous.start..previous.end).contains(&start)
+            && previous.end <= source.end
+            && needed.all(|it| self.stored.contains(&it.name()))
+    }
+
+    /// Adds the records up to `end`. Returns whether the log still fits to `partition`.
+    async fn extend(
+        &self,
+        admin: &mut Admin<TokioEnv>,
+        source: &Source<'_>,
+        partition: &mut Partition,
+        mut end: i64,
+    ) -> Result<bool> {
+        let mut batches = Vec::new();
+        let mut size = 0;
+        let mut chunk_start = partition.end;
+        while partition.end < end {
+            let position = (partition.end, partition.last_epoch);
+            let data =
+                match leader::fetch(admin, (&source.at, source.topic_id), position, end).await {
+                    Ok(data) if data.diverging_epoch.epoch < 0 => data,
+                    Err(error) if error.code() != Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
+                        bail!(Failure::client("reading", &error))
+                    }
+                    _ => return Ok(false),
+                };
+            if source.is_compacted {
+                // Compaction may have removed a record for a newer one. Without that, the key would be missing.
+                end = end.max(data.last_stable_offset);
+            }
+            for batch in committed(data, partition, end)? {
+                let records = u64::from(batch.header().records_count.unsigned_abs());
+                let bytes = batch.bytes().len();
+                self.progress.borrow_mut().add(records, bytes as u64);
+                size += bytes;
+                batches.push(batch);
+            }
+            let is_done = partition.end >= end;
+            ensure!(
+                is_done || partition.end > position.0,
+                "the leader sends no whole batch at offset {}",
+                position.0
+            );
+            if size >= CHUNK_BYTES || (is_done && size > 0) {
+                let chunk = self.save(&batches, chunk_start..partition.end).await?;
+                partition.chunks.push(chunk);
+                (batches, size, chunk_start) = (Vec::new(), 0, partition.end);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn save(&self, batches: &[Batch], offsets: Range<i64>) -> Result<Chunk> {
+        let parts: Vec<&[u8]> = batches.iter().map(|it| &it.bytes()[..]).collect();
+        let bytes = Bytes::from(parts.concat());
+        let headers = || batches.iter().map(Batch::header);
+        let chunk = Chunk {
+            sha256: sha256(&bytes),
+            start: offsets.start,
+            end: offsets.end,
+            records: (headers().map(|it| u64::from(it.records_count.unsigned_abs()))).sum(),
+            bytes: bytes.len() as u64,
+            oldest_ms: headers().map(|it| it.max_timestamp.0).min().unwrap_or(-1),
+        };
+        if !self.stored.contains(&chunk.name()) {
+            self.store.put(CHUNKS, chunk.name(), bytes).await?;
+            self.written_bytes.update(|sum| sum + chunk.bytes);
+        }
+        Ok(chunk)
+    }
+}
+
+/// Whether the log still has the last batch of `previous`. Epochs alone do not tell: the only replica of a partition
+/// keeps its epoch if its disk goes back to a snapshot.
+async fn has_same_end(
+    admin: &mut Admin<TokioEnv>,
+    source: &Source<'_>,
+    previous: &Partition,
+) -> Result<bool> {
+    let last = leader::batch_at(admin, (&source.at, source.topic_id), previous.end - 1).await?;
+    let expected = (previous.end - 1, previous.last_epoch, previous.last_crc);
+    let header = last.as_ref().map(Batch::header);
+    Ok(header.is_some_and(|it| (it.last_offset().0, it.leader_epoch.0, it.crc) == expected))
+}
+
+/// The batches before `end` with records that a `read_committed` consumer gets. Advances the end of `partition`.
+fn committed(data: PartitionData, partition: &mut Partition, end: i64) -> Result<Vec<Batch>> {
+    let mut aborted = data.aborted_transactions.unwrap_or_default();
+    aborted.sort_by_key(|it| std::cmp::Reverse(it.first_offset));
+    let mut aborting = BTreeSet::new();
+    let mut batches = Vec::new();
+    for batch in Batches::new(data.records.unwrap_or_default().into_bytes()) {
+        let batch = match batch {
+            Err(BatchError::Truncated { .. }) => break,
+            batch => batch?,
+        };
+        let (header, from) = (*batch.header(), partition.end);
+        if header.base_offset.0.max(from) >= end {
+            partition.end = from.max(end);
+            break;
+        }
+        batch.verify_crc()?;
+        let last = header.last_offset().0;
+        while let Some(transaction) = aborted.pop_if(|it| it.first_offset <= last) {
+            aborting.insert(transaction.producer_id);
+        }
+        let producer = header.producer_id.0;
+        // Compaction leaves empty batches, and an empty marker no longer says how its transaction ended.
+        let is_empty = header.records_count == 0;
+        let is_marker = header.attributes.is_control();
+        if is_marker && !is_empty && is_abort(&batch)? {
+            aborting.remove(&producer);
+        }
+        if last < from {
+            continue;
+        }
+        (partition.end, partition.last_epoch) = (last + 1, header.leader_epoch.0);
+        partition.last_crc = header.crc;
+        let is_aborted = header.attributes.is_transactional() && aborting.contains(&producer);
+        if is_empty || is_marker || is_aborted {
+            continue;
+        }
+        if header.base_offset.0 >= from {
+            batches.push(batch);
+            continue;
+        }
+        // The log starts within this batch.
+        match retain(&batch, None, BATCH_BYTES_MAX, |offset, _| offset.0 >= from)? {
+            Filtered::Unchanged => batches.push(batch),
+            Filtered::Rebuilt(bytes) => batches.push(Batch::parse(&bytes)?),
+            Filtered::Empty => {}
+        }
+    }
+    Ok(batches)
+}
+
+fn is_abort(marker: &Batch) -> Result<bool> {
+    Ok(matches!(
+        ControlRecord::of_batch(marker)?,
+        ControlRecord::EndTransaction(it) if it.result == TransactionResult::Abort
+    ))
+}

@@ -1,0 +1,154 @@
+//! Requests to the leader of one partition. Backups work with whole batches, which the client's consumer and producer
+//! do not show.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use client::cluster::Backoff;
+use client::{Admin, Error, Isolation, Lane, OffsetSpec, Result, TopicPartition};
+use env_tokio::TokioEnv;
+use protocol::fetch_request::{FetchPartition, FetchTopic};
+use protocol::fetch_response::PartitionData;
+use protocol::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::produce_response::PartitionProduceResponse;
+use protocol::{FetchRequest, ProduceRequest, Request};
+use records::Batch;
+use types::{ErrorCode, Uuid};
+
+use crate::exit::Failure;
+
+const FETCH_BYTES: i32 = 4 << 20;
+
+/// Reads committed batches from `offset` on. The leader says if the batch before it no longer has `last_epoch`. An
+/// answer without records is an error below the offset `expected_end`.
+pub(super) async fn fetch(
+    admin: &mut Admin<TokioEnv>,
+    (at, topic_id): (&TopicPartition, Uuid),
+    (offset, last_epoch): (i64, i32),
+    expected_end: i64,
+) -> Result<PartitionData> {
+    let request = FetchRequest {
+        max_bytes: FETCH_BYTES,
+        isolation_level: Isolation::ReadCommitted as i8,
+        topics: vec![FetchTopic {
+            topic: at.topic.clone(),
+            topic_id,
+            partitions: vec![FetchPartition {
+                partition: at.partition,
+                fetch_offset: offset,
+                last_fetched_epoch: last_epoch,
+                partition_max_bytes: FETCH_BYTES,
+                ..FetchPartition::default()
+            }],
+        }],
+        ..FetchRequest::default()
+    };
+    // Version 13 names the topic by its id, so a topic that is created again is noticed.
+    let answer = call(admin, at, &request, (13, i16::MAX), |response| {
+        Error::check(response.error_code, None)?;
+        let topics = response.responses.into_iter();
+        // A new leader can be behind for a moment, and a quota empties the answer.
+        let not_yet = || Error::server(ErrorCode::OFFSET_NOT_AVAILABLE);
+        let data = topics.flat_map(|it| it.partitions).next();
+        let data = data.ok_or_else(not_yet)?;
+        Error::check(data.error_code, None)?;
+        let is_empty = data.records.as_ref().is_none_or(|it| it.is_empty());
+        match is_empty && offset < expected_end && data.diverging_epoch.epoch < 0 {
+            true => Err(not_yet()),
+            false => Ok(data),
+        }
+    });
+    answer.await
+}
+
+/// The batch with this offset, which is below the last stable offset. `None` if it was deleted.
+pub(super) async fn batch_at(
+    admin: &mut Admin<TokioEnv>,
+    partition: (&TopicPartition, Uuid),
+    offset: i64,
+) -> anyhow::Result<Option<Batch>> {
+    match fetch(admin, partition, (offset, -1), offset + 1).await {
+        Ok(data) => Ok(Some(Batch::parse(
+            &data.records.unwrap_or_default().into_bytes(),
+        )?)),
+        Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => Ok(None),
+        Err(error) => Err(Failure::client(&format!("reading {}", partition.0), &error).into()),
+    }
+}
+
+/// Appends a batch of an idempotent producer.
+pub(super) async fn produce(
+    admin: &mut Admin<TokioEnv>,
+    at: &TopicPartition,
+    batch: Bytes,
+) -> Result<PartitionProduceResponse> {
+    let timeout = admin.cluster().options().request_timeout;
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
+        topic_data: vec![TopicProduceData {
+            name: at.topic.clone(),
+            partition_data: vec![PartitionProduceData {
+                index: at.partition,
+                records: Some(batch.into()),
+            }],
+            ..TopicProduceData::default()
+        }],
+        ..ProduceRequest::default()
+    };
+    // From zstd on, and while topics have names.
+    let answer = call(admin, at, &request, (7, 12), |response| {
+        let topics = response.responses.into_iter();
+        let answer = topics.flat_map(|it| it.partition_responses).next();
+        let answer = answer.ok_or(Error::server(ErrorCode::UNKNOWN_SERVER_ERROR))?;
+        Error::check(answer.error_code, answer.error_message.as_deref())?;
+        Ok(answer)
+    });
+    answer.await
+}
+
+/// The start or the end of each partition.
+pub(super) async fn offsets(
+    admin: &mut Admin<TokioEnv>,
+    partitions: impl IntoIterator<Item = TopicPartition>,
+    place: OffsetSpec,
+    isolation: Isolation,
+) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
+    let places = partitions.into_iter().map(|at| (at, place)).collect();
+    let mut offsets = BTreeMap::new();
+    for (at, found) in admin.list_offsets(places, isolation).await {
+        let found =
+            found.map_err(|it| Failure::client(&format!("finding offsets of {at}"), &it))?;
+        offsets.insert(at, found.offset.map_or(0, |it| it.0));
+    }
+    Ok(offsets)
+}
+
+/// Repeats the request after temporary errors, until the timeout.
+async fn call<R: Request, T>(
+    admin: &mut Admin<TokioEnv>,
+    at: &TopicPartition,
+    request: &R,
+    (version_min, version_max): (i16, i16),
+    read: impl Fn(R::Response) -> Result<T>,
+) -> Result<T> {
+    let cluster = admin.cluster();
+    let deadline = cluster.deadline();
+    let mut backoff = Backoff::new(deadline);
+    loop {
+        let (leader, _) = cluster.leader(at, deadline).await?;
+        let limit = deadline.min(cluster.now().after(cluster.options().request_timeout));
+        let tried = async {
+            let connection = cluster.node(Lane::Main, leader, limit).await?;
+            let version = connection.version::<R>(version_min, version_max)?;
+            read(connection.send(request, version)?.answer(limit).await?)
+        };
+        match tried.await {
+            Err(error) if error.is_retriable() => {
+                cluster.metadata_mut().forget_leader(at);
+                cluster.pause(&mut backoff, error).await?;
+            }
+            done => return done,
+        }
+    }
+}

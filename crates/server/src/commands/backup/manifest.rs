@@ -1,0 +1,259 @@
+//! What a backup contains, and how it is stored.
+//!
+//! ```text
+//! backups/20260131T120000.000Z-1a2b3c4d.json   a manifest; its name ends with the start of its SHA-256
+//! records/<SHA-256>.log                        a chunk: record batches, as the broker has sent them
+//! ```
+//!
+//! A manifest is written after its chunks, so an interrupted backup does not exist. No file is ever changed.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use bytes::Bytes;
+use protocol::Str;
+use records::{Batches, Codec, Record};
+use security::Principal;
+use security::acl::Acl;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::store::Store;
+use crate::exit::{Exit, Failure};
+
+pub(super) const FORMAT: u32 = 1;
+pub(super) const CHUNKS: &str = "records";
+const MANIFESTS: &str = "backups";
+/// The largest batch after decompression.
+pub(super) const BATCH_BYTES_MAX: usize = 512 << 20;
+
+pub(super) type Configs = BTreeMap<String, String>;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    pub format: u32,
+    pub cluster_id: String,
+    pub created_ms: i64,
+    pub topics: BTreeMap<String, Topic>,
+    pub groups: BTreeMap<String, Group>,
+    /// The runtime settings of all brokers.
+    pub defaults: Configs,
+    pub quotas: Vec<Quota>,
+    pub acls: Vec<Rule>,
+    /// Only names: no broker gives passwords away.
+    pub users: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Topic {
+    pub id: String,
+    pub replicas: i16,
+    pub configs: Configs,
+    /// The age at which the topic deleted records, if it did.
+    pub retention_ms: Option<i64>,
+    pub partitions: Vec<Partition>,
+}
+
+/// The chunks have all committed records from `start` to before `end`, in order, and no others.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Partition {
+    pub start: i64,
+    pub end: i64,
+    /// The leader epoch of the batch before `end`, or -1.
+    pub last_epoch: i32,
+    /// The checksum of that batch. With both, the next backup notices if the log was truncated and written again.
+    pub last_crc: u32,
+    pub chunks: Vec<Chunk>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Chunk {
+    pub sha256: String,
+    pub start: i64,
+    pub end: i64,
+    pub records: u64,
+    pub bytes: u64,
+    /// The lowest of the timestamps of its batches.
+    pub oldest_ms: i64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Group {
+    pub configs: Configs,
+    pub offsets: Vec<Committed>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Committed {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+    pub metadata: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Quota {
+    /// Names by type. A name of `null` is the default.
+    pub entity: BTreeMap<String, Option<String>>,
+    pub key: String,
+    pub value: f64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Rule {
+    resource: String,
+    pattern: String,
+    name: String,
+    principal: String,
+    host: String,
+    operation: String,
+    permission: String,
+}
+
+impl Manifest {
+    /// The ids of the backups in a store, oldest first.
+    pub async fn ids(store: &Store) -> Result<Vec<String>> {
+        let names = store.list(MANIFESTS).await?;
+        let ids = names.iter().filter_map(|name| name.strip_suffix(".json"));
+        Ok(ids.map(str::to_owned).collect())
+    }
+
+    /// The backup with this id, or the newest.
+    pub async fn choose(store: &Store, id: Option<&str>) -> Result<(String, Manifest)> {
+        let mut ids = Manifest::ids(store).await?.into_iter();
+        let Some(found) = ids.rfind(|it| id.is_none_or(|id| id == it)) else {
+            let what = format!("{store} has no backup {}", id.unwrap_or_default());
+            let next = format!("`ottla backup list {store}` shows the backups");
+            bail!(Failure::new(Exit::NotFound, what.trim_end()).next(next));
+        };
+        let manifest = Manifest::load(store, &found).await?;
+        Ok((found, manifest))
+    }
+
+    pub async fn load(store: &Store, id: &str) -> Result<Manifest> {
+        let bytes = store.get(MANIFESTS, format!("{id}.json")).await?;
+        Manifest::parse(id, &bytes).with_context(|| format!("cannot use the backup {id}"))
+    }
+
+    fn parse(id: &str, bytes: &[u8]) -> Result<Manifest> {
+        #[derive(Deserialize)]
+        struct Version {
+            format: u32,
+        }
+        let is_intact = id.ends_with(&format!("-{}", &sha256(bytes)[..8]));
+        ensure!(is_intact, "its manifest is damaged: the checksum is wrong");
+        let Version { format } = serde_json::from_slice(bytes)?;
+        ensure!(
+            format == FORMAT,
+            "it has format {format}, which needs a newer version of ottla"
+        );
+        let manifest: Manifest = serde_json::from_slice(bytes)?;
+        // These become names of files.
+        let is_hash = |it: &Chunk| it.sha256.bytes().all(|it| it.is_ascii_hexdigit());
+        ensure!(manifest.chunks().all(is_hash), "a chunk has a wrong name");
+        Ok(manifest)
+    }
+
+    /// Returns the id of the backup.
+    pub async fn save(&self, store: &Store) -> Result<String> {
+        let bytes = serde_json::to_vec(self)?;
+        let time = jiff::Timestamp::from_millisecond(self.created_ms)?;
+        let time = time.strftime("%Y%m%dT%H%M%S%.3fZ");
+        let id = format!("{time}-{}", &sha256(&bytes)[..8]);
+        let name = format!("{id}.json");
+        store.put(MANIFESTS, name, bytes.into()).await?;
+        Ok(id)
+    }
+
+    pub async fn delete(store: &Store, id: &str) -> Result<()> {
+        store.delete(MANIFESTS, format!("{id}.json")).await
+    }
+
+    pub fn chunks(&self) -> impl Iterator<Item = &Chunk> {
+        self.topics.values().flat_map(Topic::chunks)
+    }
+}
+
+impl Topic {
+    pub fn chunks(&self) -> impl Iterator<Item = &Chunk> {
+        self.partitions.iter().flat_map(|it| &it.chunks)
+    }
+}
+
+impl Partition {
+    pub fn records(&self) -> u64 {
+        self.chunks.iter().map(|it| it.records).sum()
+    }
+
+    /// Whether a restore gives each record the offset that it had.
+    pub fn keeps_offsets(&self) -> bool {
+        i64::try_from(self.records()) == Ok(self.end)
+    }
+}
+
+impl Chunk {
+    pub fn name(&self) -> String {
+        format!("{}.log", self.sha256)
+    }
+
+    /// Reads the chunk and checks its checksum.
+    pub async fn load(&self, store: &Store) -> Result<Bytes> {
+        let bytes = store.get(CHUNKS, self.name()).await?;
+        ensure!(
+            sha256(&bytes) == self.sha256,
+            "{store}/{CHUNKS}/{} is damaged: the checksum is wrong",
+            self.name()
+        );
+        Ok(bytes)
+    }
+}
+
+/// The records of some batches, each with the codec of its batch. Only one batch at a time is decompressed.
+pub(super) fn records(batches: Bytes) -> impl Iterator<Item = Result<(Codec, Record)>> {
+    Batches::new(batches).flat_map(|batch| {
+        let read = || -> Result<Vec<_>> {
+            let batch = batch?;
+            let codec = batch.header().attributes.codec()?;
+            let records = batch.records(BATCH_BYTES_MAX)?;
+            Ok(records.map(|it| Ok((codec, it?))).collect())
+        };
+        read().unwrap_or_else(|error| vec![Err(error)])
+    })
+}
+
+impl Rule {
+    pub fn of(acl: &Acl) -> Rule {
+        Rule {
+            resource: acl.resource.to_string(),
+            pattern: acl.pattern.to_string(),
+            name: acl.name.to_string(),
+            principal: acl.principal.as_str().to_owned(),
+            host: acl.host.to_string(),
+            operation: acl.operation.to_string(),
+            permission: acl.permission.to_string(),
+        }
+    }
+
+    pub fn acl(&self) -> Result<Acl> {
+        let parse = || {
+            Ok(Acl {
+                resource: self.resource.parse()?,
+                pattern: self.pattern.parse()?,
+                name: Str::from(&self.name),
+                principal: Principal::parse(&self.principal)?,
+                host: Str::from(&self.host),
+                operation: self.operation.parse()?,
+                permission: self.permission.parse()?,
+            })
+        };
+        parse().map_err(|why: String| anyhow!("the backup has an invalid ACL: {why}"))
+    }
+}
+
+pub(super) fn sha256(bytes: &[u8]) -> String {
+    hex(&Sha256::digest(bytes))
+}
+
+pub(super) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,92 @@
+//! `ottla backup`
+//!
+//! A backup is a manifest and the chunks of records that it names. Backups in one location share chunks. The commands
+//! are ordinary clients, so the cluster can be Apache Kafka, too. See `docs/decisions/0038-backups-as-a-client.md`.
+
+mod create;
+mod download;
+mod leader;
+mod manifest;
+mod offset_map;
+mod restore;
+mod s3;
+mod store;
+mod stored;
+mod upload;
+
+use std::cell::RefCell;
+
+use anyhow::Result;
+use clap::{Args, Subcommand, ValueEnum};
+use client::Admin;
+use env_tokio::TokioEnv;
+use futures_util::future::try_join_all;
+
+use crate::exit::Exit;
+use crate::output::Output;
+
+pub(crate) use create::Created;
+pub(crate) use restore::Restored;
+pub(crate) use stored::{Listed, Verified};
+
+/// How many partitions are copied at one time.
+const WORKERS: usize = 4;
+
+/// Copy topics, offsets, settings and ACLs to a folder or to object storage, and back.
+#[derive(Debug, Args)]
+pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Create(create::Create),
+    List(stored::List),
+    Verify(stored::Verify),
+    Restore(restore::Restore),
+    Prune(stored::Prune),
+}
+
+/// What a backup has beside topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    Groups,
+    Defaults,
+    Quotas,
+    Acls,
+}
+
+pub(crate) fn run(args: &BackupArgs, output: Output) -> Result<Exit> {
+    match &args.command {
+        Command::Create(args) => create::run(args, output),
+        Command::List(args) => stored::list(args, output),
+        Command::Verify(args) => stored::verify(args, output),
+        Command::Restore(args) => restore::run(args, output),
+        Command::Prune(args) => stored::prune(args, output),
+    }
+}
+
+/// Does `work` for each item, [`WORKERS`] at a time, each worker with its own connections. The results have the order
+/// of the items. The first error ends all work.
+async fn in_parallel<I, T>(
+    admin: &mut Admin<TokioEnv>,
+    items: Vec<I>,
+    work: impl AsyncFn(&mut Admin<TokioEnv>, I) -> Result<T>,
+) -> Result<Vec<T>> {
+    let cluster = &*admin.cluster();
+    let queue = RefCell::new(items.into_iter().enumerate());
+    let next = || queue.borrow_mut().next();
+    let worker = async || {
+        let mut admin = Admin::new(cluster.env(), cluster.options().clone());
+        let mut done = Vec::new();
+        while let Some((place, item)) = next() {
+            done.push((place, work(&mut admin, item).await?));
+        }
+        anyhow::Ok(done)
+    };
+    let done = try_join_all((0..WORKERS).map(|_| worker())).await?;
+    let mut done: Vec<_> = done.into_iter().flatten().collect();
+    done.sort_by_key(|(place, _)| *place);
+    Ok(done.into_iter().map(|(_, result)| result).collect())
+}

@@ -1,0 +1,167 @@
+//! `ottla backup restore`
+//!
+//! Nothing is changed until all topics are checked. Then come the records, the settings of the topics, and the rest.
+//! Each step skips what is there, so an interrupted restore can be run again.
+
+mod rest;
+mod topics;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use client::{Admin, TopicPartition};
+use env_tokio::TokioEnv;
+
+use self::topics::Planned;
+use super::manifest::{Manifest, Partition};
+use super::offset_map::OffsetMap;
+use super::store::{Location, Store};
+use super::upload::{Target, Upload};
+use super::{Part, in_parallel};
+use crate::cli::key_value;
+use crate::connect::Connect;
+use crate::exit::{Exit, Tally};
+use crate::output::{self, Output, rows, tell};
+
+/// Restore a backup into a running cluster.
+///
+/// The topics must be missing or empty. No record, committed offset or quota is overwritten. Offsets in a partition
+/// count from 0 without gaps, so they change if records were deleted, compacted or written in transactions. The offsets
+/// of groups are translated. If a restore is interrupted, run it again: it goes on where it stopped.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla backup restore backups --dry-run
+  ottla backup restore backups --topic orders=orders-restored --set retention.ms=-1
+  ottla backup restore s3://acme-backups/events --offset-map offsets.csv")]
+pub(super) struct Restore {
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    location: Location,
+    /// The backup [default: the newest].
+    #[arg(long, value_name = "ID")]
+    id: Option<String>,
+    /// Only this topic and the offsets of groups in it, perhaps under another name. Can be repeated.
+    #[arg(short, long, value_name = "TOPIC[=NAME]")]
+    topic: Vec<String>,
+    /// Leave these parts out.
+    #[arg(long, value_name = "PART,...", value_delimiter = ',')]
+    skip: Vec<Part>,
+    /// Replicas of each partition [default: as in the backup].
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replicas: Option<i16>,
+    /// Give all restored topics this setting. An empty value removes it. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
+    set: Vec<(String, String)>,
+    /// Write the old and the new offsets as CSV, for applications that store offsets themselves.
+    #[arg(long, value_name = "FILE")]
+    offset_map: Option<PathBuf>,
+    /// Only check the topics, and show what would be restored.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+rows! {
+    /// A restored topic.
+    struct Restored {
+        /// Name of the topic in the cluster.
+        topic: String => "TOPIC",
+        /// Its name in the backup.
+        source: String,
+        /// Number of partitions.
+        partitions: usize => "PARTITIONS",
+        /// Number of records.
+        records: u64 => "RECORDS",
+        /// How many of them an earlier restore has written.
+        already_there: i64,
+        /// Whether each record has the offset that it had.
+        same_offsets: bool => "SAME-OFFSETS",
+    }
+}
+
+/// The offsets of each partition, by its name in the cluster.
+type OffsetMaps = BTreeMap<TopicPartition, OffsetMap>;
+
+pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
+    let store = args.location.open()?;
+    args.connect.stream(async |env, options| {
+        let admin = &mut Admin::new(&env, options);
+        let (id, manifest) = Manifest::choose(&store, args.id.as_deref()).await?;
+        tell!("backup {id}");
+        let topics = topics::plan(admin, &store, &manifest, args).await?;
+        let mut tally = Tally::default();
+        if args.dry_run {
+            tell!("dry run: nothing was changed");
+        } else {
+            let maps = records(admin, &store, &topics, args).await;
+            let maps = maps.inspect_err(|_| {
+                tell!("the restore is not complete: its topics delete nothing until the same command has finished it");
+            })?;
+            tally.done();
+            rest::restore(admin, &manifest, &topics, &maps, args, &mut tally).await?;
+        }
+        output::list(output, &topics.iter().map(row).collect::<Vec<_>>())?;
+        Ok(tally.exit())
+    })
+}
+
+async fn records(
+    admin: &mut Admin<TokioEnv>,
+    store: &Store,
+    topics: &[Planned<'_>],
+    args: &Restore,
+) -> Result<OffsetMaps> {
+    let create = |path| File::create(path).with_context(|| format!("cannot create {path:?}"));
+    let map_file = args.offset_map.as_ref().map(create).transpose()?;
+    let upload = Upload::new(admin, store).await?;
+    for topic in topics {
+        topic.open(admin).await?;
+    }
+    let targets: Vec<&Target> = topics.iter().flat_map(|it| &it.targets).collect();
+    let maps = in_parallel(admin, targets, async |admin, target| {
+        let map = upload.partition(admin, target).await;
+        let map = map.with_context(|| format!("cannot restore {}", target.at))?;
+        Ok((target.at.clone(), map))
+    });
+    let maps: OffsetMaps = maps.await?.into_iter().collect();
+    if let Some(file) = map_file {
+        write_maps(file, &maps).context("cannot write the file of --offset-map")?;
+    }
+    for topic in topics {
+        topic.finish(admin).await?;
+    }
+    Ok(maps)
+}
+
+fn write_maps(file: File, maps: &OffsetMaps) -> std::io::Result<()> {
+    let mut out = BufWriter::new(file);
+    writeln!(out, "topic,partition,old_offset,new_offset,records")?;
+    for (at, map) in maps {
+        for run in &map.runs {
+            let (topic, partition) = (&at.topic, at.partition);
+            writeln!(
+                out,
+                "{topic},{partition},{},{},{}",
+                run.old, run.new, run.count
+            )?;
+        }
+    }
+    out.flush()
+}
+
+fn row(topic: &Planned<'_>) -> Restored {
+    let saved = || topic.targets.iter().map(|it| it.saved);
+    Restored {
+        topic: topic.name.to_string(),
+        source: topic.source.to_owned(),
+        partitions: topic.targets.len(),
+        records: saved().map(Partition::records).sum(),
+        already_there: topic.targets.iter().map(|it| it.end).sum(),
+        same_offsets: saved().all(Partition::keeps_offsets),
+    }
+}

@@ -1,0 +1,236 @@
+//! Checks and creates the topics of a restore.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
+use client::admin::{ConfigChange, NewTopic, Resource};
+use client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use env_tokio::TokioEnv;
+use protocol::Str;
+use types::ErrorCode;
+
+use super::Restore;
+use crate::commands::backup::leader;
+use crate::commands::backup::manifest::{Configs, Manifest, Topic};
+use crate::commands::backup::store::Store;
+use crate::commands::backup::upload::{Target, is_continuable};
+use crate::exit::{Exit, Failure};
+use crate::output::tell;
+
+const NO_LIMIT: &str = "9223372036854775807";
+/// With these settings a topic accepts every record as it is, and deletes none.
+const WHILE_LOADING: [(&str, &str); 7] = [
+    ("cleanup.policy", "delete"),
+    ("max.message.bytes", "1073741824"),
+    ("message.timestamp.after.max.ms", NO_LIMIT),
+    ("message.timestamp.before.max.ms", NO_LIMIT),
+    ("message.timestamp.type", "CreateTime"),
+    ("retention.bytes", "-1"),
+    ("retention.ms", "-1"),
+];
+
+pub(super) struct Planned<'a> {
+    pub name: Str,
+    /// Its name in the backup.
+    pub source: &'a str,
+    pub targets: Vec<Target<'a>>,
+    replicas: i16,
+    configs: Configs,
+    exists: bool,
+}
+
+/// Changes nothing. Fails if one of the topics cannot be restored.
+pub(super) async fn plan<'a>(
+    admin: &mut Admin<TokioEnv>,
+    store: &Store,
+    manifest: &'a Manifest,
+    args: &Restore,
+) -> Result<Vec<Planned<'a>>> {
+    let existing = admin.list_topics().await;
+    let existing = existing.map_err(|it| Failure::client("listing topics", &it))?;
+    let mut topics = Vec::new();
+    for (name, (source, saved)) in chosen(manifest, &args.topic)? {
+        let mut configs = saved.configs.clone();
+        for (key, value) in &args.set {
+            match value.is_empty() {
+                true => configs.remove(key),
+                false => configs.insert(key.clone(), value.clone()),
+            };
+        }
+        let found = existing.iter().find(|it| it.name == name);
+        let targets = saved
+            .partitions
+            .iter()
+            .zip(0..)
+            .map(|(saved, number)| Target {
+                at: TopicPartition::new(name.clone(), number),
+                saved,
+                end: 0,
+            });
+        let mut topic = Planned {
+            targets: targets.collect(),
+            name,
+            source,
+            replicas: args.replicas.unwrap_or(saved.replicas),
+            configs,
+            exists: found.is_some(),
+        };
+        if let Some(found) = found {
+            topic.find_progress(admin, store, found).await?;
+        }
+        topic.configure(admin, topic.configs.clone(), true).await?;
+        warn_of_retention(&topic, saved, args);
+        topics.push(topic);
+    }
+    Ok(topics)
+}
+
+/// The topics of the backup by their new names.
+fn chosen<'a>(
+    manifest: &'a Manifest,
+    wanted: &[String],
+) -> Result<BTreeMap<Str, (&'a String, &'a Topic)>> {
+    if wanted.is_empty() {
+        return Ok(manifest.topics.iter().map(|it| (it.0.into(), it)).collect());
+    }
+    let mut topics = BTreeMap::new();
+    for text in wanted {
+        let (source, name) = text.split_once('=').unwrap_or((text, text));
+        let Some(saved) = manifest.topics.get_key_value(source) else {
+            let next = "`ottla backup verify LOCATION` shows its topics";
+            let what = format!("the backup has no topic `{source}`");
+            bail!(Failure::new(Exit::NotFound, what).next(next));
+        };
+        if topics.insert(Str::from(name), saved).is_some() {
+            bail!(Failure::usage(format!("--topic names `{name}` twice")));
+        }
+    }
+    Ok(topics)
+}
+
+fn warn_of_retention(topic: &Planned<'_>, saved: &Topic, args: &Restore) {
+    let retention_ms = match args.set.iter().rfind(|(key, _)| key == "retention.ms") {
+        Some((_, value)) => value.parse().ok().filter(|ms| *ms >= 0),
+        None => saved.retention_ms,
+    };
+    let now = jiff::Timestamp::now().as_millisecond();
+    if let Some(ms) = retention_ms
+        && (saved.chunks()).any(|it| (0..now.saturating_sub(ms)).contains(&it.oldest_ms))
+    {
+        tell!(
+            "topic {} has records that are older than its retention.ms, so the cluster deletes them soon after the \
+             restore; `--set retention.ms=-1` keeps them",
+            topic.name
+        );
+    }
+}
+
+impl Planned<'_> {
+    /// Finds how many records each partition has. They must be those of the backup.
+    async fn find_progress(
+        &mut self,
+        admin: &mut Admin<TokioEnv>,
+        store: &Store,
+        found: &client::Topic,
+    ) -> Result<()> {
+        let (name, source) = (self.name.clone(), self.source);
+        let refuse = |why: String| {
+            Failure::new(
+                Exit::Precondition,
+                format!("nothing was restored: topic {name} {why}"),
+            )
+            .next(format!(
+                "delete it, or choose another name with `--topic {source}=NAME`"
+            ))
+        };
+        let (has, needs) = (found.partitions.len(), self.targets.len());
+        if has != needs {
+            bail!(refuse(format!(
+                "has {has} partitions, and the backup has {needs}"
+            )));
+        }
+        let partitions = self.targets.iter().map(|it| it.at.clone());
+        let ends = leader::offsets(
+            admin,
+            partitions,
+            OffsetSpec::Latest,
+            Isolation::ReadUncommitted,
+        );
+        let ends = ends.await?;
+        for target in &mut self.targets {
+            target.end = ends[&target.at];
+            if !is_continuable(admin, store, target, found.id).await? {
+                bail!(refuse(
+                    "has other records than a restore would write".to_owned()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Prepares the topic for its records.
+    pub async fn open(&self, admin: &mut Admin<TokioEnv>) -> Result<()> {
+        let mut configs = self.configs.clone();
+        configs.extend(WHILE_LOADING.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        self.configure(admin, configs, false).await
+    }
+
+    /// Gives the topic its own settings.
+    pub async fn finish(&self, admin: &mut Admin<TokioEnv>) -> Result<()> {
+        self.alter(admin, self.configs.clone(), false).await
+    }
+
+    async fn configure(
+        &self,
+        admin: &mut Admin<TokioEnv>,
+        configs: Configs,
+        only_check: bool,
+    ) -> Result<()> {
+        if self.exists {
+            return self.alter(admin, configs, only_check).await;
+        }
+        let new = NewTopic {
+            configs,
+            ..NewTopic::new(self.name.clone())
+                .partitions(self.targets.len().try_into()?)
+                .replication_factor(self.replicas)
+        };
+        let created = admin.create_topics(&[new], only_check).await;
+        self.check(created.and_then(|all| all.into_iter().try_for_each(|(_, it)| it.map(drop))))
+    }
+
+    async fn alter(
+        &self,
+        admin: &mut Admin<TokioEnv>,
+        configs: Configs,
+        only_check: bool,
+    ) -> Result<()> {
+        let temporary = WHILE_LOADING.map(|(key, _)| (key.to_owned(), ConfigChange::Delete));
+        let mut changes = BTreeMap::from(temporary);
+        changes.extend(
+            configs
+                .into_iter()
+                .map(|(key, it)| (key, ConfigChange::Set(it))),
+        );
+        let changes = [(
+            Resource::topic(self.name.clone()),
+            changes.into_iter().collect(),
+        )];
+        let altered = admin.alter_configs(&changes, only_check).await;
+        self.check(altered.and_then(|all| all.into_iter().try_for_each(|(_, it)| it)))
+    }
+
+    fn check(&self, result: client::Result<()>) -> Result<()> {
+        let Err(error) = result else { return Ok(()) };
+        let failure = Failure::client(&format!("preparing topic {}", self.name), &error);
+        bail!(match error.code() {
+            Some(ErrorCode::INVALID_REPLICATION_FACTOR) => {
+                failure.next("start more brokers, or ask for fewer replicas with `--replicas N`")
+            }
+            Some(ErrorCode::INVALID_CONFIG) => {
+                failure.next("`--set KEY=VALUE` changes a setting, and `--set KEY=` removes it")
+            }
+            _ => failure,
+        })
+    }
+}

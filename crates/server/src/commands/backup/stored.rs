@@ -1,0 +1,221 @@
+//! `ottla backup list`, `verify` and `prune`. They need no cluster.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, ensure};
+use clap::Args;
+
+use super::manifest::{CHUNKS, Chunk, Manifest, Partition, records};
+use super::store::{Location, Store};
+use crate::confirm::Consent;
+use crate::connect;
+use crate::exit::{Exit, Tally};
+use crate::output::{self, Output, Time, printable, rows, tell};
+use crate::progress::{Progress, bytes};
+
+/// List the backups in a location, oldest first.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla backup list backups
+  ottla backup list s3://acme-backups/events --output json")]
+pub(super) struct List {
+    #[command(flatten)]
+    location: Location,
+}
+
+/// Read every record of a backup, and check that it is complete and intact.
+///
+/// The exit code is 1 if a file is missing or damaged.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla backup verify backups
+  ottla backup verify s3://acme-backups/events")]
+pub(super) struct Verify {
+    #[command(flatten)]
+    location: Location,
+    /// The backup [default: the newest].
+    #[arg(long, value_name = "ID")]
+    id: Option<String>,
+}
+
+/// Delete old backups, and the records that only they have.
+///
+/// Do not run it while `backup create` writes to the same location.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla backup prune backups --keep 7 --dry-run
+  ottla backup prune s3://acme-backups/events --keep 30 --yes")]
+pub(super) struct Prune {
+    #[command(flatten)]
+    location: Location,
+    /// How many of the newest backups stay.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: u32,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+rows! {
+    /// A backup.
+    struct Listed {
+        /// Id of the backup.
+        id: String => "ID",
+        /// When it began.
+        created: Time => "CREATED",
+        /// Id of the cluster.
+        cluster_id: String,
+        /// Number of topics.
+        topics: usize => "TOPICS",
+        /// Number of records.
+        records: u64 => "RECORDS",
+        /// Size of the records, including those that other backups have, too.
+        bytes: u64 => "BYTES",
+        /// Number of groups.
+        groups: usize => "GROUPS",
+        /// Number of ACLs.
+        acls: usize => "ACLS",
+    }
+    /// A topic in a backup.
+    struct Verified {
+        /// Name of the topic.
+        topic: String => "TOPIC",
+        /// Number of partitions.
+        partitions: usize => "PARTITIONS",
+        /// Number of records.
+        records: u64 => "RECORDS",
+        /// Whether a restore gives each record the offset that it had.
+        same_offsets: bool => "SAME-OFFSETS",
+        /// Whether all records are there and can be read.
+        intact: bool => "INTACT",
+    }
+}
+
+impl Listed {
+    pub(super) fn of(id: String, manifest: &Manifest) -> Listed {
+        Listed {
+            id,
+            created: Time(manifest.created_ms),
+            cluster_id: manifest.cluster_id.clone(),
+            topics: manifest.topics.len(),
+            records: manifest.chunks().map(|it| it.records).sum(),
+            bytes: manifest.chunks().map(|it| it.bytes).sum(),
+            groups: manifest.groups.len(),
+            acls: manifest.acls.len(),
+        }
+    }
+}
+
+pub(super) fn list(args: &List, output: Output) -> Result<Exit> {
+    let store = args.location.open()?;
+    connect::run(None, async |_, _| {
+        let (mut rows, mut exit) = (Vec::new(), Exit::Ok);
+        for id in Manifest::ids(&store).await? {
+            match Manifest::load(&store, &id).await {
+                Ok(manifest) => rows.push(Listed::of(id, &manifest)),
+                Err(error) => {
+                    tell!("ottla: {error:#}");
+                    exit = Exit::Partial;
+                }
+            }
+        }
+        output::list(output, &rows)?;
+        Ok(exit)
+    })
+}
+
+pub(super) fn verify(args: &Verify, output: Output) -> Result<Exit> {
+    let store = args.location.open()?;
+    connect::run(None, async |_, _| {
+        let (id, manifest) = Manifest::choose(&store, args.id.as_deref()).await?;
+        tell!("backup {id}");
+        let (mut rows, mut progress) = (Vec::new(), Progress::new("checked", false));
+        for (name, topic) in &manifest.topics {
+            let mut intact = true;
+            for (number, partition) in topic.partitions.iter().enumerate() {
+                for chunk in &partition.chunks {
+                    if let Err(error) = verify_chunk(&store, chunk).await {
+                        let (name, first, last) = (printable(name), chunk.start, chunk.end - 1);
+                        tell!("ottla: {name}-{number}, offsets {first} to {last}: {error:#}");
+                        intact = false;
+                    }
+                    progress.add(chunk.records, chunk.bytes);
+                }
+            }
+            rows.push(Verified {
+                topic: name.clone(),
+                partitions: topic.partitions.len(),
+                records: topic.chunks().map(|it| it.records).sum(),
+                same_offsets: topic.partitions.iter().all(Partition::keeps_offsets),
+                intact,
+            });
+        }
+        drop(progress);
+        output::list(output, &rows)?;
+        if rows.iter().all(|it| it.intact) {
+            return Ok(Exit::Ok);
+        }
+        tell!("next: `ottla backup create {store} --full` copies all records again");
+        Ok(Exit::Failed)
+    })
+}
+
+async fn verify_chunk(store: &Store, chunk: &Chunk) -> Result<()> {
+    let (mut count, mut next) = (0, chunk.start);
+    for record in records(chunk.load(store).await?) {
+        let offset = record?.1.offset.0;
+        ensure!(
+            (next..chunk.end).contains(&offset),
+            "offset {offset} is out of order"
+        );
+        (count, next) = (count + 1, offset + 1);
+    }
+    ensure!(
+        count == chunk.records,
+        "{count} of {} records are there",
+        chunk.records
+    );
+    Ok(())
+}
+
+pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
+    let store = args.location.open()?;
+    connect::run(None, async |_, deadline| {
+        let ids = Manifest::ids(&store).await?;
+        let (old, kept) = ids.split_at(ids.len().saturating_sub(args.keep.try_into()?));
+        let (mut rows, mut unused) = (Vec::new(), BTreeMap::new());
+        for id in old {
+            let manifest = Manifest::load(&store, id).await?;
+            unused.extend(manifest.chunks().map(|it| (it.name(), it.bytes)));
+            rows.push(Listed::of(id.clone(), &manifest));
+        }
+        for id in kept {
+            for chunk in Manifest::load(&store, id).await?.chunks() {
+                unused.remove(&chunk.name());
+            }
+        }
+        let plan = format!(
+            "This deletes these backups, and {} of records:\n{}",
+            bytes(unused.values().sum()),
+            output::table(Output::Table, &rows)
+        );
+        if old.is_empty() {
+            tell!(
+                "nothing to delete: {store} has {}",
+                output::counted(ids.len(), "backup")
+            );
+        } else if args.consent.to(&plan, deadline).await? {
+            // If this is interrupted, the manifests still say what is left to delete.
+            for name in unused.into_keys() {
+                store.delete(CHUNKS, name).await?;
+            }
+            for id in old {
+                Manifest::delete(&store, id).await?;
+            }
+        }
+        args.consent.report(output, &rows, &Tally::default())?;
+        Ok(Exit::Ok)
+    })
+}

@@ -1,0 +1,84 @@
+//! `ottla config lint`
+
+use std::fmt;
+use std::sync::mpsc::{Sender, channel};
+
+use anyhow::Result;
+use clap::Args;
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+
+use crate::commands::serve::configure;
+use crate::exit::Exit;
+use crate::output::{self, Output, counted, rows};
+use crate::settings::Sources;
+
+/// Check the configuration of a node without starting it.
+///
+/// It makes the checks of `ottla serve`: keys, values, listeners, certificates, and what is open to the network. It
+/// changes nothing and opens no port. The exit code is 2 if a node would refuse the configuration.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla config lint --config server.properties
+  ottla config lint --config server.properties -X log.retention.hours=24 --strict")]
+pub(super) struct Lint {
+    #[command(flatten)]
+    sources: Sources,
+    /// End with exit code 1 if there are warnings.
+    #[arg(long)]
+    strict: bool,
+    /// Take unknown keys for warnings, as `serve --lenient` does.
+    #[arg(long)]
+    lenient: bool,
+}
+
+rows! {
+    /// A configuration that a node accepts.
+    struct Linted {
+        /// Number of keys that are set.
+        settings: usize,
+        /// The warnings that the node would log.
+        warnings: Vec<String>,
+    }
+}
+
+pub(super) fn run(args: &Lint, output: Output) -> Result<Exit> {
+    let settings = args.sources.gather(&[])?;
+    let (sender, warnings) = channel();
+    let collector = tracing_subscriber::registry().with(Warnings(sender));
+    tracing::subscriber::with_default(collector, || {
+        configure::check(&settings, args.lenient, false)
+    })?;
+    let linted = Linted {
+        settings: settings.effective().len(),
+        warnings: warnings.try_iter().collect(),
+    };
+    let lines = linted.warnings.iter().map(|it| format!("warning: {it}\n"));
+    let text = format!(
+        "{}the configuration is valid: {}, {}",
+        lines.collect::<String>(),
+        counted(linted.settings, "setting"),
+        counted(linted.warnings.len(), "warning")
+    );
+    output::value(output, &linted, &text)?;
+    Ok(match args.strict && !linted.warnings.is_empty() {
+        true => Exit::Failed,
+        false => Exit::Ok,
+    })
+}
+
+/// Collects the messages of the warnings that are logged.
+struct Warnings(Sender<String>);
+
+impl<S: Subscriber> Layer<S> for Warnings {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+            if field.name() == "message" && *event.metadata().level() <= Level::WARN {
+                // The receiver outlives this layer.
+                let _ = self.0.send(format!("{value:?}"));
+            }
+        });
+    }
+}

@@ -1,0 +1,194 @@
+//! `ottla doctor cluster`
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use clap::Args;
+use client::admin::Resource;
+use client::{Admin, Error};
+use env_tokio::TokioEnv;
+
+use super::{Checks, FAILED, OK, connect, host};
+use crate::commands::cluster::health::{self, BROKEN};
+use crate::commands::config;
+use crate::commands::txn::Search;
+use crate::connect::Connect;
+use crate::exit::Failure;
+use crate::output::counted;
+
+/// Settings that are meant to differ between nodes, by the start of their keys.
+const OF_ONE_NODE: &[&str] = &[
+    "advertised.listeners",
+    "broker.id",
+    "broker.rack",
+    "controller.quorum.",
+    "cordoned.",
+    "listener",
+    "log.dir",
+    "max.connections",
+    "metadata.log.dir",
+    "node.id",
+    "ottla.drained",
+    "ottla.http.",
+    "ottla.security.open.",
+    "process.roles",
+    "queued.max.request.bytes",
+    "ssl.keystore.",
+];
+
+/// Look for trouble that has not yet caused a failure.
+///
+/// Beside what `cluster health` finds, it checks the addresses of the brokers, free space, settings that differ between
+/// brokers, the spread of leaders, and hanging transactions. The exit code is 1 if a check fails.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla doctor cluster
+  ottla doctor cluster --output json")]
+pub(super) struct Examine {
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub(super) fn run(args: &Examine) -> Result<Checks> {
+    args.connect.stream(async |env, options| {
+        let Checks(steps) = connect::steps(&env, &options).await;
+        let is_reachable = steps
+            .iter()
+            .any(|it| it.check == "metadata" && it.status == OK);
+        let mut checks = Checks(steps.into_iter().filter(|it| it.status == FAILED).collect());
+        if !is_reachable {
+            return Ok(checks);
+        }
+        if checks.0.is_empty() {
+            checks.ok(
+                "addresses",
+                "each broker answers at the address that it advertises",
+            );
+        }
+        let admin = &mut Admin::new(&env, options);
+        // A check that cannot be made does not stop the others.
+        let results = [
+            ("health", health(admin, &mut checks).await),
+            ("space", space(admin, &mut checks).await),
+            ("settings", settings(admin, &mut checks).await),
+            ("leaders", leaders(admin, &mut checks).await),
+            ("transactions", transactions(admin, &mut checks).await),
+        ];
+        for (check, result) in results {
+            match result.map_err(anyhow::Error::downcast::<Failure>) {
+                Ok(()) => {}
+                Err(Ok(failure)) => checks.failure(check, failure),
+                Err(Err(error)) => return Err(error),
+            }
+        }
+        Ok(checks)
+    })
+}
+
+async fn health(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
+    let health = health::look(admin).await?;
+    if health.findings.is_empty() {
+        checks.ok(
+            "health",
+            "all partitions have a leader and all their replicas",
+        );
+    }
+    for finding in health.findings {
+        match finding.severity == BROKEN {
+            true => checks.fail("health", finding.what, finding.next),
+            false => checks.warn("health", finding.what, finding.next),
+        }
+    }
+    Ok(())
+}
+
+async fn space(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
+    let described = admin.describe_log_dirs(&[], Some(&[])).await;
+    for (broker, dirs) in described.map_err(|it| Failure::client("describing disks", &it))? {
+        let what = format!("describing the disks of broker {broker}");
+        for dir in dirs.map_err(|it| Failure::client(&what, &it))? {
+            let place = format!("broker {broker}, {}", dir.log_dir);
+            let sizes = u64::try_from(dir.usable_bytes)
+                .ok()
+                .zip(dir.total_bytes.try_into().ok());
+            if let Err(error) = Error::check(dir.error_code, None) {
+                let next = "repair or replace the disk, then restart the node";
+                checks.fail("space", format!("{place}: {error}"), next);
+            } else if let Some((free, total)) = sizes {
+                let (what, next) = host::space(free, total);
+                checks.advise("space", format!("{place}: {what}"), next);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The ids of the brokers that run.
+pub(super) async fn brokers(admin: &mut Admin<TokioEnv>) -> Result<Vec<i32>> {
+    let described = admin.describe_cluster(false).await;
+    let described = described.map_err(|it| Failure::client("describing the cluster", &it))?;
+    Ok(described.brokers.iter().map(|(node, _)| node.id).collect())
+}
+
+async fn settings(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
+    let mut values: BTreeMap<String, BTreeMap<i32, String>> = BTreeMap::new();
+    for id in brokers(admin).await? {
+        let what = format!("broker {id}");
+        for setting in config::entries(admin, Resource::broker(id), None, &what).await? {
+            let value = setting
+                .value
+                .filter(|_| !super::bundle::is_private(&setting.key));
+            let of_key = values.entry(setting.key).or_default();
+            of_key.insert(id, value.unwrap_or("no value".to_owned()));
+        }
+    }
+    values.retain(|key, values| {
+        let differs = values.values().collect::<BTreeSet<_>>().len() > 1;
+        differs && !OF_ONE_NODE.iter().any(|start| key.starts_with(start))
+    });
+    if values.is_empty() {
+        checks.ok("settings", "all brokers have the same");
+    }
+    for (key, values) in values {
+        let values = values.iter().map(|(id, it)| format!("{it} on broker {id}"));
+        let what = format!("{key} is {}", values.collect::<Vec<_>>().join(", "));
+        let next = "unless this is intended, give all the same value: otherwise behaviour changes with the leader";
+        checks.warn("settings", what, next);
+    }
+    Ok(())
+}
+
+async fn leaders(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
+    let topics = admin.list_topics().await;
+    let topics = topics.map_err(|it| Failure::client("listing topics", &it))?;
+    let partitions = || topics.iter().flat_map(|it| it.partitions.values());
+    let preferred = partitions().filter(|it| it.replicas.first() == Some(&it.leader));
+    let (preferred, all) = (preferred.count(), partitions().count());
+    let what = format!(
+        "{preferred} of {} have their preferred leader",
+        counted(all, "partition")
+    );
+    let next = "some brokers do more than their share: run `ottla cluster partitions elect`";
+    checks.advise(
+        "leaders",
+        what,
+        (all - preferred > all / 10).then_some(next),
+    );
+    Ok(())
+}
+
+async fn transactions(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()> {
+    match Search::everywhere().run(admin).await?.len() {
+        0 => checks.ok("transactions", "none hangs"),
+        count => checks.fail(
+            "transactions",
+            format!(
+                "read_committed consumers wait for {}",
+                counted(count, "hanging transaction")
+            ),
+            "`ottla txn hanging` shows them, and `ottla txn abort --hanging` ends them",
+        ),
+    }
+    Ok(())
+}

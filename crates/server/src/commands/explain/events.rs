@@ -1,0 +1,137 @@
+//! The names in the field `event` of log lines. A name keeps its meaning in later versions; messages can change.
+
+pub(super) struct Event {
+    pub name: &'static str,
+    pub what: &'static str,
+    pub next: &'static str,
+}
+
+macro_rules! events {
+    ($($name:literal $what:literal $next:literal;)*) => {
+        &[$(Event { name: $name, what: $what, next: $next }),*]
+    };
+}
+
+/// Sorted by name.
+pub(super) const EVENTS: &[Event] = events! {
+    "accept_failed" "The node cannot accept connections."
+        "Usually it has too many open files: `ottla doctor host` shows the limit.";
+    "appends_refused" "A log refuses records for now, because disk space, memory or open files have run out."
+        "Free what the message names. Producers try again.";
+    "auto_create_refused" "A client asked for an unknown topic, but there are too many partitions to create it automatically."
+        "Look for a client that invents names. `ottla topic create` still works.";
+    "broker_fenced" "The controller no longer counts on a broker, and other brokers lead its partitions."
+        "Nothing if you stopped it. Otherwise `ottla cluster health` says what to do.";
+    "certificate_expiring" "A certificate of this node has expired, or expires within 14 days."
+        "Replace the key store. The node reads it again without a restart.";
+    "committed_records_lost" "A replica has lost committed records: after an unclean election, or because its disk lost synced data."
+        "Check the disk. If no other replica has the records, they are only in a backup.";
+    "compaction_failed" "A pass of compaction ended early, or could not read a batch. No record is lost."
+        "If it repeats, check the free space, and the log with `ottla log verify DIR`.";
+    "config_needs_restart" "After SIGHUP: a key has a new value, but the node reads this key only at its start."
+        "Restart the node.";
+    "config_reload_failed" "After SIGHUP: the configuration is invalid. The node goes on with the old one."
+        "Correct it before the next restart. `ottla config lint` checks it.";
+    "config_reloaded" "After SIGHUP: the node has read its configuration, and uses the keys in `changed`."
+        "Nothing.";
+    "config_warning" "A setting has no effect, is not safe, or does not fit this machine."
+        "Do what the message says. `ottla config lint` shows these warnings without a start.";
+    "controller_elected" "This node has become the active controller."
+        "Nothing. If it happens often, check the network and the disks of the voters.";
+    "controller_unreachable" "The node finds no active controller."
+        "Start more than half of the voters, and check that this node can reach them.";
+    "coordinator_load_failed" "A coordinator or the controller cannot read its log, so it answers no requests."
+        "`ottla log verify DIR` shows the damage while the node is stopped.";
+    "decision_refused" "The log of a coordinator or of the controller refused a write. Its state is loaded again."
+        "Nothing after a change of the leader. Otherwise check the free space and `ottla cluster health`.";
+    "disk_full" "A disk is full. Producers get an error; everything else goes on."
+        "Add space, lower retention.bytes, or delete records or topics.";
+    "disk_has_room" "A disk that was full has space again, and takes records."
+        "Nothing.";
+    "disk_reserve_failed" "The node cannot measure a disk, or cannot reserve space on it."
+        "Check the disk with `ottla doctor host`.";
+    "duplicate_node_id" "Another process has registered with the node.id of this one."
+        "Nothing if that was this node before a crash. Otherwise give one of them another id.";
+    "group_too_large" "A change of a group does not fit into one batch, so the group cannot rebalance."
+        "Raise message.max.bytes.";
+    "internal_error" "Ottla has found a bug in itself."
+        "Please report it, with this line and the archive of `ottla doctor bundle`.";
+    "internal_topic_missing" "The topic for groups or transactions cannot be created, so these do not work yet."
+        "Start all brokers, or lower offsets.topic.replication.factor and transaction.state.log.replication.factor.";
+    "keys_reload_failed" "New certificates or keys cannot be read. The old ones stay in use."
+        "Correct the file or the server that the message names. The node tries again.";
+    "leftover_log" "A directory of a log is no longer used, and was not deleted."
+        "Look at it with `ottla log dump`, and delete it when `ottla cluster health` is ok.";
+    "log_damaged" "At its start the node found damaged or missing records in a log."
+        "Check the disk. With other replicas in sync, the node copies the records. Else see `ottla log repair --help`.";
+    "log_dir_failed" "A data directory has failed, and its replicas are offline."
+        "Repair or replace the disk, then restart the node.";
+    "log_open_delayed" "Logs cannot be opened for now. The node tries again."
+        "Check the free space and the limit on open files with `ottla doctor host`.";
+    "log_repairing" "A replica has damaged records, and copies them from the leader again."
+        "Check the disk.";
+    "metadata_damaged" "The node's copy of the cluster metadata is damaged. It uses an older snapshot or another voter's copy."
+        "Check the disk.";
+    "metadata_write_failed" "The node cannot write a file that belongs to the cluster metadata."
+        "Check that the first data directory has space and can be written.";
+    "node_failed" "The node cannot go on, and ends."
+        "Remove the cause in the field `error`, and start the node again.";
+    "node_not_ready" "The node has started, but does not serve clients yet."
+        "The message says what it waits for. Usually other voters must be started.";
+    "other_cluster" "Nodes of another cluster or quorum take this node for one of theirs."
+        "If this node has lost its disk, move its directory aside and start it with --join. Else check the addresses.";
+    "read_failed" "Records cannot be read from a log. Nobody gets damaged records."
+        "Check the disk. If another replica is in sync, it takes over.";
+    "replica_move_failed" "A replica could not be moved to another data directory."
+        "Check both disks, and request the move again.";
+    "replica_offline" "A replica has stopped because its log cannot be read or written."
+        "Check the disk, then restart the node. `ottla cluster health` says whether another replica leads.";
+    "replication_failed" "A follower cannot copy from a leader. It tries again."
+        "Nothing while that node restarts. Otherwise check the network, and the log of the leader.";
+    "requests_refused" "The counts of the connections and requests that the node refused in the last minute."
+        "Earlier lines name the clients and the reasons.";
+    "snapshot_copy_failed" "The node could not copy the cluster metadata from the active controller. It tries again."
+        "If it repeats, check the network and the free space.";
+    "torn_tail_cut" "After a crash, the node cut off a write that was not complete."
+        "Nothing.";
+    "transaction_timed_out" "A transaction was aborted, because it was open for longer than its transaction.timeout.ms."
+        "Check that producer: read_committed consumers had to wait for it.";
+    "transaction_waiting" "Transactions cannot go on, because a broker or a partition is not available."
+        "`ottla cluster health` says what is wrong.";
+    "two_voters" "The quorum has or gets two voters, and then both must run."
+        "Add a third voter, or go back to one with `ottla cluster remove NODE`.";
+    "unclean_election" "A replica that may lack committed records has become the leader."
+        "The fields say where its log ends. Producers must write later records again.";
+    "unclean_stop" "The node could not finish its work on a disk while it stopped. The next start recovers as after a crash."
+        "Check the disk.";
+};
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::path::Path;
+
+    use super::*;
+
+    fn collect_names(path: &Path, names: &mut BTreeSet<String>) {
+        if let Ok(entries) = path.read_dir() {
+            entries.for_each(|entry| collect_names(&entry.unwrap().path(), names));
+        } else if path.extension().is_some_and(|it| it == "rs") {
+            let text = std::fs::read_to_string(path).unwrap();
+            let fields = text.split("!(").map(str::trim_start);
+            let fields = fields.filter_map(|it| it.strip_prefix("event = \"")?.split('"').next());
+            names.extend(fields.map(str::to_owned));
+        }
+    }
+
+    #[test]
+    fn exactly_the_events_in_the_code_are_explained() {
+        let mut logged = BTreeSet::new();
+        let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        for entry in crates.read_dir().unwrap() {
+            collect_names(&entry.unwrap().path().join("src"), &mut logged);
+        }
+        let explained: Vec<&str> = EVENTS.iter().map(|it| it.name).collect();
+        assert_eq!(Vec::from_iter(logged), explained);
+    }
+}

@@ -1,0 +1,177 @@
+//! Checks the configuration of a node: at its start, for `ottla config lint`, and again at SIGHUP.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal;
+
+use anyhow::Result;
+use broker::{BrokerConfig, Node};
+use env_tokio::{Signal, Signals, SocketBuffers, TokioEnv};
+use metadata::configs::resolve::family;
+use metadata::configs::{self, AGREED_KEYS, Scope, Status, Update};
+
+use crate::cli::Serve;
+use crate::exit;
+use crate::http::Port;
+use crate::logging::{self, LEVEL_KEY};
+use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, is_loopback};
+use crate::settings::machine::Machine;
+use crate::settings::{Settings, node, security};
+
+pub(crate) struct Checked {
+    pub config: BrokerConfig,
+    pub http_port: Port,
+    pub sockets: SocketBuffers,
+}
+
+/// The settings that options of `ottla serve` stand for.
+pub(super) fn options(args: &Serve) -> [(&'static str, Option<String>); 5] {
+    let (listen, data) = (args.listen.as_ref(), args.data.as_ref());
+    [
+        ("listeners", listen.map(|at| format!("PLAINTEXT://{at}"))),
+        ("log.dirs", data.map(|dir| dir.display().to_string())),
+        ("node.id", args.node_id.map(|id| id.to_string())),
+        (BOOTSTRAP_SERVERS, args.join.clone()),
+        (AUTO_JOIN, args.join.as_ref().map(|_| "true".to_owned())),
+    ]
+}
+
+/// Makes every check that needs no port and no data, and logs the warnings. `has_siblings` is for `--nodes`.
+pub(crate) fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> Result<Checked> {
+    let check = || {
+        for warning in settings.check(lenient)? {
+            tracing::warn!(event = "config_warning", "{warning}");
+        }
+        logging::filter_of(settings)?;
+        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        let mut config = node::broker_config(settings, cores, Machine::this())?;
+        security::configure(settings, &mut config)?;
+        for listener in &config.listeners {
+            if let Some((host, _)) = &listener.advertised
+                && host == "localhost"
+                && !is_loopback(&listener.host)
+            {
+                tracing::warn!(
+                    event = "config_warning",
+                    "clients on other machines cannot connect, because this listener is advertised as `localhost`: \
+                     change {} in advertised.listeners",
+                    listener.name
+                );
+            }
+        }
+        // The nodes of `--nodes` count their HTTP ports up, as their other ports.
+        let place = u16::try_from(config.node_id.0 - 1).ok();
+        let place = place.filter(|_| has_siblings).unwrap_or(0);
+        Ok(Checked {
+            http_port: Port::of(settings, &config, place)?,
+            sockets: node::socket_buffers(settings)?,
+            config,
+        })
+    };
+    check().map_err(exit::configuration)
+}
+
+/// Tells the signals that reload the configuration from those that stop the node.
+pub(super) struct Reloader<'a> {
+    args: &'a Serve,
+    /// The settings that are in effect, as they were given.
+    running: BTreeMap<String, String>,
+    /// The same as the broker has them: with defaults, and without secrets.
+    static_configs: BTreeMap<String, String>,
+    had_terminal: bool,
+    is_due: bool,
+}
+
+impl<'a> Reloader<'a> {
+    pub fn new(args: &'a Serve, config: &BrokerConfig) -> Result<Reloader<'a>> {
+        Ok(Reloader {
+            args,
+            running: args.sources.given(&options(args))?.effective(),
+            static_configs: config.static_configs.clone(),
+            had_terminal: std::io::stderr().is_terminal(),
+            is_due: false,
+        })
+    }
+
+    /// Waits for a signal that stops the node. A node that is still starting is reloaded by the next call.
+    pub async fn until_stopped(
+        &mut self,
+        signals: &mut Signals,
+        node: Option<&Node<TokioEnv>>,
+    ) -> Signal {
+        loop {
+            if let Some(node) = node
+                && std::mem::take(&mut self.is_due)
+                && let Err(error) = self.reload(node).await
+            {
+                tracing::error!(
+                    event = "config_reload_failed",
+                    "the configuration is not reloaded, and nothing has changed: {error:#}"
+                );
+            }
+            let signal = signals.next().await;
+            // A terminal that is closed sends SIGHUP, too.
+            let has_lost_terminal = self.had_terminal && !std::io::stderr().is_terminal();
+            if signal != Signal::Hangup || !self.args.sources.has_file() || has_lost_terminal {
+                return signal;
+            }
+            self.is_due = true;
+        }
+    }
+
+    async fn reload(&mut self, node: &Node<TokioEnv>) -> Result<()> {
+        let (args, options) = (self.args, options(self.args));
+        check(
+            &args.sources.gather(&options)?,
+            args.lenient,
+            args.with_parent,
+        )?;
+        let settings = args.sources.given(&options)?;
+        let wanted = settings.effective();
+        logging::follow(&settings)?;
+        let keys: BTreeSet<String> = wanted.keys().chain(self.running.keys()).cloned().collect();
+        let mut changed = Vec::new();
+        for key in keys {
+            let (old, new) = (self.running.get(&key), wanted.get(&key));
+            if old == new {
+                continue;
+            }
+            if !is_reloadable(&key) {
+                // The values can be secrets.
+                tracing::warn!(
+                    event = "config_needs_restart",
+                    key,
+                    "the new value counts after a restart"
+                );
+                continue;
+            }
+            for values in [&mut self.running, &mut self.static_configs] {
+                match new {
+                    Some(value) => values.insert(key.clone(), value.clone()),
+                    None => values.remove(&key),
+                };
+            }
+            changed.push(key);
+        }
+        if !changed.is_empty() {
+            node.reconfigure(self.static_configs.clone()).await;
+        }
+        let changed = changed.join(",");
+        tracing::info!(
+            event = "config_reloaded",
+            changed,
+            "the configuration is reloaded"
+        );
+        Ok(())
+    }
+}
+
+/// Keys that can be changed at runtime, except those on which the controller and the leaders must agree.
+fn is_reloadable(key: &str) -> bool {
+    // `log.retention.hours` is another name of `log.retention.ms`.
+    let name = family(key).first().map_or(key, |(name, _)| name);
+    let is_dynamic = configs::find(Scope::Broker, name)
+        .is_some_and(|it| it.update != Update::ReadOnly && it.status == Status::Implemented);
+    // With the value 1, this key changes `ottla.durability`.
+    let is_agreed = AGREED_KEYS.contains(&key) || key == "log.flush.interval.messages";
+    key == LEVEL_KEY || (is_dynamic && !is_agreed)
+}

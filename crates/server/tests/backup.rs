@@ -1,0 +1,341 @@
+//! Backups in a folder, between real nodes. `tests/backup` has object storage and a failing cluster.
+
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    reason = "tests of the program: processes, files and pipes of the operating system"
+)]
+
+mod common;
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use client::{Client, ProducerRecord};
+use common::{Node, Ran, TempDir, shell};
+use env_tokio::{Runtime, RuntimeOptions};
+
+/// Everything about a record but its offset.
+const CONTENT: &str =
+    r"ottla consume --until-end --read-committed -f '%p %d %K %k %V %v %h{%k=%v,}\n'";
+
+fn small(command: &mut Command) {
+    command.args([
+        "-Xottla.disk.reserve.bytes=0",
+        "-Xottla.http.listener=off",
+        "-Xoffsets.topic.num.partitions=1",
+        "-Xtransaction.state.log.num.partitions=1",
+        "-Xgroup.initial.rebalance.delay.ms=0",
+        "-Xlog.cleaner.backoff.ms=10",
+        "-Xauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "-Xsuper.users=User:ANONYMOUS",
+    ]);
+}
+
+/// Two clusters, and the folder in which scripts run.
+struct Site {
+    old: Node,
+    new: Node,
+    dir: TempDir,
+}
+
+impl Site {
+    fn new() -> Site {
+        Site {
+            old: Node::start_with(small),
+            new: Node::start_with(small),
+            dir: TempDir::new(),
+        }
+    }
+
+    /// `eventually COMMAND` repeats a command until it succeeds.
+    fn run(&self, node: &Node, script: &str) -> Ran {
+        let functions = r#"
+            ottla() { command ottla "$@" $(case $1-$2 in backup-verify|backup-prune) ;; *) echo --timeout 60s;; esac); }
+            eventually() { until eval "$1"; do test $SECONDS -lt 200; sleep 0.05; done; }"#;
+        let mut command = shell(&format!("{functions}\n{script}"), self.dir.path());
+        let ended = command
+            .env("OTTLA_BOOTSTRAP", &node.bootstrap)
+            .output()
+            .unwrap();
+        Ran {
+            code: ended.status.code().unwrap(),
+            stdout: String::from_utf8(ended.stdout).unwrap(),
+            stderr: String::from_utf8(ended.stderr).unwrap(),
+        }
+    }
+
+    #[track_caller]
+    fn on_old(&self, script: &str) -> String {
+        self.run(&self.old, script).expect(0)
+    }
+
+    #[track_caller]
+    fn on_new(&self, script: &str) -> String {
+        self.run(&self.new, script).expect(0)
+    }
+
+    /// Returns what both print.
+    #[track_caller]
+    fn expect_same(&self, script: &str) -> String {
+        let printed = self.on_old(script);
+        assert_eq!(self.on_new(script), printed, "{script}");
+        printed
+    }
+
+    /// Returns the number of records.
+    #[track_caller]
+    fn expect_same_records(&self, topic: &str) -> usize {
+        let printed = self.expect_same(&format!("{CONTENT} {topic} | sort -s -k 1,1"));
+        printed.lines().count()
+    }
+
+    /// Returns the bytes that were written.
+    fn back_up(&self) -> u64 {
+        let created = self.run(&self.old, "ottla backup create b --output json");
+        created.json()["written_bytes"].as_u64().unwrap()
+    }
+
+    fn files(&self, folder: &str) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.dir.join("b").join(folder)).unwrap();
+        entries.map(|it| it.unwrap().path()).collect()
+    }
+}
+
+#[test]
+fn a_restore_brings_back_records_groups_settings_and_rights() {
+    let site = Site::new();
+    site.on_old(
+        r"ottla topic create orders -p 3 -c retention.ms=30d
+        ottla topic create stamped -c message.timestamp.type=LogAppendTime
+        ottla topic create empty
+        for codec in none gzip snappy lz4 zstd; do
+            seq 200 | sed 's/.*/k& &/' | ottla produce orders -f '%k %v\n' -z $codec -H codec:$codec
+        done
+        echo | ottla produce orders -k gone --tombstone
+        head -c 1000000 /dev/zero | tr '\0' x | ottla produce orders
+        ottla topic alter orders --set max.message.bytes=2000
+        seq 5 | ottla produce stamped
+        ottla group seek billing --to +7 --topic orders --yes
+        ottla config set --group billing consumer.session.timeout.ms=50000
+        ottla config set --all-brokers log.cleaner.threads=2
+        ottla user create alice
+        ottla acl create alice read topic:orders
+        ottla quota set --user alice producer_byte_rate=1000
+        ottla backup create b
+        ottla backup verify b",
+    );
+    site.on_new("ottla backup restore b --dry-run");
+    assert_eq!(site.on_new("ottla topic list --output json"), "[]\n");
+    let restored = site.run(&site.new, "ottla backup restore b --output json");
+    assert!(
+        restored.stderr.contains("unless they exist: alice"),
+        "{}",
+        restored.stderr
+    );
+    assert_eq!(restored.json()[1]["same_offsets"], true);
+    assert_eq!(site.expect_same_records("orders"), 1002);
+    assert_eq!(site.expect_same_records("stamped"), 5);
+    for (script, part) in [
+        ("ottla topic list", "empty"),
+        ("ottla topic offsets orders", "orders"),
+        ("ottla group describe billing", "981"),
+        ("ottla config get --topic orders", "2592000000"),
+        ("ottla config get --topic stamped", "LogAppendTime"),
+        ("ottla config get --group billing", "50000"),
+        ("ottla config get --all-brokers", "log.cleaner.threads"),
+        ("ottla acl list", "alice"),
+        ("ottla quota describe", "1000"),
+    ] {
+        let printed = site.expect_same(script);
+        assert!(printed.contains(part), "{script}: {printed}");
+    }
+    // A second restore takes nothing back.
+    site.on_new("ottla group seek billing --to end --topic orders --yes");
+    let before = site.on_new("ottla group describe billing");
+    site.on_new("ottla backup restore b");
+    assert_eq!(site.on_new("ottla group describe billing"), before);
+    assert_eq!(site.expect_same_records("orders"), 1002);
+}
+
+#[test]
+fn aborted_and_open_transactions_stay_out_and_groups_keep_their_place() {
+    let site = Site::new();
+    site.on_old(
+        "ottla topic create t; seq 0 3 | ottla produce t; ottla topic trim t --before 2 --yes",
+    );
+    let runtime = Runtime::new(&RuntimeOptions::default()).unwrap();
+    runtime.block_on(async {
+        let client = Client::new(runtime.env(), &site.old.bootstrap).unwrap();
+        let mut producer = client.transactional_producer("p").await.unwrap();
+        for value in ["aborted", "committed", "open"] {
+            let transaction = producer.begin().await.unwrap();
+            let sent = transaction.send(ProducerRecord::new("t", value)).await;
+            sent.unwrap().await.unwrap();
+            match value {
+                "aborted" => transaction.abort().await.unwrap(),
+                "committed" => transaction.commit().await.unwrap(),
+                _ => {
+                    // Offset 5 is the marker of the aborted transaction.
+                    site.on_old("ottla group seek g --to 5 --topic t --yes; ottla backup create b");
+                    transaction.commit().await.unwrap();
+                }
+            }
+        }
+    });
+    let restored = site.run(
+        &site.new,
+        "ottla backup restore b --offset-map map.csv --output json",
+    );
+    assert_eq!(restored.json()[0]["same_offsets"], false);
+    let all = r"ottla consume t --until-end -f '%o %v\n'";
+    assert_eq!(site.on_new(all), "0 2\n1 3\n2 committed\n");
+    assert_eq!(site.on_new("ottla consume t -g g -n 1"), "committed\n");
+    assert_eq!(
+        site.on_new("cat map.csv"),
+        "topic,partition,old_offset,new_offset,records\nt,0,2,0,2\nt,0,6,2,1\n"
+    );
+    // The next backup has the transaction that was open, and its restore adds only that.
+    site.on_old("eventually 'ottla consume t --until-end --read-committed | grep open'");
+    site.back_up();
+    site.on_new("ottla backup restore b");
+    assert_eq!(site.expect_same_records("t"), 4);
+}
+
+#[test]
+fn a_key_whose_tombstone_came_and_went_between_two_backups_stays_deleted() {
+    let site = Site::new();
+    site.on_old(
+        r"ottla topic create t -c cleanup.policy=compact -c delete.retention.ms=0 -c segment.ms=1 \
+            -c min.cleanable.dirty.ratio=0
+        printf 'gone 1\nkept 2\n' | ottla produce t -f '%k %v\n'
+        ottla backup create b
+        echo | ottla produce t -k gone --tombstone
+        eventually 'echo 3 | ottla produce t -k tick; test -z $(ottla consume t --until-end -f %k | grep gone)'
+        ottla backup create b",
+    );
+    site.on_new("ottla backup restore b");
+    let keys = site.on_new(r"ottla consume t --until-end -f '%k\n' | uniq");
+    assert_eq!(keys, "kept\ntick\n");
+}
+
+#[test]
+fn a_later_backup_copies_only_what_is_new_and_prune_keeps_what_it_needs() {
+    let site = Site::new();
+    site.on_old("ottla topic create t; seq 5000 | ottla produce t");
+    let first = site.back_up();
+    assert_eq!(site.back_up(), 0);
+    site.on_old("seq 5001 5100 | ottla produce t");
+    assert!((1..first / 10).contains(&site.back_up()));
+    site.on_old("ottla topic trim t --before 4990 --yes");
+    assert!((1..first / 10).contains(&site.back_up()));
+    site.on_new(
+        "ottla backup restore b --topic t=first --id $(ls b/backups | sed -n '1s/.json//p')",
+    );
+    assert_eq!(
+        site.on_new("ottla consume first --until-end"),
+        site.on_new("seq 5000")
+    );
+    site.run(&site.old, "ottla backup prune b --keep 1")
+        .expect(7);
+    site.on_old("ottla backup prune b --keep 1 --yes; ottla backup verify b");
+    assert_eq!(
+        (site.files("backups").len(), site.files("records").len()),
+        (1, 2)
+    );
+    site.on_new("ottla backup restore b");
+    assert_eq!(site.expect_same_records("t"), 110);
+}
+
+#[test]
+fn a_log_that_was_replaced_is_copied_again() {
+    let mut site = Site::new();
+    site.on_old("ottla topic create t again; seq 3 | ottla produce t; seq 3 | ottla produce again");
+    let (_, data) = site.old.stop();
+    let mut copy = shell(
+        &format!("cp -r {}/data .", data.path().display()),
+        site.dir.path(),
+    );
+    assert!(copy.status().unwrap().success());
+    site.old = Node::start_in(data, small);
+    site.on_old("echo lost | ottla produce t");
+    site.back_up();
+    // The node goes back in time, as after an unclean election.
+    let (_, data) = site.old.stop();
+    fs::remove_dir_all(data.join("data")).unwrap();
+    fs::rename(site.dir.join("data"), data.join("data")).unwrap();
+    site.old = Node::start_in(data, small);
+    site.on_old(
+        "seq 4 6 | ottla produce t
+        ottla topic delete again --yes; ottla topic create again; seq 11 15 | ottla produce again",
+    );
+    site.back_up();
+    site.on_new("ottla backup restore b");
+    assert_eq!(site.expect_same_records("t"), 6);
+    assert_eq!(site.expect_same_records("again"), 5);
+}
+
+#[test]
+fn damage_is_found_and_never_restored() {
+    let site = Site::new();
+    site.on_old("ottla topic create t; seq 100 | ottla produce t; ottla backup create b");
+    let damage = |file: &PathBuf| {
+        let mut bytes = fs::read(file).unwrap();
+        bytes[7] ^= 1;
+        fs::write(file, bytes).unwrap();
+    };
+    let expect_failure = |script, part| {
+        let ran = site.run(&site.new, script);
+        assert!(ran.code == 1 && ran.stderr.contains(part), "{}", ran.stderr);
+    };
+    let chunk = site.files("records").remove(0);
+    damage(&chunk);
+    expect_failure("ottla backup verify b", "t-0, offsets 0 to 99");
+    expect_failure("ottla backup restore b", "the checksum is wrong");
+    assert_eq!(site.on_new("ottla consume t --until-end"), "");
+    site.on_old("ottla backup create b --full; ottla backup verify b");
+    fs::remove_file(&chunk).unwrap();
+    expect_failure("ottla backup verify b", "cannot read");
+    assert!(site.back_up() > 0);
+    site.on_new("ottla backup restore b");
+    assert_eq!(site.expect_same_records("t"), 100);
+    site.expect_same("ottla config get --topic t");
+    site.files("backups").iter().for_each(damage);
+    expect_failure("ottla backup verify b", "its manifest is damaged");
+}
+
+#[test]
+fn a_restore_that_does_not_fit_changes_nothing() {
+    let site = Site::new();
+    site.on_old(
+        r"ottla topic create a t; seq 3 | ottla produce t
+        echo 1000000000000 old | ottla produce a -f '%d %v\n'
+        ottla backup create b",
+    );
+    site.on_new("ottla topic create t; ottla topic create wide -p 2; echo mine | ottla produce t");
+    let state = "ottla topic list; ottla config get --topic t; ottla consume t --until-end";
+    let before = site.on_new(state);
+    for (arguments, code, part) in [
+        ("b", 7, "topic t has other records"),
+        ("b -t t=wide", 7, "has 2 partitions"),
+        ("b -t a -r 3", 1, "--replicas N"),
+        ("b -t a --set retention=1", 1, "--set KEY="),
+        ("b -t a --dry-run", 0, "older than its retention.ms"),
+        ("b -t a -t t=a", 2, "twice"),
+        ("b -t nothing", 4, "no topic `nothing`"),
+        ("b --id ../x", 4, "no backup ../x"),
+        ("nowhere", 4, "nowhere has no backup"),
+        ("gs://bucket", 2, "not supported"),
+    ] {
+        let ran = site.run(&site.new, &format!("ottla backup restore {arguments}"));
+        assert!(
+            ran.code == code && ran.stderr.contains(part),
+            "{arguments}: {} {}",
+            ran.code,
+            ran.stderr
+        );
+    }
+    assert_eq!(site.on_new(state), before);
+}

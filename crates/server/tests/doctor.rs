@@ -1,0 +1,259 @@
+//! `ottla doctor`, `ottla config lint`, and the reload of a configuration.
+
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    reason = "tests of the program: processes, files and pipes of the operating system"
+)]
+
+mod common;
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use common::{Node, Ran, TempDir, run, shell, watchdog};
+use serde_json::Value;
+
+const SMALL: &str = "ottla.disk.reserve.bytes=0\nottla.http.listener=127.0.0.1:0\n";
+
+/// A node whose configuration file has these lines.
+fn node_with(lines: &str) -> Node {
+    let dir = TempDir::new();
+    let file = dir.join("server.properties");
+    fs::write(&file, format!("{SMALL}{lines}")).unwrap();
+    Node::start_in(dir, |command| {
+        command.arg("--config").arg(file);
+    })
+}
+
+#[track_caller]
+fn expect_line(ran: Ran, code: i32, parts: &[&str]) {
+    let text = ran.expect(code).replace("\n   ", "");
+    let has_all = |line: &str| parts.iter().all(|it| line.contains(it));
+    assert!(text.lines().any(has_all), "{parts:?} in\n{text}");
+}
+
+#[test]
+fn connect_names_the_step_that_fails() {
+    let connect = |address: &str| run(&["doctor", "connect", address, "--timeout", "60s"]);
+    let node = node_with("");
+    expect_line(
+        connect(&node.bootstrap),
+        0,
+        &["ok", "broker 1", "answers there"],
+    );
+    expect_line(
+        connect("127.0.0.1:1"),
+        1,
+        &["failed", "port", "nothing listens"],
+    );
+    expect_line(connect("no..name:9092"), 1, &["failed", "name", "spelling"]);
+    let hidden = node_with("advertised.listeners=PLAINTEXT://127.0.0.1:1");
+    let parts = [
+        "failed",
+        "advertised as 127.0.0.1:1",
+        "advertised.listeners",
+    ];
+    expect_line(connect(&hidden.bootstrap), 1, &parts);
+    let confused = node_with(&format!(
+        "advertised.listeners=PLAINTEXT://{}",
+        node.bootstrap
+    ));
+    expect_line(
+        connect(&confused.bootstrap),
+        1,
+        &["failed", "another cluster"],
+    );
+    let both = format!("{},{}", node.bootstrap, hidden.bootstrap);
+    expect_line(connect(&both), 1, &["failed", "belongs to another cluster"]);
+}
+
+#[test]
+fn cluster_finds_a_setting_that_differs() {
+    let nodes = Node::start_three();
+    nodes.ask(&["topic", "create", "t", "-p", "3"]).expect(0);
+    nodes.ask(&["cluster", "health", "--wait"]).expect(0);
+    let examine = || nodes.ask(&["doctor", "cluster"]);
+    expect_line(examine(), 0, &["ok", "settings"]);
+    let set = ["config", "set", "--broker", "2", "message.max.bytes=5000"];
+    nodes.ask(&set).expect(0);
+    expect_line(
+        examine(),
+        0,
+        &["warning", "message.max.bytes", "5000 on broker 2"],
+    );
+    let nobody = run(&["doctor", "cluster", "-b", "127.0.0.1:1"]);
+    expect_line(nobody, 1, &["failed", "port"]);
+}
+
+#[test]
+fn host_tries_each_disk_and_leaves_nothing() {
+    let dir = TempDir::new();
+    let host = |name| run(&["doctor", "host", "--data", dir.join(name).to_str().unwrap()]);
+    expect_line(host("not/yet"), 0, &["sync", "ms for 4 KiB"]);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    fs::write(dir.join("file"), "").unwrap();
+    expect_line(host("file/data"), 1, &["failed", "cannot be written"]);
+}
+
+#[test]
+fn a_bundle_has_no_secrets_and_no_records() {
+    let node = node_with("delegation.token.secret.key=SECRET-0123456789abcdef\nnum.partitions=7\n");
+    let script = r#"
+        ottla topic create orders --timeout 60s
+        echo SECRET-record | ottla produce orders --timeout 60s
+        cat >> server.properties <<END
+ssl.key.password=SECRET-1
+listener.name.a.plain.sasl.jaas.config=Module required password="SECRET-2";
+ssl.key.pasword=SECRET-3
+SECRET-4
+sasl.oauthbearer.jwks.endpoint.url=https://user:SECRET-5@example.org
+END
+        echo some.password=SECRET-6 > client.properties
+        export KAFKA_SSL_KEYSTORE_PASSWORD=SECRET-7 AWS_SECRET_ACCESS_KEY=SECRET-8
+        set -- --config server.properties --command-config client.properties
+        ottla doctor bundle up.tar.gz "$@" --metrics $HTTP --timeout 60s
+        ottla doctor bundle down.tar.gz "$@" -b 127.0.0.1:1 --timeout 200ms"#;
+    let mut command = shell(script, node.dir.path());
+    command.env("OTTLA_BOOTSTRAP", &node.bootstrap);
+    command.env("HTTP", node.ready["http"].as_str().unwrap());
+    assert!(command.status().unwrap().success());
+    let read = |name| {
+        let script = format!("tar -tzf {name}; tar -xOzf {name}");
+        String::from_utf8(shell(&script, node.dir.path()).output().unwrap().stdout).unwrap()
+    };
+    let (up, down) = (read("up.tar.gz"), read("down.tar.gz"));
+    for text in [&up, &down] {
+        assert!(!text.contains("SECRET"), "{text}");
+        assert!(text.contains(r#""num.partitions": "7""#), "{text}");
+        assert!(
+            text.contains(r#""ssl.keystore.password": "[hidden]""#),
+            "{text}"
+        );
+    }
+    assert!(
+        up.contains("orders") && up.contains("kafka_brokers"),
+        "{up}"
+    );
+    assert!(
+        !up.contains("errors.txt") && down.contains("errors.txt"),
+        "{up}"
+    );
+}
+
+#[test]
+fn lint_judges_as_a_start_does() {
+    let dir = TempDir::new();
+    let file = dir.join("server.properties");
+    let lint = |lines: &str, more: &[&str]| {
+        let data = dir.join("data");
+        fs::write(&file, format!("log.dirs={}\n{lines}", data.display())).unwrap();
+        run(&[
+            &["config", "lint", "--config", file.to_str().unwrap()],
+            more,
+        ]
+        .concat())
+    };
+    expect_line(
+        lint("", &["--strict"]),
+        0,
+        &["valid: 1 setting, 0 warnings"],
+    );
+    expect_line(lint("num.io.threads=16", &[]), 0, &["warning", "no effect"]);
+    expect_line(
+        lint("listeners=PLAINTEXT://:9092", &["--strict"]),
+        1,
+        &["warning", "PLAINTEXT"],
+    );
+    for (lines, part) in [
+        ("log.retention.hour=1", "log.retention.hours"),
+        ("listeners=SSL://:9093", "ssl.keystore"),
+        ("ottla.log.level=inof", "write a level"),
+        ("ottla.http.listener=9404", "HOST:PORT"),
+    ] {
+        let ran = lint(lines, &[]);
+        assert!(
+            ran.code == 2 && ran.stderr.contains(part),
+            "{lines}: {}",
+            ran.stderr
+        );
+    }
+    assert!(!dir.join("data").exists());
+}
+
+#[test]
+fn a_hangup_reloads_the_configuration_file() {
+    let dir = TempDir::new();
+    let write = |lines: &str| fs::write(dir.join("file"), format!("{SMALL}{lines}")).unwrap();
+    write("ottla.log.level=warn\nmessage.max.bytes=100");
+    // Whoever runs the tests may ignore the signal, and the node would inherit that.
+    let serve = "exec env --default-signal=HUP ottla serve --config file --listen 127.0.0.1:0 \
+                 --output json --log-format json --with-parent";
+    let mut command = shell(serve, dir.path());
+    let mut child = command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let _watchdog = watchdog(&child);
+    let json = |line: std::io::Result<String>| line.unwrap().parse::<Value>().unwrap();
+    let ready = json(
+        BufReader::new(child.stdout.take().unwrap())
+            .lines()
+            .next()
+            .unwrap(),
+    );
+    let mut log = BufReader::new(child.stderr.take().unwrap())
+        .lines()
+        .map(json);
+    let mut next = |event: &str| log.find(|line| line["event"] == event).unwrap();
+    let signal = |name: &str| {
+        let killed = Command::new("kill")
+            .args([name, &child.id().to_string()])
+            .status();
+        assert!(killed.unwrap().success());
+    };
+    let works = |script: &str| {
+        let mut command = shell(script, dir.path());
+        command.env("OTTLA_BOOTSTRAP", ready["listeners"][0].as_str().unwrap());
+        command.output().unwrap().status.success()
+    };
+    let eventually = |script: &str| {
+        let until = Instant::now() + Duration::from_secs(120);
+        while !works(script) {
+            assert!(Instant::now() < until, "{script}");
+        }
+    };
+    let produce = "printf %200s x | ottla produce t --timeout 60s";
+    assert!(works("ottla topic create t --timeout 60s") && !works(produce));
+
+    write("message.max.bytes=1000\nlog.retention.hour=1");
+    signal("-HUP");
+    assert!(
+        next("config_reload_failed")["message"]
+            .to_string()
+            .contains("log.retention.hours")
+    );
+    assert!(!works(produce));
+
+    write("message.max.bytes=1000\nlog.retention.hours=1\nnum.partitions=5");
+    signal("-HUP");
+    assert_eq!(next("config_needs_restart")["key"], "num.partitions");
+    // This line has the level `info`.
+    let changed = "log.retention.hours,message.max.bytes,ottla.log.level";
+    assert_eq!(next("config_reloaded")["changed"], changed);
+    eventually(produce);
+    eventually("ottla config get --topic t retention.ms | grep 3600000");
+
+    write("");
+    signal("-HUP");
+    next("config_reloaded");
+    eventually("ottla config get --topic t retention.ms | grep 604800000");
+    signal("-TERM");
+    assert!(child.wait().unwrap().success());
+    let explained = run(&["explain", "config_reloaded"]);
+    expect_line(explained, 0, &["what:", "SIGHUP"]);
+}
