@@ -8,7 +8,7 @@ from collections import defaultdict
 from ledger import TOPIC
 from network import Network
 from nodes import CLUSTER_ID, LIMIT, expect, ottla, until
-from support.broker import binary
+from support.broker import Broker, binary
 from tools import want
 
 
@@ -80,9 +80,13 @@ def upgrade(cluster, ledger, options):
     commit(cluster)
     before = cluster.ask("cluster info")["features"]
     gaps = defaultdict(list)
+    probe = Broker(f"{cluster.name}/probe").start()
+    newest = json.loads(ottla("cluster", "info", "--output", "json", "--bootstrap", probe.address))["features"]
+    probe.stop()
     for node, program in ((first, new), (second, new), (first, old), (third, new), (first, new)):
         cluster.heal()
-        want(cluster.run("cluster", "upgrade", "--yes", code=7), "not all nodes run this version")
+        if newest != before:
+            want(cluster.run("cluster", "upgrade", "--yes", code=7), "not all nodes run this version")
         for client, gap in ledger.gaps(node.stop).items():
             gaps[f"node stopped, {client}"].append(gap)
         node.program = program
