@@ -2,7 +2,7 @@
 # Tests the built program: Kafka's recorded answers, kill -9, other clients, Kafka's tools, clusters.
 # Needs Python 3 and target/release/ottla, or the program that OTTLA_BIN names.
 # Installs missing clients if possible. Otherwise it skips them and says so.
-#   tests/run.sh [conformance] [kill] [log-dirs] [clients] [groups] [transactions] [tools] [cluster] [security] [monitoring] [packages] [backup] [quick-start] [ecosystem]      without arguments: all but ecosystem
+#   tests/run.sh [conformance] [kill] [log-dirs] [clients] [groups] [transactions] [tools] [cluster] [security] [monitoring] [packages] [backup] [quick-start] [telemetry] [ecosystem]      without arguments: all but ecosystem
 set -uo pipefail
 cd "$(dirname "$0")/.."
 export OTTLA_BIN=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/release/ottla}
@@ -49,7 +49,7 @@ conformance() {
     echo "conformance: $(find tests/conformance -name '*.session' | wc -l) passed, 0 failed, 0 skipped"
 }
 
-for name in ${*:-conformance kill log-dirs clients groups transactions tools cluster security monitoring packages backup quick-start}; do
+for name in ${*:-conformance kill log-dirs clients groups transactions tools cluster security monitoring packages backup quick-start telemetry}; do
     case $name in
         conformance) part conformance conformance ;;
         kill) part kill python_part kill tests/kill/kill.py ;;
@@ -64,6 +64,7 @@ for name in ${*:-conformance kill log-dirs clients groups transactions tools clu
         packages) part packages python_part packages tests/packages/packages.py ;;
         backup) part backup python_part backup tests/backup/backup.py ;;
         quick-start) part quick-start python_part quick-start tests/clients/quick_start.py ;;
+        telemetry) part telemetry python_part telemetry tests/clients/telemetry.py ;;
         ecosystem) part ecosystem python_part ecosystem tests/ecosystem/ecosystem.py ;;
         *)
             sed -n '2,5s/^# *//p' "$0" >&2

@@ -19,7 +19,7 @@ use crate::guard::{Guard, SaslConfig};
 use crate::log_dirs::moves::Moves;
 use crate::membership::evidence::Suspects;
 use crate::memory::Memory;
-use crate::monitor::Counters;
+use crate::monitor::{Counters, Pushes};
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
 use crate::shard::ShardMessage;
@@ -56,6 +56,7 @@ pub(crate) struct Context<E: Env> {
     /// What was refused, by reason.
     pub rejections: Arc<Rejections>,
     pub counters: Counters,
+    pub pushes: Pushes,
     pub surplus_reports: SurplusReports,
     pub suspects: Suspects,
     pub stopping: Stopping,

@@ -1,6 +1,6 @@
 //! Finds the handler of a request, and lists the APIs that this node serves.
 //!
-//! `ApiVersions` advertises exactly this list, so clients never send a request that is advertised but does not work.
+//! `ApiVersions` advertises only APIs of this list, so clients never send a request that is advertised but does not work.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -134,6 +134,8 @@ apis! {
     ConsumerGroupHeartbeatRequest 0..=1, MIB => consumer_groups::heartbeat;
     ConsumerGroupDescribeRequest 0..=1, MIB => consumer_groups::describe;
     ControllerRegistrationRequest 0..=0, 64 * KIB => quorum::controller;
+    GetTelemetrySubscriptionsRequest 0..=0, 64 * KIB => telemetry::subscriptions;
+    PushTelemetryRequest 0..=0, 16 * MIB => telemetry::push;
     AssignReplicasToDirsRequest 0..=0, 8 * MIB => quorum::controller;
     ListConfigResourcesRequest 0..=1, 64 * KIB => list_config_resources::handle;
     DescribeTopicPartitionsRequest 0..=0, 8 * MIB => describe_topic_partitions::handle;

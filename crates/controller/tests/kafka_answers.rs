@@ -66,8 +66,6 @@ const DEVIATIONS: &[(&str, &str, &str)] = &[
         "",
         "The update failed for all features since the following feature had an error: Invalid update version 99 for feature metadata.version. Local controller 1 only supports versions 30-30",
     ),
-    // Ottla does not use the patterns yet, and does not check them.
-    ("client metrics refused", "cm6", ""),
 ];
 
 struct Case<'a> {

@@ -220,6 +220,14 @@ impl Image {
         self.configs.keys()
     }
 
+    /// The settings of each subscription to the metrics of clients.
+    pub fn client_metrics(&self) -> impl Iterator<Item = &Configs> {
+        let first = ConfigResource::new(ResourceType::ClientMetrics, "");
+        (self.configs.range_from(&first))
+            .take_while(|(it, _)| it.resource_type == ResourceType::ClientMetrics)
+            .map(|(_, configs)| &**configs)
+    }
+
     /// The settings of the resource itself, without defaults.
     #[must_use]
     pub fn configs(&self, resource: &ConfigResource) -> &Configs {

@@ -232,6 +232,10 @@ pub(crate) fn connection_options_after_command(original: Vec<OsString>) -> Vec<O
         let text = arg.to_string_lossy().into_owned();
         if !text.starts_with('-') {
             ordered.push(arg);
+            // Only some of their subcommands connect.
+            if ["backup", "doctor"].contains(&&*text) {
+                ordered.extend(args.next());
+            }
             ordered.append(&mut moved);
             ordered.extend(args);
             return ordered;
@@ -419,6 +423,10 @@ mod tests {
                 "ottla --output json topic -bh:1 --timeout=5s list -b x",
             ),
             ("ottla topic -b h:1 list", "ottla topic -b h:1 list"),
+            (
+                "ottla -b h:1 backup create b",
+                "ottla backup create -b h:1 b",
+            ),
             ("ottla --version", "ottla --version"),
             ("ottla -b x --output json", "ottla -b x --output json"),
         ] {

@@ -36,6 +36,16 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ApiVersionsReques
     response
         .api_keys
         .retain(|api| is_offered(&call.context.config, call.peer, ApiKey(api.api_key)));
+    // Like Kafka without a receiver of metrics, a cluster without subscriptions spares its clients these requests.
+    if call.context.image().client_metrics().next().is_none() {
+        let telemetry = [
+            ApiKey::GET_TELEMETRY_SUBSCRIPTIONS.0,
+            ApiKey::PUSH_TELEMETRY.0,
+        ];
+        response
+            .api_keys
+            .retain(|it| !telemetry.contains(&it.api_key));
+    }
     call.to.now(&response)
 }
 

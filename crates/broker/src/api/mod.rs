@@ -47,6 +47,7 @@ pub(crate) mod sasl;
 pub(crate) mod scram_credentials;
 mod screened;
 pub(crate) mod streams_groups;
+pub(crate) mod telemetry;
 pub(crate) mod topics;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod write_txn_markers;

@@ -8,11 +8,13 @@
 //! | `counters` | what handlers count for each request |
 //! | `lag` | how far groups are behind |
 //! | `leaders` | asks the leaders of partitions for offsets and timestamps |
+//! | `pushes` | the metrics that clients have sent |
 //! | `timeline` | when the records of a partition arrived |
 
 mod counters;
 mod lag;
 mod leaders;
+mod pushes;
 mod timeline;
 
 use std::collections::BTreeMap;
@@ -21,7 +23,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Disk, Env};
+use env::{Clock, Disk, Env};
 use futures_util::future::{join_all, join4};
 use group::SampleGroups;
 use metadata::Image;
@@ -44,6 +46,8 @@ use crate::wait::within;
 pub(crate) use self::counters::Counters;
 pub use self::counters::{Counts, Latencies, ListenerCounts, TopicCounts};
 pub use self::lag::{GroupLag, PartitionLag};
+pub use self::pushes::Push;
+pub(crate) use self::pushes::Pushes;
 pub use crate::link::LinkCounts;
 pub use crate::quorum::{QuorumCounts, QuorumSample};
 pub use crate::shard::{LogSample, ReplicaSample};
@@ -66,6 +70,7 @@ pub struct Sample {
     pub quorum: Option<QuorumSample>,
     pub dirs: Vec<DirSample>,
     pub counts: Counts,
+    pub pushes: Vec<Arc<Push>>,
     pub rejections: Vec<(&'static str, u64)>,
     /// For how long each kind of quota has made connections wait.
     pub throttled: Vec<(&'static str, Duration)>,
@@ -119,6 +124,7 @@ impl<E: Env> Monitor<E> {
             quorum,
             dirs,
             counts: context.counters.read(),
+            pushes: context.pushes.read(context.env.clock().mono()),
             rejections: context.rejections.all().collect(),
             throttled: context.guard.quotas.muted(),
             image,

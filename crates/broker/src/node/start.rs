@@ -226,6 +226,7 @@ impl<E: Env> Node<E> {
             read_ahead: ReadAhead::new(ahead_bytes, limits.read_ahead_piece_bytes),
             rejections,
             counters: Counters::default(),
+            pushes: Default::default(),
             surplus_reports: SurplusReports::default(),
             stopping: tasks.stopping.clone(),
             bound_ports,

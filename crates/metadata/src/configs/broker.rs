@@ -22,6 +22,7 @@ pub struct BrokerConfig {
     pub message_max_bytes: i32,
     pub max_decompressed_message_bytes: i32,
     pub fetch_max_bytes: i32,
+    pub telemetry_max_bytes: i32,
     pub socket_request_max_bytes: i32,
     /// `None` if the broker chooses the limit.
     pub queued_max_request_bytes: Option<u64>,
@@ -101,6 +102,7 @@ impl BrokerConfig {
             message_max_bytes: int("message.max.bytes"),
             max_decompressed_message_bytes: int("max.decompressed.message.bytes"),
             fetch_max_bytes: int("fetch.max.bytes"),
+            telemetry_max_bytes: int("telemetry.max.bytes"),
             socket_request_max_bytes: int("socket.request.max.bytes"),
             queued_max_request_bytes: u64::try_from(long("queued.max.request.bytes")).ok(),
             connections_max_idle_ms: long("connections.max.idle.ms"),

@@ -12,6 +12,7 @@
 //! * [`page`] writes the page of the documentation.
 
 pub mod broker;
+pub mod client_metrics;
 pub mod compaction;
 pub mod describe;
 pub mod key;

@@ -10,6 +10,7 @@ use protocol::Str;
 use security::sasl::Mechanism;
 use types::ErrorCode;
 
+use super::client_metrics::selector;
 use super::key::{ConfigKey, Status, Update, Value};
 use super::resolve::{Configs, Layers};
 use super::{Scope, find, removed, suggest};
@@ -432,7 +433,7 @@ pub fn client_metrics(name: &str, configs: &Configs) -> Result<(), ConfigError> 
                 )));
             }
             ("match", Value::List(patterns)) => {
-                if let Some(bad) = patterns.iter().find(|pattern| !is_match(pattern)) {
+                if let Some(bad) = patterns.iter().find(|it| selector(it).is_none()) {
                     return Err(ConfigError::config(format!(
                         "Illegal client matching pattern: {bad}"
                     )));
@@ -442,20 +443,6 @@ pub fn client_metrics(name: &str, configs: &Configs) -> Result<(), ConfigError> 
         }
     }
     Ok(())
-}
-
-/// Whether this is `selector=pattern` with a known selector. Does not check the pattern.
-fn is_match(pattern: &str) -> bool {
-    const SELECTORS: [&str; 6] = [
-        "client_instance_id",
-        "client_id",
-        "client_software_name",
-        "client_software_version",
-        "client_source_address",
-        "client_source_port",
-    ];
-    (pattern.split_once('='))
-        .is_some_and(|(name, rest)| SELECTORS.contains(&name.trim()) && !rest.trim().is_empty())
 }
 
 /// An error in `server.properties`.

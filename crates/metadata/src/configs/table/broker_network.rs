@@ -72,7 +72,7 @@ keys! {
     "share.fetch.purgatory.purge.interval.requests" Int "1000" [Any] Medium ReadOnly
         "How often, in requests, finished waiting share fetches are swept away." NoEffect(PURGATORY);
     "telemetry.max.bytes" Int "1048576" [AtLeast(1)] Low ReadOnly
-        "The largest metrics push that a client may send." Refused(LATER);
+        "The largest metrics push that a client may send, before and after decompression." Implemented;
     "client.quota.callback.class" Class null [Any] Low ReadOnly
         "A Java class that decides quotas." Refused(JVM);
     "quota.window.num" Int "11" [AtLeast(1)] Low ReadOnly

@@ -17,4 +17,3 @@ pub(super) const LOADBUF: &str = "Ottla sizes its buffers by what they hold.";
 pub(super) const SHARE: &str = "Share groups come later.";
 pub(super) const TIER: &str = "Tiered storage comes later.";
 pub(super) const KERBEROS: &str = "Ottla has no Kerberos.";
-pub(super) const TELEMETRY: &str = "Clients are not asked for their metrics yet.";

@@ -58,6 +58,9 @@ struct Owner {
     /// A consumer group.
     #[arg(long, value_name = "NAME", add = completion::groups())]
     group: Option<String>,
+    /// A subscription to the metrics of clients.
+    #[arg(long, value_name = "NAME")]
+    client_metrics: Option<String>,
 }
 
 impl Owner {
@@ -69,9 +72,15 @@ impl Owner {
                 kind: ResourceKind::Group,
                 name: Str::from(group),
             },
-            _ => Resource {
-                kind: ResourceKind::Broker,
-                name: Str::new(),
+            _ => match &self.client_metrics {
+                Some(name) => Resource {
+                    kind: ResourceKind::ClientMetrics,
+                    name: Str::from(name),
+                },
+                None => Resource {
+                    kind: ResourceKind::Broker,
+                    name: Str::new(),
+                },
             },
         }
     }
@@ -83,7 +92,10 @@ impl std::fmt::Display for Owner {
             (Some(topic), _, _) => write!(f, "topic {topic}"),
             (_, Some(id), _) => write!(f, "broker {id}"),
             (_, _, Some(group)) => write!(f, "group {group}"),
-            _ => f.write_str("all brokers"),
+            _ => match &self.client_metrics {
+                Some(name) => write!(f, "subscription {name}"),
+                None => f.write_str("all brokers"),
+            },
         }
     }
 }
@@ -268,6 +280,7 @@ fn unknown<'a>(
         ResourceKind::Topic => Scope::Topic,
         ResourceKind::Broker => Scope::Broker,
         ResourceKind::Group => Scope::Group,
+        ResourceKind::ClientMetrics => Scope::ClientMetrics,
         _ => return None,
     };
     let mut keys = keys.into_iter();

@@ -4,8 +4,10 @@
 //! `kafka_exporter` runs once for a cluster, and boards add its series up. So only one node reports each of
 //! them: the leader of the partition, the coordinator of the group, or the active controller.
 
+mod clients;
 mod groups;
 mod node;
+mod otlp;
 mod partitions;
 mod process;
 mod quorum;
@@ -76,6 +78,7 @@ impl Metrics {
         if has_names {
             partitions::write_each(&mut text, sample);
             groups::write(&mut text, &sample.groups);
+            clients::write(&mut text, &sample.pushes);
         } else {
             text.0.push_str("# Topics and groups are left out, because clients need a login or rights to see them. Set ottla.http.listener to show them here.\n");
         }

@@ -6,7 +6,7 @@ use std::fmt::{Display, Write as _};
 pub(super) struct Text(pub String);
 
 /// Labels as they are written. The series of one partition share them.
-#[derive(Default)]
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Labels(String);
 
 /// A metric, to which series are added.
@@ -82,6 +82,11 @@ impl Family<'_> {
 }
 
 impl Labels {
+    /// Their bytes in the text.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub fn of(name: &str, value: &str) -> Labels {
         Labels::default().and(name, value)
     }

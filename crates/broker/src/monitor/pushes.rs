@@ -1,0 +1,123 @@
+//! The last metrics that each client has pushed to this node (KIP-714). They are only in memory.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use types::{ErrorCode, Mono, Uuid};
+
+/// Clients choose their ids and their metrics, so their memory needs a limit.
+const BYTES_MAX: usize = 16 << 20;
+/// What a client counts beside its metrics and its names.
+const CLIENT_BYTES: usize = 4 << 10;
+/// A push is kept for three intervals, and at least so long that a scrape sees the last one.
+const KEPT_MS_MIN: i64 = 60_000;
+
+#[derive(Clone, Debug)]
+pub struct Push {
+    pub principal: String,
+    pub instance: Uuid,
+    pub client_id: String,
+    /// Name and version.
+    pub software: String,
+    /// OpenTelemetry's `MetricsData`. Nobody has checked it yet.
+    pub metrics: Bytes,
+    pub(crate) subscription_id: i32,
+    pub(crate) interval_ms: i64,
+    /// Whether the client closes.
+    pub(crate) is_last: bool,
+    pub(crate) arrived: Mono,
+}
+
+/// The principal is part of the key, so that no user can replace the metrics of another.
+type ByClient = BTreeMap<(String, Uuid), Arc<Push>>;
+
+#[derive(Default)]
+pub(crate) struct Pushes(Mutex<ByClient>);
+
+impl Pushes {
+    /// # Errors
+    /// The client has closed already, pushes too often, or there is no room. In the last two cases it tries again later.
+    pub fn add(&self, push: Push) -> Result<(), ErrorCode> {
+        let mut all = self.current(push.arrived);
+        let key = (push.principal.clone(), push.instance);
+        let before = all.get(&key);
+        if before.is_some_and(|it| it.is_last) {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        // Clients vary the time of the first push after they have asked, from half an interval on.
+        let is_early = before.is_some_and(|it| {
+            it.subscription_id == push.subscription_id
+                && push.arrived < it.arrived.after_ms(it.interval_ms / 2)
+        });
+        let used: usize = all.values().map(|it| it.bytes()).sum();
+        let others = used - before.map_or(0, |it| it.bytes());
+        if (is_early && !push.is_last) || others + push.bytes() > BYTES_MAX {
+            return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+        }
+        all.insert(key, Arc::new(push));
+        Ok(())
+    }
+
+    pub fn read(&self, now: Mono) -> Vec<Arc<Push>> {
+        self.current(now).values().cloned().collect()
+    }
+
+    fn current(&self, now: Mono) -> MutexGuard<'_, ByClient> {
+        let mut all = self.0.lock().expect("no holder of this lock panics");
+        all.retain(|_, it| now < it.expiry());
+        all
+    }
+}
+
+impl Push {
+    fn bytes(&self) -> usize {
+        let names = 2 * self.principal.len() + self.client_id.len() + self.software.len();
+        CLIENT_BYTES + names + self.metrics.len()
+    }
+
+    fn expiry(&self) -> Mono {
+        let intervals = if self.is_last { 0 } else { 3 };
+        self.arrived
+            .after_ms(KEPT_MS_MIN.max(intervals * self.interval_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn push(user: usize, at_ms: i64, bytes: usize, is_last: bool) -> Push {
+        Push {
+            principal: format!("User:{user}"),
+            instance: Uuid::ZERO,
+            client_id: String::new(),
+            software: String::new(),
+            metrics: vec![0; bytes].into(),
+            subscription_id: 1,
+            interval_ms: 1000,
+            is_last,
+            arrived: Mono(0).after_ms(at_ms),
+        }
+    }
+
+    #[test]
+    fn a_client_pushes_once_in_an_interval_and_when_it_closes() {
+        let pushes = Pushes::default();
+        let add = |at_ms, is_last| pushes.add(push(1, at_ms, 1, is_last)).err();
+        assert_eq!(add(0, false), None);
+        assert_eq!(add(100, false), Some(ErrorCode::THROTTLING_QUOTA_EXCEEDED));
+        assert_eq!([add(1000, false), add(1001, true)], [None, None]);
+        assert_eq!(add(5000, false), Some(ErrorCode::INVALID_REQUEST));
+    }
+
+    #[test]
+    fn new_clients_wait_for_room_while_known_ones_go_on() {
+        let pushes = Pushes::default();
+        let add = |user, at_ms| pushes.add(push(user, at_ms, 1 << 20, false)).is_ok();
+        assert_eq!((0..100).filter(|user| add(*user, 0)).count(), 15);
+        assert!(add(0, 1000) && !add(99, 1000));
+        assert!(add(99, KEPT_MS_MIN));
+        assert_eq!(pushes.read(Mono(0).after_ms(KEPT_MS_MIN)).len(), 2);
+    }
+}
