@@ -226,6 +226,7 @@ impl<E: Env> Node<E> {
             read_ahead: ReadAhead::new(ahead_bytes, limits.read_ahead_piece_bytes),
             rejections,
             counters: Counters::default(),
+            pushes: Default::default(),
             surplus_reports: SurplusReports::default(),
             stopping: tasks.stopping.clone(),
             bound_ports,
@@ -380,7 +381,10 @@ impl<E: Env> Node<E> {
                 }
                 None => "the quorum has no leader; start a majority of the voters",
             };
-            tracing::warn!("this node is not ready yet: {reason}");
+            tracing::warn!(
+                event = "node_not_ready",
+                "this node is not ready yet: {reason}"
+            );
         }
     }
 }

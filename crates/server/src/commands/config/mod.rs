@@ -1,6 +1,7 @@
 //! `ottla config`
 
 pub(crate) mod explain;
+mod lint;
 
 use std::collections::BTreeMap;
 
@@ -21,6 +22,8 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, rows};
 use crate::when;
 
+pub(crate) use lint::Linted;
+
 /// Show, change and explain the settings of topics, brokers and groups.
 #[derive(Debug, Args)]
 pub(crate) struct Config {
@@ -36,6 +39,7 @@ enum Command {
     Set(Set),
     Unset(Unset),
     Explain(explain::ExplainKey),
+    Lint(lint::Lint),
 }
 
 /// What the settings belong to.
@@ -54,6 +58,9 @@ struct Owner {
     /// A consumer group.
     #[arg(long, value_name = "NAME", add = completion::groups())]
     group: Option<String>,
+    /// A subscription to the metrics of clients.
+    #[arg(long, value_name = "NAME")]
+    client_metrics: Option<String>,
 }
 
 impl Owner {
@@ -65,9 +72,15 @@ impl Owner {
                 kind: ResourceKind::Group,
                 name: Str::from(group),
             },
-            _ => Resource {
-                kind: ResourceKind::Broker,
-                name: Str::new(),
+            _ => match &self.client_metrics {
+                Some(name) => Resource {
+                    kind: ResourceKind::ClientMetrics,
+                    name: Str::from(name),
+                },
+                None => Resource {
+                    kind: ResourceKind::Broker,
+                    name: Str::new(),
+                },
             },
         }
     }
@@ -79,7 +92,10 @@ impl std::fmt::Display for Owner {
             (Some(topic), _, _) => write!(f, "topic {topic}"),
             (_, Some(id), _) => write!(f, "broker {id}"),
             (_, _, Some(group)) => write!(f, "group {group}"),
-            _ => f.write_str("all brokers"),
+            _ => match &self.client_metrics {
+                Some(name) => write!(f, "subscription {name}"),
+                None => f.write_str("all brokers"),
+            },
         }
     }
 }
@@ -187,6 +203,7 @@ rows! {
 pub(crate) fn run(args: &Config, output: Output) -> Result<Exit> {
     match &args.command {
         Command::Explain(explain) => explain::run(explain, output),
+        Command::Lint(lint) => lint::run(lint, output),
         Command::Get(get) => {
             let settings = args
                 .connect
@@ -263,6 +280,7 @@ fn unknown<'a>(
         ResourceKind::Topic => Scope::Topic,
         ResourceKind::Broker => Scope::Broker,
         ResourceKind::Group => Scope::Group,
+        ResourceKind::ClientMetrics => Scope::ClientMetrics,
         _ => return None,
     };
     let mut keys = keys.into_iter();
