@@ -134,7 +134,7 @@ class Story:
         self.has_series([logins("successful"), logins("failed"), 'ottla_rejected_requests_total{reason="authentication"} > 0'])
         self.shows('kafka_server_socket_server_metrics_connection_count{listener="LOGIN"}', 0)
         self.shows("ottla_listener_open_without_authentication", 0, 0, 0, 0, 1)
-        self.answers(1, "/", 200, "map=PLAINTEXT:PLAINTEXT,OPEN:SASL_SSL,LOGIN:SASL_PLAINTEXT")
+        self.answers(1, "/api/v1/session", 200, "map=PLAINTEXT:PLAINTEXT,OPEN:SASL_SSL,LOGIN:SASL_PLAINTEXT")
 
     def no_panel_is_empty(self):
         boards = [*SHIPPED.glob("*.json"), *options.boards]

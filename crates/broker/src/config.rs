@@ -217,7 +217,8 @@ impl BrokerConfig {
         voters.keys().eq([&self.node_id]) || (voters.is_empty() && bootstrap_servers.is_empty())
     }
 
-    pub(crate) fn serves_clients(&self, listener: &ListenerConfig) -> bool {
+    #[must_use]
+    pub fn serves_clients(&self, listener: &ListenerConfig) -> bool {
         self.cluster.roles != Roles::Controller
             && self.cluster.controller_listener.as_ref() != Some(&listener.name)
     }

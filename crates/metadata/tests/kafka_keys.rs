@@ -30,6 +30,8 @@ fn rows() -> Vec<Row> {
 
 /// Ottla's own keys, and keys that are missing in Kafka's list.
 const NOT_IN_KAFKAS_LIST: &[&str] = &[
+    "ottla.console.hosts",
+    "ottla.console.mode",
     "ottla.drained",
     "ottla.durability",
     "ottla.disk.direct",

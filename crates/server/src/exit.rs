@@ -265,15 +265,33 @@ pub(crate) fn configuration(error: anyhow::Error) -> anyhow::Error {
 pub(crate) struct Tally {
     done: usize,
     failures: Vec<Exit>,
+    is_quiet: bool,
+    first: Option<Failure>,
 }
 
 impl Tally {
+    /// Prints nothing.
+    pub(crate) fn quiet() -> Tally {
+        Tally {
+            is_quiet: true,
+            ..Tally::default()
+        }
+    }
+
+    /// Fails with the first failure.
+    pub(crate) fn result(self) -> Result<(), Failure> {
+        self.first.map_or(Ok(()), Err)
+    }
+
     pub(crate) fn done(&mut self) {
         self.done += 1;
     }
 
     pub(crate) fn failed(&mut self, failure: &Failure) {
-        tell!("ottla: {failure}");
+        if !self.is_quiet {
+            tell!("ottla: {failure}");
+        }
+        self.first.get_or_insert_with(|| failure.clone());
         self.failures.push(failure.exit);
     }
 
@@ -339,6 +357,7 @@ mod tests {
         let failed = |exits: &[Exit], done| Tally {
             done,
             failures: exits.to_vec(),
+            ..Tally::default()
         };
         assert_eq!(failed(&[], 2).exit(), Exit::Ok);
         assert_eq!(failed(&[Exit::NotFound], 1).exit(), Exit::Partial);

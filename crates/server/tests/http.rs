@@ -1,4 +1,5 @@
-//! The HTTP port of the program. `tests/monitoring` checks the metrics of a cluster with Prometheus.
+//! The HTTP port of the program. `tests/monitoring` checks the metrics of a cluster with Prometheus, and
+//! `tests/console` the console with a browser.
 
 #![allow(
     clippy::disallowed_types,
@@ -38,7 +39,7 @@ fn send(node: &Node, request: &str) -> (u16, String) {
 fn get(node: &Node, path: &str) -> String {
     let (status, body) = send(
         node,
-        &format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n"),
+        &format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nX-Ottla-Token: none\r\n\r\n"),
     );
     assert_eq!(status, 200, "{path}: {body}");
     body
@@ -65,7 +66,7 @@ fn each_node_finds_a_port_and_only_a_chosen_one_must_be_free() {
 
 #[test]
 fn hostile_peers_get_nothing_and_block_nobody() {
-    let node = start(&["broker.rack=<script>"]);
+    let node = start(&[]);
     let idle: Vec<_> = (0..100).map(|_| connect(&node)).collect();
     for (request, status) in [
         ("\x16\x03\x01", 400),
@@ -77,6 +78,30 @@ fn hostile_peers_get_nothing_and_block_nobody() {
         ("GET /../../etc/passwd HTTP/1.1\r\n\r\n", 404),
         ("GET / HTTP/1.1\r\nHost: example.org\r\n\r\n", 403),
         ("GET /metrics HTTP/1.1\r\nHost: example.org\r\n\r\n", 403),
+        (
+            "POST /api/v1/produce HTTP/1.1\r\nContent-Length: 99999999999\r\n\r\nx",
+            413,
+        ),
+        (
+            "POST /api/v1/produce HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\nx",
+            411,
+        ),
+        (
+            "GET /api/v1/topics HTTP/1.1\r\nHost: localhost\r\n\r\n",
+            403,
+        ),
+        (
+            "GET /api/v1/topics HTTP/1.1\r\nHost: example.org\r\nX-Ottla-Token: none\r\n\r\n",
+            403,
+        ),
+        (
+            "GET /api/v1/topic?topic=%ff HTTP/1.1\r\nHost: localhost\r\nX-Ottla-Token: none\r\n\r\n",
+            400,
+        ),
+        (
+            "POST /api/v1/search HTTP/1.1\r\nHost: localhost\r\nX-Ottla-Token: none\r\nContent-Length: 2\r\n\r\n[]",
+            400,
+        ),
     ] {
         assert_eq!(send(&node, request).0, status, "{request:.40}");
     }
@@ -85,7 +110,21 @@ fn hostile_peers_get_nothing_and_block_nobody() {
         (200, String::new())
     );
     assert_eq!((&idle[0]).read(&mut [0]).unwrap(), 0, "the node closes it");
-    assert!(get(&node, "/").contains("<td>&lt;script&gt;</td>"));
+    assert!(get(&node, "/").contains("main.js"));
+}
+
+#[test]
+fn the_console_can_be_off_and_has_no_other_hosts_without_a_login() {
+    let node = start(&["ottla.console.mode=off"]);
+    for path in ["/", "/api/v1/session"] {
+        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        assert_eq!(send(&node, &request).0, 404);
+    }
+    let dir = TempDir::new();
+    let data = dir.path().to_str().unwrap();
+    let ran = run(&["serve", "-Xottla.console.hosts=example.org", "--data", data]);
+    assert!(ran.stderr.contains("needs a login"), "{}", ran.stderr);
+    ran.expect(2);
 }
 
 #[test]
@@ -95,7 +134,7 @@ fn a_stranger_sees_no_more_than_on_the_wire() {
     let shown = |node: &Node| {
         [
             ("/metrics", "salaries"),
-            ("/", "<table>"),
+            ("/api/v1/topics", "salaries"),
             ("/healthz/cluster", "findings"),
         ]
         .map(|(path, text)| get(node, path).contains(text))

@@ -29,7 +29,7 @@ pub(super) struct Leaders<E: Env> {
 
 /// An end of a log. The values are those of ListOffsets.
 #[derive(Clone, Copy)]
-enum Edge {
+pub(super) enum Edge {
     Start = -2,
     End = -1,
 }
@@ -55,15 +55,29 @@ impl<E: Env> Leaders<E> {
         image: &Image,
         partitions: Vec<TopicPartition>,
     ) -> BTreeMap<TopicPartition, NextOffset> {
+        let ends = self.edges(image, partitions, Edge::End).await.into_iter();
+        ends.map(|(id, end)| (id, NextOffset(end))).collect()
+    }
+
+    pub async fn edges(
+        &self,
+        image: &Image,
+        partitions: Vec<TopicPartition>,
+        edge: Edge,
+    ) -> BTreeMap<TopicPartition, i64> {
         let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for id in partitions {
             by_leader.entry(leader_of(image, id)).or_default().push(id);
         }
         let asked = by_leader
             .into_iter()
-            .map(|(leader, ids)| self.offsets(image, leader, ids, Edge::End));
-        let ends = join_all(asked).await.into_iter().flatten().flatten();
-        ends.map(|(id, end)| (id, NextOffset(end))).collect()
+            .map(|(leader, ids)| self.offsets(image, leader, ids, edge));
+        join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect()
     }
 
     /// Looks at the first batch from `offset` on.
@@ -230,7 +244,7 @@ impl<E: Env> Leaders<E> {
         Some((ErrorCode(answer.error_code), answer.records))
     }
 
-    async fn call<R: Request>(
+    pub async fn call<R: Request>(
         &self,
         image: &Image,
         broker: BrokerId,

@@ -8,11 +8,13 @@
 //! | `counters` | what handlers count for each request |
 //! | `lag` | how far groups are behind |
 //! | `leaders` | asks the leaders of partitions for offsets and timestamps |
+//! | `survey` | the ends of all partitions and the lag of all groups of the cluster |
 //! | `timeline` | when the records of a partition arrived |
 
 mod counters;
 mod lag;
 mod leaders;
+mod survey;
 mod timeline;
 
 use std::collections::BTreeMap;
@@ -20,7 +22,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use env::{Disk, Env};
+use env::{Disk, Env, watch};
 use futures_util::future::{join_all, join4};
 use group::SampleGroups;
 use metadata::Image;
@@ -28,7 +30,7 @@ use protocol::ApiKey;
 use protocol::describe_quorum_response::PartitionData;
 use storage::placement::DataDir;
 use tokio::sync::{Mutex, oneshot};
-use types::TopicPartition;
+use types::{BrokerId, TopicPartition};
 
 use self::lag::Lags;
 use self::leaders::Leaders;
@@ -43,6 +45,7 @@ use crate::wait::within;
 pub(crate) use self::counters::Counters;
 pub use self::counters::{Counts, Latencies, ListenerCounts, TopicCounts};
 pub use self::lag::{GroupLag, PartitionLag};
+pub use self::survey::Survey;
 pub use crate::link::LinkCounts;
 pub use crate::quorum::{QuorumCounts, QuorumSample};
 pub use crate::shard::{LogSample, ReplicaSample};
@@ -54,6 +57,8 @@ const ANSWER_MS: i64 = 2_000;
 pub struct Monitor<E: Env> {
     context: Arc<Context<E>>,
     lags: Mutex<Lags<E>>,
+    /// For surveys, so that they delay no scrape.
+    leaders: Leaders<E>,
 }
 
 /// The state of a node. Its parts are not from exactly the same moment.
@@ -88,6 +93,7 @@ impl<E: Env> Monitor<E> {
         Monitor {
             context: context.clone(),
             lags: Mutex::new(Lags::new(Leaders::new(context))),
+            leaders: Leaders::new(context),
         }
     }
 
@@ -99,6 +105,18 @@ impl<E: Env> Monitor<E> {
     #[must_use]
     pub fn image(&self) -> Arc<Image> {
         self.context.image()
+    }
+
+    /// Tells of each new image. A slow reader gets only the newest.
+    #[must_use]
+    pub fn images(&self) -> watch::Receiver<Arc<Image>> {
+        self.context.image.clone()
+    }
+
+    /// The ports that the listeners are bound to, in the order of the configuration.
+    #[must_use]
+    pub fn ports(&self) -> &[u16] {
+        &self.context.bound_ports
     }
 
     pub async fn sample(&self) -> Sample {
@@ -169,13 +187,14 @@ impl<E: Env> Monitor<E> {
     /// Whether the node knows a leader of the quorum. Otherwise its metadata may be old.
     #[must_use]
     pub fn knows_controller(&self) -> bool {
-        self.context
-            .controller
-            .quorum
-            .status
-            .borrow()
-            .leader
-            .is_some()
+        self.controller().is_some()
+    }
+
+    /// The leader of the quorum, as far as this node knows.
+    #[must_use]
+    pub fn controller(&self) -> Option<BrokerId> {
+        let status = self.context.controller.quorum.status.borrow();
+        status.leader.as_ref().map(|it| it.id)
     }
 
     /// Whether a client at `address` could list the nodes, all topics and all groups without a login.

@@ -54,7 +54,20 @@ pub(super) struct Reading<'a> {
 /// Reads the records from the position on. Ignores an incomplete batch at the end, which the next
 /// fetch will contain.
 pub(super) fn decode(bytes: Bytes, reading: Reading<'_>) -> Result<Decoded, BatchError> {
-    let mut decoded = Decoded::default();
+    let mut records = Vec::new();
+    let next = visit(bytes, reading, |batch| {
+        read_batch(&batch, &reading, &mut records)
+    })?;
+    Ok(Decoded { records, next })
+}
+
+/// Passes on the batches that have records for the reader. Returns the position after all complete batches.
+pub(super) fn visit(
+    bytes: Bytes,
+    reading: Reading<'_>,
+    mut take: impl FnMut(Batch) -> Result<(), BatchError>,
+) -> Result<Option<(Offset, LeaderEpoch)>, BatchError> {
+    let mut next = None;
     let mut aborted: Vec<&AbortedTransaction> = reading.aborted.unwrap_or(&[]).iter().collect();
     aborted.sort_by_key(|t| std::cmp::Reverse(t.first_offset));
     // Producers whose current transaction was aborted.
@@ -85,12 +98,12 @@ pub(super) fn decode(bytes: Bytes, reading: Reading<'_>) -> Result<Decoded, Batc
         };
         if last >= reading.position {
             if !hidden {
-                read_batch(&batch, &reading, &mut decoded.records)?;
+                take(batch)?;
             }
-            decoded.next = Some((last.plus(1), header.leader_epoch));
+            next = Some((last.plus(1), header.leader_epoch));
         }
     }
-    Ok(decoded)
+    Ok(next)
 }
 
 fn is_abort(batch: &Batch) -> Result<bool, BatchError> {

@@ -26,12 +26,14 @@ use crate::{ClientOptions, Connection, Error, Metadata, OffsetSpec, Result, Topi
 
 mod decode;
 mod options;
+mod peek;
 mod requests;
 mod responses;
 mod session;
 
 pub use decode::ConsumerRecord;
 pub use options::{ConsumerOptions, Reset, Start};
+pub use peek::Peeked;
 use session::Session;
 
 /// The offsets that a broker reported with the last fetch.

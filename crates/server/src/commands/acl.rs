@@ -73,22 +73,22 @@ Examples:
 
 Needs: Alter on the cluster
 Replaces: kafka-acls.sh --add")]
-struct Create {
+pub(crate) struct Create {
     /// A user, or * for everybody.
     #[arg(value_parser = principal)]
-    principal: Principal,
+    pub principal: Principal,
     /// Such as read,write. Others: create, delete, alter, describe, describe-configs, alter-configs, all.
     #[arg(value_parser = operations)]
-    operations: Operations,
+    pub operations: Operations,
     /// topic:NAME, group:NAME, transactional-id:NAME or cluster. A * at the end stands for any rest.
     #[arg(required = true, value_parser = target)]
-    resources: Vec<Target>,
+    pub resources: Vec<Target>,
     /// Deny instead of allowing.
     #[arg(long)]
-    deny: bool,
+    pub deny: bool,
     /// Only for clients from this address or network.
     #[arg(long, default_value = WILDCARD, value_parser = host)]
-    host: String,
+    pub host: String,
 }
 
 #[derive(Debug, Args)]
@@ -113,18 +113,18 @@ Examples:
   ottla acl check alice read topic:orders
 
 Needs: Describe and DescribeConfigs on the cluster")]
-struct Check {
+pub(crate) struct Check {
     /// A user.
     #[arg(value_parser = principal)]
-    principal: Principal,
+    pub principal: Principal,
     /// Such as read.
-    operation: Operation,
+    pub operation: Operation,
     /// topic:NAME, group:NAME, transactional-id:NAME or cluster.
     #[arg(value_parser = target)]
-    resource: Target,
+    pub resource: Target,
     /// The address of the client, if rules depend on it.
     #[arg(long)]
-    host: Option<IpAddr>,
+    pub host: Option<IpAddr>,
 }
 
 rows! {
@@ -177,14 +177,14 @@ pub(crate) fn run(args: &AclArgs, output: Output) -> Result<Exit> {
     })
 }
 
-async fn list(admin: &mut Admin<TokioEnv>) -> Result<Vec<Acl>, Failure> {
+pub(crate) async fn list(admin: &mut Admin<TokioEnv>) -> Result<Vec<Acl>, Failure> {
     admin
         .list_acls()
         .await
         .map_err(|error| Failure::client("listing ACLs", &error))
 }
 
-async fn create(admin: &mut Admin<TokioEnv>, args: &Create) -> Result<Vec<Acl>> {
+pub(crate) async fn create(admin: &mut Admin<TokioEnv>, args: &Create) -> Result<Vec<Acl>> {
     let mut acls = Vec::new();
     for Target(resource, pattern, name) in &args.resources {
         if name != WILDCARD && name.contains(WILDCARD) {
@@ -252,6 +252,17 @@ async fn delete(
 }
 
 async fn check(admin: &mut Admin<TokioEnv>, args: &Check, output: Output) -> Result<Exit> {
+    let decision = decide(admin, args).await?;
+    let (word, exit) = if decision.allowed {
+        ("allowed", Exit::Ok)
+    } else {
+        ("refused", Exit::Failed)
+    };
+    output::value(output, &decision, &format!("{word}: {}", decision.reason))?;
+    Ok(exit)
+}
+
+pub(crate) async fn decide(admin: &mut Admin<TokioEnv>, args: &Check) -> Result<Decision> {
     let Target(resource, pattern, name) = &args.resource;
     check_fit(args.operation, *resource)?;
     if *pattern == Pattern::Prefixed || name == WILDCARD {
@@ -287,20 +298,10 @@ async fn check(admin: &mut Admin<TokioEnv>, args: &Check, output: Output) -> Res
         verdict if asks_cluster && verdict.allows() => verdict,
         _ => decide(*resource),
     };
-    let (word, exit) = if verdict.allows() {
-        ("allowed", Exit::Ok)
-    } else {
-        ("refused", Exit::Failed)
-    };
-    output::value(
-        output,
-        &Decision {
-            allowed: verdict.allows(),
-            reason: verdict.to_string(),
-        },
-        &format!("{word}: {verdict}"),
-    )?;
-    Ok(exit)
+    Ok(Decision {
+        allowed: verdict.allows(),
+        reason: verdict.to_string(),
+    })
 }
 
 /// The authorizer of one broker.
@@ -359,7 +360,7 @@ fn check_fit(operation: Operation, resource: Resource) -> Result<(), Failure> {
     )
 }
 
-fn rules(acls: &[Acl]) -> Vec<Rule> {
+pub(crate) fn rules(acls: &[Acl]) -> Vec<Rule> {
     let rule = |acl: &Acl| Rule {
         permission: acl.permission.to_string(),
         principal: acl.principal.to_string(),
@@ -394,9 +395,9 @@ impl Selection {
 }
 
 #[derive(Clone, Debug)]
-struct Operations(Vec<Operation>);
+pub(crate) struct Operations(Vec<Operation>);
 
-fn operations(text: &str) -> Result<Operations, String> {
+pub(crate) fn operations(text: &str) -> Result<Operations, String> {
     text.split(',')
         .map(str::parse)
         .collect::<Result<_, _>>()
@@ -404,9 +405,9 @@ fn operations(text: &str) -> Result<Operations, String> {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Target(Resource, Pattern, String);
+pub(crate) struct Target(Resource, Pattern, String);
 
-fn target(text: &str) -> Result<Target, String> {
+pub(crate) fn target(text: &str) -> Result<Target, String> {
     let (resource, name) = match text.split_once(':') {
         Some((resource, name)) if !name.is_empty() => (resource.parse()?, name),
         None if text.parse() == Ok(Resource::Cluster) => (Resource::Cluster, CLUSTER),
@@ -419,7 +420,7 @@ fn target(text: &str) -> Result<Target, String> {
 }
 
 /// Every client is a `User`. A rule for another type would never apply.
-fn principal(text: &str) -> Result<Principal, String> {
+pub(crate) fn principal(text: &str) -> Result<Principal, String> {
     let typed = text
         .split_once(':')
         .filter(|(kind, _)| kind.eq_ignore_ascii_case("User"));
@@ -430,7 +431,7 @@ fn principal(text: &str) -> Result<Principal, String> {
     }
 }
 
-fn host(text: &str) -> Result<String, String> {
+pub(crate) fn host(text: &str) -> Result<String, String> {
     match text == WILDCARD || is_in_network(Ipv4Addr::UNSPECIFIED.into(), text).is_some() {
         true => Ok(text.to_owned()),
         false => Err("write an IP address, or a network such as 10.1.0.0/16".to_owned()),

@@ -70,9 +70,9 @@ Replaces: kafka-configs.sh --alter --delete-config")]
     },
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Args, serde::Deserialize)]
 #[group(required = true)]
-struct Whose {
+pub(crate) struct Whose {
     /// A user, or * for each user without a quota of its own.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
@@ -107,30 +107,38 @@ pub(crate) fn run(args: &QuotaArgs, output: Output) -> Result<Exit> {
         let quotas = match &args.command {
             Command::Set { whose, quotas } => set(admin, &whose.entity()?, quotas).await?,
             Command::Describe => list(admin).await?,
-            Command::Delete { whose, keys } => delete(admin, &whose.entity()?, keys).await?,
+            Command::Delete { whose, keys } => {
+                let deleted = delete(admin, &whose.entity()?, keys).await?;
+                tell!("deleted:");
+                deleted
+            }
         };
-        let name =
-            |part: Option<Option<Str>>| part.map(|name| name.as_deref().unwrap_or("*").to_owned());
-        let rows = quotas.into_iter().map(|((entity, kind), value)| Quota {
-            user: name(entity.user),
-            client: name(entity.client_id),
-            ip: name(entity.ip),
-            key: kind.key().to_owned(),
-            value,
-        });
-        output::list(output, &rows.collect::<Vec<_>>())?;
+        output::list(output, &rows(quotas))?;
         Ok(Exit::Ok)
     })
 }
 
-async fn list(admin: &mut Admin<TokioEnv>) -> Result<Quotas, Failure> {
+pub(crate) fn rows(quotas: Quotas) -> Vec<Quota> {
+    let name =
+        |part: Option<Option<Str>>| part.map(|name| name.as_deref().unwrap_or("*").to_owned());
+    let rows = quotas.into_iter().map(|((entity, kind), value)| Quota {
+        user: name(entity.user),
+        client: name(entity.client_id),
+        ip: name(entity.ip),
+        key: kind.key().to_owned(),
+        value,
+    });
+    rows.collect()
+}
+
+pub(crate) async fn list(admin: &mut Admin<TokioEnv>) -> Result<Quotas, Failure> {
     admin
         .list_quotas()
         .await
         .map_err(|error| Failure::client("listing quotas", &error))
 }
 
-async fn set(
+pub(crate) async fn set(
     admin: &mut Admin<TokioEnv>,
     entity: &Entity,
     given: &[(String, String)],
@@ -161,7 +169,7 @@ async fn set(
     Ok(quotas)
 }
 
-async fn delete(
+pub(crate) async fn delete(
     admin: &mut Admin<TokioEnv>,
     entity: &Entity,
     keys: &[String],
@@ -180,12 +188,11 @@ async fn delete(
         .set_quotas(entity, &changes)
         .await
         .map_err(|error| Failure::client("removing quotas", &error))?;
-    tell!("deleted:");
     Ok(quotas)
 }
 
 impl Whose {
-    fn entity(&self) -> Result<Entity, Failure> {
+    pub(crate) fn entity(&self) -> Result<Entity, Failure> {
         let user = self
             .user
             .as_deref()

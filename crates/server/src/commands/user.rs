@@ -153,7 +153,7 @@ pub(crate) fn run(args: &UserArgs, output: Output) -> Result<Exit> {
     })
 }
 
-fn row(name: &str, hashes: &[Hash]) -> User {
+pub(crate) fn row(name: &str, hashes: &[Hash]) -> User {
     User {
         name: name.to_owned(),
         mechanisms: hashes
@@ -195,7 +195,7 @@ async fn set_password(
 }
 
 /// Kafka changes one credential of a user in a request.
-async fn change(
+pub(crate) async fn change(
     admin: &mut Admin<TokioEnv>,
     name: &str,
     hashes: &[Hash],

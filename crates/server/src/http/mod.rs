@@ -1,16 +1,18 @@
-//! The HTTP port of a node. It only reads, and has no login.
+//! The HTTP port of a node.
 //!
 //! | Module | Contents |
 //! |---|---|
 //! | `port` | where the node listens |
 //! | `server` | connections and their limits |
+//! | `message` | requests and responses |
 //! | `probes` | `/livez`, `/startupz`, `/readyz` |
 //! | `metrics` | `/metrics` |
 //! | `overview` | the state of the cluster, for `/healthz/cluster` and the console |
-//! | `console` | `/` |
+//! | `console` | `/`, its files, and `/api/v1` |
 //!
-//! This file decides who sees what (docs/decisions/0034-monitoring.md).
+//! This file decides who sees the metrics (docs/decisions/0034-monitoring.md). The console has rules of its own.
 
+mod message;
 mod port;
 mod server;
 
@@ -21,7 +23,7 @@ mod probes;
 
 mod recent;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -31,13 +33,14 @@ use env::{Env as _, Listener as _, Spawner as _};
 use env_tokio::TokioEnv;
 use serde_json::json;
 
+use self::console::Console;
+use self::message::{Request, Response, Status};
 use self::metrics::Metrics;
 use self::overview::Overview;
 use self::recent::Recent;
-use self::server::{Request, Response, Status};
 use crate::commands::cluster::health::BROKEN;
-use crate::settings::cluster::parse_address;
 
+pub(crate) use self::console::ConsoleConfig;
 pub(crate) use self::port::Port;
 
 type Monitor = broker::monitor::Monitor<TokioEnv>;
@@ -55,11 +58,16 @@ pub(crate) struct Http {
     metrics: Arc<Metrics>,
     scrape: Recent<Bytes>,
     overview: Recent<Arc<Overview>>,
+    console: Option<Console>,
 }
 
 impl Http {
     /// Serves until the runtime ends. `None` if the node has no HTTP port.
-    pub async fn start(env: &TokioEnv, port: &Port) -> Result<Option<Arc<Http>>> {
+    pub async fn start(
+        env: &TokioEnv,
+        port: &Port,
+        console: Option<ConsoleConfig>,
+    ) -> Result<Option<Arc<Http>>> {
         let Some(listener) = port.listen(env).await? else {
             return Ok(None);
         };
@@ -72,6 +80,7 @@ impl Http {
             metrics: Arc::new(Metrics::new()),
             scrape: Recent::new(env),
             overview: Recent::new(env),
+            console: console.map(Console::new),
         });
         env.spawner()
             .spawn(TASK, server::accept_loop(http.clone(), listener));
@@ -79,36 +88,36 @@ impl Http {
     }
 
     pub fn show(&self, monitor: Monitor) {
-        self.monitor.get_or_init(|| Arc::new(monitor));
+        let monitor = self.monitor.get_or_init(|| Arc::new(monitor));
+        if let Some(console) = &self.console {
+            console.record(&self.env, monitor);
+        }
     }
 
     pub fn set_stopping(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    async fn answer(&self, request: &Request) -> Response {
+    async fn answer(self: &Arc<Http>, request: Request) -> Response {
         let monitor = self.monitor.get();
         let is_stopping = self.is_stopping.load(Ordering::Relaxed);
         match (request.path.as_str(), monitor) {
             ("/livez", _) => probes::live(monitor, is_stopping).await,
             ("/startupz", _) => probes::started(monitor).await,
             ("/readyz", _) => probes::ready(monitor, is_stopping),
-            ("/console.css", _) => console::style(),
-            ("/console.js", _) => console::script(),
-            ("/", _) if !is_local(request) => only_local(),
-            ("/metrics", _) if self.address.ip().is_loopback() && !is_local(request) => {
-                only_local()
+            ("/metrics", _) if self.address.ip().is_loopback() && !request.is_local() => {
+                let text = "The metrics have no login. Open them as localhost, or set ottla.http.listener.";
+                Response::text(Status::Forbidden, text)
             }
-            ("/", Some(monitor)) if monitor.has_started() => self.console(monitor, request).await,
             ("/metrics", Some(monitor)) => self.scrape(monitor).await,
             ("/healthz/cluster", Some(monitor)) if monitor.has_started() => {
-                self.health(monitor, request).await
+                self.health(monitor, &request).await
             }
-            ("/" | "/metrics" | "/healthz/cluster", _) => probes::started(monitor).await,
-            _ => Response::text(
-                Status::NotFound,
-                "There are /, /metrics, /livez, /readyz, /startupz and /healthz/cluster.",
-            ),
+            ("/metrics" | "/healthz/cluster", _) => probes::started(monitor).await,
+            _ => match &self.console {
+                Some(console) => console.answer(self, request).await,
+                None => not_found(),
+            },
         }
     }
 
@@ -132,56 +141,15 @@ impl Http {
             .get(Overview::of(monitor.clone()))
             .await
             .health;
-        let body = match is_local(request) && monitor.is_visible_to(request.peer) {
+        let body = match request.is_local() && monitor.is_visible_to(request.peer) {
             true => json!(health),
             false => json!({ "status": health.status }),
         };
         Response::check(health.status != BROKEN, &body)
     }
-
-    async fn console(&self, monitor: &Arc<Monitor>, request: &Request) -> Response {
-        let overview = self.overview.get(Overview::of(monitor.clone())).await;
-        console::page(
-            monitor.config(),
-            &overview,
-            monitor.is_visible_to(request.peer),
-        )
-    }
 }
 
-/// Whether a request comes from this machine, and not from a foreign page in a browser there. Such a page
-/// can make its own name resolve to 127.0.0.1 (DNS rebinding).
-fn is_local(request: &Request) -> bool {
-    let host = parse_address(&request.host).map_or(request.host.clone(), |(host, _)| host);
-    let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    request.peer.is_loopback() && (is_address || host.eq_ignore_ascii_case("localhost"))
-}
-
-fn only_local() -> Response {
-    let text = "This page has no login. Open it as localhost on the node's machine, or through a tunnel (ssh -L).";
-    Response::text(Status::Forbidden, text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn both_the_peer_and_the_name_must_be_local() {
-        for (peer, host, expected) in [
-            ("127.0.0.1", "localhost:9404", true),
-            ("::1", "[::1]", true),
-            ("127.0.0.1", "localhost.example.org:9404", false),
-            ("127.0.0.1", "", false),
-            ("10.0.0.7", "localhost:9404", false),
-        ] {
-            let request = Request {
-                peer: peer.parse().unwrap(),
-                host: host.into(),
-                path: "/".into(),
-                wants_body: true,
-            };
-            assert_eq!(is_local(&request), expected, "{peer} {host}");
-        }
-    }
+fn not_found() -> Response {
+    let text = "There are /metrics, /livez, /readyz, /startupz and /healthz/cluster, and the console at / unless ottla.console.mode=off.";
+    Response::text(Status::NotFound, text)
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use broker::monitor::DirSample;
 use client::admin::{ClusterDescription, Quorum};
 use client::{Node, Partition, Topic};
 use metadata::{BrokerRegistration, Image, PartitionRegistration, TopicImage};
@@ -14,11 +13,9 @@ use crate::commands::cluster::{Health, NodeRow, health, nodes};
 pub(super) struct Overview {
     pub image: Arc<Image>,
     pub health: Health,
-    pub brokers: Vec<NodeRow>,
     /// `None` if no active controller answers.
     pub quorum: Option<Quorum>,
-    /// Those of this node.
-    pub dirs: Vec<DirSample>,
+    cluster: ClusterDescription,
 }
 
 impl Overview {
@@ -38,19 +35,37 @@ impl Overview {
             brokers: image.brokers().map(|it| (node(it), it.fenced)).collect(),
         };
         let topics: Vec<_> = image.topics().map(|it| topic(&image, it)).collect();
-        let min_isr = image
-            .topics()
-            .map(|it| (it.name.clone(), it.config.min_insync_replicas as usize));
-        let drained = image.brokers().filter(|it| image.is_drained(it.id));
-        let drained: Vec<_> = drained.map(|it| it.id.0).collect();
         Arc::new(Overview {
-            health: health::judge(&cluster, &topics, &min_isr.collect(), quorum.as_ref()),
-            brokers: nodes::rows(&cluster, &topics, &drained),
+            health: judge(&image, &cluster, &topics, quorum.as_ref()),
             quorum,
-            dirs: monitor.dirs().await,
+            cluster,
             image,
         })
     }
+
+    /// The health for somebody who sees only these topics.
+    pub fn health_of(&self, topics: &[Topic]) -> Health {
+        judge(&self.image, &self.cluster, topics, self.quorum.as_ref())
+    }
+
+    /// The brokers of `cluster`, with their parts of these topics.
+    pub fn nodes(&self, cluster: &ClusterDescription, topics: &[Topic]) -> Vec<NodeRow> {
+        let ids = self.image.brokers().map(|it| it.id);
+        let drained = ids.filter(|id| self.image.is_drained(*id)).map(|id| id.0);
+        nodes::rows(cluster, topics, &drained.collect::<Vec<_>>())
+    }
+}
+
+fn judge(
+    image: &Image,
+    cluster: &ClusterDescription,
+    topics: &[Topic],
+    quorum: Option<&Quorum>,
+) -> Health {
+    let min_isr = image
+        .topics()
+        .map(|it| (it.name.clone(), it.config.min_insync_replicas as usize));
+    health::judge(cluster, topics, &min_isr.collect(), quorum)
 }
 
 /// A broker with the address of its first listener.

@@ -9,7 +9,7 @@ use broker::monitor::ReplicaSample;
 use serde_json::json;
 
 use super::Monitor;
-use super::server::Response;
+use super::message::Response;
 
 const NO_CONTROLLER: &str = "the node knows no active controller";
 

@@ -1,4 +1,4 @@
-//! HTTP/1.1 with GET and HEAD. A connection carries one request, and no body is read.
+//! HTTP/1.1. A connection carries one request. Only the console's API takes POST and a body.
 //!
 //! Size, time and number of connections are limited. A new connection is always served: it displaces the
 //! oldest one of the address that has most. So idle connections cannot make a probe fail.
@@ -9,90 +9,35 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Connection as _, Env as _, Listener as _, Spawner as _, Task as _};
+use channel::Stream;
+use env::{Connection as _, Env as _, Listener as _, Spawner as _, Task as _, race};
 use env_tokio::TokioTask;
 use env_tokio::net::{TokioConnection, TokioListener};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
+use super::message::{Body, Request, Response, Status};
 use super::{Http, TASK};
 
 /// They count among the open files that neither logs nor clients get.
-const CONNECTIONS_MAX: usize = 16;
+const CONNECTIONS_MAX: usize = 24;
 const HEAD_BYTES_MAX: usize = 16 * 1024;
-const HEADERS_MAX: usize = 64;
+/// Room for a record of 1 MiB in base64.
+const BODY_BYTES_MAX: u64 = 2 * 1024 * 1024;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The first byte of a TLS handshake. No request begins with it.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 const FIXED_HEADERS: &str = "Connection: close\r\n\
-    Allow: GET, HEAD\r\n\
     Cache-Control: no-store\r\n\
     X-Content-Type-Options: nosniff\r\n\
-    Content-Security-Policy: default-src 'self'; img-src data:; frame-ancestors 'none'\r\n";
-
-pub(super) struct Request {
-    pub peer: IpAddr,
-    pub host: String,
-    /// Without the query.
-    pub path: String,
-    pub wants_body: bool,
-}
-
-pub(super) struct Response {
-    status: Status,
-    content_type: &'static str,
-    body: Bytes,
-}
-
-#[derive(Clone, Copy)]
-pub(super) enum Status {
-    Ok,
-    BadRequest,
-    Forbidden,
-    NotFound,
-    MethodNotAllowed,
-    HeadTooLarge,
-    Unavailable,
-}
-
-impl Status {
-    fn line(self) -> &'static str {
-        match self {
-            Status::Ok => "200 OK",
-            Status::BadRequest => "400 Bad Request",
-            Status::Forbidden => "403 Forbidden",
-            Status::NotFound => "404 Not Found",
-            Status::MethodNotAllowed => "405 Method Not Allowed",
-            Status::HeadTooLarge => "431 Request Header Fields Too Large",
-            Status::Unavailable => "503 Service Unavailable",
-        }
-    }
-}
-
-impl Response {
-    pub fn new(status: Status, content_type: &'static str, body: impl Into<Bytes>) -> Response {
-        Response {
-            status,
-            content_type,
-            body: body.into(),
-        }
-    }
-
-    pub fn text(status: Status, line: &str) -> Response {
-        Response::new(status, "text/plain; charset=utf-8", format!("{line}\n"))
-    }
-
-    /// The result of a check.
-    pub fn check(has_passed: bool, body: &serde_json::Value) -> Response {
-        let status = if has_passed {
-            Status::Ok
-        } else {
-            Status::Unavailable
-        };
-        Response::new(status, "application/json", format!("{body}\n"))
-    }
-}
+    Referrer-Policy: same-origin\r\n\
+    Cross-Origin-Resource-Policy: same-origin\r\n\
+    Content-Security-Policy: default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'\r\n";
 
 struct Open {
     peer: IpAddr,
@@ -137,27 +82,46 @@ fn to_displace(peers: &[IpAddr]) -> usize {
 
 async fn serve(http: Arc<Http>, connection: TokioConnection) -> io::Result<()> {
     let peer = connection.peer_addr().ip();
-    let (mut reader, mut writer) = connection.split();
+    let (stream, is_encrypted) = timeout(HEAD_TIMEOUT, handshake(&http, connection)).await??;
+    let (mut reader, mut writer) = tokio::io::split(stream);
     let (response, wants_body) = match timeout(HEAD_TIMEOUT, read_head(&mut reader, peer)).await?? {
-        Ok(request) => (http.answer(&request).await, request.wants_body),
-        Err(status) => (Response::text(status, status.line()), true),
+        Ok(request) if request.body_bytes > BODY_BYTES_MAX => {
+            (Response::of(Status::BodyTooLarge), true)
+        }
+        Ok(mut request) => {
+            request.is_encrypted = is_encrypted;
+            read_body(&mut reader, &mut request).await?;
+            let wants_body = request.method != "HEAD";
+            (http.answer(request).await, wants_body)
+        }
+        Err(status) => (Response::of(status), true),
     };
-    let head = format!(
-        "HTTP/1.1 {}\r\nContent-Type: {}\r\nContent-Length: {}\r\n{FIXED_HEADERS}\r\n",
-        response.status.line(),
-        response.content_type,
-        response.body.len()
-    );
+    let head = response.head() + FIXED_HEADERS + "\r\n";
     writer.write_all(head.as_bytes()).await?;
-    if wants_body {
-        writer.write_all(&response.body).await?;
+    match response.body {
+        _ if !wants_body => {}
+        Body::Whole(bytes) => writer.write_all(&bytes).await?,
+        // A browser cancels by closing the connection.
+        Body::Parts(parts) => drop(race(write_parts(&mut writer, parts), drain(&mut reader)).await),
     }
-    drop((writer, response));
+    writer.shutdown().await?;
     // Closing with unread bytes resets the connection, and the peer could lose the response.
-    let mut rest = reader.take(HEAD_BYTES_MAX as u64);
-    tokio::io::copy(&mut rest, &mut tokio::io::sink())
-        .await
-        .map(drop)
+    drain(&mut reader).await
+}
+
+/// The port speaks HTTPS, too, if the console has a certificate. Also returns whether this connection does.
+async fn handshake(
+    http: &Http,
+    connection: TokioConnection,
+) -> io::Result<(Box<dyn Stream>, bool)> {
+    let (mut reader, writer) = connection.split();
+    let first = reader.read_u8().await?;
+    let reader = AsyncReadExt::chain(io::Cursor::new([first]), reader);
+    let stream: Box<dyn Stream> = Box::new(tokio::io::join(reader, writer));
+    match http.console.as_ref().and_then(|it| it.certificate()) {
+        Some(tls) if first == TLS_HANDSHAKE => Ok((tls.accept(stream).await?.0, true)),
+        _ => Ok((stream, false)),
+    }
 }
 
 async fn read_head(
@@ -170,38 +134,38 @@ async fn read_head(
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             bytes => filled += bytes,
         }
-        if let Some(parsed) = parse(&buffer[..filled], peer).transpose() {
+        if let Some(parsed) = Request::parse(&buffer[..filled], peer).transpose() {
             return Ok(parsed);
         }
     }
     Ok(Err(Status::HeadTooLarge))
 }
 
-/// `None` if the head is not complete.
-fn parse(bytes: &[u8], peer: IpAddr) -> Result<Option<Request>, Status> {
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut head = httparse::Request::new(&mut headers);
-    if head.parse(bytes).or(Err(Status::BadRequest))?.is_partial() {
-        return Ok(None);
+/// Memory grows with the bytes that arrive, not with the announced length.
+async fn read_body(reader: &mut (impl AsyncRead + Unpin), request: &mut Request) -> io::Result<()> {
+    let missing = request.body_bytes - request.body.len() as u64;
+    match reader.take(missing).read_to_end(&mut request.body).await? as u64 == missing {
+        true => Ok(()),
+        false => Err(io::ErrorKind::UnexpectedEof.into()),
     }
-    let (Some(method @ ("GET" | "HEAD")), Some(target)) = (head.method, head.path) else {
-        return Err(Status::MethodNotAllowed);
-    };
-    let host = head
-        .headers
-        .iter()
-        .find(|it| it.name.eq_ignore_ascii_case("host"));
-    Ok(Some(Request {
-        peer,
-        host: host
-            .map(|it| String::from_utf8_lossy(it.value).into())
-            .unwrap_or_default(),
-        path: target
-            .split_once('?')
-            .map_or(target, |(path, _)| path)
-            .to_owned(),
-        wants_body: method == "GET",
-    }))
+}
+
+async fn write_parts(
+    writer: &mut (impl AsyncWrite + Unpin),
+    mut parts: mpsc::Receiver<Bytes>,
+) -> io::Result<()> {
+    while let Some(part) = parts.recv().await {
+        writer.write_all(&part).await?;
+        writer.flush().await?;
+    }
+    Ok(())
+}
+
+async fn drain(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+    let mut rest = reader.take(2 * BODY_BYTES_MAX);
+    tokio::io::copy(&mut rest, &mut tokio::io::sink())
+        .await
+        .map(drop)
 }
 
 #[cfg(test)]

@@ -13,6 +13,10 @@ keys! {
         "What the node is: broker, controller or both." Implemented;
     hidden "ottla.http.listener" String null [Any] Medium ReadOnly
         "HOST:PORT for metrics, probes and the console, or `off`. If it is not set, the node takes the first free port from 127.0.0.1:9404 on." Implemented;
+    hidden "ottla.console.mode" String "on" [OneOf(&["on", "read-only", "off"])] Medium ReadOnly
+        "Whether the HTTP port has the console, and whether its users can change anything." Implemented;
+    hidden "ottla.console.hosts" List "" [Any] Medium ReadOnly
+        "The names under which browsers on other machines may open the console. They need HTTPS and a login." Implemented;
     "auto.create.topics.enable" Boolean "true" [Any] High ReadOnly
         "Whether a topic is created when a client asks for it and it does not exist." Implemented;
     "delete.topic.enable" Boolean "true" [Any] High ReadOnly

@@ -102,7 +102,7 @@ fn no_such_node(node: i32) -> Failure {
 }
 
 /// Asks for something that a cluster in trouble may not answer. Leaves the command time to show the rest.
-async fn if_answered<T>(
+pub(crate) async fn if_answered<T>(
     admin: &mut Admin<TokioEnv>,
     ask: impl AsyncFnOnce(&mut Admin<TokioEnv>) -> client::Result<T>,
 ) -> Option<T> {

@@ -121,13 +121,13 @@ rows! {
 
 /// The value of `--to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Target {
+pub(crate) enum Target {
     Point(Point),
     /// Relative to the committed offset.
     Shift(i64),
 }
 
-fn target(text: &str) -> Result<Target, String> {
+pub(crate) fn target(text: &str) -> Result<Target, String> {
     let bad = || format!("`{text}`: write current+10 or current-10");
     let Some(shift) = text.strip_prefix("current") else {
         return Ok(Target::Point(Point::parse(text, Timestamp::now())?));
@@ -153,7 +153,11 @@ fn has_members(group: &Str, count: usize, change: &str) -> Failure {
 }
 
 /// Fails if the group has members: they would overwrite the new offsets. A dry run only warns.
-async fn refuse_members(admin: &mut Admin<TokioEnv>, group: &Str, is_dry_run: bool) -> Result<()> {
+pub(crate) async fn refuse_members(
+    admin: &mut Admin<TokioEnv>,
+    group: &Str,
+    is_dry_run: bool,
+) -> Result<()> {
     let described = admin.describe_groups(std::slice::from_ref(group)).await;
     // A group that cannot be described is refused by the broker, or does not exist yet.
     let members = described
@@ -181,19 +185,59 @@ pub(super) async fn seek(
     let target = target(&args.to).map_err(Failure::usage)?;
     let group = Str::from(&args.group);
     refuse_members(admin, &group, args.consent.dry_run).await?;
-    let before = committed(admin, &group).await?;
     let mut tally = Tally::default();
+    let mut rows = plan_seek(admin, &group, target, &args.topic, &mut tally).await?;
+    if tally.exit() != Exit::Ok {
+        return Ok(tally.exit());
+    }
+    for row in &mut rows {
+        row.dry_run = args.consent.dry_run;
+    }
+    let plan = format!(
+        "These offsets of group {group} will be set:\n{}",
+        output::table(Output::Table, &rows)
+    );
+    if !args.consent.to(&plan, deadline).await? {
+        output::list(output, &rows)?;
+        return Ok(Exit::Ok);
+    }
+    let wire = rows.iter().map(|row| {
+        let at = TopicPartition::new(row.topic.as_str(), row.partition);
+        (at, CommittedOffset::new(Offset(row.offset), None))
+    });
+    let results = admin
+        .alter_group_offsets(&group, &wire.collect())
+        .await
+        .map_err(|error| {
+            Failure::client(&format!("setting the offsets of group {group}"), &error)
+        })?;
+    let rows = succeeded(results, rows, &mut tally, "setting the offset of", |row| {
+        (row.topic.as_str(), row.partition)
+    });
+    args.consent.report(output, &rows, &tally)?;
+    Ok(tally.exit())
+}
+
+/// The offsets that a seek would set. There are none if `tally` gets a failure.
+pub(crate) async fn plan_seek(
+    admin: &mut Admin<TokioEnv>,
+    group: &Str,
+    target: Target,
+    selections: &[Selection],
+    tally: &mut Tally,
+) -> Result<Vec<NewOffset>> {
+    let before = committed(admin, group).await?;
     let mut partitions: Vec<TopicPartition> = Vec::new();
-    for selection in &args.topic {
-        for topic in find(admin, std::slice::from_ref(&selection.topic), &mut tally).await? {
+    for selection in selections {
+        for topic in find(admin, std::slice::from_ref(&selection.topic), tally).await? {
             partitions.extend(partitions_of(&topic, &selection.partitions)?);
         }
     }
-    if args.topic.is_empty() {
+    if selections.is_empty() {
         partitions = before.keys().cloned().collect();
     }
     if tally.exit() != Exit::Ok {
-        return Ok(tally.exit());
+        return Ok(Vec::new());
     }
     if partitions.is_empty() {
         let text = format!("group {group} has no committed offsets");
@@ -225,36 +269,15 @@ pub(super) async fn seek(
     let rows: Vec<NewOffset> = offsets
         .iter()
         .map(|(at, offset)| NewOffset {
-            group: args.group.clone(),
+            group: group.to_string(),
             topic: at.topic.to_string(),
             partition: at.partition,
             before: before.get(at).map(|committed| committed.offset.0),
             offset: *offset,
-            dry_run: args.consent.dry_run,
+            dry_run: true,
         })
         .collect();
-    let plan = format!(
-        "These offsets of group {group} will be set:\n{}",
-        output::table(Output::Table, &rows)
-    );
-    if !args.consent.to(&plan, deadline).await? {
-        output::list(output, &rows)?;
-        return Ok(Exit::Ok);
-    }
-    let wire = offsets
-        .iter()
-        .map(|(at, offset)| (at.clone(), CommittedOffset::new(Offset(*offset), None)));
-    let results = admin
-        .alter_group_offsets(&group, &wire.collect())
-        .await
-        .map_err(|error| {
-            Failure::client(&format!("setting the offsets of group {group}"), &error)
-        })?;
-    let rows = succeeded(results, rows, &mut tally, "setting the offset of", |row| {
-        (row.topic.as_str(), row.partition)
-    });
-    args.consent.report(output, &rows, &tally)?;
-    Ok(tally.exit())
+    Ok(rows)
 }
 
 /// The rows of the partitions that succeeded. The others are printed as errors and counted.

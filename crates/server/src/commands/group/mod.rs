@@ -1,7 +1,7 @@
 //! `ottla group`
 
-mod change;
-mod show;
+pub(crate) mod change;
+pub(crate) mod show;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -46,7 +46,7 @@ pub(crate) fn run(args: &GroupArgs, output: Output) -> Result<Exit> {
 
 /// A topic (`orders`), or some of its partitions (`orders:0,3`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Selection {
+pub(crate) struct Selection {
     topic: String,
     /// Empty means all partitions.
     partitions: Vec<i32>,

@@ -116,7 +116,7 @@ rows! {
     }
 }
 
-async fn groups(
+pub(crate) async fn groups(
     admin: &mut Admin<TokioEnv>,
     states: &[String],
     types: &[String],
@@ -186,7 +186,7 @@ pub(super) async fn committed(
     Ok(offsets)
 }
 
-async fn describe_one(
+pub(crate) async fn describe_one(
     admin: &mut Admin<TokioEnv>,
     group: &GroupDescription,
     tally: &mut Tally,

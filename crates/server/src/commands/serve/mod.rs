@@ -14,7 +14,7 @@ use storage::StorageError;
 
 use crate::cli::Serve;
 use crate::exit::{self, Exit, Failure};
-use crate::http::{self, Http, Port};
+use crate::http::{self, ConsoleConfig, Http, Port};
 use crate::output::{self, Output, rows};
 use crate::progress::bytes;
 use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, address, is_loopback};
@@ -73,6 +73,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         .filter(|_| args.with_parent);
     let http_port =
         Port::of(&settings, &config, place.unwrap_or(0)).map_err(exit::configuration)?;
+    let console = ConsoleConfig::of(&settings, &config).map_err(exit::configuration)?;
     if config.log_dir.join("node-1/meta.properties").exists() {
         let text = format!("{} has the data of several nodes", config.log_dir.display());
         return Err(Failure::new(Exit::Precondition, text)
@@ -108,7 +109,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     let end = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
         let panicked = runtime.env().spawner().panicked(DISPENSABLE_TASKS);
-        let http = Http::start(runtime.env(), &http_port).await?;
+        let http = Http::start(runtime.env(), &http_port, console).await?;
         let starting = Node::start_monitored(runtime.env().clone(), config, |monitor| {
             if let Some(http) = &http {
                 http.show(monitor);

@@ -1,7 +1,7 @@
 //! `ottla topic`
 
 mod delete;
-mod show;
+pub(crate) mod show;
 
 use std::collections::BTreeMap;
 

@@ -156,7 +156,7 @@ pub(super) async fn list(admin: &mut Admin<TokioEnv>, args: &List, output: Outpu
     Ok(Exit::Ok)
 }
 
-fn replication(topic: &Topic) -> usize {
+pub(crate) fn replication(topic: &Topic) -> usize {
     topic
         .partitions
         .values()
@@ -199,6 +199,24 @@ async fn describe_one(admin: &mut Admin<TokioEnv>, topic: &Topic) -> Result<Desc
         }
         other => other?,
     };
+    Ok(Described {
+        topic: topic.name.to_string(),
+        id: topic.id.to_string(),
+        internal: topic.internal,
+        replication_factor: replication(topic),
+        configs: settings
+            .into_iter()
+            .filter(|setting| setting.source == "topic")
+            .map(|setting| (setting.key, setting.value))
+            .collect(),
+        partitions: partitions(admin, topic).await,
+    })
+}
+
+pub(crate) async fn partitions(
+    admin: &mut Admin<TokioEnv>,
+    topic: &Topic,
+) -> Vec<DescribedPartition> {
     // A partition without a leader cannot answer.
     let led: Vec<TopicPartition> = topic
         .partitions
@@ -226,18 +244,7 @@ async fn describe_one(admin: &mut Admin<TokioEnv>, topic: &Topic) -> Result<Desc
             error,
         }
     });
-    Ok(Described {
-        topic: topic.name.to_string(),
-        id: topic.id.to_string(),
-        internal: topic.internal,
-        replication_factor: replication(topic),
-        configs: settings
-            .into_iter()
-            .filter(|setting| setting.source == "topic")
-            .map(|setting| (setting.key, setting.value))
-            .collect(),
-        partitions: partitions.collect(),
-    })
+    partitions.collect()
 }
 
 /// The name of an error code, or the text of another error.

@@ -1,8 +1,8 @@
 //! `ottla txn`
 
 mod abort;
-mod producers;
-mod show;
+pub(crate) mod producers;
+pub(crate) mod show;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};

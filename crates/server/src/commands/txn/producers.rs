@@ -48,13 +48,13 @@ pub(super) struct Hanging {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Search {
+pub(crate) struct Search {
     /// Look for hanging transactions only in this topic. Can be repeated.
     #[arg(long, value_name = "TOPIC", add = completion::topics())]
-    topic: Vec<String>,
+    pub topic: Vec<String>,
     /// A transaction counts as hanging only if its last record is older than this.
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = when::duration_ms)]
-    older_than: i64,
+    pub older_than: i64,
 }
 
 rows! {
@@ -150,7 +150,10 @@ async fn all_partitions(admin: &mut Admin<TokioEnv>) -> Result<BTreeSet<TopicPar
     Ok(all.collect())
 }
 
-async fn of_topics(admin: &mut Admin<TokioEnv>, names: &[String]) -> Result<Found, Failure> {
+pub(crate) async fn of_topics(
+    admin: &mut Admin<TokioEnv>,
+    names: &[String],
+) -> Result<Found, Failure> {
     let mut all = all_partitions(admin).await?;
     all.retain(|at| names.is_empty() || names.iter().any(|name| *at.topic == **name));
     if let Some(name) = names
@@ -176,6 +179,11 @@ async fn of_partitions(
 }
 
 fn print(found: &Found, output: Output) -> Result<Exit> {
+    output::list(output, &rows(found))?;
+    Ok(Exit::Ok)
+}
+
+pub(crate) fn rows(found: &Found) -> Vec<ProducerRow> {
     let rows = found.iter().map(|(at, it)| ProducerRow {
         topic: at.topic.to_string(),
         partition: at.partition,
@@ -185,6 +193,5 @@ fn print(found: &Found, output: Output) -> Result<Exit> {
         last_write: Some(Time(it.last_timestamp)).filter(|it| it.0 >= 0),
         open_from: Some(it.current_txn_start_offset).filter(|it| *it >= 0),
     });
-    output::list(output, &rows.collect::<Vec<_>>())?;
-    Ok(Exit::Ok)
+    rows.collect()
 }

@@ -103,17 +103,7 @@ pub(super) async fn describe(
     args: &Describe,
     output: Output,
 ) -> Result<Exit> {
-    let found = described(admin, &args.id).await?;
-    let row = Described {
-        id: args.id.clone(),
-        state: found.state.to_string(),
-        producer: found.producer_id.0,
-        epoch: found.producer_epoch.0.into(),
-        coordinator: found.coordinator,
-        started: found.started.map(|it| Time(it.0)),
-        timeout_ms: found.timeout.as_millis().try_into()?,
-        partitions: found.partitions.iter().map(ToString::to_string).collect(),
-    };
+    let row = row(admin, &args.id).await?;
     output::value(
         output,
         &row,
@@ -122,7 +112,21 @@ pub(super) async fn describe(
     Ok(Exit::Ok)
 }
 
-pub(super) async fn listed(
+pub(crate) async fn row(admin: &mut Admin<TokioEnv>, id: &str) -> Result<Described> {
+    let found = described(admin, id).await?;
+    Ok(Described {
+        id: id.to_owned(),
+        state: found.state.to_string(),
+        producer: found.producer_id.0,
+        epoch: found.producer_epoch.0.into(),
+        coordinator: found.coordinator,
+        started: found.started.map(|it| Time(it.0)),
+        timeout_ms: found.timeout.as_millis().try_into()?,
+        partitions: found.partitions.iter().map(ToString::to_string).collect(),
+    })
+}
+
+pub(crate) async fn listed(
     admin: &mut Admin<TokioEnv>,
     filter: &TransactionFilter,
 ) -> Result<Vec<ListedTransaction>, Failure> {

@@ -1,0 +1,44 @@
+// The list of groups.
+
+import { useQuery } from "../api.js";
+import { capital, counted, number, sum } from "../format.js";
+import { Badge, Card, Empty, Heading, html, Loaded, Meter } from "../parts/basics.js";
+import { Table } from "../parts/table.js";
+import { link } from "../router.js";
+
+/** Null if the group has no offsets, or they were not measured yet. */
+export const totalLag = ({ lags }) => (Object.keys(lags).length ? sum(Object.values(lags)) : null);
+
+export const stateBadge = ({ state }) => html`<${Badge} tone=${state === "Stable" ? "good" : ["Empty", "Dead"].includes(state) ? null : "warn"}>${state}<//>`;
+
+/** A column with a bar for each lag. */
+export function lagColumn(rows, value) {
+  const most = rows.reduce((most, it) => Math.max(most, value(it) ?? 0), 0);
+  return { title: "Lag", kind: "number", value, show: (it) => html`${number(value(it))}<${Meter} tone="warn" part=${value(it) / most} />` };
+}
+
+/** With `topic`, only the groups that read it, and their lag in it. */
+export function GroupTable({ query, topic }) {
+  return html`<${Loaded} query=${query}>${(groups) => {
+    const rows = topic ? groups.filter((it) => Object.hasOwn(it.lags, topic)) : groups;
+    const columns = [
+      { title: "Group", kind: "name clipped", value: (it) => it.group },
+      { title: "State", value: (it) => it.state, show: stateBadge },
+      { title: "Type", kind: "minor", value: (it) => capital(it.group_type) },
+      { title: "Topics", kind: "clipped minor", value: (it) => Object.keys(it.lags).sort().join(", ") || null },
+      lagColumn(rows, topic ? (it) => it.lags[topic] : totalLag),
+    ];
+    return html`<${Card}>
+      <${Table} label="Groups" filter=${rows.length > 0 && "Filter groups"} columns=${columns} rows=${rows} id=${(it) => it.group}
+        href=${(it) => link(["groups", it.group])}
+        empty=${html`<${Empty} icon="groups" title=${topic ? "No group has offsets in this topic" : "No groups yet"}>
+          A group appears when its first consumer starts: <code>ottla consume ${topic ?? "orders"} -g billing</code>
+        <//>`} />
+    <//>`;
+  }}<//>`;
+}
+
+export function Groups() {
+  const query = useQuery("groups");
+  return html`<${Heading} title="Groups" below=${query.data ? counted(query.data.length, "group") : "\u00a0"} /><${GroupTable} query=${query} />`;
+}

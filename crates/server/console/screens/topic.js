@@ -1,0 +1,107 @@
+// One topic, with its tabs.
+
+import { post, useQuery } from "../api.js";
+import { bytes, counted, number, rate, sum } from "../format.js";
+import { Badge, Card, Field, Figures, Heading, html, Loaded, Tabs, useForm } from "../parts/basics.js";
+import { ChartCard } from "../parts/chart.js";
+import { FormDialog, Opens } from "../parts/dialog.js";
+import { Settings } from "../parts/settings.js";
+import { numbers, Table } from "../parts/table.js";
+import { go, link } from "../router.js";
+import { GroupTable } from "./groups.js";
+import { Produce } from "./produce.js";
+import { Records } from "./records.js";
+import { Changes } from "./timeline.js";
+import { healthBadge } from "./topics.js";
+import { Producers } from "./transactions.js";
+
+const TABS = {
+  records: Records,
+  partitions: Partitions,
+  groups: ({ topic }) => html`<${GroupTable} query=${useQuery("groups")} topic=${topic.topic} />`,
+  settings: ({ topic }) => html`<${Settings} owner=${{ topic: topic.topic }} />`,
+  producers: ({ topic }) => html`<${Producers} topic=${topic.topic} />`,
+  timeline: ({ topic }) => html`<${Changes} topic=${topic.topic} />`,
+};
+
+const records = (partition) => (partition.end == null ? null : partition.end - partition.start);
+
+export function Topic({ name, tab, query: wishes }) {
+  const query = useQuery("topic", { topic: name });
+  const topic = query.data;
+  const current = Object.hasOwn(TABS, tab) ? tab : "records";
+  const badge = topic && healthBadge({
+    leaderless: topic.partitions.filter((it) => it.leader == null).length,
+    under_replicated: topic.partitions.filter((it) => it.isr.length < it.replicas.length).length,
+  });
+  return html`<${Heading} title=${name} parent="Topics" badge=${badge}>
+      ${topic && html`
+        <${Opens} dialog=${Delete} of=${{ topic }} kind="danger">Delete<//>
+        <${Opens} dialog=${Produce} of=${{ topic }} kind="primary" icon="add">Produce<//>`}
+    <//>
+    <${Loaded} query=${query}>${() => html`
+      <${Figures} of=${[
+        ["Records", number(sum(topic.partitions.map(records)))],
+        ["Size", bytes(sum(topic.partitions.map((it) => it.bytes)))],
+        ["Records per second", rate(topic.rate)],
+        ["Partitions", number(topic.partitions.length), { note: `× ${counted(topic.replication_factor, "replica")}` }],
+      ]} />
+      <${Tabs} path=${["topics", name]} of=${Object.keys(TABS)} current=${current} />
+      <${TABS[current]} topic=${topic} wishes=${wishes} />`}<//>`;
+}
+
+function replicas({ replicas, leader, isr }) {
+  const one = (node) => {
+    const [kind, words] = node === leader ? ["leader", "leader"] : isr.includes(node) ? ["", "in sync"] : ["behind", "not in sync"];
+    return html`<span class=${kind} title="Node ${node}: ${words}">${node}<span class="unseen"> ${words}</span></span>`;
+  };
+  return html`<span class="replicas">${replicas.map(one)}</span>`;
+}
+
+function Partitions({ topic }) {
+  const most = topic.partitions.reduce((most, it) => Math.max(most, it.partition), 0);
+  const columns = [
+    { title: "Partition", kind: "name", value: (it) => it.partition },
+    { title: "Leader", value: (it) => it.leader, show: (it) => (it.error ? html`<${Badge} tone="bad">${it.error}<//>` : `Node ${it.leader}`) },
+    { title: "Replicas", show: replicas },
+    { title: "In sync", value: (it) => it.isr.length, show: (it) => `${it.isr.length} of ${it.replicas.length}` },
+    numbers("Leader epoch", (it) => it.leader_epoch),
+    numbers("Start", (it) => it.start),
+    numbers("End", (it) => it.end),
+    numbers("Records", records),
+    numbers("Size", (it) => it.bytes, bytes),
+  ];
+  const tools = html`<${Opens} dialog=${Grow} of=${{ topic, count: most + 1 }} kind="small" icon="add">Add partitions<//>`;
+  return html`<${Card} title="Partitions" tools=${tools}>
+      <${Table} label="Partitions" columns=${columns} rows=${topic.partitions} id=${(it) => it.partition}
+        href=${(it) => link(["topics", topic.topic, "records"], { partition: it.partition })} />
+    <//>
+    <${ChartCard} title="Records per second" isLow format=${rate} series=${[{ name: "Produced", points: topic.rates ?? [] }]}
+      empty="No records were seen arriving" />`;
+}
+
+function Grow({ topic: { topic }, count, close }) {
+  const [form, bind] = useForm({ partitions: count + 1 });
+  const submit = async () => {
+    await post("topic/add-partitions", { topic, partitions: Number(form.partitions) });
+    return `${topic} has ${counted(Number(form.partitions), "partition")}`;
+  };
+  return html`<${FormDialog} title="Add partitions to ${topic}" verb="Add" submit=${submit} close=${close}>
+    <p>New records of a key may then go to another partition than its old ones. Partitions cannot be removed.</p>
+    <${Field} label="New number of partitions"><input required type="number" min=${count + 1} ...${bind("partitions")} /><//>
+  <//>`;
+}
+
+function Delete({ topic, close }) {
+  const [form, bind] = useForm({ name: "", id: topic.id });
+  const count = sum(topic.partitions.map(records));
+  const submit = async () => {
+    await post("topic/delete", { id: form.id });
+    go(["topics"]);
+    return `Deleted ${topic.topic}`;
+  };
+  return html`<${FormDialog} title="Delete ${topic.topic}" verb="Delete topic" isDangerous isReady=${form.name === topic.topic} submit=${submit} close=${close}>
+    <p>The topic is deleted with ${count == null ? "all its records" : counted(count, "record")} and the offsets that groups have in it. This cannot be undone.</p>
+    <${Field} label="Type the name of the topic"><input autocapitalize="off" ...${bind("name")} /><//>
+  <//>`;
+}

@@ -1,0 +1,173 @@
+//! The overview and the nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::admin::QuorumReplica;
+use client::{Admin, Repeat, Topic};
+use env_tokio::TokioEnv;
+use protocol::{DescribeClusterRequest, DescribeClusterResponse};
+use security::acl::Operation;
+use serde_json::{Value, json};
+use types::{ErrorCode, Uuid};
+
+use super::{Answer, Call};
+use crate::commands::cluster::{health, if_answered};
+use crate::commands::{group, topic};
+use crate::http::console::history::{Recorded, Series};
+use crate::http::console::problem::{Attempt as _, Problem};
+use crate::http::overview::Overview;
+
+const BUSIEST: usize = 5;
+
+pub(super) async fn overview(Call { admin, node, .. }: Call<'_>) -> Answer {
+    let has_rights = may_describe_cluster(admin).await?;
+    let cluster = admin
+        .describe_cluster(true)
+        .await
+        .when("listing the nodes")?;
+    let topics = topic::list(admin).await?;
+    let overview = node
+        .http
+        .overview
+        .get(Overview::of(node.monitor.clone()))
+        .await;
+    let health = has_rights.then(|| overview.health_of(&topics));
+    let quorum = overview
+        .quorum
+        .as_ref()
+        .filter(|_| has_rights)
+        .map(|quorum| {
+            let replicas = |all: &[QuorumReplica]| {
+                let behind =
+                    |it: &QuorumReplica| (quorum.high_watermark - it.log_end_offset).max(0);
+                Value::from_iter(
+                    all.iter()
+                        .map(|it| json!({ "node": it.replica_id, "behind": behind(it) })),
+                )
+            };
+            json!({
+                "leader": quorum.leader,
+                "epoch": quorum.epoch,
+                "voters": replicas(&quorum.voters),
+                "observers": replicas(&quorum.observers),
+            })
+        });
+    let partitions = || topics.iter().flat_map(|it| it.partitions.values());
+    let history = node.history.read().await;
+    let mut busiest: Vec<_> = (topics.iter().filter(|it| !it.internal))
+        .filter_map(|it| Some((it.name.as_str(), *history.last_rates.get(&it.id)?)))
+        .filter(|(_, rate)| *rate > 0.0)
+        .collect();
+    busiest.sort_by(|a, b| b.1.total_cmp(&a.1));
+    busiest.truncate(BUSIEST);
+    Ok(json!({
+        "cluster_id": cluster.cluster_id,
+        "status": health.as_ref().unwrap_or(&overview.health).status,
+        "findings": health.as_ref().map(|it| &it.findings),
+        "restart_advice": health.as_ref().map(health::restart_advice),
+        "nodes": overview.nodes(&cluster, &topics),
+        "quorum": quorum,
+        "topics": topics.iter().filter(|it| !it.internal).count(),
+        "partitions": partitions().count(),
+        "under_replicated": partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
+        "leaderless": partitions().filter(|it| it.leader < 0).count(),
+        "rate": total_rate(&history, &topics),
+        "busiest": busiest,
+    }))
+}
+
+/// The sum over all topics, unless it would include some that the user does not see.
+fn total_rate<'a>(history: &'a Recorded, topics: &[Topic]) -> Option<&'a Series> {
+    let seen: BTreeSet<Uuid> = topics.iter().map(|it| it.id).collect();
+    history
+        .rates
+        .keys()
+        .all(|id| seen.contains(id))
+        .then_some(&history.total)
+}
+
+pub(super) async fn may_describe_cluster(admin: &mut Admin<TokioEnv>) -> Result<bool, Problem> {
+    let build = |_| DescribeClusterRequest {
+        include_cluster_authorized_operations: true,
+        ..DescribeClusterRequest::default()
+    };
+    let check = |it: &DescribeClusterResponse| match ErrorCode(it.error_code) {
+        ErrorCode::NONE => Ok(()),
+        code => Err(client::Error::server(code)),
+    };
+    let deadline = admin.cluster().deadline();
+    let answer = admin
+        .cluster()
+        .call_any(Repeat::Always, deadline, build, check)
+        .await;
+    let operations = answer
+        .when("describing the cluster")?
+        .cluster_authorized_operations;
+    Ok(operations & (1 << Operation::Describe as i8) != 0)
+}
+
+/// The log directories of the brokers that answer.
+pub(super) async fn disks(Call { admin, .. }: Call<'_>) -> Answer {
+    let mut disks = Vec::new();
+    let brokers = if_answered(admin, async |admin| {
+        admin.describe_log_dirs(&[], None).await
+    })
+    .await;
+    for (node, dirs) in brokers.unwrap_or_default() {
+        for dir in dirs.unwrap_or_default() {
+            let replicas = || dir.topics.iter().flat_map(|it| &it.partitions);
+            let known = |bytes: i64| (bytes >= 0).then_some(bytes);
+            disks.push(json!({
+                "node": node,
+                "path": dir.log_dir.as_str(),
+                "online": dir.error_code == 0,
+                "replicas": replicas().count(),
+                "log_bytes": replicas().map(|it| it.partition_size).sum::<i64>(),
+                "free_bytes": known(dir.usable_bytes),
+                "total_bytes": known(dir.total_bytes),
+            }));
+        }
+    }
+    Ok(disks.into())
+}
+
+/// The size of the largest replica of each partition, by topic. Empty without the right to describe the cluster.
+pub(super) async fn sizes(
+    admin: &mut Admin<TokioEnv>,
+    only: Option<&[client::TopicPartition]>,
+) -> BTreeMap<String, BTreeMap<i32, i64>> {
+    let mut sizes: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
+    // Each refusal would be a line in the audit log.
+    if !may_describe_cluster(admin).await.unwrap_or(false) {
+        return sizes;
+    }
+    let brokers = if_answered(admin, async |admin| {
+        admin.describe_log_dirs(&[], only).await
+    })
+    .await;
+    let dirs = brokers
+        .unwrap_or_default()
+        .into_values()
+        .flatten()
+        .flatten();
+    for topic in dirs.flat_map(|it| it.topics) {
+        let partitions = sizes.entry(topic.name.to_string()).or_default();
+        for it in topic.partitions {
+            let size = partitions.entry(it.partition_index).or_default();
+            *size = it.partition_size.max(*size);
+        }
+    }
+    sizes
+}
+
+/// What the user can jump to.
+pub(super) async fn names(Call { admin, .. }: Call<'_>) -> Answer {
+    let topics = topic::list(admin).await?;
+    let groups = group::show::groups(admin, &[], &[])
+        .await
+        .unwrap_or_default();
+    Ok(json!({
+        "topics": Value::from_iter(topics.iter().map(|it| it.name.as_str())),
+        "groups": Value::from_iter(groups.into_iter().map(|it| it.group)),
+    }))
+}

@@ -1,0 +1,133 @@
+//! Groups, their lag, and their offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::{Admin, CommittedOffset, Repeat, TopicPartition};
+use env_tokio::TokioEnv;
+use protocol::{FindCoordinatorRequest, Str};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use types::{ErrorCode, Offset, Uuid};
+
+use super::{Answer, Call};
+use crate::commands::group::{ListedGroup, Selection, change, show};
+use crate::commands::topic;
+use crate::exit::Tally;
+use crate::http::console::problem::{Attempt as _, Problem};
+
+/// The lags are those of the last survey.
+pub(super) async fn list(call: Call<'_>) -> Answer {
+    let groups = show::groups(call.admin, &[], &[]).await?;
+    let topics = topic::list(call.admin).await?;
+    let names: BTreeMap<_, _> = topics.iter().map(|it| (it.id, it.name.as_str())).collect();
+    // The right to describe the cluster lists all groups, but does not show their offsets.
+    let hidden = hidden_groups(call.admin, &groups).await?;
+    let history = call.node.history.read().await;
+    let rows = groups.iter().map(|group| {
+        let id = Str::from(&group.group);
+        let lags = history
+            .last_lags
+            .range((id.clone(), Uuid::ZERO)..)
+            .take_while(|(key, _)| key.0 == id);
+        let lags = lags.filter(|_| !hidden.contains(&id));
+        let lags = lags
+            .filter_map(|((_, topic), lag)| Some(((*names.get(topic)?).to_owned(), json!(lag))));
+        let mut row = json!(group);
+        row["lags"] = Value::Object(lags.collect());
+        row
+    });
+    Ok(rows.collect())
+}
+
+/// The groups whose offsets the user may not read. Any broker can tell, for all groups at once.
+async fn hidden_groups(
+    admin: &mut Admin<TokioEnv>,
+    groups: &[ListedGroup],
+) -> Result<BTreeSet<Str>, Problem> {
+    if groups.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let build = |_| FindCoordinatorRequest {
+        coordinator_keys: groups.iter().map(|it| Str::from(&it.group)).collect(),
+        ..Default::default()
+    };
+    let deadline = admin.cluster().deadline();
+    let answer = admin
+        .cluster()
+        .call_any(Repeat::Always, deadline, build, |_| Ok(()))
+        .await;
+    let coordinators = answer.when("listing groups")?.coordinators.into_iter();
+    let refused =
+        coordinators.filter(|it| it.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED.0);
+    Ok(refused.map(|it| it.key).collect())
+}
+
+pub(super) async fn show(call: Call<'_>) -> Answer {
+    let id = Str::from(call.text("group")?);
+    let mut described = call.admin.describe_groups(std::slice::from_ref(&id)).await;
+    let (_, description) = described.pop().expect("each group has a result");
+    let description = description.when(&format!("group {id}"))?;
+    // A partition that does not answer has no lag in its row.
+    let group = show::describe_one(call.admin, &description, &mut Tally::quiet()).await?;
+    let (image, history) = (call.node.monitor.image(), call.node.history.read().await);
+    // An assignment can name topics that the user may not describe. Those have no committed offset here.
+    let committed = group.partitions.iter().filter(|it| it.committed.is_some());
+    let series = committed.filter_map(|it| {
+        let series = history
+            .lags
+            .get(&(id.clone(), image.topic(&it.topic)?.id))?;
+        Some((it.topic.as_str(), series))
+    });
+    let mut answer = json!(group);
+    answer["history"] = json!(series.collect::<BTreeMap<_, _>>());
+    Ok(answer)
+}
+
+/// `to` and `topic` are as in `ottla group seek`.
+pub(super) async fn plan(call: Call<'_>) -> Answer {
+    let (group, mut tally) = (Str::from(call.text("group")?), Tally::quiet());
+    let target = change::target(&call.text("to")?).map_err(Problem::invalid)?;
+    let selection: Option<String> = call.take("topic")?;
+    let selection = selection.map(|it| it.parse::<Selection>()).transpose()?;
+    let rows =
+        change::plan_seek(call.admin, &group, target, selection.as_slice(), &mut tally).await?;
+    tally.result()?;
+    Ok(json!(rows))
+}
+
+/// Sets the offsets that the user has seen in the plan.
+pub(super) async fn seek(call: Call<'_>) -> Answer {
+    #[derive(Deserialize)]
+    struct Row {
+        topic: String,
+        partition: i32,
+        offset: i64,
+    }
+    let (group, rows): (_, Vec<Row>) = (Str::from(call.text("group")?), call.take("offsets")?);
+    change::refuse_members(call.admin, &group, false).await?;
+    let offsets = rows.iter().map(|it| {
+        let at = TopicPartition::new(it.topic.as_str(), it.partition);
+        (at, CommittedOffset::new(Offset(it.offset), None))
+    });
+    let results = call
+        .admin
+        .alter_group_offsets(&group, &offsets.collect())
+        .await;
+    let results = results.when(&format!("setting the offsets of group {group}"))?;
+    let set = results.values().filter(|it| it.is_ok()).count();
+    for (at, result) in results {
+        result.when(&format!(
+            "{set} of {} offsets were set, but not that of {at}",
+            rows.len()
+        ))?;
+    }
+    Ok(json!({}))
+}
+
+pub(super) async fn delete(call: Call<'_>) -> Answer {
+    let group = Str::from(call.text("group")?);
+    for (id, result) in call.admin.delete_groups(&[group]).await {
+        result.when(&format!("deleting group {id}"))?;
+    }
+    Ok(json!({}))
+}

@@ -1,0 +1,117 @@
+//! The calls of the API. GET reads and has its arguments in the query. POST changes and has them in a JSON body.
+//!
+//! Most calls are a command of `ottla` without its printing, and answer with the JSON of that command.
+
+mod access;
+mod cluster;
+mod groups;
+mod records;
+mod settings;
+mod timeline;
+mod topics;
+mod transactions;
+
+use std::str::FromStr;
+
+use client::Admin;
+use env_tokio::TokioEnv;
+use percent_encoding::percent_decode_str;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::problem::Problem;
+use super::worker::Node;
+use crate::http::message::{Request, Status};
+
+pub(super) use self::topics::find as find_topic;
+
+type Answer = Result<Value, Problem>;
+
+pub(super) struct Call<'a> {
+    /// It has the rights of the user. What `node` knows may be shown only as far as `admin` could ask for it.
+    pub admin: &'a mut Admin<TokioEnv>,
+    pub node: &'a Node,
+    pub input: Value,
+}
+
+pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
+    match name {
+        "overview" => cluster::overview(call).await,
+        "disks" => cluster::disks(call).await,
+        "names" => cluster::names(call).await,
+        "timeline" => timeline::show(call).await,
+        "settings" => settings::show(call).await,
+        "topics" => topics::list(call).await,
+        "topic" => topics::show(call).await,
+        "record" => records::show(call).await,
+        "groups" => groups::list(call).await,
+        "group" => groups::show(call).await,
+        "group/plan" => groups::plan(call).await,
+        "transactions" => transactions::list(call).await,
+        "transactions/hanging" => transactions::hanging(call).await,
+        "producers" => transactions::producers(call).await,
+        "users" => access::users(call).await,
+        "acls" => access::acls(call).await,
+        "acls/check" => access::check(call).await,
+        "quotas" => access::quotas(call).await,
+        _ => Err(unknown("GET", name)),
+    }
+}
+
+pub(super) async fn change(name: &str, call: Call<'_>) -> Answer {
+    match name {
+        "settings" => settings::change(call).await,
+        "topic/create" => topics::create(call).await,
+        "topic/add-partitions" => topics::add_partitions(call).await,
+        "topic/delete" => topics::delete(call).await,
+        "produce" => records::produce(call).await,
+        "group/seek" => groups::seek(call).await,
+        "group/delete" => groups::delete(call).await,
+        "transactions/abort" => transactions::abort(call).await,
+        "transactions/abort-hanging" => transactions::abort_hanging(call).await,
+        "users/password" => access::set_password(call).await,
+        "users/delete" => access::delete_user(call).await,
+        "acls/create" => access::create_acls(call).await,
+        "acls/delete" => access::delete_acl(call).await,
+        "quotas/set" => access::set_quota(call).await,
+        "quotas/delete" => access::delete_quota(call).await,
+        _ => Err(unknown("POST", name)),
+    }
+}
+
+fn unknown(method: &str, name: &str) -> Problem {
+    Problem::new(Status::NotFound, format!("the API has no {method} {name}"))
+}
+
+/// The arguments of a request, as an object.
+pub(super) fn input(request: &Request) -> Answer {
+    if request.method == "POST" {
+        return serde_json::from_slice(&request.body).map_err(Problem::invalid);
+    }
+    let decode = |text: &str| {
+        let bytes = percent_decode_str(&text.replace('+', " ")).collect();
+        String::from_utf8(bytes).map_err(Problem::invalid)
+    };
+    let mut arguments = serde_json::Map::new();
+    for (key, value) in request.query.split('&').filter_map(|it| it.split_once('=')) {
+        arguments.insert(decode(key)?, decode(value)?.into());
+    }
+    Ok(arguments.into())
+}
+
+impl Call<'_> {
+    /// An argument. With an `Option` it may be missing.
+    fn take<T: DeserializeOwned>(&self, name: &str) -> Result<T, Problem> {
+        T::deserialize(&self.input[name])
+            .map_err(|error| Problem::invalid(format!("`{name}`: {error}")))
+    }
+
+    fn text(&self, name: &str) -> Result<String, Problem> {
+        self.take(name)
+    }
+
+    /// An argument that is text, and stands for something else.
+    fn parse<T: FromStr<Err: ToString>>(&self, name: &str) -> Result<T, Problem> {
+        self.text(name)?.parse().map_err(Problem::invalid)
+    }
+}

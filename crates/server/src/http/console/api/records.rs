@@ -1,0 +1,67 @@
+//! Reads one record, and writes one.
+
+use client::{Isolation, Producer, ProducerOptions, TopicPartition};
+use serde_json::json;
+
+use super::{Answer, Call};
+use crate::commands::topic::partitions_of;
+use crate::exit::Failure;
+use crate::formats;
+use crate::http::console::problem::{Attempt as _, Problem};
+use crate::http::console::search::reader::{Limits, Reader};
+use crate::http::message::Status;
+
+pub(super) async fn show(call: Call<'_>) -> Answer {
+    let (topic, offset): (_, i64) = (call.text("topic")?, call.parse("offset")?);
+    let at = TopicPartition::new(topic.as_str(), call.parse("partition")?);
+    partitions_of(
+        &super::find_topic(call.admin, &topic).await?,
+        &[at.partition],
+    )?;
+    let mut found = None;
+    let mut reader = Reader::new(call.admin, Isolation::ReadUncommitted);
+    let range = offset..offset.saturating_add(1);
+    reader
+        .read(&at, range, &mut |record| {
+            found = Some(record.json(at.partition, Limits::WHOLE));
+            false
+        })
+        .await?;
+    found.ok_or_else(|| {
+        Problem::new(
+            Status::NotFound,
+            format!("{at} has no record at offset {offset}"),
+        )
+    })
+}
+
+/// The body is a record as `ottla produce -f json` reads it.
+pub(super) async fn produce(call: Call<'_>) -> Answer {
+    let record =
+        formats::json::parse(call.input.to_string().as_bytes()).map_err(Problem::invalid)?;
+    let topic = super::find_topic(call.admin, &record.topic).await?;
+    partitions_of(&topic, record.partition.as_slice())?;
+    let cluster = call.admin.cluster();
+    let (client, what) = (
+        cluster.options().clone(),
+        format!("producing to {}", topic.name),
+    );
+    let options = ProducerOptions {
+        allow_auto_create: false,
+        delivery_timeout: client.timeout,
+        // The topic's limit decides.
+        request_bytes_max: 4 << 20,
+        ..ProducerOptions::default()
+    };
+    let producer = Producer::new(cluster.env(), client, options).when(&what)?;
+    let delivered = producer
+        .send(record)
+        .await
+        .when(&what)?
+        .await
+        .map_err(|error| Failure {
+            message: format!("{what}: {error}"),
+            ..Failure::client(&what, &error.error)
+        })?;
+    Ok(json!({ "partition": delivered.partition, "offset": delivered.offset.map(|it| it.0) }))
+}

@@ -1,0 +1,124 @@
+//! Topics and their partitions.
+
+use std::collections::BTreeMap;
+
+use client::admin::{NewTopic, TopicRef};
+use client::{Admin, Isolation, Topic, TopicPartition};
+use env_tokio::TokioEnv;
+use serde_json::{Value, json};
+
+use super::cluster::sizes;
+use super::{Answer, Call};
+use crate::commands::topic::show::replication;
+use crate::commands::{config, topic};
+use crate::exit::Tally;
+use crate::http::console::problem::{Attempt as _, Problem};
+use crate::range;
+
+pub(in crate::http::console) async fn find(
+    admin: &mut Admin<TokioEnv>,
+    name: &str,
+) -> Result<Topic, Problem> {
+    let mut tally = Tally::quiet();
+    let mut found = topic::find(admin, &[name.to_owned()], &mut tally).await?;
+    tally.result()?;
+    Ok(found
+        .pop()
+        .expect("a topic is found, or counted as a failure"))
+}
+
+pub(super) async fn list(Call { admin, node, .. }: Call<'_>) -> Answer {
+    let topics = topic::list(admin).await?;
+    let led = topics.iter().flat_map(|topic| {
+        let led = topic.partitions.iter().filter(|(_, it)| it.leader >= 0);
+        led.map(|(index, _)| TopicPartition::new(topic.name.clone(), *index))
+    });
+    let ends =
+        range::ends_of_each(admin, &led.collect::<Vec<_>>(), Isolation::ReadUncommitted).await;
+    // The partitions that have answered, and their records.
+    let mut counts: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
+    for (at, ends) in &ends.found {
+        let (answered, records) = counts.entry(at.topic.as_str()).or_default();
+        *answered += 1;
+        *records += ends.end - ends.start;
+    }
+    let sizes = sizes(admin, None).await;
+    let history = node.history.read().await;
+    let rows = topics.iter().map(|topic| {
+        let (name, partitions) = (topic.name.as_str(), || topic.partitions.values());
+        let counts = counts.get(name).filter(|it| it.0 == topic.partitions.len());
+        json!({
+            "topic": name,
+            "internal": topic.internal,
+            "partitions": topic.partitions.len(),
+            "replication_factor": replication(topic),
+            "under_replicated": partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
+            "leaderless": partitions().filter(|it| it.leader < 0).count(),
+            "records": counts.map(|it| it.1),
+            "bytes": sizes.get(name).map(|it| it.values().sum::<i64>()),
+            "rate": history.last_rates.get(&topic.id),
+        })
+    });
+    Ok(rows.collect())
+}
+
+pub(super) async fn show(call: Call<'_>) -> Answer {
+    let name = call.text("topic")?;
+    let topic = find(call.admin, &name).await?;
+    let partitions = topic::show::partitions(call.admin, &topic).await;
+    let sizes = sizes(call.admin, Some(&topic::partitions_of(&topic, &[])?)).await;
+    let partitions = partitions.iter().map(|it| {
+        let mut row = json!(it);
+        row["bytes"] = json!(sizes.get(&name).and_then(|sizes| sizes.get(&it.partition)));
+        row
+    });
+    let history = call.node.history.read().await;
+    Ok(json!({
+        "topic": name,
+        "id": topic.id.to_string(),
+        "internal": topic.internal,
+        "replication_factor": replication(&topic),
+        "partitions": Value::from_iter(partitions),
+        "rate": history.last_rates.get(&topic.id),
+        "rates": history.rates.get(&topic.id),
+    }))
+}
+
+pub(super) async fn create(call: Call<'_>) -> Answer {
+    let name = call.text("topic")?;
+    let settings: Option<BTreeMap<String, String>> = call.take("settings")?;
+    let settings = config::changes(&Vec::from_iter(settings.unwrap_or_default()), &[])?;
+    let new = NewTopic {
+        partitions: call.take("partitions")?,
+        replication_factor: call.take("replication_factor")?,
+        configs: settings
+            .into_iter()
+            .filter_map(|(key, value)| Some((key, value?)))
+            .collect(),
+        ..NewTopic::new(name.as_str())
+    };
+    let what = format!("creating topic {name}");
+    for (_, result) in call.admin.create_topics(&[new], false).await.when(&what)? {
+        result.when(&what)?;
+    }
+    Ok(json!({}))
+}
+
+pub(super) async fn add_partitions(call: Call<'_>) -> Answer {
+    let (name, count) = (call.text("topic")?, call.take("partitions")?);
+    let added = call
+        .admin
+        .create_partitions(&name.as_str().into(), count, &[], false)
+        .await;
+    added.when(&format!("adding partitions to topic {name}"))?;
+    Ok(json!({}))
+}
+
+/// By its id: a topic that was created again since the user looked must stay.
+pub(super) async fn delete(call: Call<'_>) -> Answer {
+    let (topic, what) = (TopicRef::Id(call.parse("id")?), "deleting the topic");
+    for (_, result) in call.admin.delete_topics(&[topic]).await.when(what)? {
+        result.when(what)?;
+    }
+    Ok(json!({}))
+}

@@ -1,0 +1,141 @@
+//! The changes of leaders, ISRs and nodes that this node has seen since its start.
+//!
+//! The time of a change is when this node applied it. Changes that it applies together count as one.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use metadata::{Delta, Image, PartitionRegistration};
+use tokio::sync::{Mutex, MutexGuard};
+use types::{BrokerId, TopicPartition, Uuid};
+
+use crate::http::Monitor;
+
+const CHANGES_MAX: usize = 10_000;
+
+#[derive(Default)]
+pub(super) struct Changes(Mutex<Seen>);
+
+#[derive(Default)]
+pub(super) struct Seen {
+    /// Nothing is missing from then on.
+    pub since_ms: i64,
+    /// With their times. The oldest comes first.
+    pub changes: VecDeque<(i64, Change)>,
+    /// The times of topics that were created after the start.
+    pub created: BTreeMap<Uuid, i64>,
+}
+
+pub(super) enum Change {
+    Partition {
+        id: TopicPartition,
+        before: Arc<PartitionRegistration>,
+        after: Arc<PartitionRegistration>,
+    },
+    Node {
+        id: BrokerId,
+        before: &'static str,
+        after: &'static str,
+    },
+    Controller {
+        before: Option<BrokerId>,
+        after: Option<BrokerId>,
+        epoch: i32,
+    },
+}
+
+impl Changes {
+    pub async fn read(&self) -> MutexGuard<'_, Seen> {
+        self.0.lock().await
+    }
+
+    pub async fn record(self: Arc<Changes>, monitor: Arc<Monitor>) {
+        let mut images = monitor.images();
+        let mut last: Option<(Arc<Image>, Option<BrokerId>)> = None;
+        loop {
+            let image = images.borrow_and_update().clone();
+            let now_ms = jiff::Timestamp::now().as_millisecond();
+            let mut controller = monitor.controller();
+            match last
+                .take()
+                .filter(|(before, _)| has_begun(before, &monitor))
+            {
+                None => self.read().await.since_ms = now_ms,
+                Some((before, old)) => {
+                    let mut seen = self.read().await;
+                    let epoch = image.position().1;
+                    if epoch == before.position().1 {
+                        controller = old.or(controller);
+                    } else {
+                        seen.add(
+                            now_ms,
+                            Change::Controller {
+                                before: old,
+                                after: controller,
+                                epoch: epoch.0,
+                            },
+                        );
+                    }
+                    seen.compare(now_ms, &before, &image);
+                }
+            }
+            last = Some((image, controller));
+            if images.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Before that, the node catches up with what has happened at unknown times.
+fn has_begun(image: &Image, monitor: &Monitor) -> bool {
+    monitor.has_started() && image.broker(image.node_id()).is_some()
+}
+
+pub(super) fn node_state(image: &Image, id: BrokerId) -> &'static str {
+    match image.broker(id) {
+        None => "absent",
+        Some(it) if it.fenced => "fenced",
+        Some(it) if it.in_controlled_shutdown => "stopping",
+        Some(_) if image.is_drained(id) => "drained",
+        Some(_) => "active",
+    }
+}
+
+impl Seen {
+    fn compare(&mut self, now_ms: i64, old: &Image, new: &Image) {
+        let gone = old.brokers().filter(|it| new.broker(it.id).is_none());
+        for id in new.brokers().chain(gone).map(|it| it.id) {
+            let (before, after) = (node_state(old, id), node_state(new, id));
+            if before != after {
+                self.add(now_ms, Change::Node { id, before, after });
+            }
+        }
+        let delta = Delta::between(old, new);
+        for topic in &delta.deleted {
+            self.created.remove(&topic.id);
+        }
+        self.created
+            .extend(delta.created.iter().map(|it| (it.id, now_ms)));
+        for (old, new) in &delta.changed {
+            for it in old.partitions.differences(&new.partitions) {
+                if let Some((before, after)) = it.before.zip(it.after)
+                    && (before.leader, &before.isr, &before.replicas)
+                        != (after.leader, &after.isr, &after.replicas)
+                {
+                    let (id, before, after) = (new.id_of(*it.key), before.clone(), after.clone());
+                    self.add(now_ms, Change::Partition { id, before, after });
+                }
+            }
+        }
+    }
+
+    fn add(&mut self, now_ms: i64, change: Change) {
+        if self.changes.len() >= CHANGES_MAX
+            && let Some((forgotten_ms, _)) = self.changes.pop_front()
+        {
+            self.since_ms = forgotten_ms;
+        }
+        self.changes.push_back((now_ms, change));
+    }
+}

@@ -1,0 +1,78 @@
+//! Errors of the API.
+
+use serde_json::{Value, json};
+
+use crate::exit::{Exit, Failure};
+use crate::http::message::{Response, Status};
+
+#[derive(Debug)]
+pub(super) struct Problem {
+    pub status: Status,
+    message: String,
+    next: Option<String>,
+}
+
+impl Problem {
+    pub fn new(status: Status, message: impl Into<String>) -> Problem {
+        Problem {
+            status,
+            message: message.into(),
+            next: None,
+        }
+    }
+
+    pub fn invalid(why: impl ToString) -> Problem {
+        Problem::new(Status::BadRequest, why.to_string())
+    }
+
+    pub fn next(mut self, next: &str) -> Problem {
+        self.next = Some(next.to_owned());
+        self
+    }
+
+    pub fn json(&self) -> Value {
+        json!({ "status": self.status as u16, "error": self.message, "next": self.next })
+    }
+
+    pub fn response(&self) -> Response {
+        Response::json(self.status, &self.json())
+    }
+}
+
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Problem {
+        Problem {
+            status: match failure.exit {
+                Exit::Usage => Status::BadRequest,
+                Exit::NotAuthorised => Status::Forbidden,
+                Exit::NotFound => Status::NotFound,
+                Exit::Precondition => Status::Conflict,
+                Exit::Unreachable => Status::Unavailable,
+                _ => Status::Unprocessable,
+            },
+            message: failure.message,
+            // Advice about an option of a command is of no use in a browser.
+            next: failure.next.filter(|it| !it.contains("`--")),
+        }
+    }
+}
+
+impl From<anyhow::Error> for Problem {
+    fn from(error: anyhow::Error) -> Problem {
+        match error.downcast::<Failure>() {
+            Ok(failure) => failure.into(),
+            Err(other) => Problem::new(Status::Unprocessable, format!("{other:#}")),
+        }
+    }
+}
+
+/// Adds to an error of the client what was tried.
+pub(super) trait Attempt<T> {
+    fn when(self, what: &str) -> Result<T, Problem>;
+}
+
+impl<T> Attempt<T> for client::Result<T> {
+    fn when(self, what: &str) -> Result<T, Problem> {
+        self.map_err(|error| Failure::client(what, &error).into())
+    }
+}

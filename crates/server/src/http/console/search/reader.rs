@@ -1,0 +1,201 @@
+//! Reads a range of offsets. It holds one fetch and one decompressed batch at a time, and copies no record.
+
+use std::ops::Range;
+use std::time::Instant;
+
+use client::{Admin, Isolation, TopicPartition};
+use env_tokio::TokioEnv;
+use records::{Batch, BatchError, BatchHeader, RecordView, RecordViews};
+use serde_json::{Value, json};
+use types::Offset;
+
+use crate::formats::to_base64;
+use crate::http::console::problem::{Attempt as _, Problem};
+use crate::http::message::Status;
+
+const FETCH_BYTES: Range<i64> = (32 << 10)..(1 << 20);
+/// Sizes the first fetch of a range.
+const RECORD_BYTES_GUESS: i64 = 256;
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
+/// Each record counts as at least so many bytes.
+const RECORD_BYTES_MIN: i64 = 16;
+
+pub(in crate::http::console) struct Reader<'a> {
+    admin: &'a mut Admin<TokioEnv>,
+    isolation: Isolation,
+    deadline: Option<Instant>,
+    /// The keys and values that were looked at.
+    pub bytes: i64,
+}
+
+pub(in crate::http::console) struct Record<'a> {
+    pub offset: i64,
+    pub timestamp: i64,
+    pub view: RecordView<'a>,
+    batch: &'a BatchHeader,
+}
+
+/// Returns whether it wants further records.
+type Visitor<'a> = dyn FnMut(&Record<'_>) -> bool + 'a;
+
+impl<'a> Reader<'a> {
+    pub fn new(admin: &'a mut Admin<TokioEnv>, isolation: Isolation) -> Reader<'a> {
+        Reader {
+            admin,
+            isolation,
+            deadline: None,
+            bytes: 0,
+        }
+    }
+
+    pub fn until(self, deadline: Instant) -> Reader<'a> {
+        Reader {
+            deadline: Some(deadline),
+            ..self
+        }
+    }
+
+    /// Returns false if the time is over first.
+    pub async fn read(
+        &mut self,
+        at: &TopicPartition,
+        mut range: Range<i64>,
+        visitor: &mut Visitor<'_>,
+    ) -> Result<bool, Problem> {
+        let what = format!("reading {at}");
+        let mut fetch_bytes = range
+            .end
+            .saturating_sub(range.start)
+            .saturating_mul(RECORD_BYTES_GUESS);
+        while !range.is_empty() {
+            if self.is_late() {
+                return Ok(false);
+            }
+            fetch_bytes = fetch_bytes.clamp(FETCH_BYTES.start, FETCH_BYTES.end);
+            let cluster = self.admin.cluster();
+            let deadline = cluster.deadline();
+            let peeked = cluster.peek(
+                at,
+                Offset(range.start),
+                self.isolation,
+                fetch_bytes as i32,
+                deadline,
+            );
+            let peeked = peeked.await.when(&what)?;
+            let mut yielded_at = self.bytes;
+            for batch in peeked
+                .batches
+                .iter()
+                .take_while(|it| it.header().base_offset.0 < range.end)
+            {
+                let wants_more = self.visit(batch, &range, visitor);
+                if !wants_more.map_err(|error| {
+                    Problem::new(Status::Unprocessable, format!("{what}: {error}"))
+                })? {
+                    return Ok(true);
+                }
+                // Compressed batches can be much larger than their fetch.
+                if self.bytes - yielded_at > FETCH_BYTES.end {
+                    tokio::task::yield_now().await;
+                    yielded_at = self.bytes;
+                    if self.is_late() {
+                        return Ok(false);
+                    }
+                }
+            }
+            range.start = peeked.next.map_or(range.end, |it| it.0);
+            fetch_bytes *= 4;
+        }
+        Ok(true)
+    }
+
+    fn is_late(&self) -> bool {
+        self.deadline.is_some_and(|it| it <= Instant::now())
+    }
+
+    fn visit(
+        &mut self,
+        batch: &Batch,
+        range: &Range<i64>,
+        visitor: &mut Visitor<'_>,
+    ) -> Result<bool, BatchError> {
+        let (header, body) = (batch.header(), batch.body(DECOMPRESSED_BYTES_MAX)?);
+        for view in RecordViews::new(&body, header.records_count)? {
+            let view = view?;
+            let offset = header.offset_of(view.offset_delta).0;
+            if offset >= range.end {
+                break;
+            }
+            if offset < range.start {
+                continue;
+            }
+            let length = |it: Option<&[u8]>| it.map_or(0, <[u8]>::len) as i64;
+            self.bytes += (length(view.key) + length(view.value)).max(RECORD_BYTES_MIN);
+            let timestamp = header.timestamp_of(view.timestamp_delta).0;
+            if !visitor(&Record {
+                offset,
+                timestamp,
+                view,
+                batch: header,
+            }) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// How much of a record a browser gets.
+#[derive(Clone, Copy)]
+pub(in crate::http::console) struct Limits {
+    /// Of the key, and of the value.
+    bytes: usize,
+    headers: usize,
+}
+
+impl Limits {
+    pub const PREVIEW: Limits = Limits {
+        bytes: 400,
+        headers: 0,
+    };
+    pub const WHOLE: Limits = Limits {
+        bytes: 2 << 20,
+        headers: 200,
+    };
+    const HEADER_BYTES: usize = 8 << 10;
+}
+
+impl Record<'_> {
+    pub fn json(&self, partition: i32, limits: Limits) -> Value {
+        let headers = self.view.headers().take(limits.headers).map(|(key, value)| {
+            json!({ "key": field(Some(key), Limits::HEADER_BYTES), "value": field(value, Limits::HEADER_BYTES) })
+        });
+        json!({
+            "partition": partition,
+            "offset": self.offset,
+            "timestamp": self.timestamp,
+            "key": field(self.view.key, limits.bytes),
+            "value": field(self.view.value, limits.bytes),
+            "headers": Value::from_iter(headers),
+            "header_count": self.view.headers_count,
+            "producer": Some(self.batch.producer_id.0).filter(|it| *it >= 0),
+            "transactional": self.batch.attributes.is_transactional(),
+        })
+    }
+}
+
+/// Valid UTF-8 as `text`, everything else as `base64`. `size` is that of the whole.
+fn field(bytes: Option<&[u8]>, bytes_max: usize) -> Value {
+    let Some(bytes) = bytes else {
+        return Value::Null;
+    };
+    let (size, is_cut) = (bytes.len(), bytes.len() > bytes_max);
+    match std::str::from_utf8(bytes) {
+        Ok(text) => {
+            json!({ "size": size, "is_cut": is_cut, "text": text[..text.floor_char_boundary(bytes_max)] })
+        }
+        Err(_) => {
+            json!({ "size": size, "is_cut": is_cut, "base64": to_base64(&bytes[..size.min(bytes_max)]) })
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Logins.
+//!
+//! A session has two secrets. Scripts cannot read the cookie. But browsers send it to all ports of a host, so each
+//! request also needs the token, which only the page that has logged in knows.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker::SaslConfig;
+use client::{Admin, ClientOptions, Credentials};
+use env_tokio::TokioEnv;
+use metadata::Image;
+use security::acl::WILDCARD;
+use security::sasl::Mechanism;
+use security::sasl::scram::Credential;
+use security::{Principal, Secret};
+
+use super::gate::TOKEN_HEADER;
+use super::problem::{Attempt as _, Problem};
+use crate::commands::format::fresh;
+use crate::http::message::{Request, Status};
+
+pub(super) const LIFETIME: Duration = Duration::from_secs(12 * 3600);
+const SESSIONS_MAX: usize = 256;
+const SESSIONS_OF_USER_MAX: usize = 8;
+/// Each login is a line in the audit log, so a session keeps some connections.
+const IDLE_MAX: usize = 2;
+const IDLE_TIME: Duration = Duration::from_secs(60);
+
+pub(super) struct Session {
+    pub options: ClientOptions,
+    began: Instant,
+    cookie: Secret,
+    token: Secret,
+    /// What the cluster stored of the password at the login. A new password ends the session.
+    stored: Option<Arc<Credential>>,
+    idle: RefCell<Vec<(Instant, Admin<TokioEnv>)>>,
+}
+
+impl Session {
+    /// Also returns the cookie and the token.
+    pub fn new(env: &TokioEnv, options: ClientOptions, image: &Image) -> (Session, [String; 2]) {
+        let secrets = fresh::<2>(env).map(|it| it.to_string());
+        let session = Session {
+            stored: stored(&options, image),
+            options,
+            began: Instant::now(),
+            cookie: Secret::new(&secrets[0]),
+            token: Secret::new(&secrets[1]),
+            idle: RefCell::default(),
+        };
+        (session, secrets)
+    }
+
+    pub fn user(&self) -> Option<&str> {
+        Some(&self.options.security.sasl.as_ref()?.user)
+    }
+
+    /// A client that has logged in.
+    pub async fn connect(&self, env: &TokioEnv) -> Result<Admin<TokioEnv>, Problem> {
+        let idle = self.idle.borrow_mut().pop();
+        let mut admin = idle.map_or_else(|| Admin::new(env, self.options.clone()), |it| it.1);
+        match admin.api_versions().await {
+            Err(client::Error::Denied { why, .. }) if why.contains("certificate") => {
+                let text =
+                    format!("the console does not trust the certificate of the listener: {why}");
+                Err(Problem::new(Status::Unavailable, text).next(
+                    "set ssl.truststore.location on this node to the authority of its certificate",
+                ))
+            }
+            Err(client::Error::Denied { .. }) => Err(Problem::new(
+                Status::Unauthorized,
+                "the user name or the password is wrong",
+            )),
+            connected => connected.map(|_| admin).when("connecting to the cluster"),
+        }
+    }
+
+    /// Takes back a client that waits for no answer.
+    pub fn keep(&self, admin: Admin<TokioEnv>) {
+        let mut idle = self.idle.borrow_mut();
+        if idle.len() < IDLE_MAX {
+            idle.push((Instant::now(), admin));
+        }
+    }
+
+    pub fn close_idle(&self) {
+        self.idle
+            .borrow_mut()
+            .retain(|(since, _)| since.elapsed() < IDLE_TIME);
+    }
+
+    /// The brokers see the node's address, and not that of the browser. So they would apply the wrong rules.
+    pub fn check_remote(&self, image: &Image) -> Result<(), Problem> {
+        let principal = self.user().map_or(Principal::ANONYMOUS, Principal::user);
+        let depends_on_address = image.security().acls.iter().any(|(_, acl)| {
+            acl.host != WILDCARD
+                && (acl.principal == principal || acl.principal == Principal::EVERYONE)
+        });
+        match depends_on_address {
+            false => Ok(()),
+            true => Err(Problem::new(
+                Status::Forbidden,
+                "a rule for this user depends on the client's address, which the console cannot pass on",
+            )
+            .next("use the console on the node's machine, or the command line")),
+        }
+    }
+}
+
+fn stored(options: &ClientOptions, image: &Image) -> Option<Arc<Credential>> {
+    let login = options.security.sasl.as_ref()?;
+    let Mechanism::Scram(hash) = login.mechanism else {
+        return None;
+    };
+    let key = (login.user.as_str().into(), hash);
+    image.security().credentials.get(&key).cloned()
+}
+
+/// Credentials for a mechanism in which the user has a password. An unknown user fails in the same way as others.
+pub(super) fn credentials(
+    sasl: &SaslConfig,
+    image: &Image,
+    user: &str,
+    password: &str,
+) -> Credentials {
+    let is_known = |mechanism: &Mechanism| match mechanism {
+        Mechanism::Scram(hash) => image
+            .security()
+            .credentials
+            .contains_key(&(user.into(), *hash)),
+        _ => sasl.passwords.contains_key(user),
+    };
+    let usable = sasl
+        .mechanisms
+        .iter()
+        .filter(|it| **it != Mechanism::OAuthBearer);
+    let best = usable.min_by_key(|it| !is_known(it));
+    let mechanism = best.expect("the console uses a listener that takes passwords");
+    Credentials::new(*mechanism, user, Secret::new(password))
+}
+
+pub(super) struct Sessions {
+    /// It has the port, because the nodes of one machine share their cookies.
+    pub cookie_name: String,
+    /// The oldest comes first.
+    all: RefCell<Vec<Rc<Session>>>,
+}
+
+impl Sessions {
+    pub fn new(port: u16) -> Sessions {
+        Sessions {
+            cookie_name: format!("ottla-{port}"),
+            all: RefCell::default(),
+        }
+    }
+
+    pub fn add(&self, session: Rc<Session>) {
+        let mut all = self.all.borrow_mut();
+        let own: Vec<usize> = (0..all.len())
+            .filter(|it| all[*it].user() == session.user())
+            .collect();
+        if own.len() >= SESSIONS_OF_USER_MAX {
+            all.remove(own[0]);
+        } else if all.len() >= SESSIONS_MAX {
+            all.remove(0);
+        }
+        all.push(session);
+    }
+
+    pub fn find(&self, request: &Request, image: &Image) -> Option<Rc<Session>> {
+        self.expire(image);
+        let token = Secret::new(request.header(TOKEN_HEADER)?);
+        let mut cookies = request
+            .header("cookie")?
+            .split(';')
+            .filter_map(|it| it.trim().split_once('='));
+        let cookie = Secret::new(cookies.find(|(name, _)| *name == self.cookie_name)?.1);
+        let all = self.all.borrow();
+        all.iter()
+            .find(|it| it.token == token && it.cookie == cookie)
+            .cloned()
+    }
+
+    pub fn remove(&self, session: &Rc<Session>) {
+        self.all.borrow_mut().retain(|it| !Rc::ptr_eq(it, session));
+    }
+
+    pub fn expire(&self, image: &Image) {
+        self.all.borrow_mut().retain(|it| {
+            it.close_idle();
+            it.began.elapsed() < LIFETIME && it.stored == stored(&it.options, image)
+        });
+    }
+}

@@ -1,0 +1,298 @@
+//! The thread of the API.
+//!
+//! It has a runtime of its own and a low priority. So whatever browsers ask for takes at most one core, and that
+//! only if the broker does not need it.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use client::ClientOptions;
+use env::{Either, race};
+use env_tokio::{Runtime, RuntimeOptions, TokioEnv, Workers};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::sleep;
+
+use super::api::{self, Call};
+use super::changes::Changes;
+use super::gate::Reach;
+use super::history::History;
+use super::problem::Problem;
+use super::sessions::{self, Session, Sessions};
+use super::{API, Console, ConsoleConfig, search};
+use crate::http::message::{Request, Response, Status};
+use crate::http::{Http, Monitor};
+use crate::settings::cluster::address;
+use crate::settings::security::{is_open, securing_lines};
+
+const NICENESS: i32 = 5;
+const CLIENT_ID: &str = "ottla-console";
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Further calls wait.
+const CALLS_MAX: usize = 8;
+/// Further logins wait. The brokers delay each refusal, so this limits the rate of guesses.
+const LOGINS_MAX: usize = 2;
+/// Further searches are refused. A live tail counts as one.
+const SEARCHES_MAX: usize = 8;
+const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
+
+type Reply = oneshot::Sender<Result<Response, Problem>>;
+
+pub(super) struct Handle(mpsc::Sender<(Request, Reach, Reply)>);
+
+/// The parts of the node that the API uses.
+pub(super) struct Node {
+    pub http: Arc<Http>,
+    pub monitor: Arc<Monitor>,
+    pub history: Arc<History>,
+    pub changes: Arc<Changes>,
+    config: Arc<ConsoleConfig>,
+}
+
+struct Worker {
+    env: TokioEnv,
+    node: Node,
+    sessions: Sessions,
+    /// It has no credentials. If the console has a login, it only gives its options to other sessions.
+    anonymous: Result<Rc<Session>, String>,
+    calls: Semaphore,
+    logins: Semaphore,
+    searches: Arc<Semaphore>,
+}
+
+impl Handle {
+    pub fn start(console: &Console, http: &Arc<Http>, monitor: &Arc<Monitor>) -> Handle {
+        let node = Node {
+            http: http.clone(),
+            monitor: monitor.clone(),
+            history: console.history.clone(),
+            changes: console.changes.clone(),
+            config: console.config.clone(),
+        };
+        let (sender, requests) = mpsc::channel(CALLS_MAX);
+        let report = |error| tracing::error!(%error, "the console cannot start");
+        let thread = std::thread::Builder::new().name("ottla-console".to_owned());
+        let started = thread.spawn(move || run(node, requests).unwrap_or_else(report));
+        started.map(drop).unwrap_or_else(report);
+        Handle(sender)
+    }
+
+    pub async fn ask(&self, request: Request, reach: Reach) -> Result<Response, Problem> {
+        let (reply, answer) = oneshot::channel();
+        // If the thread has ended, the reply is dropped.
+        let _ = self.0.send((request, reach, reply)).await;
+        answer.await.unwrap_or_else(|_| {
+            Err(Problem::new(Status::Unavailable, "the console has failed")
+                .next("the node's log says why"))
+        })
+    }
+}
+
+fn run(node: Node, mut requests: mpsc::Receiver<(Request, Reach, Reply)>) -> std::io::Result<()> {
+    // On Linux this changes only the calling thread. The console works without it, too.
+    let _ = rustix::process::nice(NICENESS);
+    let runtime = Runtime::new(&RuntimeOptions {
+        workers: Workers::Caller,
+        ..RuntimeOptions::default()
+    })?;
+    runtime.block_on(LocalSet::new().run_until(async {
+        let worker = Rc::new(Worker::new(runtime.env(), node));
+        spawn_local(worker.clone().expire());
+        while let Some((request, reach, mut reply)) = requests.recv().await {
+            let worker = worker.clone();
+            spawn_local(async move {
+                let turns = match request.path.ends_with("/login") {
+                    true => &worker.logins,
+                    false => &worker.calls,
+                };
+                // Work that has begun is finished, so that no change is left half done.
+                if let Either::Second(_turn) = race(reply.closed(), turns.acquire()).await {
+                    let _ = reply.send(worker.answer(&request, reach).await);
+                }
+            });
+        }
+    }));
+    Ok(())
+}
+
+impl Worker {
+    fn new(env: &TokioEnv, node: Node) -> Worker {
+        let image = node.monitor.image();
+        let anonymous = options(&node).map(|it| Rc::new(Session::new(env, it, &image).0));
+        Worker {
+            env: env.clone(),
+            sessions: Sessions::new(node.http.address.port()),
+            anonymous: anonymous.map_err(|error| format!("{error:#}")),
+            node,
+            calls: Semaphore::new(CALLS_MAX),
+            logins: Semaphore::new(LOGINS_MAX),
+            searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
+        }
+    }
+
+    async fn expire(self: Rc<Worker>) {
+        loop {
+            sleep(EXPIRY_PERIOD).await;
+            self.sessions.expire(&self.node.monitor.image());
+            self.anonymous.iter().for_each(|it| it.close_idle());
+        }
+    }
+
+    async fn answer(&self, request: &Request, reach: Reach) -> Result<Response, Problem> {
+        let (name, is_post) = (&request.path[API.len()..], request.method == "POST");
+        match (name, is_post) {
+            ("session", false) => {
+                return Ok(Response::json(Status::Ok, &self.describe(request, reach)));
+            }
+            ("login", true) => return self.log_in(request, reach).await,
+            _ => {}
+        }
+        let session = self.session(request)?;
+        if (name, is_post) == ("logout", true) {
+            self.sessions.remove(&session);
+            return Ok(self.with_cookie(request, &json!({}), "", Duration::ZERO));
+        }
+        if reach == Reach::Remote {
+            session.check_remote(&self.node.monitor.image())?;
+        }
+        let is_search = (name, is_post) == ("search", true);
+        if is_post && !is_search && self.node.config.is_read_only {
+            let text = "this console is read-only (ottla.console.mode)";
+            return Err(Problem::new(Status::Forbidden, text));
+        }
+        self.node.history.note_visit();
+        let mut admin = session.connect(&self.env).await?;
+        let input = api::input(request)?;
+        if is_search {
+            let turn = self.searches.clone().try_acquire_owned().map_err(|_| {
+                Problem::new(
+                    Status::TooManyRequests,
+                    format!("{SEARCHES_MAX} searches and live tails run on this node"),
+                )
+                .next("stop one, or use the console of another node")
+            })?;
+            return search::start(session, admin, input, turn).await;
+        }
+        let call = Call {
+            admin: &mut admin,
+            node: &self.node,
+            input,
+        };
+        let result = match is_post {
+            true => api::change(name, call).await,
+            false => api::read(name, call).await,
+        };
+        if !matches!(&result, Err(it) if it.status == Status::Unavailable) {
+            session.keep(admin);
+        }
+        Ok(Response::json(Status::Ok, &result?))
+    }
+
+    fn anonymous(&self) -> Result<&Rc<Session>, Problem> {
+        (self.anonymous.as_ref()).map_err(|why| Problem::new(Status::Forbidden, why))
+    }
+
+    fn session(&self, request: &Request) -> Result<Rc<Session>, Problem> {
+        if !self.node.config.has_login() {
+            return self.anonymous().cloned();
+        }
+        let found = self.sessions.find(request, &self.node.monitor.image());
+        found.ok_or_else(|| Problem::new(Status::Unauthorized, "log in first"))
+    }
+
+    /// What a page needs before anybody has logged in.
+    fn describe(&self, request: &Request, reach: Reach) -> Value {
+        let config = self.node.monitor.config();
+        let open = config
+            .listeners
+            .iter()
+            .filter(|it| reach == Reach::Local && is_open(config, it));
+        let open: Vec<_> = open
+            .map(|it| json!({ "name": it.name, "address": address(&it.host, it.port) }))
+            .collect();
+        let session = self.session(request).ok();
+        json!({
+            "node": config.node_id.0,
+            "version": env!("CARGO_PKG_VERSION"),
+            "read_only": self.node.config.is_read_only,
+            "closed": self.anonymous.as_ref().err(),
+            "needs_login": session.is_none(),
+            "user": session.as_ref().and_then(|it| it.user()),
+            "securing_lines": (!open.is_empty()).then(|| securing_lines(config)),
+            "open_listeners": open,
+        })
+    }
+
+    async fn log_in(&self, request: &Request, reach: Reach) -> Result<Response, Problem> {
+        #[derive(Deserialize)]
+        struct Login {
+            user: String,
+            password: String,
+        }
+        let entrance = self.node.config.entrance.as_ref().ok();
+        let sasl = entrance.and_then(|it| it.security.sasl.as_ref());
+        let sasl = sasl.ok_or_else(|| Problem::invalid("this console has no login"))?;
+        let Login { user, password } =
+            serde_json::from_slice(&request.body).map_err(Problem::invalid)?;
+        // With a NUL, PLAIN would read a name that differs from the one of the session.
+        if user.len() + password.len() > 4096
+            || [&user, &password].iter().any(|it| it.contains('\0'))
+        {
+            return Err(Problem::invalid(
+                "this cannot be a user name and a password",
+            ));
+        }
+        let (mut options, image) = (self.anonymous()?.options.clone(), self.node.monitor.image());
+        options.security.sasl = Some(Arc::new(sessions::credentials(
+            sasl, &image, &user, &password,
+        )));
+        let (session, [cookie, token]) = Session::new(&self.env, options, &image);
+        session.keep(session.connect(&self.env).await?);
+        if reach == Reach::Remote {
+            session.check_remote(&image)?;
+        }
+        tracing::info!(target: "audit", user, address = %request.peer, "logged in to the console");
+        self.sessions.add(Rc::new(session));
+        Ok(self.with_cookie(
+            request,
+            &json!({ "token": token }),
+            &cookie,
+            sessions::LIFETIME,
+        ))
+    }
+
+    fn with_cookie(&self, request: &Request, body: &Value, value: &str, age: Duration) -> Response {
+        let is_secure = request.is_encrypted
+            || request
+                .header("origin")
+                .is_some_and(|it| it.starts_with("https:"));
+        let cookie = format!(
+            "{}={value}; Max-Age={}; HttpOnly; SameSite=Strict{}",
+            self.sessions.cookie_name,
+            age.as_secs(),
+            if is_secure { "; Secure" } else { "" }
+        );
+        Response::json(Status::Ok, body).with("Set-Cookie", &cookie)
+    }
+}
+
+/// The options of a client without credentials.
+fn options(node: &Node) -> anyhow::Result<ClientOptions> {
+    let entrance = node
+        .config
+        .entrance
+        .as_ref()
+        .map_err(|why| anyhow::Error::msg(*why))?;
+    let options =
+        ClientOptions::new(&entrance.address(node.monitor.config(), node.monitor.ports()))?;
+    let mut options = options.client_id(CLIENT_ID).timeout(CLIENT_TIMEOUT);
+    if entrance.security.tls.is_some() {
+        let connector = pki::Connector::new(&pki::Properties::new(entrance.trust.clone()));
+        options.security.tls = Some(Arc::new(connector.context("the console cannot use TLS")?));
+    }
+    Ok(options)
+}

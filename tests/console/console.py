@@ -1,0 +1,40 @@
+#!/usr/bin/env python3
+"""Installs Playwright and Chromium, and tests the console with them. README.md describes the tests.
+
+  console.py [screens] [rights] [scale]
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent / "clients"))
+from run import Missing, cached, program, run  # noqa: E402
+from support.broker import WORK, Results, binary  # noqa: E402
+
+SOURCES = [HERE / "package.json", HERE / "package-lock.json"]
+
+
+def install(folder):
+    for source in SOURCES:
+        shutil.copy(source, folder)
+    run([program("npm", "npm"), "ci", "--no-audit", "--no-fund"], cwd=folder)
+
+
+try:
+    node = program("node", "nodejs")
+    program("openssl", "openssl")
+    places = {
+        "OTTLA_BIN": binary(),
+        "CHROMIUM": program("chromium", "chromium"),
+        "CONSOLE_MODULES": cached("console-modules", SOURCES, install) / "node_modules",
+        "CONSOLE_WORK": WORK / "console",
+    }
+except Missing as reason:
+    results = Results("console")
+    results.skip("all", str(reason))
+    sys.exit(results.close())
+sys.exit(subprocess.call([node, HERE / "suite.js", *sys.argv[1:]], env=os.environ | {k: str(v) for k, v in places.items()}))
