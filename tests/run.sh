@@ -49,7 +49,7 @@ conformance() {
     echo "conformance: $(find tests/conformance -name '*.session' | wc -l) passed, 0 failed, 0 skipped"
 }
 
-parts="conformance kill log-dirs clients groups transactions tools cluster security monitoring packages viewer backup quick-start telemetry"
+parts="conformance kill log-dirs clients groups transactions tools cluster security monitoring console packages viewer backup quick-start telemetry"
 for name in ${*:-$parts}; do
     case $name in
         conformance) part conformance conformance ;;
@@ -62,6 +62,7 @@ for name in ${*:-$parts}; do
         cluster) part cluster python_part cluster tests/cluster/cluster.py ;;
         security) part security python_part security tests/security/security.py ;;
         monitoring) part monitoring python_part monitoring tests/monitoring/monitoring.py ;;
+        console) part console python_part console tests/console/console.py ;;
         packages) part packages python_part packages tests/packages/packages.py ;;
         viewer) part viewer python_part viewer tests/viewer/viewer.py ;;
         backup) part backup python_part backup tests/backup/backup.py ;;

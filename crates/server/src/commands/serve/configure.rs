@@ -11,7 +11,7 @@ use metadata::configs::{self, AGREED_KEYS, Scope, Status, Update};
 
 use crate::cli::Serve;
 use crate::exit;
-use crate::http::Port;
+use crate::http::{ConsoleConfig, Port};
 use crate::logging::{self, LEVEL_KEY};
 use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, is_loopback};
 use crate::settings::machine::Machine;
@@ -20,6 +20,7 @@ use crate::settings::{Settings, node, security};
 pub(crate) struct Checked {
     pub config: BrokerConfig,
     pub http_port: Port,
+    pub console: Option<ConsoleConfig>,
     pub sockets: SocketBuffers,
 }
 
@@ -63,6 +64,7 @@ pub(crate) fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> R
         let place = place.filter(|_| has_siblings).unwrap_or(0);
         Ok(Checked {
             http_port: Port::of(settings, &config, place)?,
+            console: ConsoleConfig::of(settings, &config)?,
             sockets: node::socket_buffers(settings)?,
             config,
         })

@@ -59,6 +59,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     let Checked {
         config,
         http_port,
+        console,
         sockets,
     } = configure::check(&settings, args.lenient, args.with_parent)?;
     let mut reloader = Reloader::new(args, &config)?;
@@ -98,7 +99,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     let end = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
         let panicked = runtime.env().spawner().panicked(DISPENSABLE_TASKS);
-        let http = Http::start(runtime.env(), &http_port).await?;
+        let http = Http::start(runtime.env(), &http_port, console).await?;
         let starting = Node::start_monitored(runtime.env().clone(), config, |monitor| {
             if let Some(http) = &http {
                 http.show(monitor);
