@@ -26,6 +26,7 @@ mod progress;
 mod range;
 mod settings;
 mod shapes;
+mod usage;
 mod when;
 
 use std::process::ExitCode;

@@ -68,12 +68,13 @@ macro_rules! rows {
     (@cell $field:expr) => { $crate::output::wide_cell(&$field) };
     ($(
         $(#[doc = $about:literal])+
+        $(#[derive($derive:path)])?
         struct $name:ident {
             $( $(#[doc = $doc:literal])+ $field:ident: $ty:ty $(=> $heading:literal)?, )+
         }
     )+) => { $(
         $(#[doc = $about])+
-        #[derive(Clone, Debug, PartialEq, serde::Serialize)]
+        #[derive(Clone, Debug, PartialEq, serde::Serialize $(, $derive)?)]
         pub(crate) struct $name {
             $( $(#[doc = $doc])+ pub $field: $ty, )+
         }

@@ -31,6 +31,9 @@ done
 seq 300 | ottla produce payments -k customer-7
 for group in billing shipping; do
     ottla group seek $group --to +10 --topic orders --topic payments --yes
+done
+for run in before after; do
+    ottla bench produce --duration 100ms --rate 100 --output json > $run.json
 done";
 
 /// Files in the directory in which the examples run. The data directory `data` is there, too.
@@ -110,6 +113,30 @@ const NEEDS: &[(&str, Need)] = &[
     ("--no-holes", Code(1)),
     // The bugs are not in this program.
     ("ottla sim scoreboard", Code(7)),
+    // Short runs with few records.
+    ("bench produce", Instead("h produce", "h produce -d 200ms")),
+    (
+        "bench consume\n",
+        Instead("consume", "consume -d 200ms --fill 1MB"),
+    ),
+    (
+        "bench consume --c",
+        Instead("consume", "consume -d 200ms --fill 1MB"),
+    ),
+    ("bench e2e", Instead("h e2e", "h e2e -d 200ms")),
+    (
+        "bench mixed",
+        Instead("h mixed", "h mixed -d 200ms --fill 1MB"),
+    ),
+    ("bench txn", Instead("txn", "txn -d 200ms")),
+    (
+        "bench connections",
+        Instead("connections", "connections -d 200ms"),
+    ),
+    (
+        "bench rebalance",
+        Instead("rebalance", "rebalance -d 200ms"),
+    ),
     // These scripts are for other shells.
     ("completions zsh", Instead("source <", "cat <")),
     ("completions fish", Instead("| source", "| cat")),
@@ -119,14 +146,7 @@ const NEEDS: &[(&str, Need)] = &[
 
 /// Lines of documents that begin with these words are for people: they install something or need another program.
 const NOT_RUN: &[&str] = &[
-    "cargo ",
-    "kcat ",
-    "git ",
-    "ottla-bench ",
-    "sudo ",
-    "docker ",
-    "kubectl ",
-    "helm ",
+    "cargo ", "kcat ", "git ", "tests/", "sudo ", "docker ", "kubectl ", "helm ",
 ];
 
 fn repository() -> PathBuf {

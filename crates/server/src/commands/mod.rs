@@ -1,6 +1,7 @@
 //! A file or folder for each command.
 
 pub(crate) mod acl;
+pub(crate) mod bench;
 pub(crate) mod check;
 pub(crate) mod cluster;
 pub(crate) mod config;

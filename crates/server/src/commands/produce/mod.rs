@@ -101,13 +101,25 @@ pub(crate) struct Produce {
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
-enum Compression {
+pub(crate) enum Compression {
     #[default]
     None,
     Gzip,
     Snappy,
     Lz4,
     Zstd,
+}
+
+impl Compression {
+    pub(crate) fn codec(self) -> Codec {
+        match self {
+            Compression::None => Codec::None,
+            Compression::Gzip => Codec::Gzip,
+            Compression::Snappy => Codec::Snappy,
+            Compression::Lz4 => Codec::Lz4,
+            Compression::Zstd => Codec::Zstd,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -185,13 +197,7 @@ fn options(args: &Produce) -> ProducerOptions {
             AckLevel::All => Acks::All,
         },
         idempotent: args.acks == AckLevel::All,
-        codec: match args.compression {
-            Compression::None => Codec::None,
-            Compression::Gzip => Codec::Gzip,
-            Compression::Snappy => Codec::Snappy,
-            Compression::Lz4 => Codec::Lz4,
-            Compression::Zstd => Codec::Zstd,
-        },
+        codec: args.compression.codec(),
         linger: Duration::from_millis(args.linger_ms),
         request_bytes_max: REQUEST_BYTES_MAX,
         buffer_bytes: REQUEST_BYTES_MAX,

@@ -6,9 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustix::process::{Resource, getrlimit};
 
 use super::text::Text;
-
-/// `USER_HZ`, the unit of times in `/proc`.
-const TICKS_PER_SECOND: f64 = 100.0;
+use crate::usage::{cpu_seconds, field};
 
 /// `busy` is the part of the time in which the threads ran tasks.
 pub(super) fn write(text: &mut Text, started: SystemTime, busy: f64) {
@@ -47,18 +45,6 @@ pub(super) fn write(text: &mut Text, started: SystemTime, busy: f64) {
         text.gauge(name, "How idle the threads were recently, from 0 to 1.")
             .set((1.0 - busy).max(0.0));
     }
-}
-
-fn field(file: &str, name: &str) -> Option<u64> {
-    let rest = file.lines().find_map(|line| line.strip_prefix(name))?;
-    rest.split_whitespace().next()?.parse().ok()
-}
-
-fn cpu_seconds(stat: &str) -> Option<f64> {
-    // Fields 14 and 15. Field 2 is in brackets, and can contain spaces.
-    let fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
-    let ticks: Option<f64> = fields.map(|it| it.parse::<f64>().ok()).sum();
-    Some(ticks? / TICKS_PER_SECOND)
 }
 
 fn open_files() -> Option<u64> {

@@ -11,24 +11,29 @@ use protocol::{
 use types::ErrorCode;
 
 use super::{Goal, Share, TIMEOUT_MS};
-use crate::connection::Connection;
+use crate::commands::bench::link::Link;
+use crate::commands::bench::target::Target;
 
 pub(super) struct Member {
-    coordinator: Connection,
+    coordinator: Link,
+    topic: Str,
     join: JoinGroupRequest,
     generation_id: i32,
 }
 
 impl super::Member for Member {
-    async fn new(mut coordinator: Connection, topic: &Str) -> Result<Member> {
+    const PROTOCOL: &str = "classic";
+
+    async fn new(mut coordinator: Link, group: &Str, target: &Target) -> Result<Member> {
+        target.version::<JoinGroupRequest>(5, 5)?;
         let mut join = JoinGroupRequest {
-            group_id: topic.clone(),
+            group_id: group.clone(),
             session_timeout_ms: TIMEOUT_MS,
             rebalance_timeout_ms: TIMEOUT_MS,
             protocol_type: Str::from("consumer"),
             protocols: vec![JoinGroupRequestProtocol {
                 name: Str::from("roundrobin"),
-                metadata: encode(topic, None),
+                metadata: encode(&target.topic, None),
             }],
             ..Default::default()
         };
@@ -36,6 +41,7 @@ impl super::Member for Member {
         join.member_id = coordinator.call(&join, 5, error).await?.member_id;
         Ok(Member {
             coordinator,
+            topic: target.topic.clone(),
             join,
             generation_id: -1,
         })
@@ -44,7 +50,7 @@ impl super::Member for Member {
     /// Joins until a new generation has all members. If it returned earlier, the others would wait
     /// for it.
     async fn step(&mut self, goal: Goal) -> Result<Share> {
-        let topic = &self.join.group_id;
+        let topic = &self.topic;
         loop {
             let joined = self
                 .coordinator
@@ -66,7 +72,7 @@ impl super::Member for Member {
                 }
             });
             let sync = SyncGroupRequest {
-                group_id: topic.clone(),
+                group_id: self.join.group_id.clone(),
                 generation_id: joined.generation_id,
                 member_id: self.join.member_id.clone(),
                 assignments: assignments.collect(),

@@ -7,23 +7,27 @@ use protocol::consumer_group_heartbeat_request::TopicPartitions;
 use protocol::{ConsumerGroupHeartbeatRequest, Str};
 
 use super::{Goal, Share, TIMEOUT_MS};
-use crate::connection::Connection;
+use crate::commands::bench::link::Link;
+use crate::commands::bench::target::Target;
 
 pub(super) struct Member {
-    coordinator: Connection,
+    coordinator: Link,
     /// It has only the fields that have changed.
     next: ConsumerGroupHeartbeatRequest,
     partitions: usize,
 }
 
 impl super::Member for Member {
-    async fn new(coordinator: Connection, topic: &Str) -> Result<Member> {
+    const PROTOCOL: &str = "consumer";
+
+    async fn new(coordinator: Link, group: &Str, target: &Target) -> Result<Member> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
+        target.version::<ConsumerGroupHeartbeatRequest>(1, 1)?;
         let next = ConsumerGroupHeartbeatRequest {
-            group_id: topic.clone(),
+            group_id: group.clone(),
             member_id: Str::from(format!("{:022}", NEXT.fetch_add(1, Ordering::Relaxed))),
             rebalance_timeout_ms: TIMEOUT_MS,
-            subscribed_topic_names: Some(vec![topic.clone()]),
+            subscribed_topic_names: Some(vec![target.topic.clone()]),
             topic_partitions: Some(Vec::new()),
             ..Default::default()
         };

@@ -1,0 +1,112 @@
+//! `ottla bench`: a load generator for any Kafka broker.
+//!
+//! It often shares a machine with the broker, so it must cost far less. One thread serves all connections, and no work
+//! is done per record (docs/decisions/0040-load-generator-and-scripts.md).
+//!
+//! | Module | Content |
+//! |---|---|
+//! | `workloads` | the commands: which load each starts |
+//! | `options` | the options that they share |
+//! | `target` | the topic and its leaders |
+//! | `run` | warm-up, measurement, and the end |
+//! | `load` | the clients: producers, consumers, transactions, groups, idle connections |
+//! | `link`, `pace` | a connection; the times at which requests are due |
+//! | `recorder` | counters and histograms |
+//! | `report`, `compare`, `page` | the result, two results side by side, and their charts |
+
+mod compare;
+mod link;
+mod load;
+mod options;
+mod pace;
+mod page;
+mod recorder;
+mod report;
+mod run;
+mod target;
+mod workloads;
+
+use std::rc::Rc;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use client::Admin;
+use tokio::task::LocalSet;
+
+pub(crate) use compare::Difference;
+pub(crate) use report::Report;
+
+use self::page::Page;
+use self::run::Run;
+use self::target::Target;
+use self::workloads::Workload;
+use crate::connect::Connect;
+use crate::exit::Exit;
+use crate::output::{self, Output};
+use crate::settings::machine::Machine;
+use crate::usage::Usage;
+
+/// Measure throughput and latency of any Kafka broker.
+#[derive(Debug, Args)]
+pub(crate) struct BenchArgs {
+    #[command(flatten)]
+    connect: Connect,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Produce(workloads::Produce),
+    Consume(workloads::Consume),
+    E2e(workloads::EndToEnd),
+    Mixed(workloads::Mixed),
+    Txn(workloads::Txn),
+    Connections(workloads::Connections),
+    Rebalance(workloads::Rebalance),
+    Compare(compare::Compare),
+}
+
+pub(crate) fn run(args: &BenchArgs, output: Output) -> Result<Exit> {
+    let connect = &args.connect;
+    match &args.command {
+        Command::Produce(workload) => measure(connect, workload, output),
+        Command::Consume(workload) => measure(connect, workload, output),
+        Command::E2e(workload) => measure(connect, workload, output),
+        Command::Mixed(workload) => measure(connect, workload, output),
+        Command::Txn(workload) => measure(connect, workload, output),
+        Command::Connections(workload) => measure(connect, workload, output),
+        Command::Rebalance(workload) => measure(connect, workload, output),
+        Command::Compare(args) => compare::run(args, output),
+    }
+}
+
+fn measure<W: Workload>(connect: &Connect, workload: &W, output: Output) -> Result<Exit> {
+    let common = workload.common();
+    // These can fail, and should do so before the run.
+    Usage::of(&common.pid)?;
+    let page = common.html.as_deref().map(Page::create).transpose()?;
+    Machine::claim_descriptors();
+    let report = connect.stream_with_signals(async |env, options, signals| {
+        let mut admin = Admin::new(&env, options);
+        let topic = target::choose(&mut admin, common, workload.partitions()).await?;
+        let measure = async {
+            let target = Rc::new(Target::find(&mut admin, &topic).await?);
+            let mut run = Run::new(W::NAME, &connect.bootstrap, target, common, signals);
+            workload.measure(&mut run).await?;
+            anyhow::Ok(run.report())
+        };
+        // The clients end with the set, before their topic does.
+        let report = LocalSet::new().run_until(measure).await;
+        target::clean_up(&mut admin, common, &topic).await;
+        report
+    })?;
+    if let Some(page) = page {
+        page.write(&[&report])?;
+    }
+    output::value(output, &report, &report.text())?;
+    Ok(match report.interrupted {
+        true => Exit::Interrupted,
+        false => Exit::Ok,
+    })
+}

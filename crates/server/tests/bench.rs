@@ -1,0 +1,204 @@
+//! `ottla bench` counts what the broker has got, sees stalls, and leaves nothing behind.
+
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    reason = "tests of the program: processes, files and pipes of the operating system"
+)]
+
+mod common;
+
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use common::{Node, Ran, interrupt, run, watchdog};
+use serde_json::Value;
+
+fn ask(node: &Node, line: &str) -> Ran {
+    let args: Vec<&str> = line.split(' ').chain(["--output", "json"]).collect();
+    node.ask(&args)
+}
+
+/// Without a warm-up, all records count.
+fn bench(node: &Node, line: &str) -> Value {
+    ask(node, &format!("bench {line} -d 300ms --warm-up 0")).json()
+}
+
+fn count(report: &Value, series: &str, what: &str) -> u64 {
+    let mut all = report["series"].as_array().unwrap().iter();
+    let found = all.find(|it| it["name"] == series).unwrap();
+    found[what].as_u64().unwrap()
+}
+
+fn ends(node: &Node, topic: &str) -> Vec<u64> {
+    let rows = ask(node, &format!("topic offsets {topic}")).json();
+    let rows = rows.as_array().unwrap().iter();
+    rows.map(|row| row["end"].as_u64().unwrap()).collect()
+}
+
+#[track_caller]
+fn assert_nothing_is_left(node: &Node) {
+    for what in ["topic list", "group list"] {
+        let listed = ask(node, what).expect(0);
+        assert!(!listed.contains("ottla-bench"), "{listed}");
+    }
+}
+
+/// Starts a long run on the topic `load`, and waits until its records arrive.
+fn start(node: &Node, line: &str) -> Child {
+    ask(node, "topic create load -p 1").expect(0);
+    let mut command = common::command();
+    command.args(line.split(' ')).args(["-b", &node.bootstrap]);
+    command.args("--topic load -d 1h --warm-up 0 --timeout 60s --output json".split(' '));
+    let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = piped.spawn().unwrap();
+    let _watchdog = watchdog(&child);
+    while ends(node, "load") == [0] {
+        assert_eq!(child.try_wait().unwrap(), None);
+    }
+    child
+}
+
+#[test]
+fn the_counts_are_those_of_the_cluster() {
+    let nodes = Node::start_three();
+    ask(&nodes, "topic create load -p 7 -r 3").expect(0);
+    let fill =
+        "bench consume --topic load --once --fill 70000 --record-size 100 --batch 10 -z zstd";
+    assert_eq!(count(&ask(&nodes, fill).json(), "fetch", "records"), 700);
+    assert_eq!(ends(&nodes, "load"), [100; 7]);
+
+    // Two connections cannot reach three leaders.
+    let produced = bench(&nodes, "produce --topic load --connections 2 --batch 3");
+    assert_eq!(produced["settings"]["connections"], "3");
+    let records = count(&produced, "produce", "records");
+    assert_eq!(count(&produced, "produce", "bytes"), records * 1024);
+    assert_eq!(ends(&nodes, "load").iter().sum::<u64>(), 700 + records);
+
+    let mixed = bench(
+        &nodes,
+        "mixed --topic load --consumers 3 --batch 2 --acks 1",
+    );
+    let more = count(&mixed, "produce", "records");
+    assert_eq!(count(&mixed, "end-to-end", "records"), 3 * more);
+    assert!(count(&mixed, "fetch", "records") > 0);
+    assert_eq!(
+        ends(&nodes, "load").iter().sum::<u64>(),
+        700 + records + more
+    );
+    nodes.stop();
+}
+
+#[test]
+fn transactions_are_committed() {
+    let node = Node::start();
+    ask(&node, "topic create load -p 2").expect(0);
+    let report = bench(
+        &node,
+        "txn --topic load --producers 3 --batch 2 --record-size 8",
+    );
+    let read = node.ask(&["consume", "load", "-o", ":end", "--read-committed"]);
+    let transactions = count(&report, "transaction", "requests");
+    assert!(transactions >= 3);
+    assert_eq!(read.expect(0).lines().count() as u64, 2 * transactions);
+}
+
+#[test]
+fn each_workload_cleans_up_and_can_be_drawn() {
+    let node = Node::start();
+    let file = |name: &str| node.dir.join(name).display().to_string();
+    for (line, series) in [
+        ("consume --fill 1MB --connections 2", "fetch"),
+        ("e2e --rate 200", "end-to-end"),
+        ("txn --rate 50", "transaction"),
+        ("connections --idle 70 --rate 100", "produce"),
+        ("rebalance --members 3 --protocol classic", "rebalance"),
+        ("rebalance --members 3 -p 5", "rebalance"),
+    ] {
+        let report = bench(&node, &format!("{line} --pid {}", node.pid()));
+        assert_eq!(report["series"][0]["name"], series);
+        assert!(count(&report, series, "requests") > 0, "{line}");
+        assert!(report["broker"]["memory_bytes"].as_u64() > Some(1 << 20));
+        assert_nothing_is_left(&node);
+
+        let mut slower = report.clone();
+        slower["label"] = "<slow>".into();
+        slower["settings"]["partitions"] = "99".into();
+        let p99 = &mut slower["series"][0]["latency_ms"]["p99"];
+        *p99 = (p99.as_f64().unwrap() * 2.0).into();
+        let (a, b, page) = (file("a.json"), file("b.json"), file("page.html"));
+        std::fs::write(&a, report.to_string()).unwrap();
+        std::fs::write(&b, slower.to_string()).unwrap();
+        let compared = run(&["bench", "compare", &a, &b, "--html", &page, "--output=json"]);
+        assert!(compared.stderr.contains("differ in partitions"));
+        let mut rows = compared.json().as_array().unwrap().clone();
+        rows.retain(|row| !row["better"].is_null());
+        assert_eq!(rows.len(), 1);
+        assert_eq!(rows[0]["figure"], "p99 ms");
+        assert_eq!(rows[0]["better"], file("a"));
+        let page = std::fs::read_to_string(page).unwrap();
+        assert!(page.contains("<polyline") && page.contains("&lt;slow>"));
+        assert!(!page.contains("NaN") && !page.contains("<slow>"));
+    }
+}
+
+#[test]
+fn a_stall_counts_for_all_requests_that_were_due() {
+    let node = Node::start();
+    let child = start(
+        &node,
+        "bench produce --rate 1000 --connections 1 --in-flight 1",
+    );
+    let _watchdog = watchdog(&child);
+    let signal = |name: &str| Command::new("kill").args([name, &node.pid()]).status();
+    assert!(signal("-STOP").unwrap().success());
+    std::thread::sleep(Duration::from_secs(2));
+    interrupt(&child);
+    assert!(signal("-CONT").unwrap().success());
+    let ended = child.wait_with_output().unwrap();
+    assert_eq!(ended.status.code(), Some(130));
+    let report: Value = serde_json::from_slice(&ended.stdout).unwrap();
+    assert_eq!(report["interrupted"], true);
+    // About 1,000 requests have waited for a second or more. A slow machine only makes them more.
+    let all = count(&report, "produce", "requests") + count(&report, "produce", "missed");
+    let mut points = report["series"][0]["percentiles"]
+        .as_array()
+        .unwrap()
+        .iter();
+    let last_fast = points.rfind(|it| it["ms"].as_f64() < Some(1000.0));
+    let fast_percent = last_fast.map_or(0.0, |it| it["percentile"].as_f64().unwrap());
+    assert!(
+        all as f64 * (1.0 - fast_percent / 100.0) > 500.0,
+        "{report}"
+    );
+}
+
+#[test]
+fn failures_say_why() {
+    let mut node = Node::start();
+    for (line, code, text) in [
+        ("produce -c max.message.bytes=1000", 1, "MESSAGE_TOO_LARGE"),
+        ("produce --topic missing", 4, "topic missing"),
+        ("produce --batch 100000", 2, "64 MiB"),
+        ("produce --pid 0", 4, "process 0"),
+        ("produce --html /missing/page.html", 4, "/missing/page.html"),
+        ("rebalance --members 3 -p 2", 2, "3 partitions"),
+        ("compare /dev/null /dev/null", 2, "no result of a run"),
+    ] {
+        let ran = ask(&node, &format!("bench {line}"));
+        assert!(
+            ran.code == code && ran.stderr.contains(text),
+            "{line}: {}",
+            ran.stderr
+        );
+    }
+    assert_nothing_is_left(&node);
+
+    let child = start(&node, "bench e2e");
+    let _watchdog = watchdog(&child);
+    node.kill();
+    let ended = child.wait_with_output().unwrap();
+    assert_eq!(ended.status.code(), Some(6));
+    assert!(String::from_utf8_lossy(&ended.stderr).contains("broke"));
+}

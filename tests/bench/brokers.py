@@ -1,0 +1,111 @@
+"""Starts Ottla and Apache Kafka with default settings and empty logs."""
+
+import os
+import socket
+import subprocess
+import time
+from pathlib import Path
+
+KAFKA_SCRIPT = Path(__file__).resolve().parents[1] / "peers" / "kafka.sh"
+# The options of Kafka's start script.
+JVM = "-Xms1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent"
+TICKS = os.sysconf("SC_CLK_TCK")
+
+
+def plain_environment():
+    """Ottla would read these variables as settings."""
+    return {name: value for name, value in os.environ.items() if not name.startswith(("OTTLA_", "KAFKA_"))}
+
+
+def free_ports(count, lowest):
+    """The first of `count` neighbouring free ports, below those of outgoing connections."""
+
+    def is_free(port):
+        with socket.socket() as probe:
+            try:
+                probe.bind(("127.0.0.1", port))
+            except OSError:
+                return False
+            return True
+
+    return next(first for first in range(lowest, 32000) if all(map(is_free, range(first, first + count))))
+
+
+def stat(pid, number):
+    """A field of /proc/PID/stat. Field 2 is in brackets, and can contain anything."""
+    return int(Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[number - 3])
+
+
+class Brokers:
+    """The nodes of one side. `stack` stops them."""
+
+    is_kafka = False
+
+    def __init__(self, name, folder, nodes, lowest_port):
+        self.name, self.folder, self.nodes = name, folder / name, nodes
+        self.folder.mkdir()
+        # Kafka's controllers take every second port.
+        self.port = free_ports(2 * nodes, lowest_port)
+        self.address = f"127.0.0.1:{self.port}"
+        self.pids = []
+        self.start_seconds = None
+
+    def cpu_seconds(self):
+        return sum(stat(pid, 14) + stat(pid, 15) for pid in self.pids) / TICKS
+
+    def memory_mib(self):
+        return sum(stat(pid, 24) for pid in self.pids) * os.sysconf("SC_PAGE_SIZE") / 2**20
+
+    def rest(self, seconds):
+        """Describes the nodes while they are idle."""
+        # They have some work left after their start.
+        time.sleep(seconds / 5)
+        before = self.cpu_seconds()
+        time.sleep(seconds)
+        share = (self.cpu_seconds() - before) / seconds
+        return {"start_ms": self.start_seconds * 1e3, "idle_mib": self.memory_mib(), "idle_cpu": share}
+
+
+class Ottla(Brokers):
+    def start(self, stack, program):
+        voters = ",".join(f"{id}@127.0.0.1:{self.port + 2 * id - 2}" for id in range(1, self.nodes + 1))
+        began, processes = time.monotonic(), []
+        for id in range(1, self.nodes + 1):
+            command = [program, "serve", f"--node-id={id}", "--data", self.folder / f"data-{id}"]
+            command += ["-Xcluster.id=MkU3OEVBNTcwNTJENDM2Qk", f"-Xcontroller.quorum.voters={voters}"]
+            # As tests/peers/kafka.sh sets them.
+            command += ["-Xgroup.initial.rebalance.delay.ms=0", "-Xgroup.consumer.assignment.interval.ms=0"]
+            with open(self.folder / f"{id}.log", "w") as log:
+                process = subprocess.Popen(command, env=plain_environment(), stdout=subprocess.PIPE, stderr=log)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            processes.append(process)
+        for id, process in enumerate(processes, 1):
+            # A node prints one line when it is ready.
+            if not process.stdout.readline():
+                raise SystemExit(f"{self.name} did not start:\n{(self.folder / f'{id}.log').read_text()}")
+        self.start_seconds = time.monotonic() - began
+        self.pids = [process.pid for process in processes]
+        return self
+
+
+class Kafka(Brokers):
+    is_kafka = True
+
+    def start(self, stack):
+        """With a heap of 1 GiB. The time for formatting does not count."""
+        settings = [
+            # Delete the files of deleted topics soon, as Ottla does.
+            "log.segment.delete.delay.ms=1000",
+            f"offsets.topic.replication.factor={min(self.nodes, 3)}",
+            f"transaction.state.log.replication.factor={min(self.nodes, 3)}",
+        ]
+        stack.callback(subprocess.run, [KAFKA_SCRIPT, "stop", self.folder], check=False)
+        environment = {**os.environ, "HEAP": "1g", "JVM": JVM, "EXTRA": "\n".join(settings)}
+        command = [KAFKA_SCRIPT, "start", self.folder, str(self.port), str(self.nodes)]
+        if subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, check=False).returncode != 0:
+            logs = "".join(log.read_text() for log in sorted(self.folder.glob("*.log")))
+            raise SystemExit(f"Apache Kafka did not start:\n{logs}")
+        self.pids = [int((self.folder / f"{id}.pid").read_text()) for id in range(1, self.nodes + 1)]
+        self.start_seconds = float(Path("/proc/uptime").read_text().split()[0]) - stat(self.pids[0], 22) / TICKS
+        return self

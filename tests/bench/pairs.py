@@ -1,0 +1,135 @@
+#!/usr/bin/env python3
+"""Runs `ottla bench` on Ottla and on Apache Kafka in turns, and prints a table in Markdown."""
+
+import argparse
+import json
+import signal
+import subprocess
+import sys
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+from statistics import median
+
+sys.dont_write_bytecode = True
+from brokers import Kafka, Ottla, plain_environment  # noqa: E402
+from rows import READ, ROWS, WRITTEN  # noqa: E402
+
+
+def options():
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    dist = Path(__file__).resolve().parents[2] / "target" / "dist" / "ottla"
+    add("--ottla", type=Path, default=dist, help="the program, as broker and generator (default: target/dist/ottla)")
+    add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
+    add("--nodes", type=int, default=1, choices=range(1, 10), metavar="N", help="nodes on each side, and replicas")
+    add("--only", default="", metavar="NAME,...", help="only rows whose names start with one of these")
+    add("--pairs", type=int, default=5, help="turns (default: 5)")
+    add("--seconds", type=float, default=10, help="measured time of a run (default: 10)")
+    add("--warm-up", type=float, default=2, help="seconds before that (default: 2)")
+    add("--rest", type=float, default=10, help="seconds in which idle nodes are measured first (default: 10)")
+    add("--data", type=Path, help="a folder on the disk that you want to measure")
+    add("--port", type=int, default=19000, help="the lowest port to use")
+    add("--save", type=Path, metavar="DIR", help="keep the result of each run there, for `ottla bench compare`")
+    add("--list", action="store_true", help="only list the rows")
+    return parser.parse_args()
+
+
+def measure(args, row, side):
+    """One run. Returns its result."""
+    durability = row.durability
+    own = durability.kafka_options if side.is_kafka else durability.ottla_options
+    command = [args.ottla, "bench", *f"{row.command} {durability.options} {own}".split()]
+    if "--once" not in command:
+        command += ["--duration", f"{args.seconds * 1e3:.0f}ms", "--warm-up", f"{args.warm_up * 1e3:.0f}ms"]
+    if args.nodes > 1:
+        command += ["-r", str(args.nodes), "-c", "min.insync.replicas=2"]
+    command += ["-b", side.address, "--pid", ",".join(map(str, side.pids)), "--label", side.name]
+    command += ["--timeout", "60s", "--output", "json"]
+    done = subprocess.run(command, env=plain_environment(), capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise SystemExit(f"{row.name} on {side.name}: {done.stderr}")
+    return json.loads(done.stdout)
+
+
+def number(value):
+    return f"{value:.{sum(value < limit for limit in (100, 10))}f}"
+
+
+def context(runs):
+    """Latency and cores, as medians. `runs` has a list for each side."""
+
+    def both(value):
+        return " : ".join(number(median(map(value, side))) for side in runs)
+
+    latencies = [both(lambda run: run["series"][0]["latency_ms"][name] * 1e3) for name in ("p50", "p99")]
+    broker = both(lambda run: run["broker"]["cpu_seconds"] / run["seconds"])
+    generator = both(lambda run: run["generator_cpu_seconds"] / run["seconds"])
+    return " / ".join(latencies), f"{broker}, {generator}"
+
+
+def print_table(sides, rows, results):
+    heads = ["row", "what", *(side.name for side in sides), "ratio (spread)", "p50 / p99 us", "cores: broker, load"]
+    print("| " + " | ".join(heads) + " |\n" + "|---" * len(heads) + "|")
+    for row in rows:
+        runs = [results[row.name, side.name] for side in sides]
+        for name, figure in row.figures.items():
+            values = [list(map(figure, side)) for side in runs]
+            meanings = [row.durability.kafka if side.is_kafka else row.durability.ottla for side in sides]
+            cells = [f"{number(median(side))} ({meaning})" for side, meaning in zip(values, meanings)]
+            ratios = [a / b for a, b in zip(*values) if b] if len(sides) == 2 else []
+            ratio = f"{median(ratios):.2f} ({min(ratios):.2f}-{max(ratios):.2f})" if ratios else ""
+            print("| " + " | ".join([row.name, name, *cells, ratio, *context(runs)]) + " |")
+
+
+def compare(args, rows, stack):
+    folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
+    sides = [Ottla("Ottla", folder, args.nodes, args.port).start(stack, args.ottla)]
+    if args.against == "kafka":
+        sides.append(Kafka("Kafka", folder, args.nodes, args.port).start(stack))
+    elif args.against != "nothing":
+        sides.append(Ottla("Other", folder, args.nodes, args.port).start(stack, args.against))
+    rests = [side.rest(args.rest) for side in sides]
+    results = {}
+    for turn in range(args.pairs):
+        for row in rows:
+            # Each turn starts with the other side.
+            for side in sides[::-1] if turn % 2 else sides:
+                run = measure(args, row, side)
+                results.setdefault((row.name, side.name), []).append(run)
+                if args.save:
+                    (args.save / f"{row.name}-{side.name}-{turn + 1}.json").write_text(json.dumps(run))
+                figures = ", ".join(f"{number(figure(run))} {name}" for name, figure in row.figures.items())
+                told = "{}; p50 / p99 {} us; cores of broker, load {}".format(figures, *context([[run]]))
+                print(f"{row.name:23} {side.name:6}", "; ".join([told, *run["warnings"]]), file=sys.stderr)
+    print_table(sides, rows, results)
+    for side, rest in zip(sides, rests):
+        print(
+            f"\n{side.name}: ready after {rest['start_ms']:.0f} ms; idle {rest['idle_mib']:.1f} MiB, "
+            f"{rest['idle_cpu']:.2%} of a core; {side.memory_mib():.1f} MiB after the load"
+        )
+
+
+def main():
+    args = options()
+    rows = [row for row in ROWS if row.name.startswith(tuple(args.only.split(",")))]
+    # With several nodes, only the rows that wait for the replicas say something new.
+    rows = [row for row in rows if args.nodes == 1 or row.durability not in (WRITTEN, READ)]
+    if not rows:
+        raise SystemExit("there is no such row: see --list")
+    if args.list:
+        for row in rows:
+            meaning = f"[Ottla {row.durability.ottla}, Kafka {row.durability.kafka}]"
+            print(f"{row.name:23} {meaning:31} ottla bench {row.command} {row.durability.options}".rstrip())
+        return
+    if not args.ottla.exists():
+        raise SystemExit(f"{args.ottla} is missing: cargo build --profile dist --bin ottla")
+    if args.save:
+        args.save.mkdir(parents=True, exist_ok=True)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
+    with ExitStack() as stack:
+        compare(args, rows, stack)
+
+
+if __name__ == "__main__":
+    main()

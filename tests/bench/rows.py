@@ -1,0 +1,82 @@
+"""The workloads of the comparison. Each is a command line of `ottla bench`."""
+
+from typing import NamedTuple
+
+
+class Durability(NamedTuple):
+    """What an answer means on each side, and the options that make it so."""
+
+    ottla: str
+    kafka: str
+    options: str = ""
+    ottla_options: str = ""
+    kafka_options: str = ""
+
+
+WRITTEN = Durability("written", "written", "--acks 1")
+DEFAULT = Durability("SYNCED", "written")
+UNSYNCED = Durability("written", "written", ottla_options="-c ottla.durability=replicated")
+SYNCED = Durability("SYNCED", "SYNCED", kafka_options="-c flush.messages=1")
+READ = Durability("read", "read")
+
+
+def per(unit, factor):
+    return lambda run: run["broker"]["cpu_seconds"] * factor / max(1, run["series"][0][unit])
+
+
+def rate(name):
+    return lambda run: run["series"][0][name]
+
+
+def latency(name, factor):
+    return lambda run: run["series"][0]["latency_ms"][name] * factor
+
+
+# The figures of a row: their names, and their values in the result of a run.
+BULK = {"MB/s": rate("megabytes_per_second"), "CPU s/GB": per("bytes", 1e9)}
+SMALL = {"req/s": rate("requests_per_second"), "CPU us/req": per("requests", 1e6)}
+STEADY = {"p99 us": latency("p99", 1e3), "CPU us/req": per("requests", 1e6)}
+TXN = {"txn/s": rate("requests_per_second"), "CPU us/txn": per("requests", 1e6)}
+GROUP = {"p50 ms": latency("p50", 1), "CPU ms/round": per("requests", 1e3)}
+IDLE = {**SMALL, "KiB/idle connection": lambda run: run["idle_connection_bytes"] / 1024}
+
+
+class Row(NamedTuple):
+    name: str
+    durability: Durability
+    figures: dict
+    command: str
+
+
+ONE_BY_ONE = "produce --batch 1 --in-flight 1"
+LIGHT = "produce --batch 1 --connections 10 --rate 500 --in-flight 100"
+
+# What a command leaves open has the default: records of 1 KiB, batches of 64 KiB, 4 partitions, 4 connections with
+# 5 requests in flight, acks=all.
+ROWS = [
+    Row("produce-1k", WRITTEN, BULK, "produce"),
+    Row("produce-100b", WRITTEN, BULK, "produce --record-size 100"),
+    Row("produce-all-1k", DEFAULT, BULK, "produce"),
+    Row("produce-all-32", DEFAULT, BULK, "produce --connections 32"),
+    Row("produce-unsynced-1k", UNSYNCED, BULK, "produce"),
+    Row("produce-synced-1k", SYNCED, BULK, "produce"),
+    Row("fetch-1k", READ, BULK, "consume -p 1 --fill 256MiB"),
+    Row("read-back-1k", READ, BULK, "consume --fill 4GB --once"),
+    Row("small-10x5", WRITTEN, SMALL, "produce --record-size 100 --batch 1 --connections 10"),
+    Row("small-1x1", WRITTEN, SMALL, f"{ONE_BY_ONE} --record-size 100 -p 1 --connections 1"),
+    Row("synced-1", SYNCED, SMALL, f"{ONE_BY_ONE} -p 1 --connections 1"),
+    Row("synced-64", SYNCED, SMALL, f"{ONE_BY_ONE} -p 1 --connections 64"),
+    Row("synced-64x64", SYNCED, SMALL, f"{ONE_BY_ONE} -p 64 --connections 64"),
+    Row("light-all", DEFAULT, STEADY, LIGHT),
+    Row("light-synced", SYNCED, STEADY, LIGHT),
+    Row("e2e-1k", DEFAULT, STEADY, "e2e --rate 1000 --in-flight 100"),
+    Row("idle-5k", WRITTEN, IDLE, "connections --idle 5000 --record-size 100 --batch 1 --connections 10"),
+    Row("txn-1", DEFAULT, TXN, "txn -p 1"),
+    Row("txn-64", DEFAULT, TXN, "txn -p 1 --producers 64"),
+    Row("join-classic", DEFAULT, GROUP, "rebalance --members 1 --protocol classic"),
+    Row("join-consumer", DEFAULT, GROUP, "rebalance --members 1 --protocol consumer"),
+    Row("rebalance-100-classic", DEFAULT, GROUP, "rebalance --members 100 --protocol classic"),
+    Row("rebalance-100-consumer", DEFAULT, GROUP, "rebalance --members 100 --protocol consumer"),
+    Row("rebalance-1k-classic", DEFAULT, GROUP, "rebalance --members 1000 --protocol classic"),
+    Row("rebalance-1k-consumer", DEFAULT, GROUP, "rebalance --members 1000 --protocol consumer"),
+]
