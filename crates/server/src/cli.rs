@@ -11,8 +11,8 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    acl, bench, check, cluster, config, consume, explain, format, group, log, produce, quota,
-    serve, shell, top, topic, txn, user, version,
+    acl, bench, check, cluster, compat, config, consume, explain, format, group, log, produce,
+    quota, serve, shell, top, topic, txn, user, version,
 };
 use crate::completion;
 use crate::exit::{self, Exit};
@@ -93,6 +93,7 @@ enum Command {
     Log(log::LogArgs),
     Check(check::Check),
     Bench(bench::BenchArgs),
+    Compat(compat::CompatArgs),
     #[cfg(feature = "simulator")]
     Sim(simulator::SimArgs),
     Completions(shell::Completions),
@@ -299,6 +300,7 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Log(args) => log::run(args, output),
         Command::Check(args) => check::run(args, output),
         Command::Bench(args) => bench::run(args, output),
+        Command::Compat(args) => compat::run(args, output),
         #[cfg(feature = "simulator")]
         Command::Sim(args) => simulator::run(args, cli.log.as_deref(), output),
         Command::Completions(args) => shell::completions(args),

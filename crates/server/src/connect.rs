@@ -129,12 +129,18 @@ impl Connect {
         command: impl AsyncFnOnce(TokioEnv, ClientOptions, Signals) -> Result<T>,
     ) -> Result<T> {
         let options = self.options()?;
-        // The first signal lets the command finish its work, the second does not.
-        let (runtime, signals) = start(2)?;
-        let end = runtime.block_on(command(runtime.env().clone(), options, signals));
-        runtime.shutdown(Duration::from_secs(1));
-        end
+        run_with_signals(async |env, signals| command(env, options, signals).await)
     }
+}
+
+/// Runs a command on this thread. The first signal lets the command finish its work, the second does not.
+pub(crate) fn run_with_signals<T>(
+    command: impl AsyncFnOnce(TokioEnv, Signals) -> Result<T>,
+) -> Result<T> {
+    let (runtime, signals) = start(2)?;
+    let end = runtime.block_on(command(runtime.env().clone(), signals));
+    runtime.shutdown(Duration::from_secs(1));
+    end
 }
 
 /// When a command must be done. The time that a person takes to answer a question does not count.

@@ -24,6 +24,7 @@ mod logging;
 mod output;
 mod progress;
 mod range;
+mod scripts;
 mod settings;
 mod shapes;
 mod usage;
@@ -35,5 +36,6 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    cli::run(std::env::args_os())
+    let args: Vec<_> = std::env::args_os().collect();
+    scripts::run(&args).unwrap_or_else(|| cli::run(args))
 }

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    acl, bench, check, cluster, config, explain, format, group, log, produce, quota, serve, top,
-    topic, txn, user, version,
+    acl, bench, check, cluster, compat, config, explain, format, group, log, produce, quota, serve,
+    top, topic, txn, user, version,
 };
 use crate::formats::json::JsonRecord;
 use crate::output::Shape;
@@ -64,6 +64,7 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         }),
         ["bench", "compare"] => Vec::<bench::Difference>::shape(),
         ["bench", _] => bench::Report::shape(),
+        ["compat", "install"] => Vec::<compat::Link>::shape(),
         ["check"] => check::Verdict::shape(),
         ["log", "dump"] => Vec::<log::DumpEntry>::shape(),
         ["log", "verify"] => Vec::<log::VerifiedLog>::shape(),

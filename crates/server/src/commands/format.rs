@@ -10,6 +10,7 @@ use clap::Args;
 use env::{Entropy, Env};
 use env_tokio::TokioEnv;
 use rand_core::Rng;
+use security::sasl::scram::{Credential, Hash, Salt};
 use storage::StorageError;
 use storage::dir::LogDir;
 use types::{ClusterId, Uuid};
@@ -28,7 +29,7 @@ use crate::settings::{FORMATTED_FILE, Sources, node};
 /// `ottla serve` formats an empty directory itself. Use this command to choose the cluster id, or to found a cluster
 /// of several nodes: run it on each with the same --cluster-id and --voters. It never changes a directory that is
 /// already formatted.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(after_help = "\
 Examples:
   ottla format --random-id
@@ -40,33 +41,36 @@ Replaces: kafka-storage.sh format, kafka-storage.sh random-uuid")]
 pub(crate) struct Format {
     /// Data directory [default: log.dirs of the configuration].
     #[arg(long, value_name = "DIR")]
-    data: Option<PathBuf>,
+    pub data: Option<PathBuf>,
     /// Cluster id [default: cluster.id of the configuration, or a new id].
     #[arg(short = 't', long, value_name = "ID", allow_hyphen_values = true)]
-    cluster_id: Option<ClusterId>,
+    pub cluster_id: Option<ClusterId>,
     /// Node id [default: node.id of the configuration, or 1].
     #[arg(long, value_name = "N")]
-    node_id: Option<u16>,
+    pub node_id: Option<u16>,
     /// The first voters of a new cluster [default: controller.quorum.voters of the configuration].
     #[arg(long, value_name = "ID@HOST:PORT,...")]
-    voters: Option<String>,
+    pub voters: Option<String>,
     /// This node founds the cluster as its only voter, although controller.quorum.bootstrap.servers is set.
     #[arg(short, long, conflicts_with = "voters")]
-    standalone: bool,
+    pub standalone: bool,
     /// The first SCRAM user of a new cluster. Give all first voters the same user and password.
     #[arg(long, value_name = "NAME", requires = "password_file", value_parser = user_name)]
-    user: Option<String>,
+    pub user: Option<String>,
     /// File with the password of that user, or - for stdin.
     #[arg(long, value_name = "FILE", requires = "user")]
-    password_file: Option<PathBuf>,
+    pub password_file: Option<PathBuf>,
     /// Succeed if the directory is already formatted.
     #[arg(short = 'g', long)]
-    ignore_formatted: bool,
+    pub ignore_formatted: bool,
     /// Only print a new cluster id.
     #[arg(long, exclusive = true)]
-    random_id: bool,
+    pub random_id: bool,
+    /// More first users.
+    #[arg(skip)]
+    pub credentials: Vec<(String, Credential)>,
     #[command(flatten)]
-    sources: Sources,
+    pub sources: Sources,
 }
 
 rows! {
@@ -96,6 +100,21 @@ pub(crate) fn run(args: &Format, output: Output) -> Result<Exit> {
         output::value(output, &FreshId { id: id.clone() }, &id)?;
         return Ok(Exit::Ok);
     }
+    let formatted = format(args)?;
+    let how = if formatted.formatted {
+        "formatted"
+    } else {
+        "was already formatted"
+    };
+    let text = format!(
+        "{}: {how}, cluster {}, node {}",
+        formatted.data, formatted.cluster_id, formatted.node_id
+    );
+    output::value(output, &formatted, &text)?;
+    Ok(Exit::Ok)
+}
+
+pub(crate) fn format(args: &Format) -> Result<Formatted> {
     let data = args.data.as_ref();
     let settings = args.sources.gather(&[
         ("log.dirs", data.map(|dir| dir.display().to_string())),
@@ -125,9 +144,19 @@ pub(crate) fn run(args: &Format, output: Output) -> Result<Exit> {
         store_voters(args, &config)?;
     }
     let formatted = connect::run(None, async |env, _| {
-        if let (false, Some(user), Some(password)) = (before, &args.user, &password) {
-            let stored = first_users::store(&dir, user, password, &fresh::<1>(&env)[0].0)
-                .map_err(StorageError::io(&dir));
+        let mut users = args.credentials.clone();
+        if let Some((user, password)) = args.user.as_ref().zip(password.as_ref()) {
+            let random = fresh::<1>(&env)[0].0;
+            users.extend(Hash::ALL.map(|hash| {
+                let salt = Salt::derive(&random, hash, user);
+                (
+                    user.clone(),
+                    Credential::from_password(hash, salt, password),
+                )
+            }));
+        }
+        if !before && !users.is_empty() {
+            let stored = first_users::store(&dir, &users).map_err(StorageError::io(&dir));
             stored.map_err(|error| Failure::storage("cannot store the first user", error))?;
         }
         let opened = LogDir::open(
@@ -148,22 +177,12 @@ pub(crate) fn run(args: &Format, output: Output) -> Result<Exit> {
             formatted: !before,
         })
     })?;
-    if before && args.user.is_some() {
+    if before && (args.user.is_some() || !args.credentials.is_empty()) {
         tracing::warn!(
             "no user was created, because the directory was formatted before: use `ottla user create`"
         );
     }
-    let how = if before {
-        "was already formatted"
-    } else {
-        "formatted"
-    };
-    let text = format!(
-        "{}: {how}, cluster {}, node {}",
-        formatted.data, formatted.cluster_id, formatted.node_id
-    );
-    output::value(output, &formatted, &text)?;
-    Ok(Exit::Ok)
+    Ok(formatted)
 }
 
 /// Stores the voters before the ids: a directory with ids and without voters would found a cluster of one.

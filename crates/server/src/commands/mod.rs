@@ -4,6 +4,7 @@ pub(crate) mod acl;
 pub(crate) mod bench;
 pub(crate) mod check;
 pub(crate) mod cluster;
+pub(crate) mod compat;
 pub(crate) mod config;
 pub(crate) mod consume;
 pub(crate) mod explain;

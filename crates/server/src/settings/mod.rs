@@ -27,7 +27,7 @@ use crate::exit;
 pub(crate) const FORMATTED_FILE: &str = "cluster.properties";
 
 /// The options of every command that reads a node's configuration.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Sources {
     /// Configuration file: Kafka's server.properties, or a TOML file with the same keys.
     #[arg(
@@ -43,6 +43,13 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
+    pub(crate) fn of_file(path: &Path) -> Sources {
+        Sources {
+            config: Some(path.to_owned()),
+            settings: Vec::new(),
+        }
+    }
+
     /// The same options for another process.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let file = self

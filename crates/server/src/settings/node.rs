@@ -158,7 +158,7 @@ pub(super) fn log_dir(settings: &Settings) -> Result<PathBuf> {
 }
 
 /// At least one.
-fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>> {
+pub(crate) fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>> {
     let text = settings
         .get("log.dirs")
         .or_else(|| settings.get("log.dir"))

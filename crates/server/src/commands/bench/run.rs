@@ -177,7 +177,7 @@ impl<'a> Run<'a> {
     }
 
     /// Measures clients that end by themselves.
-    pub async fn to_the_end(&mut self) -> Result<()> {
+    pub async fn until_the_end(&mut self) -> Result<()> {
         self.measure(None).await
     }
 

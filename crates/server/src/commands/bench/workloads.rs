@@ -103,7 +103,7 @@ impl Workload for Consume {
         let backlog = backlog(run, &self.common, &self.records, self.fill).await?;
         consume::start_on_backlog(run, self.connections, &backlog, self.once).await?;
         match self.once {
-            true => run.to_the_end().await,
+            true => run.until_the_end().await,
             false => run.for_duration().await,
         }
     }

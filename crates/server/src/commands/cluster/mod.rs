@@ -7,7 +7,7 @@ mod info;
 mod moves;
 pub(crate) mod nodes;
 mod partitions;
-mod placement;
+pub(crate) mod placement;
 mod quorum;
 mod recover;
 mod remove;

@@ -2,7 +2,7 @@
 
 /// A node, as far as placement needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Broker {
+pub(crate) struct Broker {
     pub id: i32,
     pub rack: Option<String>,
     /// Whether it can take replicas.
@@ -12,7 +12,7 @@ pub(super) struct Broker {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(crate) enum Wish {
     /// No replica on this node.
     Leave(i32),
     /// This number of replicas.
@@ -28,7 +28,7 @@ pub(super) enum Wish {
 ///
 /// # Errors
 /// There are not enough nodes. The text is for people.
-pub(super) fn place(
+pub(crate) fn place(
     now: &[i32],
     wish: &Wish,
     turn: usize,

@@ -153,10 +153,11 @@ pub(crate) fn run(args: &Consume, output: Output) -> Result<Exit> {
 }
 
 /// The expression of `--include`. As in Kafka it must match the whole name of a topic, and a comma means "or".
-fn whole_name(include: &str) -> Result<Regex, Failure> {
+pub(crate) fn whole_name(include: &str) -> Result<Regex, Failure> {
     let alternatives = include.replace(',', "|");
-    Regex::new(&format!("^(?:{alternatives})$"))
-        .map_err(|error| Failure::usage(format!("--include: {error}")))
+    Regex::new(&format!("^(?:{alternatives})$")).map_err(|error| {
+        Failure::usage(format!("`{include}` is not a regular expression: {error}"))
+    })
 }
 
 /// Prints records.

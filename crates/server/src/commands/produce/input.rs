@@ -1,27 +1,36 @@
 //! Reads records from a file or stdin. Reading blocks, so it has its own thread.
 
 use std::fs::File;
-use std::io::{self, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use client::ProducerRecord;
 use tokio::sync::mpsc;
 
-use crate::formats::read::Reader;
-
 /// Records are handed over in chunks: one by one would be slow for a large file.
 const CHUNK_RECORDS_MAX: usize = 256;
 const CHUNK_BYTES_MAX: usize = 1 << 20;
 
 /// Some records, or the error that ended the input.
-pub(super) type Chunk = io::Result<Vec<ProducerRecord>>;
+pub(crate) type Chunk = io::Result<Vec<ProducerRecord>>;
+
+/// Reads the record with this number. `None` at the end of the input.
+pub(crate) trait ReadRecord:
+    Fn(&mut dyn BufRead, u64) -> io::Result<Option<ProducerRecord>>
+{
+}
+
+impl<F: Fn(&mut dyn BufRead, u64) -> io::Result<Option<ProducerRecord>>> ReadRecord for F {}
 
 /// Starts the thread.
 ///
 /// # Errors
 /// The file cannot be opened.
-pub(super) fn start(file: Option<&Path>, reader: Reader) -> Result<mpsc::Receiver<Chunk>> {
+pub(crate) fn start(
+    file: Option<&Path>,
+    reader: impl ReadRecord + Send + 'static,
+) -> Result<mpsc::Receiver<Chunk>> {
     // The channel is short, so that a large file is not read into memory.
     let (sender, receiver) = mpsc::channel(4);
     let opened = match file {
@@ -43,14 +52,14 @@ pub(super) fn start(file: Option<&Path>, reader: Reader) -> Result<mpsc::Receive
     Ok(receiver)
 }
 
-fn hand_over(reader: &Reader, input: impl io::Read, sender: &mpsc::Sender<Chunk>) {
+fn hand_over(reader: &impl ReadRecord, input: impl io::Read, sender: &mpsc::Sender<Chunk>) {
     // The buffer shows whether more input is there. If not, the records so far must not wait for it.
     let mut input = BufReader::with_capacity(1 << 16, input);
     let mut chunk = Vec::new();
     let mut bytes = 0;
     let mut number = 1;
     loop {
-        let end = match reader.next(&mut input, number) {
+        let end = match reader(&mut input, number) {
             Ok(Some(record)) => {
                 number += 1;
                 bytes += record.value.as_ref().map_or(0, |value| value.len());
@@ -84,11 +93,13 @@ fn hand_over(reader: &Reader, input: impl io::Read, sender: &mpsc::Sender<Chunk>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::formats::read::Reader;
 
     #[test]
     fn an_error_comes_after_all_records() {
         let (sender, mut receiver) = mpsc::channel(1000);
         let reader = Reader::new("%p %v\\n").unwrap();
+        let reader = |mut input: &mut dyn BufRead, number| reader.next(&mut input, number);
         let input: String = (0..1000)
             .map(|i| format!("{i} v\n"))
             .chain(["broken".to_owned()])

@@ -1,6 +1,6 @@
 //! `ottla produce`
 
-mod input;
+pub(crate) mod input;
 mod writer;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -347,7 +347,9 @@ async fn produce(
     if is_typed {
         tell!("reading records from the terminal; Ctrl-D ends");
     }
-    let mut input = input::start(args.file.as_deref(), reader)?;
+    let mut input = input::start(args.file.as_deref(), move |mut input, number| {
+        reader.next(&mut input, number)
+    })?;
     let mut owner = None;
     let starting = Writer::start(args, &env, client, &mut owner);
     let producer = unless_interrupted(starting, &mut signals).await??;

@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 
 pub(crate) use abort::Aborted;
-pub(crate) use producers::ProducerRow;
+pub(crate) use producers::{ProducerRow, Search};
 pub(crate) use show::{Described, Listed};
 
 use crate::connect::Connect;

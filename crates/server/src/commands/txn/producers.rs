@@ -48,13 +48,13 @@ pub(super) struct Hanging {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Search {
+pub(crate) struct Search {
     /// Look for hanging transactions only in this topic. Can be repeated.
     #[arg(long, value_name = "TOPIC", add = completion::topics())]
-    topic: Vec<String>,
+    pub topic: Vec<String>,
     /// A transaction counts as hanging only if its last record is older than this.
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = when::duration_ms)]
-    older_than: i64,
+    pub older_than: i64,
 }
 
 rows! {

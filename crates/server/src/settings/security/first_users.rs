@@ -8,17 +8,14 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use protocol::MetadataRecord;
-use security::Secret;
-use security::sasl::scram::{Credential, Hash, Salt};
+use security::sasl::scram::Credential;
 
 const FILE: &str = "first-users";
 
-pub(crate) fn store(dir: &Path, user: &str, password: &Secret, random: &[u8]) -> io::Result<()> {
+pub(crate) fn store(dir: &Path, users: &[(String, Credential)]) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     let mut file = File::create(dir.join(FILE))?;
-    for hash in Hash::ALL {
-        let credential =
-            Credential::from_password(hash, Salt::derive(random, hash, user), password);
+    for (user, credential) in users {
         let record = MetadataRecord::from(credential.to_record(user)).encode(0);
         writeln!(
             file,
