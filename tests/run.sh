@@ -49,7 +49,7 @@ conformance() {
     echo "conformance: $(find tests/conformance -name '*.session' | wc -l) passed, 0 failed, 0 skipped"
 }
 
-parts="conformance kill log-dirs clients groups transactions tools cluster security monitoring console packages viewer backup quick-start telemetry"
+parts="conformance kill log-dirs clients groups transactions tools scripts cluster security monitoring console packages viewer backup quick-start telemetry"
 for name in ${*:-$parts}; do
     case $name in
         conformance) part conformance conformance ;;
@@ -59,6 +59,7 @@ for name in ${*:-$parts}; do
         groups) part groups python_part groups tests/clients/groups.py ;;
         transactions) part transactions python_part transactions tests/clients/transactions.py ;;
         tools) part tools python_part tools tests/tools/tools.py ;;
+        scripts) part scripts python_part scripts tests/scripts/scripts.py ;;
         cluster) part cluster python_part cluster tests/cluster/cluster.py ;;
         security) part security python_part security tests/security/security.py ;;
         monitoring) part monitoring python_part monitoring tests/monitoring/monitoring.py ;;

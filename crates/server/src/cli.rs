@@ -11,7 +11,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    acl, backup, check, cluster, config, consume, doctor, explain, format, group, log, produce,
+    acl, backup, bench, check, cluster, compat, config, consume, doctor, explain, format, group, log, produce,
     quota, serve, shell, top, topic, txn, user, version,
 };
 use crate::completion;
@@ -94,6 +94,8 @@ enum Command {
     Explain(explain::Explain),
     Log(log::LogArgs),
     Check(check::Check),
+    Bench(bench::BenchArgs),
+    Compat(compat::CompatArgs),
     #[cfg(feature = "simulator")]
     Sim(simulator::SimArgs),
     Completions(shell::Completions),
@@ -305,6 +307,8 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Explain(args) => explain::run(args, output),
         Command::Log(args) => log::run(args, output),
         Command::Check(args) => check::run(args, output),
+        Command::Bench(args) => bench::run(args, output),
+        Command::Compat(args) => compat::run(args, output),
         #[cfg(feature = "simulator")]
         Command::Sim(args) => simulator::run(args, cli.log.as_deref(), output),
         Command::Completions(args) => shell::completions(args),

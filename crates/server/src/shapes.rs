@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    acl, backup, check, cluster, config, doctor, explain, format, group, log, produce, quota,
+    acl, backup, bench, check, cluster, compat, config, doctor, explain, format, group, log, produce, quota,
     serve, top, topic, txn, user, version,
 };
 use crate::formats::json::JsonRecord;
@@ -70,6 +70,9 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
                 Vec::<explain::EventExplained>::shape(),
             ]
         }),
+        ["bench", "compare"] => Vec::<bench::Difference>::shape(),
+        ["bench", _] => bench::Report::shape(),
+        ["compat", "install"] => Vec::<compat::Link>::shape(),
         ["check"] => check::Verdict::shape(),
         ["log", "dump"] => Vec::<log::DumpEntry>::shape(),
         ["log", "verify"] => Vec::<log::VerifiedLog>::shape(),

@@ -2,8 +2,10 @@
 
 pub(crate) mod acl;
 pub(crate) mod backup;
+pub(crate) mod bench;
 pub(crate) mod check;
 pub(crate) mod cluster;
+pub(crate) mod compat;
 pub(crate) mod config;
 pub(crate) mod consume;
 pub(crate) mod doctor;
