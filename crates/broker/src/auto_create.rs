@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use env::Env;
 use metadata::Image;
-use metadata::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use metadata::names::{SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::{CreateTopicsRequest, Str};
 use types::ErrorCode;
@@ -151,7 +151,7 @@ fn new_topic(name: &Str, image: &Image) -> CreatableTopic {
             -1
         }
     };
-    if !matches!(&**name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC) {
+    if !metadata::names::is_internal(name) {
         return CreatableTopic {
             name: name.clone(),
             num_partitions: if_set("num.partitions", config.num_partitions),
@@ -166,6 +166,27 @@ fn new_topic(name: &Str, image: &Image) -> CreatableTopic {
         name: Str::from(name),
         value: Some(Str::from(value)),
     };
+    if **name == *SHARE_STATE_TOPIC {
+        let int = |name| (image.layers()).int(&format!("share.coordinator.state.topic.{name}"));
+        return CreatableTopic {
+            name: name.clone(),
+            num_partitions: int("num.partitions"),
+            replication_factor: short(if_set(
+                "share.coordinator.state.topic.replication.factor",
+                int("replication.factor"),
+            )),
+            // The coordinator deletes what it no longer needs.
+            configs: vec![
+                setting("cleanup.policy", "delete"),
+                setting("retention.ms", "-1"),
+                setting("retention.bytes", "-1"),
+                setting("compression.type", "producer"),
+                setting("min.insync.replicas", &int("min.isr").to_string()),
+                setting("segment.bytes", &int("segment.bytes").to_string()),
+            ],
+            ..Default::default()
+        };
+    }
     if **name == *TRANSACTIONS_TOPIC {
         return CreatableTopic {
             name: name.clone(),

@@ -23,6 +23,7 @@ use crate::monitor::Counters;
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
 use crate::shard::ShardMessage;
+use crate::share::state::StateLanes;
 use crate::stopping::Stopping;
 use crate::surplus::SurplusReports;
 
@@ -42,6 +43,7 @@ pub(crate) struct Context<E: Env> {
     pub moves: Moves,
     pub controller: ControllerHandle<E>,
     pub producer_ids: ProducerIds<E>,
+    pub share_state: StateLanes<E>,
     pub connection_slots: Arc<Semaphore>,
     pub first_batches: Arc<FirstBatches>,
     pub fetch_session_slots: Slots,

@@ -140,6 +140,11 @@ apis! {
     AddRaftVoterRequest 0..=1, 4 * KIB => quorum::controller;
     RemoveRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
     UpdateRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
+    InitializeShareGroupStateRequest 0..=0, MIB => share_state::handle;
+    ReadShareGroupStateRequest 0..=0, 64 * KIB => share_state::handle;
+    WriteShareGroupStateRequest 0..=1, 0 => share_state::handle;
+    DeleteShareGroupStateRequest 0..=0, MIB => share_state::handle;
+    ReadShareGroupStateSummaryRequest 0..=1, MIB => share_state::handle;
     StreamsGroupHeartbeatRequest 0..=0, MIB => streams_groups::heartbeat;
     StreamsGroupDescribeRequest 0..=0, MIB => streams_groups::describe;
 }

@@ -14,6 +14,8 @@
 //! | `shard` | owns partitions with their replicas, logs and coordinators |
 //! | `replication`, `link` | fetches from other brokers, and ISR changes |
 //! | `coordinators`, `transactions` | requests to coordinators; verification and markers |
+//! | `share` | share groups: the delivery of records, and its state |
+//! | `lanes` | sends the items of many callers to another broker in one request |
 //! | `log_driver` | writes and syncs a log for its owner |
 //! | `quorum`, `publish` | the metadata log and its controller; publish metadata to the node |
 //! | `forward`, `peers` | requests to the active controller |
@@ -27,6 +29,7 @@ pub mod monitor;
 pub mod node;
 
 mod guard;
+mod lanes;
 mod link;
 mod listener;
 mod memory;
@@ -56,6 +59,7 @@ mod log_dirs;
 mod log_driver;
 mod replication;
 mod shard;
+mod share;
 mod transactions;
 
 mod forward;

@@ -80,6 +80,10 @@ impl Controller {
             let why = "cannot grow: transactions would lose their coordinators.";
             return invalid(format!("The topic {name} {why}"));
         }
+        if **name == *metadata::names::SHARE_STATE_TOPIC {
+            let why = "cannot grow: share groups would lose their state.";
+            return invalid(format!("The topic {name} {why}"));
+        }
         let now = topic.partitions.len() as i32;
         if count == now {
             return invalid(format!("Topic already has {now} partition(s)."));

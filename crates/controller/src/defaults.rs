@@ -30,6 +30,10 @@ impl Controller {
                 "transaction.state.log.replication.factor",
                 config.transaction_state_log_replication_factor,
             ),
+            names::SHARE_STATE_TOPIC => {
+                let key = "share.coordinator.state.topic.replication.factor";
+                (key, self.image.layers().int(key))
+            }
             _ => (
                 "default.replication.factor",
                 config.default_replication_factor,

@@ -16,11 +16,7 @@ use crate::draft::Draft;
 use crate::error::Refused;
 
 /// Kafka's features that this version does not support. Their level is 0.
-const NOT_YET: &[&str] = &[
-    "eligible.leader.replicas.version",
-    "kraft.version",
-    "share.version",
-];
+const NOT_YET: &[&str] = &["eligible.leader.replicas.version", "kraft.version"];
 
 /// The `upgrade_type` that allows no downgrade.
 const UPGRADE: i8 = 1;

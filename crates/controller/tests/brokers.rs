@@ -393,10 +393,10 @@ fn features_stay_as_they_are() {
         ErrorCode::INVALID_UPDATE_VERSION
     );
     assert_eq!(
-        update("share.version", 1),
+        update("kraft.version", 1),
         ErrorCode::INVALID_UPDATE_VERSION
     );
-    assert_eq!(update("share.version", 0), ErrorCode::NONE);
+    assert_eq!(update("kraft.version", 0), ErrorCode::NONE);
 }
 
 #[test]

@@ -12,6 +12,9 @@ pub const METADATA_VERSION_4_3: i16 = 30;
 /// Level 1 offers the consumer group protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
 
+/// Level 1 offers share groups (KIP-932), level 2 also their dead letters (KIP-1191).
+pub const SHARE_VERSION: &str = "share.version";
+
 /// Level 1 offers streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
@@ -37,6 +40,11 @@ pub const SUPPORTED: &[SupportedFeature] = &[
         name: GROUP_VERSION,
         level_min: 0,
         level_max: 1,
+    },
+    SupportedFeature {
+        name: SHARE_VERSION,
+        level_min: 0,
+        level_max: 2,
     },
     SupportedFeature {
         name: STREAMS_VERSION,

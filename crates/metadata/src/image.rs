@@ -7,11 +7,11 @@ use protocol::Str;
 use types::{BrokerId, ClusterId, LeaderEpoch, NextOffset, Uuid};
 
 use crate::broker::BrokerRegistration;
-use crate::configs::AGREED_KEYS;
 use crate::configs::broker::BrokerConfig;
 use crate::configs::resolve::{Configs, Layers};
 use crate::configs::resource::{ConfigResource, ResourceType};
 use crate::configs::topic::TopicConfig;
+use crate::configs::{AGREED_KEYS, Value};
 use crate::controller::ControllerRegistration;
 use crate::names;
 use crate::security_image::SecurityImage;
@@ -265,6 +265,13 @@ impl Image {
                 &self.static_configs
             },
         )
+    }
+
+    /// See [`Layers::group_value`].
+    #[must_use]
+    pub fn group_value(&self, group_id: &Str, name: &str) -> Option<Value> {
+        let resource = ConfigResource::new(ResourceType::Group, group_id.clone());
+        self.layers().group_value(self.configs(&resource), name)
     }
 
     /// A value in this node's `server.properties`, even if it does not count.

@@ -37,11 +37,21 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.http.listener",
     "ottla.security.strict",
     "ottla.security.open.listeners",
+    "ottla.share.backoff.max.ms",
+    "ottla.share.backoff.ms",
+    "ottla.share.delay.ms",
+    "ottla.share.not.before.header",
+    "ottla.share.order",
     // Kafka's authorizer reads these.
     "super.users",
     "allow.everyone.if.no.acl.found",
     // From a later Kafka.
     "max.decompressed.message.bytes",
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.copy.record.enable",
+    "errors.deadletterqueue.group.enable",
+    "errors.deadletterqueue.topic.name",
+    "errors.deadletterqueue.topic.name.prefix",
     // Kafka knows these only at runtime.
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",

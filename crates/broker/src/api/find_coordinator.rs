@@ -1,27 +1,30 @@
-//! FindCoordinator (key 10): which broker coordinates a group or a transactional id.
+//! FindCoordinator (key 10): which broker coordinates a group, a transactional id or a share
+//! partition.
 
 use env::Env;
-use metadata::names::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use metadata::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use protocol::find_coordinator_response::Coordinator;
 use protocol::{FindCoordinatorRequest, FindCoordinatorResponse, Str};
+use share::ShareKey;
 use types::{BrokerId, ErrorCode};
 
 use super::Call;
 use super::repeats::Repeats;
 use crate::answer::Reply;
-use crate::guard::{Describe, Group, TransactionalId, needs};
+use crate::guard::{ClusterAction, Describe, Group, TransactionalId, needs};
 use crate::rejections::Reason;
 use crate::{auto_create, coordinators};
 
-needs!(FindCoordinatorRequest: Describe on Group, Describe on TransactionalId);
+needs!(FindCoordinatorRequest: Describe on Group, Describe on TransactionalId, ClusterAction on Cluster);
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
 const TOO_FEW_BROKERS: &str = "there are too few brokers for the coordinators' topic: start the \
-                               others, or lower offsets.topic.replication.factor and \
-                               transaction.state.log.replication.factor";
+                               others, or lower offsets.topic.replication.factor, \
+                               transaction.state.log.replication.factor and \
+                               share.coordinator.state.topic.replication.factor";
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRequest) -> Reply {
     let version = call.to.version;
@@ -32,15 +35,26 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
     };
     let (topic, resource) = match request.key_type {
         TRANSACTION => (TRANSACTIONS_TOPIC, TransactionalId),
+        SHARE => (SHARE_STATE_TOPIC, Group),
         _ => (OFFSETS_TOPIC, Group),
     };
-    let has_rights = keys
-        .iter()
-        .any(|key| call.access.allows(Describe, resource, key));
+    let check = |key: &str| match request.key_type {
+        SHARE if version < 6 => Err(ErrorCode::INVALID_REQUEST),
+        SHARE => (call.access.check_cluster(ClusterAction)).and(
+            key.parse::<ShareKey>()
+                .or(Err(ErrorCode::INVALID_REQUEST))
+                .map(drop),
+        ),
+        _ => call.access.check(Describe, resource, key),
+    };
+    let has_rights = keys.iter().any(|key| match request.key_type {
+        SHARE => call.access.allows_cluster(ClusterAction) && check(key).is_ok(),
+        _ => call.access.allows(Describe, resource, key),
+    });
     let error = match request.key_type {
         // Such a client creates no internal topic.
-        GROUP | TRANSACTION if !has_rights => None,
-        GROUP | TRANSACTION => match auto_create::internal_topic(call.context, topic).await {
+        GROUP..=SHARE if !has_rights => None,
+        GROUP..=SHARE => match auto_create::internal_topic(call.context, topic).await {
             Ok(()) => None,
             Err(ErrorCode::INVALID_REPLICATION_FACTOR) => {
                 if call.context.rejections.count(Reason::AutoCreate) {
@@ -53,18 +67,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
                 Some((ErrorCode::COORDINATOR_NOT_AVAILABLE, None))
             }
         },
-        SHARE if version >= 6 => Some((
-            ErrorCode::INVALID_REQUEST,
-            Some("share groups are not supported by this version of the broker"),
-        )),
         _ => Some((ErrorCode::INVALID_REQUEST, None)),
     };
-    let refusal = |key: &str| {
-        call.access
-            .check(Describe, resource, key)
-            .err()
-            .map(|code| (code, None))
-    };
+    let refusal = |key: &str| check(key).err().map(|code| (code, None));
     let find = |key: &str| match refusal(key).or(error) {
         Some(error) => Err(error),
         None => {

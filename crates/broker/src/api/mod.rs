@@ -46,6 +46,7 @@ mod repeats;
 pub(crate) mod sasl;
 pub(crate) mod scram_credentials;
 mod screened;
+pub(crate) mod share_state;
 pub(crate) mod streams_groups;
 pub(crate) mod topics;
 pub(crate) mod txn_offset_commit;

@@ -1,4 +1,4 @@
-//! Group and transaction coordinators: replayed cores that store their records in a topic.
+//! Group, transaction and share coordinators: replayed cores that store their records in a topic.
 //!
 //! A new coordinator needs a core, an implementation of [`Coordinates`], and a line in
 //! [`on_topic`]. `state_machine::Runtime` runs all of them.
@@ -8,17 +8,18 @@ use std::any::Any;
 use env::{Clock, Entropy, Env};
 use group::GroupCoordinator;
 use partition::{Fence, Replica};
+use share::coordinator::ShareCoordinator;
 use state_machine::{Host, Proposal, Refused, Runtime, Standing, StateMachine, Unavailable};
 use storage::error::ReadError;
 use tokio::sync::oneshot;
 use txn::TransactionCoordinator;
 use types::{ErrorCode, NextOffset, Offset, ProducerId, TopicPartition};
 
-use super::ShardConfig;
 use super::partition::Partition;
 use super::recovery::Tally;
 use super::timers::{Alarm, Timer};
 use super::work::{Job, Work};
+use super::{DeleteRecords, ShardConfig};
 use crate::transactions::{Errand, Writer, markers};
 use crate::wait::rare_pause;
 
@@ -41,10 +42,10 @@ pub(crate) trait Coordinates:
     }
 
     /// Gives the core the newest metadata, before each step.
-    fn refresh(&mut self, _config: &ShardConfig) {}
+    fn refresh(&mut self, _replica: &Replica, _config: &ShardConfig) {}
 
     /// See [`Host::carry_out`].
-    fn carry_out(_order: Self::Response, _replica: &Replica, _config: &ShardConfig) {}
+    fn carry_out<E: Env>(_order: Self::Response, _: &mut Partition<E>, _: &mut Work<E>) {}
 }
 
 impl Coordinates for GroupCoordinator {
@@ -57,7 +58,7 @@ impl Coordinates for GroupCoordinator {
         GroupCoordinator::new((*config.group).clone(), config.replication.image(), random)
     }
 
-    fn refresh(&mut self, config: &ShardConfig) {
+    fn refresh(&mut self, _: &Replica, config: &ShardConfig) {
         self.observe(config.replication.image());
     }
 
@@ -77,13 +78,39 @@ impl Coordinates for TransactionCoordinator {
         TransactionCoordinator::new(settings, config.errands.next_load())
     }
 
-    fn carry_out(order: txn::Response, replica: &Replica, config: &ShardConfig) {
+    fn carry_out<E: Env>(order: txn::Response, partition: &mut Partition<E>, work: &mut Work<E>) {
+        let replica = &partition.replica;
         if let txn::Response::Markers(markers) = order {
-            config.errands.add(Errand::Markers(markers::Order {
+            work.config.errands.add(Errand::Markers(markers::Order {
                 coordinator: replica.partition(),
                 coordinator_epoch: replica.leader_epoch(),
                 markers,
             }));
+        }
+    }
+}
+
+impl Coordinates for ShareCoordinator {
+    const TOPIC: &'static str = metadata::names::SHARE_STATE_TOPIC;
+
+    fn new<E: Env>(_: &E, config: &ShardConfig, _: TopicPartition) -> ShareCoordinator {
+        ShareCoordinator::new(config.replication.image())
+    }
+
+    fn refresh(&mut self, replica: &Replica, config: &ShardConfig) {
+        self.observe(config.replication.image(), replica.log_end());
+    }
+
+    fn carry_out<E: Env>(order: Self::Response, partition: &mut Partition<E>, work: &mut Work<E>) {
+        if let share::coordinator::Response::Prune(before) = order {
+            // Nobody waits for the result. If it fails, the next pruning deletes these records.
+            let order = DeleteRecords {
+                partition: partition.id,
+                before,
+                timeout_ms: 0,
+                reply: oneshot::channel().0,
+            };
+            partition.delete_records(work, order);
         }
     }
 }
@@ -102,6 +129,9 @@ pub(crate) fn on_topic<E: Env>(
             Some(Box::new(Hosted::<TransactionCoordinator>::new(
                 partition, life,
             )))
+        }
+        <ShareCoordinator as Coordinates>::TOPIC => {
+            Some(Box::new(Hosted::<ShareCoordinator>::new(partition, life)))
         }
         _ => None,
     }
@@ -187,7 +217,7 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
         let now = work.now();
         let (runtime, life) = (&mut self.runtime, self.life);
         if let Some(core) = runtime.core_mut() {
-            core.refresh(&work.config);
+            core.refresh(&partition.replica, &work.config);
         }
         let mut host = OnPartition {
             partition,
@@ -301,7 +331,7 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
     }
 
     fn carry_out(&mut self, order: M::Response) {
-        M::carry_out(order, &self.partition.replica, &self.work.config);
+        M::carry_out(order, self.partition, self.work);
     }
 
     fn answer(&mut self, waiter: Reply<M>, answer: Result<M::Response, Unavailable>) {

@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 use txn::{Markers, MarkersWritten, Partitions, Producer, by_topic};
 use types::{ErrorCode, LeaderEpoch, TopicPartition};
 
-use super::lanes::{Batched, COMMIT_MS, Lanes};
 use crate::context::Context;
+use crate::lanes::{Batched, COMMIT_MS, Lanes};
 use crate::shard::{ShardMessage, WriteMarker};
 use crate::wait::rare_pause;
 
@@ -88,7 +88,7 @@ pub(super) async fn deliver<E: Env>(
         sent.push(async move {
             match leader == context.config.node_id {
                 true => Some(serve(context, marker).await.await),
-                false => lanes.call(leader, marker).await,
+                false => lanes.call(context, leader, marker).await,
             }
         });
     }

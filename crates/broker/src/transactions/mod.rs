@@ -8,13 +8,10 @@
 //! |---|---|
 //! | `verification` | a leader asks whether its partition is in a transaction |
 //! | `markers` | a coordinator ends a transaction in its partitions |
-//! | `lanes` | sends both to other brokers, many in one request |
 
 pub(crate) mod verification;
 
 pub(crate) mod markers;
-
-mod lanes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,8 +30,8 @@ pub(crate) use verification::{Verification, Writer};
 
 use crate::context::Context;
 use crate::coordinators;
+use crate::lanes::Lanes;
 use crate::log_driver::next_job;
-use lanes::Lanes;
 
 const ERRANDS_PER_TURN: usize = 1024;
 
@@ -73,7 +70,8 @@ pub(crate) async fn run_errands<E: Env>(
     mut queue: mpsc::UnboundedReceiver<Errand>,
 ) {
     // A verification can wait for a marker, so they must not share a lane.
-    let (to_coordinators, to_leaders) = (Lanes::new(&context), Lanes::new(&context));
+    let (env, dialer) = (&context.env, &context.config.security.to_brokers);
+    let (to_coordinators, to_leaders) = (Lanes::new(env, dialer), Lanes::new(env, dialer));
     let mut running: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
     let mut errands = Vec::new();
     loop {

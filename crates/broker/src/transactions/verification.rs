@@ -18,9 +18,9 @@ use protocol::{
 use txn::{AddPartitions, Partitions, Producer, VerifyPartitions, by_topic};
 use types::{ErrorCode, TopicPartition};
 
-use super::lanes::{Batched, Lanes};
 use crate::context::Context;
 use crate::coordinators;
+use crate::lanes::{Batched, Lanes};
 use crate::shard::ShardMessage;
 use crate::wait::rare_pause;
 
@@ -103,10 +103,6 @@ impl Batched for AddPartitionsToTxnRequest {
         }
     }
 
-    fn must_keep_order(_: &Self::Item) -> bool {
-        false
-    }
-
     fn results(response: AddPartitionsToTxnResponse) -> Result<Vec<Self::Result>, ErrorCode> {
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => Ok(response.results_by_transaction),
@@ -141,7 +137,7 @@ pub(super) async fn verify<E: Env>(
         Some(broker) if broker == context.config.node_id => {
             Some(serve(context, question, Sender::Broker).await.await)
         }
-        Some(broker) => lanes.call(broker, question).await,
+        Some(broker) => lanes.call(context, broker, question).await,
         None => None,
     };
     rare_pause(&context.env, "verification is late", 50).await;

@@ -247,6 +247,7 @@ impl Image {
             _ => Source::ClientMetrics,
         };
         (keys(scope).iter())
+            .filter(|key| key.is_listed || own.contains_key(key.name))
             .map(|key| {
                 let mut synonyms = Vec::new();
                 if let Some(value) = own.get(key.name) {

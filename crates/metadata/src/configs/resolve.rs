@@ -302,6 +302,20 @@ impl<'a> Layers<'a> {
         })
     }
 
+    /// The value of a group key that is in effect. `own` are the settings of the group itself.
+    ///
+    /// # Panics
+    /// If the key does not exist.
+    #[must_use]
+    pub fn group_value(&self, own: &Configs, name: &str) -> Option<Value> {
+        let key = find(Scope::Group, name).expect("the key is in the table");
+        let set = own.get(name).and_then(|text| key.parse(text).ok());
+        set.or_else(|| match broker_key_of_group_key(name) {
+            Some(below) => self.broker_value(below.name),
+            None => key.default.and_then(|text| key.parse(text).ok()),
+        })
+    }
+
     /// All values of a topic key, also those of the broker. The first is in effect.
     #[must_use]
     pub fn topic_synonyms(&self, own: &Configs, key: &ConfigKey) -> Vec<Synonym> {

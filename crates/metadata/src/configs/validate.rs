@@ -396,6 +396,16 @@ pub fn group(layers: &Layers<'_>, name: &str, configs: &Configs) -> Result<(), C
             return Err(ConfigError::config(why));
         }
     }
+    let dead_letters = "errors.deadletterqueue.topic.name";
+    if let Some(topic) = configs.get(dead_letters).map(|it| it.trim())
+        && !topic.is_empty()
+    {
+        let invalid = |why| Err(ConfigError::config(format!("{dead_letters}: {why}")));
+        if topic.starts_with("__") {
+            return invalid("names that begin with __ are for internal topics".to_owned());
+        }
+        names::check(topic).or_else(|why| invalid(why.to_string()))?;
+    }
     for kind in ["consumer", "share", "streams"] {
         let value = |what: &str| {
             let own = integer(&values, &format!("{kind}.{what}"));

@@ -19,6 +19,8 @@ pub struct ShareAcknowledgeRequest {
     pub is_renew_ack: bool,
     /// `[]AcknowledgeTopic`, in versions 0+.
     pub topics: Vec<AcknowledgeTopic>,
+    /// `int8`, in versions 2+; tag 10000.
+    pub ottla_action: i8,
 }
 
 impl Default for ShareAcknowledgeRequest {
@@ -29,6 +31,7 @@ impl Default for ShareAcknowledgeRequest {
             share_session_epoch: 0,
             is_renew_ack: false,
             topics: Vec::new(),
+            ottla_action: 0,
         }
     }
 }
@@ -45,13 +48,21 @@ impl Message for ShareAcknowledgeRequest {
         let share_session_epoch = r.i32()?;
         let is_renew_ack = if version == 2 { r.bool()? } else { false };
         let topics = r.structs(true, 18, version, AcknowledgeTopic::decode)?;
-        r.skip_tags()?;
+        let mut ottla_action = 0;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 if version == 2 => ottla_action = r.i8()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             group_id,
             member_id,
             share_session_epoch,
             is_renew_ack,
             topics,
+            ottla_action,
         })
     }
 
@@ -79,7 +90,19 @@ impl Message for ShareAcknowledgeRequest {
             ));
         }
         w.structs(&self.topics, true, version, AcknowledgeTopic::encode)?;
-        w.uvarint(0);
+        if version != 2 && self.ottla_action != 0 {
+            return Err(EncodeError::not_in_version(
+                "ShareAcknowledgeRequest.ottla_action",
+                version,
+            ));
+        }
+        let has_ottla_action = version == 2 && self.ottla_action != 0;
+        w.uvarint(u32::from(has_ottla_action));
+        if has_ottla_action {
+            let mark = w.begin_tag(10000);
+            w.i8(self.ottla_action);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

@@ -111,6 +111,8 @@ pub struct PartitionData {
     pub error_message: Option<Str>,
     /// `LeaderIdAndEpoch`, in versions 0+.
     pub current_leader: LeaderIdAndEpoch,
+    /// `[]OttlaInFlight`, in versions 2+; tag 10000; left out of versions that lack it.
+    pub ottla_in_flight: Vec<OttlaInFlight>,
 }
 
 impl PartitionData {
@@ -119,12 +121,22 @@ impl PartitionData {
         let error_code = r.i16()?;
         let error_message = r.opt_str(true, true)?;
         let current_leader = LeaderIdAndEpoch::decode(r, version)?;
-        r.skip_tags()?;
+        let mut ottla_in_flight = Vec::new();
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 if version == 2 => {
+                    ottla_in_flight = r.structs(true, 37, version, OttlaInFlight::decode)?
+                }
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             partition_index,
             error_code,
             error_message,
             current_leader,
+            ottla_in_flight,
         })
     }
 
@@ -138,7 +150,13 @@ impl PartitionData {
             "PartitionData.error_message",
         )?;
         self.current_leader.encode(w, version)?;
-        w.uvarint(0);
+        let has_ottla_in_flight = version == 2 && !self.ottla_in_flight.is_empty();
+        w.uvarint(u32::from(has_ottla_in_flight));
+        if has_ottla_in_flight {
+            let mark = w.begin_tag(10000);
+            w.structs(&self.ottla_in_flight, true, version, OttlaInFlight::encode)?;
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }
@@ -166,6 +184,59 @@ impl LeaderIdAndEpoch {
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
         w.i32(self.leader_id);
         w.i32(self.leader_epoch);
+        w.uvarint(0);
+        Ok(())
+    }
+}
+
+/// Part of [`ShareAcknowledgeResponse`].
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct OttlaInFlight {
+    /// `int64`, in versions 2+.
+    pub first_offset: i64,
+    /// `int64`, in versions 2+.
+    pub last_offset: i64,
+    /// `int8`, in versions 2+.
+    pub delivery_state: i8,
+    /// `int16`, in versions 2+.
+    pub delivery_count: i16,
+    /// `string`, in versions 2+.
+    pub member_id: Str,
+    /// `int64`, in versions 2+.
+    pub held_ms: i64,
+    /// `int64`, in versions 2+.
+    pub remaining_ms: i64,
+}
+
+impl OttlaInFlight {
+    fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+        let first_offset = r.i64()?;
+        let last_offset = r.i64()?;
+        let delivery_state = r.i8()?;
+        let delivery_count = r.i16()?;
+        let member_id = r.str(true)?;
+        let held_ms = r.i64()?;
+        let remaining_ms = r.i64()?;
+        r.skip_tags()?;
+        Ok(Self {
+            first_offset,
+            last_offset,
+            delivery_state,
+            delivery_count,
+            member_id,
+            held_ms,
+            remaining_ms,
+        })
+    }
+
+    fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
+        w.i64(self.first_offset);
+        w.i64(self.last_offset);
+        w.i8(self.delivery_state);
+        w.i16(self.delivery_count);
+        w.str(&self.member_id, true, "OttlaInFlight.member_id")?;
+        w.i64(self.held_ms);
+        w.i64(self.remaining_ms);
         w.uvarint(0);
         Ok(())
     }

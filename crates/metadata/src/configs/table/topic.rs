@@ -15,6 +15,8 @@ keys! {
         "The level at which the broker compresses with zstd." Implemented;
     "delete.retention.ms" Long "86400000" [AtLeast(0)] Medium ClusterWide
         "How long a compacted log keeps its tombstones." Implemented;
+    hidden "errors.deadletterqueue.group.enable" Boolean "false" [Any] Medium ClusterWide
+        "Whether share groups may write dead letters to this topic." Implemented;
     "file.delete.delay.ms" Long "60000" [AtLeast(0)] Medium ClusterWide
         "How long the files of a removed segment stay on the disk." NoEffect("Ottla deletes these files at once.");
     "flush.messages" Long "9223372036854775807" [AtLeast(1)] Medium ClusterWide
@@ -51,6 +53,8 @@ keys! {
         "How many in-sync replicas a partition needs to accept records with acks=all." Implemented;
     "ottla.durability" String "synced" [OneOf(&["synced", "replicated"])] High ClusterWide
         "When a record is acknowledged with acks=all: synced, after all in-sync replicas have synced it to disk; replicated, after all in-sync replicas have it in memory." Implemented;
+    hidden "ottla.share.delay.ms" Long "0" [AtLeast(0)] Medium ClusterWide
+        "How long after its timestamp a record is delivered to share groups." Implemented;
     "preallocate" Boolean "false" [Any] Medium ClusterWide
         "Whether a new segment's file is given its full size at once." Implemented;
     "remote.log.copy.disable" Boolean "false" [Any] Medium ClusterWide

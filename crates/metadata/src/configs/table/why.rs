@@ -14,7 +14,6 @@ pub(super) const REPORTERS: &str = "Ottla loads no Java classes, and exports no 
 pub(super) const CONTROLLERS: &str = "The quorum uses only the first one.";
 pub(super) const TEST: &str = "It exists for the tests of Apache Kafka.";
 pub(super) const LOADBUF: &str = "Ottla sizes its buffers by what they hold.";
-pub(super) const SHARE: &str = "Share groups come later.";
 pub(super) const TIER: &str = "Tiered storage comes later.";
 pub(super) const KERBEROS: &str = "Ottla has no Kerberos.";
 pub(super) const TELEMETRY: &str = "Clients are not asked for their metrics yet.";

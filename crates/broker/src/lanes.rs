@@ -1,4 +1,4 @@
-//! Sends the items of many transactions to another broker in one request.
+//! Sends the items of many callers to another broker in one request.
 //!
 //! A few requests can be under way to each broker, so an item that waits there does not hold up all
 //! others. Further items form the next request, and the caller that has waited longest sends it.
@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use channel::Dialer;
 use env::{Either, Env, race};
-use protocol::Request;
+use protocol::{Request, Str};
 use tokio::sync::{Semaphore, oneshot};
 use types::{BrokerId, ErrorCode};
 
@@ -17,19 +18,27 @@ use crate::peers::Peers;
 
 const ITEMS_MAX: usize = 256;
 const REQUESTS_MAX: usize = 4;
+/// Groups come and go, so unused lanes are dropped when there are so many.
+const LANES_KEPT: usize = 1024;
 /// The time for connecting, and for the way there and back.
 const NETWORK_MS: i64 = 2_000;
 /// How long the other broker may wait for a commit.
 pub(crate) const COMMIT_MS: i64 = 5_000;
 
 /// A request with a list of items. Its response has their results in the same order.
-pub(super) trait Batched: Request {
+pub(crate) trait Batched: Request {
     type Item;
     type Result;
 
     fn of(items: Vec<Self::Item>) -> Self;
     /// Such items have a lane of their own, with one request at a time.
-    fn must_keep_order(item: &Self::Item) -> bool;
+    fn must_keep_order(_: &Self::Item) -> bool {
+        false
+    }
+    /// For requests that can name only one group. Each group has its own lane.
+    fn group_id(_: &Self::Item) -> Option<&Str> {
+        None
+    }
     fn results(response: Self::Response) -> Result<Vec<Self::Result>, ErrorCode>;
 }
 
@@ -69,28 +78,27 @@ impl<R: Batched> Queue<R> {
     }
 }
 
-pub(super) struct Lanes<E: Env, R: Batched> {
-    context: Arc<Context<E>>,
+pub(crate) struct Lanes<E: Env, R: Batched> {
     peers: Peers<E>,
-    lanes: Mutex<BTreeMap<(BrokerId, bool), Arc<Lane<R>>>>,
+    lanes: Mutex<BTreeMap<(BrokerId, bool, Option<Str>), Arc<Lane<R>>>>,
 }
 
 impl<E: Env, R: Batched> Lanes<E, R> {
-    pub fn new(context: &Arc<Context<E>>) -> Self {
+    pub fn new(env: &E, dialer: &Dialer) -> Self {
         Lanes {
-            context: context.clone(),
-            peers: Peers::new(
-                context.env.clone(),
-                &context.config.security.to_brokers,
-                NETWORK_MS,
-            ),
+            peers: Peers::new(env.clone(), dialer, NETWORK_MS),
             lanes: Mutex::default(),
         }
     }
 
     /// `None` if the outcome is unknown.
-    pub async fn call(&self, broker: BrokerId, item: R::Item) -> Option<R::Result> {
-        let lane = self.lane(broker, R::must_keep_order(&item));
+    pub async fn call(
+        &self,
+        context: &Context<E>,
+        broker: BrokerId,
+        item: R::Item,
+    ) -> Option<R::Result> {
+        let lane = self.lane(broker, &item);
         let (reply, mut answer) = oneshot::channel();
         let number = lock(&lane.queue).add((item, reply));
         loop {
@@ -103,11 +111,11 @@ impl<E: Env, R: Batched> Lanes<E, R> {
                 return answer.await.ok();
             };
             let (items, replies): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
-            let results = self.send(broker, R::of(items)).await;
+            let results = self.send(context, broker, R::of(items)).await;
             if !lane.is_failing.swap(results.is_err(), Ordering::Relaxed)
                 && let Err(error) = &results
             {
-                tracing::warn!(%broker, %error, "transactions wait, because requests to a broker fail");
+                tracing::warn!(%broker, api = R::KEY.name(), %error, "clients wait, because requests to a broker fail");
             }
             for (reply, result) in replies.into_iter().zip(results.unwrap_or_default()) {
                 let _ = reply.send(result);
@@ -115,18 +123,23 @@ impl<E: Env, R: Batched> Lanes<E, R> {
         }
     }
 
-    async fn send(&self, broker: BrokerId, request: R) -> Result<Vec<R::Result>, String> {
-        let image = self.context.image();
+    async fn send(
+        &self,
+        context: &Context<E>,
+        broker: BrokerId,
+        request: R,
+    ) -> Result<Vec<R::Result>, String> {
+        let image = context.image();
         let Some(known) = image.broker(broker) else {
             // The partition has no leader.
             return Ok(Vec::new());
         };
         let endpoint = known
-            .endpoint(self.context.config.inter_broker_listener())
+            .endpoint(context.config.inter_broker_listener())
             .ok_or("it has no listener of the name in inter.broker.listener.name")?;
         let address = (endpoint.host.to_string(), endpoint.port);
         // A fenced broker has lost its partitions. Do not wait for its timeout.
-        let mut images = self.context.image.clone();
+        let mut images = context.image.clone();
         let fenced = images.wait_for(|image| image.broker(broker).is_none_or(|it| it.fenced));
         match race(fenced, self.peers.call(&address, &request, COMMIT_MS)).await {
             Either::First(_) => Ok(Vec::new()),
@@ -135,9 +148,14 @@ impl<E: Env, R: Batched> Lanes<E, R> {
         }
     }
 
-    fn lane(&self, broker: BrokerId, keeps_order: bool) -> Arc<Lane<R>> {
+    fn lane(&self, broker: BrokerId, item: &R::Item) -> Arc<Lane<R>> {
+        let keeps_order = R::must_keep_order(item);
+        let key = (broker, keeps_order, R::group_id(item).map(Str::detached));
         let mut lanes = lock(&self.lanes);
-        let lane = lanes.entry((broker, keeps_order)).or_insert_with(|| {
+        if lanes.len() >= LANES_KEPT && !lanes.contains_key(&key) {
+            lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
+        }
+        let lane = lanes.entry(key).or_insert_with(|| {
             Arc::new(Lane {
                 queue: Mutex::new(Queue {
                     waiting: VecDeque::new(),

@@ -1,0 +1,32 @@
+//! The APIs of the share coordinator (keys 83 to 87). Only brokers use them.
+
+use env::Env;
+
+use super::Call;
+use crate::answer::Reply;
+use crate::guard::{ClusterAction, needs};
+use crate::share::state;
+use crate::share::state_wire::StateMessage;
+
+needs!(
+    InitializeShareGroupStateRequest, ReadShareGroupStateRequest, WriteShareGroupStateRequest,
+    DeleteShareGroupStateRequest, ReadShareGroupStateSummaryRequest: ClusterAction on Cluster
+);
+
+pub(crate) async fn handle<E: Env, M: StateMessage>(call: Call<'_, E>, message: M) -> Reply {
+    let allowed = call.access.check_cluster(ClusterAction);
+    let mut asked = Vec::new();
+    for request in message.requests() {
+        asked.push(match allowed.and(request) {
+            Ok(request) => Ok(state::submit(call.context, request).await),
+            Err(error) => Err(error),
+        });
+    }
+    call.to.later(async move {
+        let mut answers = Vec::new();
+        for answer in asked {
+            answers.push(async { answer?.await }.await);
+        }
+        message.response(answers)
+    })
+}

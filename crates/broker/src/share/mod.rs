@@ -1,0 +1,9 @@
+//! Share groups (KIP-932).
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `state` | requests to share coordinators, on this node or another |
+//! | `state_wire` | these requests as Kafka's messages |
+
+pub(crate) mod state;
+pub(crate) mod state_wire;

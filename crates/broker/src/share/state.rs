@@ -1,0 +1,124 @@
+//! Sends requests to the coordinator of a share partition, on this node or another.
+
+use std::sync::Arc;
+
+use channel::Dialer;
+use env::{Clock, Env};
+use metadata::names::SHARE_STATE_TOPIC;
+use protocol::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+};
+use share::ShareKey;
+use share::coordinator::{Request, Response, ShareCoordinator};
+use state_machine::Kind;
+use types::ErrorCode;
+
+use crate::context::Context;
+use crate::lanes::{Batched, Lanes};
+use crate::wait::{pause, rare_pause};
+use crate::{auto_create, coordinators};
+
+/// No further attempt begins after this time. Clients wait 30 seconds for their answer.
+const RETRY_MS: i64 = 15_000;
+const BACKOFF_MS_MIN: i64 = 10;
+const BACKOFF_MS_MAX: i64 = 500;
+
+/// A request to a share coordinator. Repeating it does no harm.
+pub(crate) trait StateRequest:
+    Kind<Response, Answer = Result<Self::Value, ErrorCode>> + Into<Request> + Clone + Send + Sync
+{
+    type Value: Send;
+    type Message: Batched<Item = Self, Result = Result<Self::Value, ErrorCode>>;
+
+    fn key(&self) -> &ShareKey;
+    fn lanes<E: Env>(all: &StateLanes<E>) -> &Lanes<E, Self::Message>;
+}
+
+/// The ways to the share coordinators of other nodes. They connect when they are first used.
+pub(crate) struct StateLanes<E: Env> {
+    pub(super) initialize: Lanes<E, InitializeShareGroupStateRequest>,
+    pub(super) read: Lanes<E, ReadShareGroupStateRequest>,
+    pub(super) write: Lanes<E, WriteShareGroupStateRequest>,
+    pub(super) delete: Lanes<E, DeleteShareGroupStateRequest>,
+    pub(super) summarize: Lanes<E, ReadShareGroupStateSummaryRequest>,
+}
+
+impl<E: Env> StateLanes<E> {
+    pub fn new(env: &E, dialer: &Dialer) -> StateLanes<E> {
+        StateLanes {
+            initialize: Lanes::new(env, dialer),
+            read: Lanes::new(env, dialer),
+            write: Lanes::new(env, dialer),
+            delete: Lanes::new(env, dialer),
+            summarize: Lanes::new(env, dialer),
+        }
+    }
+}
+
+/// Asks the coordinator, and tries again while it moves or loads.
+///
+/// # Errors
+/// `COORDINATOR_NOT_AVAILABLE` if the time is up. The request may have had its effect.
+pub(crate) async fn ask<E: Env, R: StateRequest>(
+    context: &Arc<Context<E>>,
+    request: R,
+) -> Result<R::Value, ErrorCode> {
+    let clock = context.env.clock();
+    let deadline = clock.mono().after_ms(RETRY_MS);
+    let mut backoff_ms = BACKOFF_MS_MIN;
+    loop {
+        rare_pause(&context.env, "share state is late", 50).await;
+        match ask_once(context, request.clone()).await {
+            Err(
+                ErrorCode::NOT_COORDINATOR
+                | ErrorCode::COORDINATOR_NOT_AVAILABLE
+                | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            ) => {}
+            // The coordinator has not heard of a new topic yet.
+            Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) if is_known(context, request.key()) => {}
+            answer => return answer,
+        }
+        if clock.mono() >= deadline {
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        }
+        pause(&context.env, backoff_ms).await;
+        backoff_ms = (2 * backoff_ms).min(BACKOFF_MS_MAX);
+    }
+}
+
+fn is_known<E: Env>(context: &Context<E>, key: &ShareKey) -> bool {
+    let image = context.image();
+    let topic = image.topic_by_id(key.partition.topic_id);
+    topic.is_some_and(|it| it.partition(key.partition.partition.0).is_some())
+}
+
+async fn ask_once<E: Env, R: StateRequest>(
+    context: &Arc<Context<E>>,
+    request: R,
+) -> Result<R::Value, ErrorCode> {
+    const UNAVAILABLE: ErrorCode = ErrorCode::COORDINATOR_NOT_AVAILABLE;
+    let created = Box::pin(auto_create::internal_topic(context, SHARE_STATE_TOPIC)).await;
+    created.or(Err(UNAVAILABLE))?;
+    let key = request.key().to_string();
+    match coordinators::leader_of(&context.image(), SHARE_STATE_TOPIC, &key) {
+        Some(broker) if broker == context.config.node_id => submit(context, request).await.await,
+        Some(broker) => {
+            let lanes = R::lanes(&context.share_state);
+            (lanes.call(context, broker, request).await).ok_or(UNAVAILABLE)?
+        }
+        None => Err(UNAVAILABLE),
+    }
+}
+
+/// Puts a request into the queue of its coordinator on this node.
+pub(crate) async fn submit<E: Env, R: StateRequest>(
+    context: &Context<E>,
+    request: R,
+) -> impl Future<Output = Result<R::Value, ErrorCode>> + Send + use<E, R> {
+    let key = request.key().to_string();
+    let partition = coordinators::partition_of(&context.image(), SHARE_STATE_TOPIC, &key);
+    let asked =
+        coordinators::submit::<E, ShareCoordinator, R>(context, partition, None, request).await;
+    async move { asked.await.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?? }
+}

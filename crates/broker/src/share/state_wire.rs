@@ -1,0 +1,204 @@
+//! The requests to share coordinators as Kafka's messages (keys 83 to 87), in both directions.
+//!
+//! All five have one group, topics and partitions. A response has the order of its request.
+
+use env::Env;
+use protocol::{Request, Str};
+use share::coordinator::{Delete, Initialize, Read, State, Summarize, Summary, Write};
+use share::{ShareKey, state_batches};
+use types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
+
+use super::state::{StateLanes, StateRequest};
+use crate::lanes::{Batched, Lanes};
+
+/// A message, as the node of the coordinator sees it.
+pub(crate) trait StateMessage: Request + Send + Sync + 'static {
+    type Asked: StateRequest + 'static;
+
+    /// The request for each partition, or why it is invalid.
+    fn requests(&self) -> Vec<Result<Self::Asked, ErrorCode>>;
+
+    /// Takes an answer for each of [`StateMessage::requests`].
+    fn response(
+        &self,
+        answers: Vec<Result<<Self::Asked as StateRequest>::Value, ErrorCode>>,
+    ) -> Self::Response;
+}
+
+macro_rules! message {
+    (
+        $asked:ident -> $value:ty, lanes $lanes:ident;
+        $message:ident, $request:ident::$topic:ident, $response:ident::$result:ident;
+        request |$it:ident| { $($field:ident: $from_it:expr),* } => |$key:ident, $data:pat_param| $to_it:expr;
+        answer |$answer:pat_param| { $($out:ident: $from_answer:expr),* } => |$got:pat_param| $to_answer:expr;
+    ) => {
+        impl StateRequest for $asked {
+            type Value = $value;
+            type Message = protocol::$message;
+
+            fn key(&self) -> &ShareKey {
+                &self.key
+            }
+
+            fn lanes<E: Env>(all: &StateLanes<E>) -> &Lanes<E, Self::Message> {
+                &all.$lanes
+            }
+        }
+
+        impl Batched for protocol::$message {
+            type Item = $asked;
+            type Result = Result<$value, ErrorCode>;
+
+            fn of(items: Vec<$asked>) -> Self {
+                let topic = |$it: &$asked| protocol::$request::$topic {
+                    topic_id: $it.key.partition.topic_id,
+                    partitions: vec![protocol::$request::PartitionData {
+                        partition: $it.key.partition.partition.0,
+                        $($field: $from_it,)*
+                    }],
+                };
+                protocol::$message {
+                    group_id: items.first().and_then(Self::group_id).cloned().unwrap_or_default(),
+                    topics: items.iter().map(topic).collect(),
+                }
+            }
+
+            fn group_id(item: &$asked) -> Option<&Str> {
+                Some(&item.key.group_id)
+            }
+
+            fn results(response: Self::Response) -> Result<Vec<Self::Result>, ErrorCode> {
+                let partitions = response.results.iter().flat_map(|it| &it.partitions);
+                let results = partitions.map(|it| match (ErrorCode(it.error_code), it) {
+                    (ErrorCode::NONE, $got) => Ok($to_answer),
+                    (error, _) => Err(error),
+                });
+                Ok(results.collect())
+            }
+        }
+
+        impl StateMessage for protocol::$message {
+            type Asked = $asked;
+
+            fn requests(&self) -> Vec<Result<$asked, ErrorCode>> {
+                let topics = self.topics.iter();
+                let all = topics.flat_map(|it| it.partitions.iter().map(|data| (it.topic_id, data)));
+                let requests = all.map(|(topic_id, data)| {
+                    let partition = PartitionIndex(data.partition);
+                    let $key = ShareKey {
+                        group_id: self.group_id.clone(),
+                        partition: TopicPartition { topic_id, partition },
+                    };
+                    let $data = data;
+                    Ok($to_it)
+                });
+                requests.collect()
+            }
+
+            #[allow(clippy::needless_update, reason = "some results have no further fields")]
+            fn response(&self, answers: Vec<Result<$value, ErrorCode>>) -> Self::Response {
+                use protocol::$response::PartitionResult;
+                let mut answers = answers.into_iter();
+                let results = self.topics.iter().map(|topic| {
+                    let partitions = topic.partitions.iter().zip(&mut answers);
+                    let partitions = partitions.map(|(data, answer)| match answer {
+                        Ok($answer) => PartitionResult {
+                            partition: data.partition,
+                            $($out: $from_answer,)*
+                            ..Default::default()
+                        },
+                        Err(error) => PartitionResult {
+                            partition: data.partition,
+                            error_code: error.0,
+                            error_message: Some(Str::from_static(error.message())),
+                            ..Default::default()
+                        },
+                    });
+                    protocol::$response::$result {
+                        topic_id: topic.topic_id,
+                        partitions: partitions.collect(),
+                    }
+                });
+                Self::Response { results: results.collect() }
+            }
+        }
+    };
+}
+
+message! {
+    Initialize -> (), lanes initialize;
+    InitializeShareGroupStateRequest,
+    initialize_share_group_state_request::InitializeStateData,
+    initialize_share_group_state_response::InitializeStateResult;
+    request |it| { state_epoch: it.state_epoch, start_offset: it.start_offset.0 }
+        => |key, it| Initialize { key, state_epoch: it.state_epoch, start_offset: Offset(it.start_offset) };
+    answer |()| {} => |_| ();
+}
+
+message! {
+    Read -> State, lanes read;
+    ReadShareGroupStateRequest,
+    read_share_group_state_request::ReadStateData,
+    read_share_group_state_response::ReadStateResult;
+    request |it| { leader_epoch: it.leader_epoch.0 }
+        => |key, it| Read { key, leader_epoch: LeaderEpoch(it.leader_epoch) };
+    answer |it| {
+        state_epoch: it.state_epoch,
+        start_offset: it.start_offset.0,
+        state_batches: state_batches!(it.batches => read_share_group_state_response)
+    } => |it| State {
+        state_epoch: it.state_epoch,
+        start_offset: Offset(it.start_offset),
+        batches: state_batches!(from it.state_batches).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?,
+    };
+}
+
+message! {
+    Write -> (), lanes write;
+    WriteShareGroupStateRequest,
+    write_share_group_state_request::WriteStateData,
+    write_share_group_state_response::WriteStateResult;
+    request |it| {
+        state_epoch: it.state_epoch,
+        leader_epoch: it.leader_epoch.0,
+        start_offset: it.start_offset.0,
+        delivery_complete_count: it.delivery_complete_count,
+        state_batches: state_batches!(it.batches => write_share_group_state_request)
+    } => |key, it| Write {
+        key,
+        state_epoch: it.state_epoch,
+        leader_epoch: LeaderEpoch(it.leader_epoch),
+        start_offset: Offset(it.start_offset),
+        delivery_complete_count: it.delivery_complete_count,
+        batches: state_batches!(from it.state_batches).ok_or(ErrorCode::INVALID_REQUEST)?,
+    };
+    answer |()| {} => |_| ();
+}
+
+message! {
+    Delete -> (), lanes delete;
+    DeleteShareGroupStateRequest,
+    delete_share_group_state_request::DeleteStateData,
+    delete_share_group_state_response::DeleteStateResult;
+    request |it| {} => |key, _| Delete { key };
+    answer |()| {} => |_| ();
+}
+
+message! {
+    Summarize -> Summary, lanes summarize;
+    ReadShareGroupStateSummaryRequest,
+    read_share_group_state_summary_request::ReadStateSummaryData,
+    read_share_group_state_summary_response::ReadStateSummaryResult;
+    request |it| { leader_epoch: LeaderEpoch::NONE.0 } => |key, _| Summarize { key };
+    answer |it| {
+        state_epoch: it.state_epoch,
+        leader_epoch: it.leader_epoch.0,
+        start_offset: it.start_offset.0,
+        delivery_complete_count: it.delivery_complete_count
+    } => |it| Summary {
+        state_epoch: it.state_epoch,
+        leader_epoch: LeaderEpoch(it.leader_epoch),
+        start_offset: Offset(it.start_offset),
+        delivery_complete_count: it.delivery_complete_count,
+    };
+}

@@ -1,0 +1,254 @@
+//! The requests to a share coordinator. Each concerns one share partition.
+
+use state_machine::{Ask, ReplyTo, With};
+use types::{ErrorCode, LeaderEpoch, Now, Offset, mutant};
+
+use super::{NO_START, Out, Progress, Record, ShareCoordinator, Snapshot};
+use crate::state::{ShareKey, StateBatch, merge};
+
+/// A snapshot with so many batches still fits a record batch of 1 MB.
+const BATCHES_MAX: usize = 40_000;
+/// A request with this state epoch is never fenced.
+const ANY_EPOCH: i32 = -1;
+
+state_machine::requests! {
+    ShareCoordinator:
+    Initialize(Initialize),
+    Read(Read),
+    Write(Write),
+    Delete(Delete),
+    Summarize(Summarize),
+    => Prune(Offset),
+}
+
+macro_rules! answers {
+    ($($request:ty => $value:ty,)*) => {$(
+        impl Ask<ShareCoordinator> for $request {
+            type Answer = Result<$value, ErrorCode>;
+
+            fn decide(self, with: With<'_, ShareCoordinator>, to: ReplyTo<Self>) {
+                let answer = self.apply(with.core, with.now, with.out);
+                with.out.answer(to, answer);
+            }
+        }
+    )*};
+}
+
+answers! {
+    Initialize => (),
+    Read => State,
+    Write => (),
+    Delete => (),
+    Summarize => Summary,
+}
+
+/// Starts a share partition anew. A repeated request changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Initialize {
+    pub key: ShareKey,
+    pub state_epoch: i32,
+    /// With [`NO_START`], the leader of the partition chooses it.
+    pub start_offset: Offset,
+}
+
+impl Initialize {
+    fn apply(self, core: &ShareCoordinator, now: Now, out: &mut Out) -> Result<(), ErrorCode> {
+        core.check_partition(&self.key)?;
+        if self.start_offset < NO_START {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        let stored = core.stored(&self.key);
+        match stored.filter(|_| self.state_epoch != ANY_EPOCH) {
+            Some(it) if self.state_epoch < it.state_epoch => {
+                return Err(ErrorCode::FENCED_STATE_EPOCH);
+            }
+            Some(it) if self.state_epoch == it.state_epoch && !mutant!("SHR-06") => return Ok(()),
+            _ => {}
+        }
+        let snapshot = Snapshot {
+            snapshot_epoch: stored.map_or(0, |it| it.snapshot_epoch.wrapping_add(1)),
+            state_epoch: self.state_epoch,
+            created: now.wall.into(),
+            written: now.wall.into(),
+            progress: Progress {
+                leader_epoch: stored.map_or(LeaderEpoch::NONE, |it| it.progress.leader_epoch),
+                start_offset: self.start_offset,
+                delivery_complete_count: if self.start_offset == NO_START { -1 } else { 0 },
+                batches: Vec::new(),
+            },
+        };
+        // The key is kept for long, and must not keep the frame of its request.
+        let key = ShareKey {
+            group_id: self.key.group_id.detached(),
+            ..self.key
+        };
+        out.record(Record::Snapshot(key, Some(snapshot)));
+        Ok(())
+    }
+}
+
+/// The leader of the partition loads the state, and fences earlier leaders.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Read {
+    pub key: ShareKey,
+    pub leader_epoch: LeaderEpoch,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct State {
+    pub state_epoch: i32,
+    pub start_offset: Offset,
+    pub batches: Vec<StateBatch>,
+}
+
+impl Read {
+    fn apply(self, core: &ShareCoordinator, now: Now, out: &mut Out) -> Result<State, ErrorCode> {
+        core.check_partition(&self.key)?;
+        let stored = core.stored(&self.key).ok_or(ErrorCode::INVALID_REQUEST)?;
+        let progress = &stored.progress;
+        check_leader(progress, self.leader_epoch)?;
+        if self.leader_epoch > progress.leader_epoch && !mutant!("SHR-01") {
+            let update = Progress {
+                leader_epoch: self.leader_epoch,
+                batches: Vec::new(),
+                ..*progress
+            };
+            out.record(core.record_of(&self.key, update, now));
+        }
+        Ok(State {
+            state_epoch: stored.state_epoch,
+            start_offset: progress.start_offset,
+            batches: progress.batches.clone(),
+        })
+    }
+}
+
+/// The leader of the partition stores what has changed. See [`merge`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Write {
+    pub key: ShareKey,
+    pub state_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
+    pub start_offset: Offset,
+    pub delivery_complete_count: i32,
+    pub batches: Vec<StateBatch>,
+}
+
+impl Write {
+    fn apply(self, core: &ShareCoordinator, now: Now, out: &mut Out) -> Result<(), ErrorCode> {
+        core.check_partition(&self.key)?;
+        // The writer has read this state, so it was deleted since.
+        let stored = (core.stored(&self.key)).ok_or(ErrorCode::FENCED_STATE_EPOCH)?;
+        check_leader(&stored.progress, self.leader_epoch)?;
+        if ![ANY_EPOCH, stored.state_epoch].contains(&self.state_epoch) {
+            return Err(ErrorCode::FENCED_STATE_EPOCH);
+        }
+        let update = Progress {
+            leader_epoch: self.leader_epoch.max(stored.progress.leader_epoch),
+            start_offset: self.start_offset,
+            delivery_complete_count: self.delivery_complete_count,
+            batches: merge(&[], &self.batches, self.start_offset),
+        };
+        // A new batch can split an old one.
+        let at_most = stored.progress.batches.len() + 2 * update.batches.len();
+        let count = || (stored.progress.with(&update).batches.len()).max(update.batches.len());
+        if at_most > BATCHES_MAX && count() > BATCHES_MAX {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        out.record(core.record_of(&self.key, update, now));
+        if mutant!("SHR-02") {
+            let mut snapshot = stored.clone();
+            snapshot.state_epoch += 1;
+            (out.records).insert(0, Record::Snapshot(self.key, Some(snapshot)));
+        }
+        Ok(())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Delete {
+    pub key: ShareKey,
+}
+
+impl Delete {
+    fn apply(self, core: &ShareCoordinator, _: Now, out: &mut Out) -> Result<(), ErrorCode> {
+        if core.stored(&self.key).is_none() {
+            return core.check_partition(&self.key);
+        }
+        out.record(Record::Snapshot(self.key, None));
+        Ok(())
+    }
+}
+
+/// Reads how far the group is, and fences nobody.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Summarize {
+    pub key: ShareKey,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Summary {
+    pub state_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
+    pub start_offset: Offset,
+    pub delivery_complete_count: i32,
+}
+
+impl Summarize {
+    fn apply(self, core: &ShareCoordinator, _: Now, _: &mut Out) -> Result<Summary, ErrorCode> {
+        core.check_partition(&self.key)?;
+        Ok(match core.stored(&self.key) {
+            Some(it) => Summary {
+                state_epoch: it.state_epoch,
+                leader_epoch: it.progress.leader_epoch,
+                start_offset: it.progress.start_offset,
+                delivery_complete_count: it.progress.delivery_complete_count,
+            },
+            None => Summary {
+                start_offset: NO_START,
+                delivery_complete_count: -1,
+                ..Summary::default()
+            },
+        })
+    }
+}
+
+fn check_leader(stored: &Progress, leader_epoch: LeaderEpoch) -> Result<(), ErrorCode> {
+    match leader_epoch != LeaderEpoch::NONE && leader_epoch < stored.leader_epoch {
+        true => Err(ErrorCode::FENCED_LEADER_EPOCH),
+        false => Ok(()),
+    }
+}
+
+impl ShareCoordinator {
+    fn check_partition(&self, key: &ShareKey) -> Result<(), ErrorCode> {
+        let is_valid = (1..=i16::MAX as usize).contains(&key.group_id.len());
+        if !is_valid || key.partition.partition.0 < 0 {
+            Err(ErrorCode::INVALID_REQUEST)
+        } else if self.has_partition(key) {
+            Ok(())
+        } else {
+            Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        }
+    }
+
+    /// An update of a stored share partition, or its snapshot if it has had enough updates.
+    fn record_of(&self, key: &ShareKey, update: Progress, now: Now) -> Record {
+        let (key, (stored, updates)) = (self.partitions.get_key_value(key)).expect("it is stored");
+        if *updates < self.updates_per_snapshot {
+            return Record::Update {
+                key: key.clone(),
+                snapshot_epoch: stored.snapshot_epoch,
+                update,
+            };
+        }
+        let snapshot = Snapshot {
+            snapshot_epoch: stored.snapshot_epoch.wrapping_add(1),
+            state_epoch: stored.state_epoch,
+            created: now.wall.into(),
+            written: now.wall.into(),
+            progress: stored.progress.with(&update),
+        };
+        Record::Snapshot(key.clone(), Some(snapshot))
+    }
+}

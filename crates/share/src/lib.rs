@@ -1,0 +1,17 @@
+//! The delivery of records to share groups (KIP-932).
+//!
+//! A *share partition* is one partition as one share group sees it. Its state says which records
+//! the group has finished, and how often the others were delivered.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `state` | that state, and how two versions of it are merged |
+//! | [`coordinator`] | stores it in `__share_group_state` |
+//!
+//! The members of share groups and their assignments are in the crate `group`.
+
+mod state;
+
+pub mod coordinator;
+
+pub use state::{DeliveryState, ShareKey, StateBatch, merge};
