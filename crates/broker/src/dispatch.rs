@@ -137,6 +137,8 @@ apis! {
     AssignReplicasToDirsRequest 0..=0, 8 * MIB => quorum::controller;
     ListConfigResourcesRequest 0..=1, 64 * KIB => list_config_resources::handle;
     DescribeTopicPartitionsRequest 0..=0, 8 * MIB => describe_topic_partitions::handle;
+    ShareGroupHeartbeatRequest 1..=1, MIB => share_groups::heartbeat;
+    ShareGroupDescribeRequest 1..=1, MIB => share_groups::describe;
     AddRaftVoterRequest 0..=1, 4 * KIB => quorum::controller;
     RemoveRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
     UpdateRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
@@ -147,6 +149,9 @@ apis! {
     ReadShareGroupStateSummaryRequest 0..=1, MIB => share_state::handle;
     StreamsGroupHeartbeatRequest 0..=0, MIB => streams_groups::heartbeat;
     StreamsGroupDescribeRequest 0..=0, MIB => streams_groups::describe;
+    DescribeShareGroupOffsetsRequest 0..=1, 256 * KIB => share_offsets::describe;
+    AlterShareGroupOffsetsRequest 0..=0, MIB => share_offsets::alter;
+    DeleteShareGroupOffsetsRequest 0..=0, MIB => share_offsets::delete;
 }
 
 /// How long the request of a client waits for a node that is starting. Then the client should try another.

@@ -19,6 +19,7 @@ use crate::pending::PendingOffsets;
 use crate::record::Record;
 use crate::requests::{Out, Request, Response};
 use crate::retention::{Deletion, ExpiryPass};
+use crate::share::Job;
 use crate::stored::{StoredGroup, replay};
 use crate::timers::{Timer, Timers};
 
@@ -53,8 +54,9 @@ pub struct Soft {
     pub(crate) rng: Option<ChaCha8Rng>,
     /// Groups with members, or with member ids that have not joined yet.
     pub(crate) groups: BTreeMap<Str, ClassicGroup>,
-    /// Consumer groups and streams groups with members.
+    /// Groups of the other types with members.
     pub(crate) live: BTreeMap<Str, Live>,
+    pub(crate) share_jobs: BTreeMap<Str, Job>,
     pub(crate) timers: Timers,
     pub(crate) expiry: Option<ExpiryPass>,
     pub(crate) deletions: VecDeque<Deletion>,
@@ -112,6 +114,7 @@ impl GroupCoordinator {
             let types = [
                 stored.metadata.is_some() || soft.groups.contains_key(group_id),
                 stored.consumer.is_some(),
+                stored.share.is_some(),
                 stored.streams.is_some(),
             ];
             assert!(
@@ -166,6 +169,10 @@ impl GroupCoordinator {
 
     pub(crate) fn is_consumer_group(&self, group_id: &str) -> bool {
         matches!(self.incremental(group_id), Some(AnyGroup::Consumer(_)))
+    }
+
+    pub(crate) fn is_share_group(&self, group_id: &str) -> bool {
+        matches!(self.incremental(group_id), Some(AnyGroup::Share(_)))
     }
 
     /// Whether the log takes these records as one batch.

@@ -10,8 +10,8 @@
 //!   timers. It is lost when the leader changes. The new leader continues with the generation in
 //!   the log and starts new sessions for its members.
 //!
-//! That describes `classic` groups. Groups of the newer protocols (`consumer`, `streams`) keep every
-//! step in the log: see `incremental`. A group has one type at a time.
+//! That describes `classic` groups. Groups of the newer protocols (`consumer`, `share`, `streams`)
+//! keep every step in the log: see `incremental`. A group has one type at a time.
 //!
 //! The host in `broker` authorises requests, checks topics, and finds the partition of a group.
 //!
@@ -34,6 +34,7 @@ mod stored;
 mod classic;
 mod consumer;
 mod incremental;
+mod share;
 mod streams;
 
 mod cause;
@@ -52,11 +53,13 @@ pub use pattern::Pattern;
 pub use placement::partition_for;
 pub use record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record};
 pub use requests::{
-    ConsumerGroupHeartbeat, DeleteGroup, DeleteTopics, DescribeConsumerGroup, DescribeGroup,
-    DescribeStreamsGroup, GroupRequest, GroupSample, Heartbeat, JoinGroup, LeaveGroup, ListGroups,
-    OffsetCommit, OffsetDelete, OffsetFetchGroup, OffsetFetchTopic, Request, Response,
-    SampleGroups, StreamsAnswer, StreamsGroupHeartbeat, SyncGroup, TxnOffsetCommit,
+    AlterShareOffsets, ConsumerGroupHeartbeat, DeleteGroup, DeleteShareOffsets, DeleteTopics,
+    DescribeConsumerGroup, DescribeGroup, DescribeShareGroup, DescribeStreamsGroup, GroupRequest,
+    GroupSample, Heartbeat, JoinGroup, LeaveGroup, ListGroups, ListSharePartitions, OffsetCommit,
+    OffsetDelete, OffsetFetchGroup, OffsetFetchTopic, Request, Response, SampleGroups,
+    ShareGroupHeartbeat, StreamsAnswer, StreamsGroupHeartbeat, SyncGroup, TxnOffsetCommit,
     merge_offset_fetch, split_offset_fetch,
 };
+pub use share::{Share, StateStep, StateWork, StateWorkDone};
 pub use stored::{Offsets, StoredGroup};
 pub use streams::{Role, Streams, Task};

@@ -15,6 +15,7 @@ use types::{LeaderEpoch, Now, Offset, TimestampMs, Uuid};
 
 use crate::consumer::{self, Consumer};
 use crate::incremental::Change;
+use crate::share::{self, Share};
 use crate::streams::{self, Streams};
 
 const GROUP_METADATA_VERSION: i16 = 3;
@@ -39,6 +40,10 @@ pub enum Record {
     Consumer {
         group_id: Str,
         change: Change<Consumer>,
+    },
+    Share {
+        group_id: Str,
+        change: Change<Share>,
     },
     Streams {
         group_id: Str,
@@ -135,7 +140,7 @@ impl Record {
                 let metadata = value.as_ref().map_or(0, |value| 48 + value.metadata.len());
                 RECORD + group_id.len() + topic.len() + metadata
             }
-            Record::Consumer { .. } | Record::Streams { .. } => {
+            Record::Consumer { .. } | Record::Share { .. } | Record::Streams { .. } => {
                 let KeyValue { key, value } = self.encode();
                 RECORD + key.iter().chain(&value).map(Bytes::len).sum::<usize>()
             }
@@ -182,6 +187,7 @@ impl LogRecord for Record {
         const FITS: &str = "a text that was received can be written";
         match self {
             Record::Consumer { group_id, change } => consumer::records::encode(group_id, change),
+            Record::Share { group_id, change } => share::records::encode(group_id, change),
             Record::Streams { group_id, change } => streams::records::encode(group_id, change),
             Record::GroupMetadata { group_id, value } => {
                 let key = GroupMetadataKey {
@@ -284,12 +290,20 @@ impl LogRecord for Record {
                     value: value.map(group_metadata),
                 }))
             }
-            // Records of share groups are skipped.
-            other => match consumer::records::decode(other, key, key_value.value.as_ref()) {
-                Ok(None) => streams::records::decode(other, key, key_value.value.as_ref())
-                    .map_err(|e| error("a streams group", e)),
-                decoded => decoded.map_err(|e| error("a consumer group", e)),
-            },
+            other => {
+                let value = key_value.value.as_ref();
+                let (consumer, share) = (consumer::records::decode, share::records::decode);
+                match consumer(other, key, value).map_err(|e| error("a consumer group", e))? {
+                    None => {
+                        match share(other, key, value).map_err(|e| error("a share group", e))? {
+                            None => streams::records::decode(other, key, value)
+                                .map_err(|e| error("a streams group", e)),
+                            found => Ok(found),
+                        }
+                    }
+                    found => Ok(found),
+                }
+            }
         }
     }
 }

@@ -17,8 +17,10 @@ use types::{ErrorCode, Mono, Now, TimestampMs, Uuid};
 
 use crate::classic::Turn;
 use crate::coordinator::{GroupCoordinator, Soft};
+use crate::incremental::Protocol;
 use crate::record::{OffsetAndMetadata, Record, offset_tombstone};
-use crate::requests::{DeleteGroup, DeleteTopics, Out};
+use crate::requests::{DeleteGroup, DeleteTopics, Out, With};
+use crate::share::{self, Share};
 use crate::stored::StoredGroup;
 use crate::usage::UnusedSince;
 
@@ -114,6 +116,9 @@ impl GroupCoordinator {
         out: &mut Out,
     ) -> bool {
         *examined += 1;
+        if stored.share.is_some() {
+            return true;
+        }
         let group = self.usage(soft, group_id).expect("the group is in the log");
         let unused_since = group.unused_since();
         let mut is_left_with_none = self.pending.of_group(group_id).next().is_none();
@@ -210,6 +215,20 @@ impl GroupCoordinator {
         room: &mut usize,
         out: &mut Out,
     ) -> Option<Deletion> {
+        if self.is_share_group(&group_id) {
+            let core = self;
+            share::delete_group(
+                &mut With {
+                    core,
+                    soft,
+                    now,
+                    out,
+                },
+                &group_id,
+                to,
+            );
+            return None;
+        }
         let error = match self.usage(soft, &group_id).map(|group| group.has_members()) {
             None if begun => ErrorCode::NONE,
             None => ErrorCode::GROUP_ID_NOT_FOUND,
@@ -285,6 +304,13 @@ impl GroupCoordinator {
         }
         let start = from.as_ref().map_or(Bound::Unbounded, Bound::Included);
         for (group_id, stored) in self.groups.range::<Str, _>((start, Bound::Unbounded)) {
+            if let Some(change) =
+                Share::of(stored).and_then(|it| it.without_topics(topics.values().copied()))
+                && !write(Share::record(group_id.clone(), change), room, out)
+            {
+                let from = Some(group_id.clone());
+                return Some(Deletion::Topics { to, topics, from });
+            }
             for (topic, topic_id) in &topics {
                 for (partition, offset) in stored.offsets.get(topic).into_iter().flatten() {
                     // A pending offset is deleted above, or belongs to a new topic with this name.

@@ -11,6 +11,7 @@ use protocol::Str;
 use crate::consumer::Consumer;
 use crate::incremental::{AnyGroup, Change, Group, Protocol};
 use crate::record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record, group_tombstone};
+use crate::share::Share;
 use crate::streams::Streams;
 
 pub type Offsets = BTreeMap<Str, BTreeMap<i32, OffsetAndMetadata>>;
@@ -21,6 +22,7 @@ pub struct StoredGroup {
     /// The last completed generation of a classic group.
     pub metadata: Option<GroupMetadata>,
     pub consumer: Option<Box<Group<Consumer>>>,
+    pub share: Option<Box<Group<Share>>>,
     pub streams: Option<Box<Group<Streams>>>,
     /// The committed offsets. Every topic in it has at least one.
     pub offsets: Offsets,
@@ -34,7 +36,9 @@ impl StoredGroup {
 
     pub(crate) fn incremental(&self) -> Option<AnyGroup<'_>> {
         let consumer = self.consumer.as_deref().map(AnyGroup::Consumer);
-        consumer.or(self.streams.as_deref().map(AnyGroup::Streams))
+        consumer
+            .or(self.share.as_deref().map(AnyGroup::Share))
+            .or(self.streams.as_deref().map(AnyGroup::Streams))
     }
 
     /// The records that delete the group, but not its offsets.
@@ -58,6 +62,7 @@ pub(crate) fn replay(groups: &mut BTreeMap<Str, StoredGroup>, record: &Record) {
     let (Record::GroupMetadata { group_id, .. }
     | Record::OffsetCommit { group_id, .. }
     | Record::Consumer { group_id, .. }
+    | Record::Share { group_id, .. }
     | Record::Streams { group_id, .. }) = record;
     if !groups.contains_key(group_id) {
         groups.insert(group_id.detached(), StoredGroup::default());
@@ -67,6 +72,7 @@ pub(crate) fn replay(groups: &mut BTreeMap<Str, StoredGroup>, record: &Record) {
         .expect("it was there or was inserted");
     match record {
         Record::Consumer { change, .. } => apply(&mut group.consumer, change),
+        Record::Share { change, .. } => apply(&mut group.share, change),
         Record::Streams { change, .. } => apply(&mut group.streams, change),
         Record::GroupMetadata { value, .. } => {
             group.metadata = value.as_ref().map(detached_metadata);

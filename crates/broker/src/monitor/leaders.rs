@@ -22,7 +22,7 @@ use crate::shard::{
 };
 use crate::wait::within;
 
-pub(super) struct Leaders<E: Env> {
+pub(crate) struct Leaders<E: Env> {
     context: Arc<Context<E>>,
     peers: Peers<E>,
 }
@@ -67,7 +67,12 @@ impl<E: Env> Leaders<E> {
     }
 
     /// Looks at the first batch from `offset` on.
-    pub async fn read(&self, image: &Image, id: TopicPartition, offset: Offset) -> Option<Found> {
+    pub(super) async fn read(
+        &self,
+        image: &Image,
+        id: TopicPartition,
+        offset: Offset,
+    ) -> Option<Found> {
         let leader = leader_of(image, id);
         let (error, records) = match leader == image.node_id() {
             true => self.fetch_here(id, offset).await?,

@@ -31,7 +31,6 @@ use tokio::sync::{Mutex, oneshot};
 use types::TopicPartition;
 
 use self::lag::Lags;
-use self::leaders::Leaders;
 use crate::config::{BrokerConfig, ListenerConfig, Roles};
 use crate::context::Context;
 use crate::coordinators;
@@ -43,6 +42,7 @@ use crate::wait::within;
 pub(crate) use self::counters::Counters;
 pub use self::counters::{Counts, Latencies, ListenerCounts, TopicCounts};
 pub use self::lag::{GroupLag, PartitionLag};
+pub(crate) use self::leaders::Leaders;
 pub use crate::link::LinkCounts;
 pub use crate::quorum::{QuorumCounts, QuorumSample};
 pub use crate::shard::{LogSample, ReplicaSample};

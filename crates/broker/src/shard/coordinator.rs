@@ -65,6 +65,12 @@ impl Coordinates for GroupCoordinator {
     fn count(&self) -> usize {
         self.groups().len()
     }
+
+    fn carry_out<E: Env>(order: group::Response, partition: &mut Partition<E>, work: &mut Work<E>) {
+        if let group::Response::StateWork(order) = order {
+            (work.config.errands).add(Errand::ShareState(partition.id, order));
+        }
+    }
 }
 
 impl Coordinates for TransactionCoordinator {

@@ -32,16 +32,19 @@ use crate::context::Context;
 use crate::coordinators;
 use crate::lanes::Lanes;
 use crate::log_driver::next_job;
+use crate::share::group_work;
 
 const ERRANDS_PER_TURN: usize = 1024;
 
 pub(crate) enum Errand {
     Verify(Verification),
     Markers(markers::Order),
+    /// An order of the group coordinator on this partition. It needs no task of its own.
+    ShareState(TopicPartition, group::StateWork),
 }
 
-/// The queue needs no limit: each errand belongs to a prepared transaction, or to a request that
-/// holds memory.
+/// The queue needs no limit: each errand belongs to a prepared transaction, to a share group, or to
+/// a request that holds memory.
 pub(crate) struct Errands {
     queue: mpsc::UnboundedSender<Errand>,
     loads: AtomicU64,
@@ -83,6 +86,9 @@ pub(crate) async fn run_errands<E: Env>(
         for errand in errands.drain(..) {
             match errand {
                 Errand::Verify(it) => by_writer.entry(it.writer.clone()).or_default().push(it),
+                Errand::ShareState(coordinator, work) => {
+                    running.push(Box::pin(group_work::carry_out(&context, coordinator, work)))
+                }
                 Errand::Markers(order) => {
                     running.push(Box::pin(markers::deliver(&context, &to_leaders, order)))
                 }

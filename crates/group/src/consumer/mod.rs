@@ -108,7 +108,7 @@ impl Group<Consumer> {
 }
 
 /// Sorted copies, each once.
-fn topic_names(names: &[Str]) -> Vec<Str> {
+pub(crate) fn topic_names(names: &[Str]) -> Vec<Str> {
     BTreeSet::from_iter(names)
         .into_iter()
         .map(Str::detached)

@@ -25,13 +25,7 @@ use crate::incremental::{Change, Current, MemberState, Units, codec};
 use crate::record::Record;
 
 codec::records!(Consumer);
-
-fn epoch_value((epoch, metadata_hash): (i32, i64)) -> EpochValue {
-    EpochValue {
-        epoch,
-        metadata_hash,
-    }
-}
+codec::partition_records!(Consumer);
 
 fn shared_key(group_id: Str, regular_expression: Str) -> SharedKey {
     SharedKey {
@@ -42,30 +36,6 @@ fn shared_key(group_id: Str, regular_expression: Str) -> SharedKey {
 
 fn shared_name(key: &SharedKey) -> Str {
     key.regular_expression.clone()
-}
-
-fn target_value(target: &Units<Consumer>) -> TargetValue {
-    let topics = codec::runs(target.iter().copied());
-    TargetValue {
-        topic_partitions: topics
-            .map(|(topic_id, partitions)| TopicPartition {
-                topic_id,
-                partitions,
-            })
-            .collect(),
-    }
-}
-
-fn target(value: &TargetValue) -> Units<Consumer> {
-    let topics = value.topic_partitions.iter();
-    topics
-        .flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|index| (topic.topic_id, *index))
-        })
-        .collect()
 }
 
 fn current_value(current: &Current<Consumer>) -> CurrentValue {

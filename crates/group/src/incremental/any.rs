@@ -1,4 +1,4 @@
-//! A group of either protocol, for the requests that treat them alike.
+//! A group of any of these protocols, for the requests that treat them alike.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,13 @@ use super::{Group, Protocol, Refusal};
 use crate::consumer::Consumer;
 use crate::record::Record;
 use crate::requests::{Commit, With};
+use crate::share::Share;
 use crate::streams::Streams;
 
 #[derive(Clone, Copy)]
 pub(crate) enum AnyGroup<'a> {
     Consumer(&'a Group<Consumer>),
+    Share(&'a Group<Share>),
     Streams(&'a Group<Streams>),
 }
 
@@ -25,6 +27,7 @@ macro_rules! forward {
         pub fn $name(self, $($argument: $type),*) $(-> $result)? {
             match self {
                 AnyGroup::Consumer(group) => group.$name($($argument),*),
+                AnyGroup::Share(group) => group.$name($($argument),*),
                 AnyGroup::Streams(group) => group.$name($($argument),*),
             }
         }
@@ -50,6 +53,8 @@ impl<'a> AnyGroup<'a> {
     pub fn state_name(self, image: &metadata::Image) -> &'static str {
         match self {
             AnyGroup::Consumer(group) => group.state_name(),
+            AnyGroup::Share(group) if group.size() > 0 => "Stable",
+            AnyGroup::Share(_) => "Empty",
             AnyGroup::Streams(group)
                 if group.size() > 0 && group.layout(image).obstacle.is_some() =>
             {

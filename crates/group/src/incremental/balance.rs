@@ -1,4 +1,4 @@
-//! Spreads units evenly and moves as few as possible. The assignors of both protocols use it.
+//! Spreads units evenly and moves as few as possible. The assignors of all protocols use it.
 
 use std::collections::BTreeSet;
 

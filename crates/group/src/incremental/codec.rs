@@ -169,3 +169,40 @@ macro_rules! records {
     };
 }
 pub(crate) use records;
+
+/// Defines the functions for [`records`] that are the same wherever the units are partitions.
+macro_rules! partition_records {
+    ($protocol:ident) => {
+        fn epoch_value((epoch, metadata_hash): (i32, i64)) -> EpochValue {
+            EpochValue {
+                epoch,
+                metadata_hash,
+            }
+        }
+
+        fn target_value(target: &Units<$protocol>) -> TargetValue {
+            let topics = codec::runs(target.iter().copied());
+            TargetValue {
+                topic_partitions: topics
+                    .map(|(topic_id, partitions)| TopicPartition {
+                        topic_id,
+                        partitions,
+                    })
+                    .collect(),
+            }
+        }
+
+        fn target(value: &TargetValue) -> Units<$protocol> {
+            let topics = value.topic_partitions.iter();
+            topics
+                .flat_map(|topic| {
+                    topic
+                        .partitions
+                        .iter()
+                        .map(|index| (topic.topic_id, *index))
+                })
+                .collect()
+        }
+    };
+}
+pub(crate) use partition_records;

@@ -19,6 +19,7 @@ use crate::cause::Cause;
 use crate::classic::ClassicGroup;
 use crate::coordinator::GroupCoordinator;
 use crate::record::Record;
+use crate::share::Share;
 
 /// The heartbeat interval of a member that waits for something. Kafka lets it wait a full interval.
 const WAITING_INTERVAL_MS: i32 = 250;
@@ -177,7 +178,11 @@ impl<P: Protocol> Draft<'_, P> {
         if !self.group.is_nothing() {
             return Ok(());
         }
+        // The progress of a share group is not in offsets, so no other type can continue it.
+        let is_taken = self.classic.is_some() || self.core.groups.contains_key(self.group_id);
         let is_in_use = !self.live.deadlines.is_empty()
+            || self.core.is_share_group(self.group_id)
+            || (is_taken && P::NAME == Share::NAME)
             || self.classic.as_ref().is_some_and(|it| it.size() > 0);
         if joins && !is_in_use {
             self.create();
@@ -250,7 +255,7 @@ impl<P: Protocol> Draft<'_, P> {
         }
     }
 
-    pub(super) fn finish_assignment(&mut self) {
+    pub fn finish_assignment(&mut self) {
         self.write(Change::AssignmentEpoch(Some((
             self.group.epoch(),
             self.now.wall.into(),

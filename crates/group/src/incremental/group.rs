@@ -12,7 +12,7 @@ use types::TimestampMs;
 
 use super::Protocol;
 
-/// A consumer group or a streams group. Copies share their data.
+/// A consumer, streams or share group. Copies share their data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group<P: Protocol> {
     epoch: Option<(i32, i64)>,

@@ -1,4 +1,5 @@
-//! What consumer groups (KIP-848) and streams groups (KIP-1071) have in common.
+//! What consumer groups (KIP-848), streams groups (KIP-1071) and share groups (KIP-932) have in
+//! common.
 //!
 //! The coordinator assigns *units*: partitions or tasks. There is no barrier. Three epochs follow
 //! each other:
@@ -15,7 +16,7 @@
 //! Invariants, see [`Group::check`]:
 //! * group epoch >= assignment epoch >= member epoch
 //! * No two members own the same partition or active task. A member owns a unit until it has
-//!   confirmed the revocation, or is removed.
+//!   confirmed the revocation, or is removed. Share groups have neither owners nor revocations.
 
 mod any;
 mod group;

@@ -56,7 +56,7 @@ impl GroupRequest for DescribeGroup {
     }
 }
 
-/// Finds a consumer group or a streams group.
+/// Finds a group that is not classic.
 pub(super) fn find<'a, P: Protocol>(
     with: &With<'a>,
     group_id: &Str,

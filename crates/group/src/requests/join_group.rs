@@ -56,12 +56,17 @@ impl JoinGroup {
             client_host: &self.client_host,
             request: join,
         };
-        match core.incremental(group_id).filter(|group| group.size() > 0) {
+        match core
+            .incremental(group_id)
+            .filter(|group| group.size() > 0 || matches!(group, AnyGroup::Share(_)))
+        {
             Some(AnyGroup::Consumer(_)) => {
                 join_consumer_group(with, &join);
                 return Ok(());
             }
-            Some(AnyGroup::Streams(_)) => return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL),
+            Some(AnyGroup::Share(_) | AnyGroup::Streams(_)) => {
+                return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+            }
             None => {}
         }
         if !with.soft.groups.contains_key(group_id) {

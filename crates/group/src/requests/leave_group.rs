@@ -42,6 +42,7 @@ impl Ask<GroupCoordinator> for LeaveGroup {
         let (core, group_id) = (with.core, &request.group_id);
         let members = match core
             .incremental(group_id)
+            .filter(|_| !core.is_share_group(group_id))
             .map(|group| group.leave(&mut with, group_id, &leaving))
         {
             Some(Ok(members)) => members,

@@ -14,17 +14,20 @@ mod leave_group;
 mod sync_group;
 
 mod consumer_group_heartbeat;
+mod share_group_heartbeat;
 mod streams_group_heartbeat;
 
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
+mod share_offsets;
 mod txn_offset_commit;
 
 mod delete_group;
 mod delete_topics;
 mod describe_consumer_group;
 mod describe_group;
+mod describe_share_group;
 mod describe_streams_group;
 mod list_groups;
 mod sample_groups;
@@ -35,12 +38,14 @@ use types::ErrorCode;
 
 use crate::coordinator::GroupCoordinator;
 use crate::record::Record;
+use crate::share::{StateWork, StateWorkDone};
 
 pub use consumer_group_heartbeat::ConsumerGroupHeartbeat;
 pub use delete_group::DeleteGroup;
 pub use delete_topics::DeleteTopics;
 pub use describe_consumer_group::DescribeConsumerGroup;
 pub use describe_group::DescribeGroup;
+pub use describe_share_group::DescribeShareGroup;
 pub use describe_streams_group::DescribeStreamsGroup;
 pub use heartbeat::Heartbeat;
 pub use join_group::JoinGroup;
@@ -53,6 +58,8 @@ pub use offset_fetch::{
     OffsetFetchGroup, OffsetFetchTopic, merge_offset_fetch, split_offset_fetch,
 };
 pub use sample_groups::{GroupSample, SampleGroups};
+pub use share_group_heartbeat::ShareGroupHeartbeat;
+pub use share_offsets::{AlterShareOffsets, DeleteShareOffsets, ListSharePartitions};
 pub use streams_group_heartbeat::{StreamsAnswer, StreamsGroupHeartbeat};
 pub use sync_group::SyncGroup;
 pub use txn_offset_commit::TxnOffsetCommit;
@@ -79,6 +86,13 @@ state_machine::requests! {
     ListGroups(ListGroups),
     SampleGroups(SampleGroups),
     DeleteTopics(DeleteTopics),
+    ShareGroupHeartbeat(ShareGroupHeartbeat),
+    DescribeShareGroup(DescribeShareGroup),
+    ListSharePartitions(ListSharePartitions),
+    AlterShareOffsets(AlterShareOffsets),
+    DeleteShareOffsets(DeleteShareOffsets),
+    StateWorkDone(StateWorkDone),
+    => StateWork(StateWork),
 }
 
 pub(crate) type Out = Decision<Record, Response>;

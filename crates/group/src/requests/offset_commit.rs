@@ -8,6 +8,7 @@ use types::{ErrorCode, LeaderEpoch, Now, Offset, TimestampMs, Uuid};
 use super::{GroupRequest, Out, With};
 use crate::classic::{GroupState, Turn};
 use crate::coordinator::{Found, GroupCoordinator, Soft};
+use crate::incremental::AnyGroup;
 use crate::record::{OffsetAndMetadata, Record};
 
 /// Since this version, there is a special error for unknown groups.
@@ -93,6 +94,7 @@ impl GroupCoordinator {
     ) -> Result<(), ErrorCode> {
         let generation_id = request.generation_id_or_member_epoch;
         match self.find(soft, &request.group_id) {
+            Some(Found::Incremental(AnyGroup::Share(_))) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Some(Found::Incremental(group)) => group.validate_commit(request, commit),
             Some(Found::Classic(group)) => group.validate_commit(
                 &request.member_id,

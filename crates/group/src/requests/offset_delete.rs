@@ -56,7 +56,8 @@ impl GroupCoordinator {
         if request.group_id.is_empty() {
             return refused(ErrorCode::INVALID_GROUP_ID);
         }
-        let Some(usage) = self.usage(soft, &request.group_id) else {
+        let usage = self.usage(soft, &request.group_id);
+        let Some(usage) = usage.filter(|_| !self.is_share_group(&request.group_id)) else {
             return refused(ErrorCode::GROUP_ID_NOT_FOUND);
         };
         if usage.has_members() && !usage.is_of_consumers() {

@@ -97,6 +97,7 @@ impl GroupCoordinator {
     fn fetch_offsets(&self, request: &OffsetFetchGroup) -> OffsetFetchResponseGroup {
         if let (Some((member_id, epoch)), Some(group)) =
             (&request.member, self.incremental(&request.group_id))
+            && !self.is_share_group(&request.group_id)
             && let Err(error) = group.validate_fetch(member_id, *epoch)
         {
             return request.refused(error);

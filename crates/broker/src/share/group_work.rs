@@ -1,0 +1,62 @@
+//! Carries out what a share group asks of the share coordinators, and reports to its coordinator.
+
+use std::sync::Arc;
+
+use env::Env;
+use futures_util::future::join_all;
+use group::{GroupCoordinator, StateStep, StateWork, StateWorkDone};
+use metadata::names::SHARE_STATE_TOPIC;
+use share::ShareKey;
+use share::coordinator::{Delete, Initialize};
+use types::TopicPartition;
+
+use super::state;
+use crate::context::Context;
+use crate::wait::pause;
+use crate::{auto_create, coordinators};
+
+const RETRY_PAUSE_MS: i64 = 1_000;
+
+/// `coordinator` is the group's partition of `__consumer_offsets`.
+pub(crate) async fn carry_out<E: Env>(
+    context: &Arc<Context<E>>,
+    coordinator: TopicPartition,
+    work: StateWork,
+) {
+    // Otherwise each step would ask the controller for the topic.
+    let created = auto_create::internal_topic(context, SHARE_STATE_TOPIC).await;
+    let (group_id, state_epoch) = (&work.group_id, work.state_epoch);
+    let steps = work.steps.iter().map(|&(partition, step)| async move {
+        let group_id = group_id.clone();
+        let key = ShareKey {
+            group_id,
+            partition,
+        };
+        let result = match step {
+            _ if created.is_err() => created,
+            StateStep::Initialize(start_offset) => {
+                state::ask(
+                    context,
+                    Initialize {
+                        key,
+                        state_epoch,
+                        start_offset,
+                    },
+                )
+                .await
+            }
+            StateStep::Delete => state::ask(context, Delete { key }).await,
+        };
+        result.err().map(|error| (partition, error))
+    });
+    let errors = join_all(steps).await.into_iter().flatten().collect();
+    if created.is_err() {
+        // The next heartbeat would try again at once.
+        pause(&context.env, RETRY_PAUSE_MS).await;
+    }
+    let done = StateWorkDone { work, errors };
+    // If the coordinator is gone, the next one orders the work again.
+    drop(
+        coordinators::submit::<E, GroupCoordinator, _>(context, Ok(coordinator), None, done).await,
+    );
+}
