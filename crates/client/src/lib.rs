@@ -42,7 +42,7 @@
 //!
 //! Each connection, producer and group membership has a background task.
 //!
-//! For TLS and SASL, see [`ClientOptions::security`]. Not supported yet: share groups.
+//! For TLS and SASL, see [`ClientOptions::security`]. Not supported yet: a consumer for share groups.
 
 #![warn(missing_docs)]
 

@@ -31,7 +31,8 @@ done
 seq 300 | ottla produce payments -k customer-7
 for group in billing shipping; do
     ottla group seek $group --to +10 --topic orders --topic payments --yes
-done";
+done
+ottla group share seek workers --to start --topic orders --yes";
 
 /// Files in the directory in which the examples run. The data directory `data` is there, too.
 const FILES: &str = "
@@ -180,6 +181,7 @@ fn small(command: &mut Command) {
     command.env("OTTLA_OTTLA_DISK_RESERVE_BYTES", "0");
     command.env("OTTLA_OFFSETS_TOPIC_NUM_PARTITIONS", "1");
     command.env("OTTLA_TRANSACTION_STATE_LOG_NUM_PARTITIONS", "1");
+    command.env("OTTLA_SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS", "1");
     // For the examples of `ottla acl`.
     command.env(
         "OTTLA_AUTHORIZER_CLASS_NAME",

@@ -160,7 +160,7 @@ async fn offsets<E: Env>(
     described.collect()
 }
 
-/// As in Kafka, a partition that does not exist has no offset, and no error.
+/// A partition that does not exist has no offset, and no error.
 fn describe_partition(
     partition_index: i32,
     summary: Option<Result<Summary, ErrorCode>>,

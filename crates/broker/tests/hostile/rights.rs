@@ -106,6 +106,22 @@ fn refused() -> Vec<Case> {
             r.group_id = GROUP;
             add(&mut r.topology.get_or_insert_default().subtopologies).source_topics = vec![TOPIC];
         }
+        ShareGroupHeartbeatRequest [Read Group, Describe Topic] {
+            (r.group_id, r.subscribed_topic_names, r.member_epoch) = (GROUP, Some(vec![TOPIC]), 1);
+        }
+        ShareGroupDescribeRequest [Describe Group] { r.group_ids = vec![GROUP]; }
+        DescribeShareGroupOffsetsRequest [Describe Group, Describe Topic] {
+            add(&mut r.groups).group_id = GROUP;
+            topic!(*r.groups[0].topics.insert(vec![]), topic_name, partitions);
+        }
+        AlterShareGroupOffsetsRequest [Read Group] { r.group_id = GROUP; }
+        DeleteShareGroupOffsetsRequest [Delete Group] { r.group_id = GROUP; }
+        FindCoordinatorRequest(6..=6) [ClusterAction Cluster] { (r.key_type, r.coordinator_keys) = (2, vec![GROUP]); }
+        InitializeShareGroupStateRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
+        ReadShareGroupStateRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
+        WriteShareGroupStateRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
+        DeleteShareGroupStateRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
+        ReadShareGroupStateSummaryRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
         DescribeGroupsRequest [Describe Group] { r.groups = vec![GROUP]; }
         ConsumerGroupDescribeRequest [Describe Group] { r.group_ids = vec![GROUP]; }
         StreamsGroupDescribeRequest [Describe Group] { r.group_ids = vec![GROUP]; }
@@ -319,6 +335,7 @@ fn every_api_needs_each_of_its_rights() {
     let small = [
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
     ];
     let mut config = secure(site::config(site::limits(), &small), 0);
     config.cluster.controller_listener = Some(config.listeners[1].name.clone());

@@ -6,7 +6,7 @@ use env::Env;
 use protocol::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
-    OffsetDeleteRequest, Request, Str, StreamsGroupDescribeRequest,
+    OffsetDeleteRequest, Request, ShareGroupDescribeRequest, Str, StreamsGroupDescribeRequest,
 };
 use types::{ErrorCode, Mono};
 
@@ -23,7 +23,7 @@ pub use protocol::list_groups_response::ListedGroup;
 pub struct GroupDescription {
     /// Its id.
     pub id: Str,
-    /// `classic`, `consumer` or `streams`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub group_type: Str,
     /// For example `Empty` or `Stable`.
     pub state: Str,
@@ -133,6 +133,9 @@ impl<E: Env> Admin<E> {
             .cluster()
             .coordinator(CoordinatorKind::Group, id, Lane::Main, deadline)
             .await?;
+        let has_share = connection
+            .version::<ShareGroupDescribeRequest>(1, i16::MAX)
+            .is_ok();
         let has_streams = connection
             .version::<StreamsGroupDescribeRequest>(0, i16::MAX)
             .is_ok();
@@ -141,6 +144,9 @@ impl<E: Env> Admin<E> {
             .is_ok()
         {
             found = self.describe_consumer(id, deadline).await;
+        }
+        if is_missing(&found) && has_share {
+            found = self.describe_share(id, deadline).await;
         }
         if is_missing(&found) && has_streams {
             found = self.describe_streams(id, deadline).await;
@@ -153,7 +159,7 @@ impl<E: Env> Admin<E> {
     }
 
     /// Sends a request that can be repeated to the coordinator. `error` finds the group's code and message.
-    async fn ask_about<R: Request<Response: Send> + Clone + Sync>(
+    pub(super) async fn ask_about<R: Request<Response: Send> + Clone + Sync>(
         &mut self,
         id: &Str,
         deadline: Mono,
@@ -397,7 +403,7 @@ impl<E: Env> Admin<E> {
     }
 }
 
-fn not_found(id: &Str) -> Error {
+pub(super) fn not_found(id: &Str) -> Error {
     let text = format!("The group {id} does not exist.");
     Error::server_with(ErrorCode::GROUP_ID_NOT_FOUND, Some(&text))
 }

@@ -24,6 +24,7 @@ pub mod admin;
 mod offsets;
 mod options;
 mod positions;
+pub mod share_admin;
 mod subscription;
 
 // The consumer protocol.

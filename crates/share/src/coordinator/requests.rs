@@ -71,7 +71,7 @@ impl Initialize {
             created: now.wall.into(),
             written: now.wall.into(),
             progress: Progress {
-                leader_epoch: stored.map_or(LeaderEpoch::NONE, |it| it.progress.leader_epoch),
+                leader_epoch: stored.map_or(LeaderEpoch(0), |it| it.progress.leader_epoch),
                 start_offset: self.start_offset,
                 delivery_complete_count: if self.start_offset == NO_START { -1 } else { 0 },
                 batches: Vec::new(),

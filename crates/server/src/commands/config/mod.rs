@@ -51,7 +51,7 @@ struct Owner {
     /// The defaults of all brokers. A broker's own setting takes precedence.
     #[arg(long)]
     all_brokers: bool,
-    /// A consumer group.
+    /// A group.
     #[arg(long, value_name = "NAME", add = completion::groups())]
     group: Option<String>,
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
+use client::group::admin::GroupDescription;
 use client::{Admin, CommittedOffset, Isolation, TopicPartition};
 use env_tokio::TokioEnv;
 use jiff::Timestamp;
@@ -11,6 +12,7 @@ use protocol::Str;
 use types::Offset;
 
 use super::Selection;
+use super::share::SHARE;
 use super::show::committed;
 use crate::commands::topic::{find, partitions_of};
 use crate::completion;
@@ -152,15 +154,14 @@ fn has_members(group: &Str, count: usize, change: &str) -> Failure {
     ))
 }
 
+/// `None` if the group cannot be described: it does not exist yet, or the broker will refuse.
+async fn find_group(admin: &mut Admin<TokioEnv>, group: &Str) -> Option<GroupDescription> {
+    let mut described = admin.describe_groups(std::slice::from_ref(group)).await;
+    described.pop()?.1.ok()
+}
+
 /// Fails if the group has members: they would overwrite the new offsets. A dry run only warns.
-async fn refuse_members(admin: &mut Admin<TokioEnv>, group: &Str, is_dry_run: bool) -> Result<()> {
-    let described = admin.describe_groups(std::slice::from_ref(group)).await;
-    // A group that cannot be described is refused by the broker, or does not exist yet.
-    let members = described
-        .iter()
-        .filter_map(|(_, group)| group.as_ref().ok())
-        .map(|group| group.members.len())
-        .sum::<usize>();
+fn refuse_members(group: &Str, members: usize, is_dry_run: bool) -> Result<()> {
     if members == 0 {
         return Ok(());
     }
@@ -172,16 +173,26 @@ async fn refuse_members(admin: &mut Admin<TokioEnv>, group: &Str, is_dry_run: bo
     Ok(())
 }
 
+/// With `wants_share`, a new group becomes a share group.
 pub(super) async fn seek(
     admin: &mut Admin<TokioEnv>,
     args: &Seek,
+    wants_share: bool,
     output: Output,
     deadline: &Deadline,
 ) -> Result<Exit> {
     let target = target(&args.to).map_err(Failure::usage)?;
     let group = Str::from(&args.group);
-    refuse_members(admin, &group, args.consent.dry_run).await?;
-    let before = committed(admin, &group).await?;
+    let found = find_group(admin, &group).await;
+    if let Some(found) = found.as_ref().filter(|_| wants_share) {
+        super::share::require_share(found)?;
+    }
+    let is_share = found
+        .as_ref()
+        .map_or(wants_share, |it| it.group_type == SHARE);
+    let members = found.map_or(0, |it| it.members.len());
+    refuse_members(&group, members, args.consent.dry_run)?;
+    let before = committed(admin, &group, is_share).await?;
     let mut tally = Tally::default();
     let mut partitions: Vec<TopicPartition> = Vec::new();
     for selection in &args.topic {
@@ -241,15 +252,16 @@ pub(super) async fn seek(
         output::list(output, &rows)?;
         return Ok(Exit::Ok);
     }
-    let wire = offsets
-        .iter()
-        .map(|(at, offset)| (at.clone(), CommittedOffset::new(Offset(*offset), None)));
-    let results = admin
-        .alter_group_offsets(&group, &wire.collect())
-        .await
-        .map_err(|error| {
-            Failure::client(&format!("setting the offsets of group {group}"), &error)
-        })?;
+    let offsets = offsets.into_iter().map(|(at, offset)| (at, Offset(offset)));
+    let results = if is_share {
+        admin.alter_share_offsets(&group, &offsets.collect()).await
+    } else {
+        let offsets = offsets.map(|(at, offset)| (at, CommittedOffset::new(offset, None)));
+        admin.alter_group_offsets(&group, &offsets.collect()).await
+    };
+    let results = results.map_err(|error| {
+        Failure::client(&format!("setting the offsets of group {group}"), &error)
+    })?;
     let rows = succeeded(results, rows, &mut tally, "setting the offset of", |row| {
         (row.topic.as_str(), row.partition)
     });
@@ -332,13 +344,15 @@ pub(super) async fn delete_offsets(
     deadline: &Deadline,
 ) -> Result<Exit> {
     let group = Str::from(&args.group);
-    let before = committed(admin, &group).await?;
-    let chosen = |at: &TopicPartition| {
-        args.topic.iter().any(|selection| {
-            at.topic == selection.topic
-                && (selection.partitions.is_empty() || selection.partitions.contains(&at.partition))
-        })
-    };
+    let is_share = (find_group(admin, &group).await).is_some_and(|it| it.group_type == SHARE);
+    if is_share && args.topic.iter().any(|it| !it.partitions.is_empty()) {
+        let text = format!("group {group} is a share group, which can only forget whole topics");
+        return Err(Failure::usage(text)
+            .next("name the topic without partitions")
+            .into());
+    }
+    let before = committed(admin, &group, is_share).await?;
+    let chosen = |at: &TopicPartition| args.topic.iter().any(|it| it.contains(at));
     let rows: Vec<DeletedOffset> = before
         .iter()
         .filter(|(at, _)| chosen(at))
@@ -365,9 +379,21 @@ pub(super) async fn delete_offsets(
         return Ok(Exit::Ok);
     }
     let partitions: Vec<TopicPartition> = before.into_keys().filter(|at| chosen(at)).collect();
-    let results = admin
-        .delete_group_offsets(&group, &partitions)
-        .await
+    let results = if is_share {
+        let mut topics: Vec<Str> = partitions.iter().map(|at| at.topic.clone()).collect();
+        topics.dedup();
+        admin
+            .delete_share_offsets(&group, &topics)
+            .await
+            .map(|by_topic| {
+                let result =
+                    |at: TopicPartition| Some((at.clone(), by_topic.get(&at.topic)?.clone()));
+                partitions.into_iter().filter_map(result).collect()
+            })
+    } else {
+        admin.delete_group_offsets(&group, &partitions).await
+    };
+    let results = results
         .map_err(|error| Failure::client(&format!("deleting offsets of group {group}"), &error))?;
     let mut tally = Tally::default();
     let rows = succeeded(results, rows, &mut tally, "deleting the offset of", |row| {

@@ -1,12 +1,14 @@
 //! `ottla group`
 
 mod change;
+mod share;
 mod show;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
 pub(crate) use change::{DeletedGroup, DeletedOffset, NewOffset};
+pub(crate) use share::{DescribedShareGroup, RecordsInFlight};
 pub(crate) use show::{DescribedGroup, ListedGroup};
 
 use crate::connect::Connect;
@@ -29,6 +31,8 @@ enum Command {
     Seek(change::Seek),
     Delete(change::Delete),
     DeleteOffsets(change::DeleteOffsets),
+    #[command(subcommand)]
+    Share(share::Command),
 }
 
 pub(crate) fn run(args: &GroupArgs, output: Output) -> Result<Exit> {
@@ -36,8 +40,9 @@ pub(crate) fn run(args: &GroupArgs, output: Output) -> Result<Exit> {
         .ask(async |admin, deadline| match &args.command {
             Command::List(list) => show::list(admin, list, output).await,
             Command::Describe(describe) => show::describe(admin, describe, output).await,
-            Command::Seek(seek) => change::seek(admin, seek, output, deadline).await,
+            Command::Seek(seek) => change::seek(admin, seek, false, output, deadline).await,
             Command::Delete(delete) => change::delete(admin, delete, output, deadline).await,
+            Command::Share(command) => share::run(admin, command, output, deadline).await,
             Command::DeleteOffsets(delete) => {
                 change::delete_offsets(admin, delete, output, deadline).await
             }
@@ -50,6 +55,13 @@ struct Selection {
     topic: String,
     /// Empty means all partitions.
     partitions: Vec<i32>,
+}
+
+impl Selection {
+    fn contains(&self, at: &client::TopicPartition) -> bool {
+        at.topic == self.topic
+            && (self.partitions.is_empty() || self.partitions.contains(&at.partition))
+    }
 }
 
 impl std::str::FromStr for Selection {

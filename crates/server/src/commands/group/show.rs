@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use clap::Args;
-use client::group::admin::GroupDescription;
+use client::group::admin::{GroupDescription, MemberDescription};
+use client::group::share_admin::ShareOffset;
 use client::{Admin, CommittedOffset, Isolation, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::Str;
 use types::ErrorCode;
 
+use super::share::SHARE;
 use crate::completion;
 use crate::exit::{Exit, Failure, Tally};
 use crate::output::{self, Output, rows, table};
@@ -29,7 +31,7 @@ pub(super) struct List {
     /// Assigning, Reconciling, NotReady, Dead.
     #[arg(long, value_name = "STATE", value_delimiter = ',')]
     state: Vec<String>,
-    /// Only groups of these types: classic, consumer, streams.
+    /// Only groups of these types: classic, consumer, share, streams.
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
     types: Vec<String>,
 }
@@ -54,7 +56,7 @@ rows! {
     struct ListedGroup {
         /// Name of the group.
         group: String => "GROUP",
-        /// `classic`, `consumer` or `streams`.
+        /// `classic`, `consumer`, `share` or `streams`.
         group_type: String => "TYPE",
         /// State of the group.
         state: String => "STATE",
@@ -65,7 +67,7 @@ rows! {
     struct DescribedGroup {
         /// Name of the group.
         group: String,
-        /// `classic`, `consumer` or `streams`.
+        /// `classic`, `consumer`, `share` or `streams`.
         group_type: String,
         /// State of the group.
         state: String,
@@ -101,7 +103,7 @@ rows! {
         topic: String => "TOPIC",
         /// Number of the partition.
         partition: i32 => "PARTITION",
-        /// Committed offset: that of the next record to read.
+        /// Committed offset: that of the next record to read. In a share group: that of the first unfinished record.
         committed: Option<i64> => "COMMITTED",
         /// Log start offset.
         start: Option<i64>,
@@ -116,7 +118,7 @@ rows! {
     }
 }
 
-async fn groups(
+pub(super) async fn groups(
     admin: &mut Admin<TokioEnv>,
     states: &[String],
     types: &[String],
@@ -167,14 +169,36 @@ pub(super) async fn describe(
     Ok(tally.exit())
 }
 
-/// The committed offsets of a group.
+pub(super) async fn share_offsets(
+    admin: &mut Admin<TokioEnv>,
+    group: &Str,
+) -> Result<BTreeMap<TopicPartition, ShareOffset>> {
+    let found = admin.share_offsets(group).await;
+    Ok(found.map_err(|error| offsets_unread(group, &error))?)
+}
+
+fn offsets_unread(group: &Str, error: &client::Error) -> Failure {
+    Failure::client(&format!("reading the offsets of group {group}"), error)
+}
+
+fn as_committed(
+    offsets: &BTreeMap<TopicPartition, ShareOffset>,
+) -> BTreeMap<TopicPartition, CommittedOffset> {
+    let offsets = offsets.iter();
+    (offsets.filter_map(|(at, it)| Some((at.clone(), CommittedOffset::new(it.start?, None)))))
+        .collect()
+}
+
+/// The committed offsets of a group. For a share group these are its start offsets.
 pub(super) async fn committed(
     admin: &mut Admin<TokioEnv>,
     group: &Str,
+    is_share: bool,
 ) -> Result<BTreeMap<TopicPartition, CommittedOffset>> {
-    let failed = |error: &client::Error| {
-        Failure::client(&format!("reading the offsets of group {group}"), error)
-    };
+    if is_share {
+        return Ok(as_committed(&share_offsets(admin, group).await?));
+    }
+    let failed = |error: &client::Error| offsets_unread(group, error);
     let found = admin
         .group_offsets(group, None)
         .await
@@ -191,7 +215,12 @@ async fn describe_one(
     group: &GroupDescription,
     tally: &mut Tally,
 ) -> Result<DescribedGroup> {
-    let offsets = committed(admin, &group.id).await?;
+    let (offsets, shared) = match group.group_type == SHARE {
+        true => share_offsets(admin, &group.id)
+            .await
+            .map(|it| (as_committed(&it), Some(it)))?,
+        false => (committed(admin, &group.id, false).await?, None),
+    };
     let mut readers: BTreeMap<&TopicPartition, &str> = BTreeMap::new();
     for member in &group.members {
         for at in &member.assignment {
@@ -223,19 +252,13 @@ async fn describe_one(
                 committed: committed.map(|committed| committed.offset.0),
                 start,
                 end,
-                lag,
-                member: readers.get(*at).map(|id| (*id).to_owned()),
+                // A share group may have finished later records, and has several readers.
+                lag: shared.as_ref().map_or(lag, |it| it.get(*at)?.lag),
+                member: (readers.get(*at).filter(|_| shared.is_none())).map(|id| (*id).to_owned()),
                 metadata: metadata.filter(|metadata| !metadata.is_empty()),
             }
         })
         .collect();
-    let member = |member: &client::group::admin::MemberDescription| Member {
-        id: member.id.to_string(),
-        instance: member.instance_id.as_ref().map(ToString::to_string),
-        client: member.client_id.to_string(),
-        host: member.host.to_string(),
-        partitions: member.assignment.len(),
-    };
     Ok(DescribedGroup {
         group: group.id.to_string(),
         group_type: group.group_type.to_string(),
@@ -250,6 +273,16 @@ async fn describe_one(
         members: group.members.iter().map(member).collect(),
         partitions,
     })
+}
+
+pub(super) fn member(member: &MemberDescription) -> Member {
+    Member {
+        id: member.id.to_string(),
+        instance: member.instance_id.as_ref().map(ToString::to_string),
+        client: member.client_id.to_string(),
+        host: member.host.to_string(),
+        partitions: member.assignment.len(),
+    }
 }
 
 fn text(group: &DescribedGroup, output: Output) -> String {

@@ -1,0 +1,346 @@
+//! `ottla group share`
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use client::group::admin::GroupDescription;
+use client::group::share_admin::{InFlight, InFlightState, ReleaseFilter};
+use client::{Admin, TopicPartition};
+use env_tokio::TokioEnv;
+use protocol::Str;
+use types::ErrorCode;
+
+use super::show::{self, Member};
+use super::{Selection, change};
+use crate::completion;
+use crate::confirm::Consent;
+use crate::connect::Deadline;
+use crate::exit::{Exit, Failure, Tally};
+use crate::output::{self, Output, rows, table, tell};
+
+/// The type of these groups.
+pub(super) const SHARE: &str = "share";
+
+/// Show what the workers of a share group hold, take it away from them, or set where the group starts.
+#[derive(Debug, Subcommand)]
+pub(super) enum Command {
+    Describe(Describe),
+    Release(Release),
+    /// Set where a share group starts, and forget what it has finished from there on. The group must have no members.
+    /// It is created if it does not exist.
+    #[command(after_help = "\
+Offsets (--to):
+  start  end  100  +10  -10  @2026-01-31  @-1h     as in `ottla consume -o`
+  current+10  current-10                           relative to the first unfinished record
+
+Examples:
+  ottla group share seek workers --to start --topic orders --yes
+  ottla group share seek workers --to @-1h --dry-run
+
+Replaces: kafka-share-groups.sh --reset-offsets")]
+    Seek(change::Seek),
+}
+
+/// Show share groups: their lag, and which records are in flight, with whom, since when, and how often they were delivered.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla group share describe
+  ottla group share describe workers --output json | jq '.[].in_flight[] | select(.deliveries > 2)'
+
+Replaces: kafka-share-groups.sh --describe")]
+pub(super) struct Describe {
+    /// Share groups [default: all].
+    #[arg(value_name = "GROUP", add = completion::groups())]
+    groups: Vec<String>,
+}
+
+/// Take records away from the members that hold them, so that others get them now. This counts as a failed delivery.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla group share release workers --dry-run
+  ottla group share release workers --member 4tuJe2KvQ5ag3FsRtmZXhw --yes
+  ottla group share release workers --topic orders:0 --offsets 17-20")]
+pub(super) struct Release {
+    #[arg(add = completion::groups())]
+    group: String,
+    /// A topic, or some of its partitions [default: all of the group].
+    #[arg(short, long, value_name = "TOPIC[:N,...]", add = completion::topics())]
+    topic: Vec<Selection>,
+    /// Only the records of the member with this id.
+    #[arg(long, value_name = "ID", allow_hyphen_values = true, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    member: Option<String>,
+    /// Only this offset, or these offsets.
+    #[arg(long, value_name = "FIRST[-LAST]", value_parser = offsets)]
+    offsets: Option<RangeInclusive<i64>>,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+rows! {
+    /// A share group.
+    struct DescribedShareGroup {
+        /// Name of the group.
+        group: String,
+        /// `Stable` or `Empty`.
+        state: String,
+        /// Total lag of the partitions whose lag is known.
+        lag: i64,
+        /// The members.
+        members: Vec<Member>,
+        /// The partitions that the group reads or has read.
+        partitions: Vec<SharePartition>,
+        /// The records that the group has begun but not finished. Apache Kafka does not tell them.
+        in_flight: Vec<RecordsInFlight>,
+    }
+    /// A partition of a share group.
+    struct SharePartition {
+        /// Name of the topic.
+        topic: String => "TOPIC",
+        /// Number of the partition.
+        partition: i32 => "PARTITION",
+        /// Offset of the first record that the group has not finished.
+        start: Option<i64> => "START",
+        /// Number of records that the group has yet to finish.
+        lag: Option<i64> => "LAG",
+        /// Number of members that read the partition.
+        members: usize => "MEMBERS",
+    }
+    /// Consecutive records that a share group has begun but not finished.
+    struct RecordsInFlight {
+        /// Name of the topic.
+        topic: String => "TOPIC",
+        /// Number of the partition.
+        partition: i32 => "PARTITION",
+        /// Offset of the first record.
+        first: i64 => "FIRST",
+        /// Offset of the last record.
+        last: i64 => "LAST",
+        /// `acquired` by a member, `available` to all, `delayed`, or `dead` and about to be written to the dead-letter topic.
+        state: String => "STATE",
+        /// How often the records were delivered.
+        deliveries: i16 => "DELIVERIES",
+        /// Id of the member that holds them.
+        member: Option<String> => "MEMBER",
+        /// For how many seconds it has held them.
+        held_s: Option<f64> => "HELD-S",
+        /// In how many seconds its lock, or the delay, ends.
+        remaining_s: Option<f64> => "REMAINING-S",
+    }
+}
+
+fn offsets(text: &str) -> Result<RangeInclusive<i64>, &'static str> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.parse(), last.parse()) {
+        (Ok(first), Ok(last)) if first <= last => Ok(first..=last),
+        _ => Err("write an offset such as 17, or a range such as 17-20"),
+    }
+}
+
+pub(super) async fn run(
+    admin: &mut Admin<TokioEnv>,
+    command: &Command,
+    output: Output,
+    deadline: &Deadline,
+) -> Result<Exit> {
+    match command {
+        Command::Describe(args) => describe(admin, args, output).await,
+        Command::Release(args) => release(admin, args, output, deadline).await,
+        Command::Seek(args) => change::seek(admin, args, true, output, deadline).await,
+    }
+}
+
+pub(super) fn require_share(group: &GroupDescription) -> Result<(), Failure> {
+    if group.group_type == SHARE {
+        return Ok(());
+    }
+    let (id, group_type) = (&group.id, &group.group_type);
+    let text = format!("group {id} is a {group_type} group, not a share group");
+    Err(Failure::new(Exit::Precondition, text)
+        .next(format!("`ottla group describe {id}` shows it")))
+}
+
+async fn find(admin: &mut Admin<TokioEnv>, id: &str) -> Result<GroupDescription, Failure> {
+    let (_, found) = admin.describe_groups(&[Str::from(id)]).await.remove(0);
+    let group = found.map_err(|error| Failure::client(&format!("group {id}"), &error))?;
+    require_share(&group).map(|()| group)
+}
+
+async fn describe(admin: &mut Admin<TokioEnv>, args: &Describe, output: Output) -> Result<Exit> {
+    let mut ids = args.groups.clone();
+    if ids.is_empty() {
+        let all = show::groups(admin, &[], &[SHARE.to_owned()]).await?;
+        ids.extend(all.into_iter().map(|it| it.group));
+    }
+    let (mut tally, mut described) = (Tally::default(), Vec::new());
+    for id in &ids {
+        match find(admin, id).await {
+            Ok(group) => {
+                tally.done();
+                described.push(describe_one(admin, &group, &mut tally).await?);
+            }
+            Err(failure) => tally.failed(&failure),
+        }
+    }
+    let text: Vec<String> = described.iter().map(|it| text(it, output)).collect();
+    output::list_as(output, &described, &text.join("\n"))?;
+    Ok(tally.exit())
+}
+
+async fn describe_one(
+    admin: &mut Admin<TokioEnv>,
+    group: &GroupDescription,
+    tally: &mut Tally,
+) -> Result<DescribedShareGroup> {
+    let offsets = show::share_offsets(admin, &group.id).await?;
+    let all: Vec<TopicPartition> = offsets.keys().cloned().collect();
+    let mut in_flight = (admin.share_in_flight(&group.id, &all).await).map_err(unread)?;
+    let is_kafka = |error: &client::Error| error.code() == Some(ErrorCode::UNSUPPORTED_VERSION);
+    in_flight.retain(|_, it| !it.as_ref().is_err_and(is_kafka));
+    let mut readers = BTreeMap::<_, usize>::new();
+    for at in group.members.iter().flat_map(|it| &it.assignment) {
+        *readers.entry(at).or_default() += 1;
+    }
+    let partitions = offsets.iter().map(|(at, offset)| SharePartition {
+        topic: at.topic.to_string(),
+        partition: at.partition,
+        start: offset.start.map(|it| it.0),
+        lag: offset.lag,
+        members: readers.get(at).copied().unwrap_or(0),
+    });
+    Ok(DescribedShareGroup {
+        group: group.id.to_string(),
+        state: group.state.to_string(),
+        lag: offsets.values().filter_map(|it| it.lag).sum(),
+        members: group.members.iter().map(show::member).collect(),
+        partitions: partitions.collect(),
+        in_flight: rows_of(in_flight, tally),
+    })
+}
+
+fn unread(error: client::Error) -> Failure {
+    Failure::client("asking for the records in flight", &error)
+}
+
+fn rows_of(
+    results: BTreeMap<TopicPartition, client::Result<Vec<InFlight>>>,
+    tally: &mut Tally,
+) -> Vec<RecordsInFlight> {
+    let mut rows = Vec::new();
+    for (at, result) in results {
+        let found = tally.take(&format!("the records in flight of {at}"), result);
+        rows.extend(found.into_iter().flatten().map(|it| {
+            let (state, member, held, remaining) = match it.state {
+                InFlightState::Available(Duration::ZERO) => ("available", None, None, None),
+                InFlightState::Available(delay) => ("delayed", None, None, Some(delay)),
+                InFlightState::Acquired {
+                    member,
+                    held,
+                    remaining,
+                } => (
+                    "acquired",
+                    Some(member.to_string()),
+                    Some(held),
+                    Some(remaining),
+                ),
+                InFlightState::Archiving => ("dead", None, None, None),
+            };
+            RecordsInFlight {
+                topic: at.topic.to_string(),
+                partition: at.partition,
+                first: *it.offsets.start(),
+                last: *it.offsets.end(),
+                state: state.to_owned(),
+                deliveries: it.deliveries,
+                member,
+                held_s: held.map(|it| it.as_secs_f64()),
+                remaining_s: remaining.map(|it| it.as_secs_f64()),
+            }
+        }));
+    }
+    rows
+}
+
+fn text(group: &DescribedShareGroup, output: Output) -> String {
+    let mut text = format!(
+        "group:    {}\nstate:    {}\nmembers:  {}\nlag:      {}\n",
+        output::printable(&group.group),
+        group.state,
+        group.members.len(),
+        group.lag
+    );
+    let tables = [
+        (!group.partitions.is_empty()).then(|| table(output, &group.partitions)),
+        (!group.in_flight.is_empty()).then(|| table(output, &group.in_flight)),
+        (!group.members.is_empty()).then(|| table(output, &group.members)),
+    ];
+    text.extend(tables.iter().flatten().flat_map(|it| ["\n", it]));
+    text
+}
+
+async fn release(
+    admin: &mut Admin<TokioEnv>,
+    args: &Release,
+    output: Output,
+    deadline: &Deadline,
+) -> Result<Exit> {
+    let group = find(admin, &args.group).await?.id;
+    let mut partitions: Vec<_> = show::share_offsets(admin, &group)
+        .await?
+        .into_keys()
+        .collect();
+    if let Some(unknown) =
+        (args.topic.iter()).find(|it| !partitions.iter().any(|at| it.contains(at)))
+    {
+        let text = format!(
+            "group {group} does not read these partitions of {}",
+            unknown.topic
+        );
+        let next = format!("`ottla group share describe {group}` shows its partitions");
+        return Err(Failure::new(Exit::NotFound, text).next(next).into());
+    }
+    partitions.retain(|at| args.topic.is_empty() || args.topic.iter().any(|it| it.contains(at)));
+    let mut tally = Tally::default();
+    let in_flight = admin.share_in_flight(&group, &partitions).await;
+    let mut rows = rows_of(in_flight.map_err(unread)?, &mut tally);
+    rows.retain_mut(|row| {
+        if let Some(offsets) = &args.offsets {
+            (row.first, row.last) = (
+                row.first.max(*offsets.start()),
+                row.last.min(*offsets.end()),
+            );
+        }
+        row.first <= row.last
+            && row.member.is_some()
+            && (args.member.is_none() || args.member == row.member)
+    });
+    if rows.is_empty() {
+        tell!("no member holds such records: nothing was changed");
+        output::outcome(output, &rows)?;
+        return Ok(tally.exit());
+    }
+    let plan = format!(
+        "These records of group {group} will be released, and any such that are acquired meanwhile:\n{}",
+        table(Output::Table, &rows)
+    );
+    if !args.consent.to(&plan, deadline).await? {
+        output::list(output, &rows)?;
+        return Ok(tally.exit());
+    }
+    let filter = ReleaseFilter {
+        member: args.member.as_ref().map(Str::from),
+        offsets: args.offsets.clone(),
+    };
+    partitions
+        .retain(|at| (rows.iter()).any(|it| at.topic == it.topic && at.partition == it.partition));
+    let released = admin
+        .release_share_records(&group, &partitions, &filter)
+        .await;
+    let released = released.map_err(|error| Failure::client("releasing records", &error))?;
+    output::outcome(output, &rows_of(released, &mut tally))?;
+    Ok(tally.exit())
+}
