@@ -59,7 +59,8 @@ pub(crate) async fn missing_topics<E: Env>(
         call.meter.mutate(partitions, true, &mut 0).is_ok()
     });
     if !valid.is_empty() {
-        let made = create(context, &valid).await.unwrap_or_default();
+        let topics = valid.iter().map(|name| new_topic(name, image)).collect();
+        let made = create(context, topics).await.unwrap_or_default();
         for (name, error) in made {
             // Clients try again after all other errors.
             let is_final = match error {
@@ -113,8 +114,27 @@ pub(crate) async fn internal_topic<E: Env>(
     if context.image().topic(name).is_some() {
         return Ok(());
     }
-    let name = Str::from_static(name);
-    let made = create(context, &[&name]).await?;
+    let topic = new_topic(&Str::from_static(name), &context.image());
+    create_one(context, topic).await
+}
+
+/// Creates a topic for the dead letters of share groups (KIP-1191).
+pub(crate) async fn dead_letter_topic<E: Env>(
+    context: &Context<E>,
+    name: &Str,
+) -> Result<(), ErrorCode> {
+    let topic = CreatableTopic {
+        configs: vec![
+            setting("errors.deadletterqueue.group.enable", "true"),
+            setting("message.timestamp.type", "CreateTime"),
+        ],
+        ..new_topic(name, &context.image())
+    };
+    create_one(context, topic).await
+}
+
+async fn create_one<E: Env>(context: &Context<E>, topic: CreatableTopic) -> Result<(), ErrorCode> {
+    let made = create(context, vec![topic]).await?;
     match made.first().map(|(_, error)| *error) {
         Some(ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS) => Ok(()),
         Some(error) => Err(error),
@@ -124,12 +144,11 @@ pub(crate) async fn internal_topic<E: Env>(
 
 /// Creates topics in one decision, and returns an error code for each.
 async fn create<E: Env>(
-    context: &Arc<Context<E>>,
-    names: &[&Str],
+    context: &Context<E>,
+    topics: Vec<CreatableTopic>,
 ) -> Result<Vec<(Str, ErrorCode)>, ErrorCode> {
-    let image = context.image();
     let request = CreateTopicsRequest {
-        topics: names.iter().map(|name| new_topic(name, &image)).collect(),
+        topics,
         timeout_ms: 30_000,
         ..Default::default()
     };
@@ -138,6 +157,13 @@ async fn create<E: Env>(
     Ok(results
         .map(|topic| (topic.name, ErrorCode(topic.error_code)))
         .collect())
+}
+
+fn setting(name: &str, value: &str) -> CreatableTopicConfig {
+    CreatableTopicConfig {
+        name: Str::from(name),
+        value: Some(Str::from(value)),
+    }
 }
 
 fn new_topic(name: &Str, image: &Image) -> CreatableTopic {
@@ -162,10 +188,6 @@ fn new_topic(name: &Str, image: &Image) -> CreatableTopic {
             ..Default::default()
         };
     }
-    let setting = |name: &str, value: &str| CreatableTopicConfig {
-        name: Str::from(name),
-        value: Some(Str::from(value)),
-    };
     if **name == *SHARE_STATE_TOPIC {
         let int = |name| (image.layers()).int(&format!("share.coordinator.state.topic.{name}"));
         return CreatableTopic {

@@ -27,6 +27,7 @@ use crate::fetch_session::Sessions;
 use crate::guard::{Identity, Throttle};
 use crate::memory::{Account, Held};
 use crate::rejections::{Closing, Reason};
+use crate::share::registry::SessionsOfConnection;
 use crate::wait::within;
 
 /// How long answers may still be written after the client has stopped sending. The client may be gone, which a node
@@ -57,6 +58,8 @@ pub(crate) struct Peer {
     pub is_refused: bool,
     pub throttle: Throttle,
     pub sessions: Sessions,
+    /// Set by the first share session of this connection.
+    pub share_sessions: Option<SessionsOfConnection>,
     /// Name and version of the client's software, once ApiVersions has told them.
     pub software: Option<String>,
 }
@@ -149,6 +152,7 @@ pub(crate) async fn serve<E: Env>(
         claims_node: false,
         listener,
         sessions: Sessions::new(context.fetch_session_slots.clone()),
+        share_sessions: None,
         is_node: false,
         software: None,
     };

@@ -23,6 +23,8 @@ use crate::monitor::Counters;
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
 use crate::shard::ShardMessage;
+use crate::share::dead_letters::DeadLetterSender;
+use crate::share::registry::Shares;
 use crate::share::state::StateLanes;
 use crate::stopping::Stopping;
 use crate::surplus::SurplusReports;
@@ -43,6 +45,8 @@ pub(crate) struct Context<E: Env> {
     pub moves: Moves,
     pub controller: ControllerHandle<E>,
     pub producer_ids: ProducerIds<E>,
+    pub shares: Arc<Shares>,
+    pub dead_letters: DeadLetterSender<E>,
     pub share_state: StateLanes<E>,
     pub connection_slots: Arc<Semaphore>,
     pub first_batches: Arc<FirstBatches>,
@@ -103,6 +107,14 @@ impl<E: Env> Context<E> {
                 .voters
                 .iter()
                 .all(|voter| voter.id == me)
+    }
+
+    /// Whether another node is in the ISR of a partition.
+    pub fn has_other_copy(&self, partition: &TopicPartition) -> bool {
+        let image = self.image();
+        let topic = image.topic_by_id(partition.topic_id);
+        let registration = topic.and_then(|topic| topic.partition(partition.partition.0));
+        registration.is_some_and(|it| it.isr.iter().any(|id| *id != image.node_id()))
     }
 
     /// The number of the next connection.

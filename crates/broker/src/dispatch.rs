@@ -137,6 +137,8 @@ apis! {
     AssignReplicasToDirsRequest 0..=0, 8 * MIB => quorum::controller;
     ListConfigResourcesRequest 0..=1, 64 * KIB => list_config_resources::handle;
     DescribeTopicPartitionsRequest 0..=0, 8 * MIB => describe_topic_partitions::handle;
+    ShareFetchRequest 1..=2, 8 * MIB => share_fetch::handle;
+    ShareAcknowledgeRequest 1..=2, 8 * MIB => share_acknowledge::handle;
     AddRaftVoterRequest 0..=1, 4 * KIB => quorum::controller;
     RemoveRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
     UpdateRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;

@@ -7,11 +7,16 @@
 //! |---|---|
 //! | `state` | that state, and how two versions of it are merged |
 //! | [`coordinator`] | stores it in `__share_group_state` |
+//! | [`partition`] | decides on the leader who gets which record |
+//! | [`session`] | the partitions that each member fetches from a broker |
 //!
 //! The members of share groups and their assignments are in the crate `group`.
 
 mod state;
 
 pub mod coordinator;
+
+pub mod partition;
+pub mod session;
 
 pub use state::{DeliveryState, ShareKey, StateBatch, merge};

@@ -324,7 +324,9 @@ impl<E: Env> Poll<E> {
                     }
                 }
             }
-            if data.error_code == ErrorCode::CORRUPT_MESSAGE.0 && self.has_other_copy(&wanted) {
+            if data.error_code == ErrorCode::CORRUPT_MESSAGE.0
+                && (self.partition_of(&wanted)).is_some_and(|it| self.context.has_other_copy(&it))
+            {
                 // Consumers give up after a corrupt message. Here another replica will take over.
                 data.error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
             }
@@ -340,15 +342,6 @@ impl<E: Env> Poll<E> {
             node_endpoints: nodes.collect(),
             ..respond(kind, out)
         }
-    }
-
-    fn has_other_copy(&self, wanted: &Wanted) -> bool {
-        let image = self.context.image();
-        let topic = self
-            .partition_of(wanted)
-            .and_then(|it| image.topic_by_id(it.topic_id));
-        let registration = topic.and_then(|topic| topic.partition(wanted.partition));
-        registration.is_some_and(|it| it.isr.iter().any(|id| *id != image.node_id()))
     }
 }
 

@@ -46,6 +46,8 @@ mod repeats;
 pub(crate) mod sasl;
 pub(crate) mod scram_credentials;
 mod screened;
+pub(crate) mod share_acknowledge;
+pub(crate) mod share_fetch;
 pub(crate) mod share_state;
 pub(crate) mod streams_groups;
 pub(crate) mod topics;

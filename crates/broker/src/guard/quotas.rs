@@ -158,7 +158,7 @@ impl<E: Env> Meter<E> {
         // A client must not escape its wait by connecting again.
         let kinds: &[Kind] = match api {
             ApiKey::PRODUCE => &[Kind::RequestTime, Kind::Produce],
-            ApiKey::FETCH => &[Kind::RequestTime, Kind::Fetch],
+            ApiKey::FETCH | ApiKey::SHARE_FETCH => &[Kind::RequestTime, Kind::Fetch],
             _ => &[Kind::RequestTime],
         };
         for kind in kinds {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use env::{Clock, Env};
 use metadata::Image;
-use protocol::{FetchResponse, ProduceResponse, Records};
+use protocol::{FetchResponse, ProduceResponse, Records, ShareFetchResponse};
 use records::BatchHeader;
 use types::{Mono, Uuid};
 
@@ -152,9 +152,20 @@ impl Counters {
         for topic in &response.responses {
             if let Some(counts) = counts.topic(image, topic.topic_id, &topic.topic) {
                 for partition in &topic.partitions {
-                    counts.fetches += 1;
-                    counts.failed_fetches += u64::from(partition.error_code != 0);
-                    counts.bytes_out += partition.records.as_ref().map_or(0, Records::len) as u64;
+                    counts.fetched(partition.error_code, partition.records.as_ref());
+                }
+            }
+        }
+    }
+
+    pub fn sent_to_share_consumer(&self, image: &Image, response: &ShareFetchResponse) {
+        let Some(mut counts) = self.lock() else {
+            return;
+        };
+        for topic in &response.responses {
+            if let Some(counts) = counts.topic(image, topic.topic_id, "") {
+                for partition in &topic.partitions {
+                    counts.fetched(partition.error_code, partition.records.as_ref());
                 }
             }
         }
@@ -162,6 +173,14 @@ impl Counters {
 
     fn lock(&self) -> Option<MutexGuard<'_, Counts>> {
         Some(self.0.get()?.lock().expect("no holder of this lock panics"))
+    }
+}
+
+impl TopicCounts {
+    fn fetched(&mut self, error_code: i16, records: Option<&Records>) {
+        self.fetches += 1;
+        self.failed_fetches += u64::from(error_code != 0);
+        self.bytes_out += records.map_or(0, Records::len) as u64;
     }
 }
 

@@ -39,6 +39,7 @@ use crate::quorum::{Found, QuorumHandle, QuorumParts, QuorumTask, missed, voters
 use crate::rejections::{self, Rejections};
 use crate::replication::{Replication, send_isr_changes};
 use crate::shard::{Tally, log_recovery};
+use crate::share::dead_letters::DeadLetterSender;
 use crate::share::state::StateLanes;
 use crate::surplus::SurplusReports;
 use crate::transactions::{Errands, run_errands};
@@ -213,6 +214,8 @@ impl<E: Env> Node<E> {
             logs,
             moves: Moves::default(),
             producer_ids: ProducerIds::new(controller.clone(), image.clone()),
+            shares: Arc::default(),
+            dead_letters: DeadLetterSender::new(&env, &config.security.to_brokers),
             share_state: StateLanes::new(&env, &config.security.to_brokers),
             image,
             applied,

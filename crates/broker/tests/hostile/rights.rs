@@ -81,6 +81,22 @@ fn refused() -> Vec<Case> {
             topic!(r.topic_data, name, partition_data).topic_id = id;
         }
         FetchRequest [Read Topic] { topic!(r.topics, topic, partitions).topic_id = id; }
+        ShareFetchRequest [Read Group, Read Topic] {
+            (r.group_id, r.member_id, r.max_records) = (Some(GROUP), Some(Str::from("m")), 1);
+            add(&mut r.topics).topic_id = id;
+            add(&mut r.topics[0].partitions);
+        }
+        ShareAcknowledgeRequest [Read Group] { r.group_id = Some(GROUP); }
+        ShareAcknowledgeRequest(2..=2) [Read Group, Read Topic] {
+            (r.group_id, r.ottla_action) = (Some(GROUP), 2);
+            add(&mut r.topics).topic_id = id;
+            add(&mut r.topics[0].partitions);
+        }
+        ShareAcknowledgeRequest(2..=2) [Describe Group, Describe Topic] {
+            (r.group_id, r.ottla_action) = (Some(GROUP), 1);
+            add(&mut r.topics).topic_id = id;
+            add(&mut r.topics[0].partitions);
+        }
         ListOffsetsRequest [Describe Topic] { topic!(r.topics, name, partitions); }
         OffsetForLeaderEpochRequest [Describe Topic] { topic!(r.topics, topic, partitions); }
         MetadataRequest [Describe Topic] { *r = make(&TOPIC); }

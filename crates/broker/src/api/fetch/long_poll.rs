@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use env::{Clock, Disk, Either3, Env, race3};
+use env::{Disk, Either3, Env, race3};
 use protocol::FetchResponse;
 use protocol::fetch_response::PartitionData;
 use tokio::sync::{Notify, oneshot};
@@ -18,12 +18,8 @@ use crate::fetch_session::{Kind, Wanted};
 use crate::guard::{Access, ClusterAction, Read, Topic, with_partition};
 use crate::memory::Held;
 use crate::shard::{Budget, Fetch, FetchAnswer, FetchPartition, Reader, ShardMessage};
-use crate::wait::rare_pause;
+use crate::wait::{rare_pause, waited_enough};
 
-/// How often a waiting fetch checks whether its connection blocks others, if the connection uses the pool of memory.
-const CHECK_MS: i64 = 100;
-/// The same if it does not. A later request of the connection can change that.
-const CHECK_MS_WITHOUT_POOL: i64 = 1_000;
 /// Most bytes that are read for a fetch while memory is short. Slow clients can take so much in time.
 const BYTES_MAX_WHEN_SHORT: usize = 1024 * 1024;
 
@@ -80,7 +76,8 @@ impl<E: Env> Poll<E> {
             {
                 break answers;
             }
-            let woken = race3(waiter.notified(), &mut superseded, self.waited_enough()).await;
+            let enough = waited_enough(&self.context.env, self.held.account(), self.deadline);
+            let woken = race3(waiter.notified(), &mut superseded, enough).await;
             if !matches!(woken, Either3::First(())) {
                 // The last look is what the client gets, however little.
                 break answers;
@@ -92,19 +89,6 @@ impl<E: Env> Poll<E> {
         self.held.grow(request_bytes + bytes(&answers)).await;
         let held = self.held.take();
         (self.read(kind, answers).await, held)
-    }
-
-    /// Waits until `max_wait_ms` are over, or until the connection blocks others.
-    async fn waited_enough(&self) {
-        let (clock, account) = (self.context.env.clock(), self.held.account());
-        while clock.mono() < self.deadline && !account.blocks_others() && !account.is_over_limit() {
-            let check_ms = match account.uses_pool() {
-                true => CHECK_MS,
-                false => CHECK_MS_WITHOUT_POOL,
-            };
-            let next_check = clock.mono().after_ms(check_ms);
-            clock.sleep_until(self.deadline.min(next_check)).await;
-        }
     }
 
     /// Asks every shard concerned, one after another, so that the byte limit is kept over all of them.

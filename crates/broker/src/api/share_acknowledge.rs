@@ -1,0 +1,274 @@
+//! ShareAcknowledge (key 79): accepts, releases, rejects or renews records. ShareFetch can do that, too.
+//!
+//! With the tagged field `OttlaAction`, an operator sees or releases what is in flight, without a session.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use env::Env;
+use metadata::features::SHARE_VERSION;
+use metadata::{Image, TopicImage};
+use protocol::share_acknowledge_request::AcknowledgePartition;
+use protocol::share_acknowledge_response::{
+    LeaderIdAndEpoch, NodeEndpoint, OttlaInFlight, PartitionData, ShareAcknowledgeTopicResponse,
+};
+use protocol::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, Str};
+use share::ShareKey;
+use share::partition::{Acknowledgements, InFlight, Refusal, Selection};
+use share::session::{FINAL_EPOCH, Member};
+use tokio::sync::oneshot;
+use types::{ErrorCode, PartitionIndex, TopicPartition};
+
+use super::Call;
+use super::leader_hints::LeaderHints;
+use crate::answer::Reply;
+use crate::guard::{Describe, Group, Operation, Read, needs};
+use crate::share::delivery::{self, Message};
+use crate::share::registry::SessionsOfConnection;
+use crate::share::settings::GroupSettings;
+
+needs!(ShareAcknowledgeRequest: Read on Group, Read on Topic, Describe on Group, Describe on Topic);
+
+/// The values of `OttlaAction`.
+const ACKNOWLEDGE: i8 = 0;
+const DESCRIBE: i8 = 1;
+const RELEASE: i8 = 2;
+
+/// As in Kafka: the length of a UUID.
+const MEMBER_ID_BYTES_MAX: usize = 36;
+
+pub(crate) async fn handle<E: Env>(
+    mut call: Call<'_, E>,
+    request: ShareAcknowledgeRequest,
+) -> Reply {
+    let (image, action) = (call.context.image(), request.ottla_action);
+    let right = if action == DESCRIBE { Describe } else { Read };
+    let member = match begin(&mut call, &image, &request, right) {
+        Ok(member) => member,
+        Err(refusal) => {
+            return call.to.now(&ShareAcknowledgeResponse {
+                error_code: refusal.error.0,
+                error_message: Some(Str::from_static(refusal.message)),
+                ..Default::default()
+            });
+        }
+    };
+    let (mut asked, mut named) = (Vec::new(), BTreeSet::new());
+    for topic in &request.topics {
+        let found = call.access.topic_by_id(right, &image, topic.topic_id);
+        let partitions = topic.partitions.iter().map(|data| {
+            let partition = TopicPartition {
+                topic_id: topic.topic_id,
+                partition: PartitionIndex(data.partition_index),
+            };
+            let found = match named.insert(partition) {
+                true => found,
+                false => Err(ErrorCode::INVALID_REQUEST),
+            };
+            let message = |reply| message(&request, &member, data, reply);
+            let answer = ask(&call, &image, &member, found, partition, message);
+            (partition, answer)
+        });
+        asked.push((topic.topic_id, partitions.collect::<Vec<_>>()));
+    }
+    if action == ACKNOWLEDGE && request.share_session_epoch == FINAL_EPOCH {
+        call.context.shares.lock().close(&member);
+    }
+    let (context, listener) = (call.context.clone(), call.peer.listener);
+    let mut response = ShareAcknowledgeResponse {
+        acquisition_lock_timeout_ms: lock_ms(&image, &member),
+        ..Default::default()
+    };
+    call.to.later(async move {
+        let mut hints = LeaderHints::new(&context, listener);
+        for (topic_id, answers) in asked {
+            let mut partitions = Vec::with_capacity(answers.len());
+            for (partition, answer) in answers {
+                partitions.push(partition_data(partition, answer.get().await, &mut hints));
+            }
+            response.responses.push(ShareAcknowledgeTopicResponse {
+                topic_id,
+                partitions,
+            });
+        }
+        let nodes = hints.nodes.into_iter().map(|(node_id, node)| NodeEndpoint {
+            node_id,
+            host: node.host,
+            port: node.port,
+            rack: node.rack,
+        });
+        response.node_endpoints = nodes.collect();
+        response
+    })
+}
+
+/// Checks the request as a whole, and advances its session.
+fn begin<E: Env>(
+    call: &mut Call<'_, E>,
+    image: &Image,
+    request: &ShareAcknowledgeRequest,
+    right: Operation,
+) -> Result<Member, Refusal> {
+    let ids = (request.group_id.as_ref(), request.member_id.as_ref());
+    let member = member(call, image, right, ids)?;
+    match request.ottla_action {
+        ACKNOWLEDGE => {
+            join_connection(call, &member)?;
+            let sessions = &mut call.context.shares.lock().sessions;
+            sessions.resume(&member, call.peer.id, request.share_session_epoch)?;
+        }
+        DESCRIBE => {}
+        RELEASE => {
+            let group = &member.group_id;
+            (call.access).audit_some(format_args!("release records of group {group:.256}"));
+        }
+        _ => return Err(invalid("This node does not know the OttlaAction.")),
+    }
+    Ok(member)
+}
+
+fn message(
+    request: &ShareAcknowledgeRequest,
+    member: &Member,
+    data: &AcknowledgePartition,
+    reply: delivery::Reply,
+) -> Result<Message, Refusal> {
+    let mut named = Acknowledgements::default();
+    for batch in &data.acknowledgement_batches {
+        let types = match request.ottla_action {
+            ACKNOWLEDGE => &batch.acknowledge_types[..],
+            // Only the offsets count.
+            _ => &[0],
+        };
+        let offsets = (batch.first_offset, batch.last_offset);
+        named.add(offsets, types, request.is_renew_ack)?;
+    }
+    let member_id = member.member_id.clone();
+    Ok(match request.ottla_action {
+        DESCRIBE => Message::Describe(reply),
+        RELEASE => {
+            let member_id = Some(member_id).filter(|it| !it.is_empty());
+            Message::Release(Selection::new(member_id, named), reply)
+        }
+        _ => Message::Acknowledge(member_id, named, reply),
+    })
+}
+
+fn partition_data<E: Env>(
+    partition: TopicPartition,
+    result: Result<Vec<InFlight>, Refusal>,
+    hints: &mut LeaderHints<'_, E>,
+) -> PartitionData {
+    let mut data = PartitionData {
+        partition_index: partition.partition.0,
+        ..Default::default()
+    };
+    match result {
+        Ok(rows) => data.ottla_in_flight = rows.into_iter().map(row).collect(),
+        Err(Refusal { error, message }) => {
+            (data.error_code, data.error_message) = (error.0, Some(Str::from_static(message)));
+            if let Some((id, epoch)) = hints.after(error, partition) {
+                data.current_leader = LeaderIdAndEpoch {
+                    leader_id: id.0,
+                    leader_epoch: epoch.0,
+                };
+            }
+        }
+    }
+    data
+}
+
+fn row(row: InFlight) -> OttlaInFlight {
+    let ms = |duration: std::time::Duration| duration.as_millis() as i64;
+    OttlaInFlight {
+        first_offset: row.offsets.start,
+        last_offset: row.offsets.end - 1,
+        delivery_state: row.state as i8,
+        delivery_count: row.delivery_count,
+        member_id: row.member,
+        held_ms: ms(row.held),
+        remaining_ms: ms(row.remaining),
+    }
+}
+
+/// The sender, if share groups are on and it has `right` on its group.
+pub(super) fn member<E: Env>(
+    call: &Call<'_, E>,
+    image: &Image,
+    right: Operation,
+    (group_id, member_id): (Option<&Str>, Option<&Str>),
+) -> Result<Member, Refusal> {
+    let group_id = group_id.ok_or(invalid("The request has no group id."))?;
+    call.access.check(right, Group, group_id)?;
+    if image.feature_level(SHARE_VERSION) == 0 {
+        return Err(Refusal {
+            error: ErrorCode::UNSUPPORTED_VERSION,
+            message: "Share groups are off. Upgrade the feature share.version.",
+        });
+    }
+    Ok(Member {
+        group_id: group_id.detached(),
+        member_id: member_id.map(Str::detached).unwrap_or_default(),
+    })
+}
+
+/// Checks that `member` can have a session, and lets that session end with this connection.
+pub(super) fn join_connection<E: Env>(
+    call: &mut Call<'_, E>,
+    member: &Member,
+) -> Result<(), Refusal> {
+    if !(1..=MEMBER_ID_BYTES_MAX).contains(&member.member_id.len()) {
+        return Err(invalid("The member id must have 1 to 36 characters."));
+    }
+    let (shares, connection) = (&call.context.shares, call.peer.id);
+    (call.peer.share_sessions).get_or_insert_with(|| SessionsOfConnection {
+        shares: shares.clone(),
+        connection,
+    });
+    Ok(())
+}
+
+/// The answer of a share partition.
+pub(super) struct Answer(Result<oneshot::Receiver<Result<Vec<InFlight>, Refusal>>, Refusal>);
+
+impl Answer {
+    pub async fn get(self) -> Result<Vec<InFlight>, Refusal> {
+        (self.0?.await).unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into()))
+    }
+}
+
+/// Sends a message to a share partition of this node. `topic` is the result of the check of rights.
+pub(super) fn ask<E: Env>(
+    call: &Call<'_, E>,
+    image: &Image,
+    member: &Member,
+    topic: Result<&Arc<TopicImage>, ErrorCode>,
+    partition: TopicPartition,
+    message: impl FnOnce(delivery::Reply) -> Result<Message, Refusal>,
+) -> Answer {
+    let send = || {
+        topic?;
+        let (reply, answer) = oneshot::channel();
+        let message = message(reply)?;
+        crate::share::led_here(image, &partition)?;
+        let key = ShareKey {
+            group_id: member.group_id.clone(),
+            partition,
+        };
+        if let Some(unsent) = call.context.shares.lock().send(&key, message) {
+            unsent.answer_without_state();
+        }
+        Ok(answer)
+    };
+    Answer(send())
+}
+
+pub(super) fn lock_ms(image: &Image, member: &Member) -> i32 {
+    let group_id = &member.group_id;
+    GroupSettings { image, group_id }.lock_ms()
+}
+
+pub(super) fn invalid(message: &'static str) -> Refusal {
+    let error = ErrorCode::INVALID_REQUEST;
+    Refusal { error, message }
+}

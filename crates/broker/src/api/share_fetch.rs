@@ -1,0 +1,298 @@
+//! ShareFetch (key 78): acknowledges records, acquires further ones, and waits for them if needed.
+//!
+//! The acknowledgements are sent at once. Records are acquired only when the answer has its turn
+//! (`long_poll`), because their locks run from then on.
+
+mod long_poll;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use env::{Clock, Env};
+use metadata::Image;
+use protocol::share_fetch_request::FetchPartition;
+use protocol::share_fetch_response::{
+    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
+};
+use protocol::{ShareFetchRequest, ShareFetchResponse, Str};
+use security::quota;
+use share::partition::{Acknowledgements, Claim, Refusal};
+use share::session::{FINAL_EPOCH, INITIAL_EPOCH, Member};
+use types::{ErrorCode, Offset, PartitionIndex, TopicPartition, Uuid};
+
+use self::long_poll::Poll;
+use super::Call;
+use super::leader_hints::LeaderHints;
+use super::share_acknowledge::{Answer, ask, invalid, join_connection, lock_ms, member};
+use crate::answer::{Outcome, Reply};
+use crate::guard::{Read, needs};
+use crate::rejections::{Closing, Reason};
+use crate::share::basket::Part;
+use crate::share::delivery::Message;
+use crate::wait::waited_enough;
+
+needs!(ShareFetchRequest: Read on Group, Read on Topic);
+
+/// A session may have so many more partitions than the cluster: those of new and of deleted topics.
+const UNKNOWN_PARTITIONS_MAX: usize = 1_000;
+/// Memory for each partition of a session: the message to its task, and its part of the answer.
+const PARTITION_BYTES: usize =
+    size_of::<Message>() + size_of::<Part>() + size_of::<PartitionData>();
+
+pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ShareFetchRequest) -> Reply {
+    let (to, context, image) = (call.to, call.context.clone(), call.context.image());
+    // Otherwise a deleted user could leave a fetch behind for days.
+    let session_end = call.peer.sasl.as_ref().and_then(|it| it.end());
+    let deadline = (context.env.clock().mono()).after_ms(request.max_wait_ms.into());
+    let deadline = session_end.map_or(deadline, |end| end.min(deadline));
+    let begun = match begin(&mut call, &image, &request) {
+        Ok(begun) => begun,
+        Err(Refusal { error, message }) => {
+            let held = call.held.take();
+            return to.later(async move {
+                // As in Kafka. Otherwise the client would ask again at once.
+                if error == ErrorCode::SHARE_SESSION_LIMIT_REACHED {
+                    waited_enough(&context.env, held.account(), deadline).await;
+                }
+                ShareFetchResponse {
+                    error_code: error.0,
+                    error_message: Some(Str::from_static(message)),
+                    ..Default::default()
+                }
+            });
+        }
+    };
+    let Begun {
+        member,
+        mut partitions,
+        added,
+    } = begun;
+    let acknowledged = acknowledge(&call, &image, &member, &request);
+    let is_final = request.share_session_epoch == FINAL_EPOCH;
+    if is_final {
+        context.shares.lock().close(&member);
+    }
+    if is_final || request.is_renew_ack {
+        partitions.clear();
+    }
+    let bytes = (partitions.len() + acknowledged.len()) * PARTITION_BYTES;
+    call.held.resize(call.frame_bytes + bytes).await;
+    let limit = |bytes| usize::try_from(bytes).unwrap_or(0);
+    let bytes_max = limit(request.max_bytes)
+        .min(context.config.limits.fetch_bytes_max)
+        .min(call.meter.fetch_bytes_max());
+    let poll = Poll {
+        context: context.clone(),
+        access: call.access,
+        claim: Claim {
+            member: member.member_id.clone(),
+            from: Offset(0),
+            records_max: match request.max_bytes {
+                ..=0 => 0,
+                _ => request.max_records.into(),
+            },
+            is_exact: request.share_acquire_mode == 1,
+            batch_size: request.batch_size.into(),
+            bytes_max,
+            min_one: true,
+        },
+        bytes_min: limit(request.min_bytes).min(bytes_max),
+        member: member.clone(),
+        partitions,
+        added,
+        deadline,
+        held: call.held.take(),
+    };
+    let (meter, listener) = (call.meter.clone(), call.peer.listener);
+    Reply::InTurn(Box::pin(async move {
+        meter.wait().await;
+        if session_end.is_some_and(|end| context.env.clock().mono() >= end) {
+            let why = "the session has expired before a fetch had its turn";
+            return Outcome::Close(Closing::new(Reason::Authentication, why));
+        }
+        let (parts, held) = meter.timed(std::pin::pin!(poll.run())).await;
+        let bytes: usize = parts.values().map(|part| part.records.len()).sum();
+        let hints = LeaderHints::new(&context, listener);
+        let mut response = respond(parts, acknowledged, hints).await;
+        let image = context.image();
+        context.counters.sent_to_share_consumer(&image, &response);
+        response.acquisition_lock_timeout_ms = lock_ms(&image, &member);
+        response.throttle_time_ms = meter.spend(quota::Kind::Fetch, bytes as f64);
+        match to.frame(&response) {
+            Outcome::Frame(chunks) => Outcome::Held(chunks, held),
+            other => other,
+        }
+    }))
+}
+
+struct Begun {
+    member: Member,
+    /// The partitions of the session.
+    partitions: Vec<TopicPartition>,
+    /// Those that this request has added.
+    added: BTreeSet<TopicPartition>,
+}
+
+/// Checks the request as a whole, and opens or updates its session.
+fn begin<E: Env>(
+    call: &mut Call<'_, E>,
+    image: &Image,
+    request: &ShareFetchRequest,
+) -> Result<Begun, Refusal> {
+    let ids = (request.group_id.as_ref(), request.member_id.as_ref());
+    let member = member(call, image, Read, ids)?;
+    join_connection(call, &member)?;
+    validate(request)?;
+    let (mut registry, connection) = (call.context.shares.lock(), call.peer.id);
+    let session = match request.share_session_epoch {
+        INITIAL_EPOCH => {
+            let sessions_max = image.layers().int("group.share.max.share.sessions");
+            (registry.sessions).open(&member, connection, sessions_max as usize)?
+        }
+        epoch => registry.sessions.resume(&member, connection, epoch)?,
+    };
+    let added = (request.topics.iter())
+        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it)))
+        .map(|(topic_id, it)| partition(topic_id, it.partition_index))
+        .filter(|partition| session.add(*partition))
+        .collect();
+    for topic in &request.forgotten_topics_data {
+        for index in &topic.partitions {
+            session.forget(&partition(topic.topic_id, *index));
+        }
+    }
+    let partitions = session.partitions();
+    if partitions.len() > image.partition_count() + UNKNOWN_PARTITIONS_MAX {
+        registry.close(&member);
+        return Err(invalid("The session has too many unknown partitions."));
+    }
+    Ok(Begun {
+        member,
+        partitions,
+        added,
+    })
+}
+
+fn validate(request: &ShareFetchRequest) -> Result<(), Refusal> {
+    let mut partitions = request.topics.iter().flat_map(|it| &it.partitions);
+    let limits = [
+        request.max_wait_ms,
+        request.min_bytes,
+        request.max_bytes,
+        request.max_records,
+    ];
+    if request.is_renew_ack && limits != [0; 4] {
+        Err(invalid(
+            "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0.",
+        ))
+    } else if !matches!(request.share_acquire_mode, 0 | 1) {
+        Err(invalid("The acquire mode is unknown."))
+    } else if request.share_session_epoch == INITIAL_EPOCH && partitions.any(has_acknowledgements) {
+        Err(invalid(
+            "A request that opens a session cannot acknowledge.",
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+fn has_acknowledgements(data: &FetchPartition) -> bool {
+    !data.acknowledgement_batches.is_empty()
+}
+
+fn acknowledge<E: Env>(
+    call: &Call<'_, E>,
+    image: &Image,
+    member: &Member,
+    request: &ShareFetchRequest,
+) -> Vec<(TopicPartition, Answer)> {
+    let mut asked = Vec::new();
+    for topic in &request.topics {
+        let mut found = None;
+        for data in topic
+            .partitions
+            .iter()
+            .filter(|it| has_acknowledgements(it))
+        {
+            let check = || call.access.topic_by_id(Read, image, topic.topic_id);
+            let found = *found.get_or_insert_with(check);
+            let message = |reply| {
+                let mut all = Acknowledgements::default();
+                for batch in &data.acknowledgement_batches {
+                    let offsets = (batch.first_offset, batch.last_offset);
+                    all.add(offsets, &batch.acknowledge_types, request.is_renew_ack)?;
+                }
+                Ok(Message::Acknowledge(member.member_id.clone(), all, reply))
+            };
+            let partition = partition(topic.topic_id, data.partition_index);
+            asked.push((
+                partition,
+                ask(call, image, member, found, partition, message),
+            ));
+        }
+    }
+    asked
+}
+
+async fn respond<E: Env>(
+    mut parts: BTreeMap<TopicPartition, Part>,
+    acknowledged: Vec<(TopicPartition, Answer)>,
+    mut hints: LeaderHints<'_, E>,
+) -> ShareFetchResponse {
+    let mut refused = BTreeMap::new();
+    for (partition, answer) in acknowledged {
+        parts.entry(partition).or_default();
+        refused.extend(answer.get().await.err().map(|it| (partition, it)));
+    }
+    let fields = |refusal: Option<Refusal>| match refusal {
+        Some(it) => (it.error.0, Some(Str::from_static(it.message))),
+        None => (0, None),
+    };
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    for (partition, part) in parts {
+        let refused = refused.remove(&partition);
+        let (error_code, error_message) = fields(part.refusal);
+        let (acknowledge_error_code, acknowledge_error_message) = fields(refused);
+        let leader = (part.refusal.or(refused)).and_then(|it| hints.after(it.error, partition));
+        let acquired = part.deliveries.into_iter().map(|it| AcquiredRecords {
+            first_offset: it.offsets.start,
+            last_offset: it.offsets.end - 1,
+            delivery_count: it.count,
+        });
+        let data = PartitionData {
+            partition_index: partition.partition.0,
+            error_code,
+            error_message,
+            acknowledge_error_code,
+            acknowledge_error_message,
+            current_leader: leader.map_or_else(Default::default, |(id, epoch)| LeaderIdAndEpoch {
+                leader_id: id.0,
+                leader_epoch: epoch.0,
+            }),
+            records: Some(part.records),
+            acquired_records: acquired.collect(),
+        };
+        topics.entry(partition.topic_id).or_default().push(data);
+    }
+    let topic = |(topic_id, partitions)| ShareFetchableTopicResponse {
+        topic_id,
+        partitions,
+    };
+    let nodes = hints.nodes.into_iter().map(|(node_id, node)| NodeEndpoint {
+        node_id,
+        host: node.host,
+        port: node.port,
+        rack: node.rack,
+    });
+    ShareFetchResponse {
+        responses: topics.into_iter().map(topic).collect(),
+        node_endpoints: nodes.collect(),
+        ..Default::default()
+    }
+}
+
+fn partition(topic_id: Uuid, index: i32) -> TopicPartition {
+    TopicPartition {
+        topic_id,
+        partition: PartitionIndex(index),
+    }
+}

@@ -1,0 +1,292 @@
+//! Writes dead letters (KIP-1191): one record in the group's dead-letter topic for each that was given up.
+//!
+//! A letter can be written twice, but is never dropped. If the topic cannot take it, the record stays
+//! in the state *Archiving*, and the node logs why.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use channel::Dialer;
+use env::{Clock, Env};
+use metadata::{Image, TopicImage};
+use partition::Acks;
+use protocol::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::{Message, ProduceRequest, Records, Str};
+use records::{Batch, BatchBuilder, Codec, Record};
+use share::ShareKey;
+use share::partition::{DeadLetter, whole_batches};
+use tokio::sync::{Semaphore, oneshot};
+use types::{ErrorCode, NextOffset, Offset, PartitionIndex, TimestampMs, TopicPartition};
+
+use super::log::{Found, Log, READ_BYTES};
+use super::settings::GroupSettings;
+use crate::context::Context;
+use crate::lanes::COMMIT_MS;
+use crate::memory::{Account, Held};
+use crate::peers::Peers;
+use crate::shard::{Isolation, Produce, ShardMessage};
+use crate::wait::within;
+use crate::{auto_create, policy};
+
+/// How many share partitions of a node write dead letters at one time.
+const WRITES_MAX: usize = 4;
+/// The time for connecting to another broker, and for the way there and back.
+const NETWORK_MS: i64 = 2_000;
+
+pub(crate) struct DeadLetterSender<E: Env> {
+    peers: Peers<E>,
+    turns: Semaphore,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("the name {0} must begin with {1:?}, as errors.deadletterqueue.topic.name.prefix says")]
+    Prefix(Str, String),
+    #[error("topic {0} does not exist: create it with errors.deadletterqueue.group.enable=true")]
+    Missing(Str),
+    #[error("topic {0} needs the setting errors.deadletterqueue.group.enable=true")]
+    NotEnabled(Str),
+    #[error("topic {0} cannot take its own dead letters: give the group another topic")]
+    Circle(Str),
+    #[error("the records cannot be read: {0}")]
+    Read(ErrorCode),
+    #[error("topic {0} has not taken them: {1}")]
+    Write(Str, String),
+}
+
+impl<E: Env> DeadLetterSender<E> {
+    pub fn new(env: &E, dialer: &Dialer) -> DeadLetterSender<E> {
+        DeadLetterSender {
+            peers: Peers::new(env.clone(), dialer, NETWORK_MS),
+            turns: Semaphore::new(WRITES_MAX),
+        }
+    }
+}
+
+/// Writes as many of `letters` as fit into one batch. Returns the offset before which all are written.
+pub(super) async fn write<E: Env>(
+    context: &Context<E>,
+    key: &ShareKey,
+    letters: &[DeadLetter],
+) -> Result<NextOffset, Failure> {
+    let _turn = context.dead_letters.turns.acquire().await;
+    let from = Offset(letters[0].offsets.start);
+    let (image, group_id) = (context.image(), &key.group_id);
+    let settings = GroupSettings {
+        image: &image,
+        group_id,
+    };
+    let source = image.topic_by_id(key.partition.topic_id);
+    let (Some(name), Some(source)) = (settings.dead_letter_topic(), source) else {
+        // The share partition is about to see this change of the metadata.
+        return Ok(from.end_before());
+    };
+    let target = find_topic(context, &image, name, source).await?;
+    let log = Log {
+        context,
+        partition: key.partition,
+        isolation: Isolation::Uncommitted,
+    };
+    let found = log.read(from, READ_BYTES, Weak::new()).await;
+    let chunks = match found.map_err(Failure::Read)? {
+        Found::Batches(chunks, _) => chunks,
+        Found::LogStart(start) => return Ok(start.end_before()),
+        Found::Nothing | Found::TryAgain => {
+            return Err(Failure::Read(ErrorCode::OFFSET_NOT_AVAILABLE));
+        }
+    };
+    let config = &target.config;
+    let bytes_max = i64::from(config.max_message_bytes).min(config.segment_bytes.into());
+    let mut writer = Writer {
+        key,
+        topic: &source.name,
+        copies: settings.is_set("errors.deadletterqueue.copy.record.enable"),
+        now: context.env.clock().wall().into(),
+        bytes_max: usize::try_from(bytes_max).unwrap_or(0),
+        decompressed_bytes_max: context.config.limits.decompressed_bytes_max,
+        builder: BatchBuilder::new(Codec::None),
+    };
+    let end = writer.add_all(&whole_batches(&chunks), letters);
+    if !writer.builder.is_empty() {
+        let index = key.partition.partition.0 % target.partitions.len() as i32;
+        let appended = append(context, &target, index, writer.builder.build()).await;
+        appended.map_err(|why| Failure::Write(target.name.clone(), why))?;
+    }
+    Ok(end)
+}
+
+/// The prefix and the topic's own setting keep a group from writing to any topic it likes.
+async fn find_topic<E: Env>(
+    context: &Context<E>,
+    image: &Image,
+    name: Str,
+    source: &TopicImage,
+) -> Result<Arc<TopicImage>, Failure> {
+    let layers = image.layers();
+    let prefix = layers.text("errors.deadletterqueue.topic.name.prefix");
+    if let Some(prefix) = prefix.filter(|it| !name.starts_with(it)) {
+        return Err(Failure::Prefix(name, prefix));
+    }
+    if name == source.name {
+        return Err(Failure::Circle(name));
+    }
+    if image.topic(&name).is_none()
+        && layers.boolean("errors.deadletterqueue.auto.create.topics.enable")
+        && let Err(error) = auto_create::dead_letter_topic(context, &name).await
+    {
+        return Err(Failure::Write(name, error.to_string()));
+    }
+    match context.image().topic(&name) {
+        Some(topic) if topic.config.accepts_dead_letters => Ok(topic.clone()),
+        Some(_) => Err(Failure::NotEnabled(name)),
+        None => Err(Failure::Missing(name)),
+    }
+}
+
+/// Builds one batch of dead letters.
+struct Writer<'a> {
+    key: &'a ShareKey,
+    topic: &'a str,
+    /// Whether a letter has the key, the value and the headers of its record.
+    copies: bool,
+    now: TimestampMs,
+    bytes_max: usize,
+    decompressed_bytes_max: usize,
+    builder: BatchBuilder,
+}
+
+impl Writer<'_> {
+    /// Returns the offset before which all letters are added. An offset without a record needs none.
+    fn add_all(&mut self, batches: &[Batch], letters: &[DeadLetter]) -> NextOffset {
+        let mut end = NextOffset(letters[0].offsets.start);
+        let next_letter = |at| letters.get(letters.partition_point(|it| it.offsets.end <= at));
+        for batch in batches {
+            let (first, next) = (batch.header().base_offset.0, batch.header().next_offset());
+            end = next;
+            if next_letter(first).is_none_or(|it| it.offsets.start >= next.0) {
+                continue;
+            }
+            let records: Box<dyn Iterator<Item = Record>> =
+                match batch.records(self.decompressed_bytes_max) {
+                    Ok(records) => Box::new(records.map_while(Result::ok)),
+                    // This may be why the consumers have failed. The headers still tell where it is.
+                    Err(_) => Box::new((first..next.0).map(without_content)),
+                };
+            for record in records {
+                let offset = record.offset;
+                let letter = next_letter(offset.0).filter(|it| it.offsets.contains(&offset.0));
+                if letter.is_some_and(|letter| !self.add(letter, record)) {
+                    return offset.end_before();
+                }
+            }
+        }
+        end
+    }
+
+    /// Returns false if the batch is full. A record that is too large for the topic is not copied.
+    fn add(&mut self, letter: &DeadLetter, record: Record) -> bool {
+        let (offset, index) = (record.offset, self.key.partition.partition);
+        let headers = letter.headers(&self.key.group_id, self.topic, index, offset);
+        let mut copy = match self.copies {
+            true => record,
+            false => without_content(offset.0),
+        };
+        copy.headers.extend(headers.clone());
+        let (key, value) = (copy.key.as_deref(), copy.value.as_deref());
+        if self.builder.size_with(self.now, key, value, &copy.headers) <= self.bytes_max {
+            self.builder.append(self.now, key, value, &copy.headers);
+        } else if self.builder.is_empty() {
+            self.builder.append(self.now, None, None, &headers);
+        } else {
+            return false;
+        }
+        true
+    }
+}
+
+fn without_content(offset: i64) -> Record {
+    Record {
+        offset: Offset(offset),
+        timestamp: TimestampMs::NONE,
+        key: None,
+        value: None,
+        headers: Vec::new(),
+    }
+}
+
+/// Appends a batch with `acks=all`, on this node or another.
+async fn append<E: Env>(
+    context: &Context<E>,
+    topic: &TopicImage,
+    index: i32,
+    batch: Bytes,
+) -> Result<(), String> {
+    let image = context.image();
+    let leader = (topic.partition(index)).and_then(|it| image.broker(it.leader));
+    let leader = leader.ok_or("its partition has no leader")?;
+    if leader.id == context.config.node_id {
+        return append_here(context, topic, index, batch).await;
+    }
+    let endpoint = (leader.endpoint(context.config.inter_broker_listener()))
+        .ok_or("its leader has no listener of the name in inter.broker.listener.name")?;
+    let request = ProduceRequest {
+        transactional_id: None,
+        acks: -1,
+        timeout_ms: COMMIT_MS as i32,
+        topic_data: vec![TopicProduceData {
+            topic_id: topic.id,
+            partition_data: vec![PartitionProduceData {
+                index,
+                records: Some(Records::from_chunks(vec![batch])),
+            }],
+            ..Default::default()
+        }],
+    };
+    let address = (endpoint.host.to_string(), endpoint.port);
+    let peers = &context.dead_letters.peers;
+    let response = peers.call(&address, &request, COMMIT_MS).await;
+    let topics = response.map_err(|error| error.to_string())?.responses;
+    let answer = topics.iter().flat_map(|it| &it.partition_responses).next();
+    match answer.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |it| {
+        ErrorCode(it.error_code)
+    }) {
+        ErrorCode::NONE => Ok(()),
+        error => Err(error.to_string()),
+    }
+}
+
+async fn append_here<E: Env>(
+    context: &Context<E>,
+    topic: &TopicImage,
+    index: i32,
+    batch: Bytes,
+) -> Result<(), String> {
+    let partition = TopicPartition {
+        topic_id: topic.id,
+        partition: PartitionIndex(index),
+    };
+    if context.logs.placement().is_full(partition) {
+        return Err("the disk is nearly full".to_owned());
+    }
+    let policy = policy::produce(
+        &topic.config,
+        ProduceRequest::VERSIONS.1,
+        context.env.clock().wall(),
+        context.config.limits.decompressed_bytes_max,
+    );
+    let (reply, result) = oneshot::channel();
+    let produce = Produce {
+        partition,
+        batch: records::validate(batch, &policy).map_err(|it| it.message)?,
+        writer: None,
+        acks: Acks::All,
+        timeout_ms: COMMIT_MS as i32,
+        held: Arc::new(Held::new(&Account::new(&context.memory))),
+        reply,
+    };
+    let shard = &context.shards[context.shard_of(&partition)];
+    let _ = shard.send(ShardMessage::Produce(vec![produce])).await;
+    let result = within(&context.env, COMMIT_MS + NETWORK_MS, result).await;
+    let result = (result.and_then(Result::ok)).unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
+    result.map(drop).map_err(|error| error.to_string())
+}

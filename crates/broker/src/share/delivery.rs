@@ -1,0 +1,387 @@
+//! The task of one share partition on the leader of its partition.
+//!
+//! The first fetch starts it. It ends when this node stops leading, or after a minute without use.
+//! It reads the log itself (`fetches`), while writes of state and of dead letters run beside it.
+
+mod fetches;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use env::{Clock, Either3, Env, Spawner, race, race3, watch};
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use metadata::Image;
+use protocol::Str;
+use share::ShareKey;
+use share::coordinator::{NO_START, Read, State, Write};
+use share::partition::{
+    Acknowledgements, Effect, InFlight, Input, Refusal, Selection, Settings, SharePartition,
+};
+use tokio::sync::{mpsc, oneshot};
+use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now};
+
+pub(crate) use self::fetches::Waiter;
+
+use self::fetches::Fetches;
+use super::dead_letters::{self, Failure};
+use super::log::Log;
+use super::settings::GroupSettings;
+use super::{led_here, state};
+use crate::context::Context;
+use crate::log_driver::next_job;
+use crate::shard::{Isolation, OffsetSpec};
+use crate::wait::pause;
+
+const IDLE_MS: i64 = 60_000;
+const MESSAGES_PER_TURN: usize = 256;
+/// The pause before the state is read again.
+const RELOAD_MS: i64 = 50;
+/// The pause after dead letters could not be written.
+const DEAD_LETTERS_RETRY_MS: i64 = 1_000;
+
+/// Gets the rows that an operator has asked for. If it is dropped, this node no longer leads.
+pub(crate) type Reply = oneshot::Sender<Result<Vec<InFlight>, Refusal>>;
+
+pub(crate) enum Message {
+    Fetch {
+        waiter: Waiter,
+        /// Whether the partition is new in the session. The group may have been reset before.
+        is_first: bool,
+    },
+    Acknowledge(Str, Acknowledgements, Reply),
+    /// The session of this member has ended.
+    Left(Str),
+    Describe(Reply),
+    Release(Selection, Reply),
+}
+
+impl Message {
+    /// Answers for a share partition that is not loaded, and so has no acquired records.
+    pub fn answer_without_state(self) {
+        let _ = match self {
+            Message::Acknowledge(.., reply) => reply.send(Err(Refusal::NOT_ACQUIRED)),
+            Message::Describe(reply) | Message::Release(_, reply) => reply.send(Ok(Vec::new())),
+            Message::Fetch { .. } | Message::Left(_) => Ok(()),
+        };
+    }
+}
+
+enum Done {
+    Loaded(Result<State, ErrorCode>),
+    Written(Result<(), ErrorCode>),
+    DeadLetters(Result<NextOffset, Failure>),
+}
+
+struct Task<E: Env> {
+    context: Arc<Context<E>>,
+    key: ShareKey,
+    inbox: mpsc::UnboundedReceiver<Message>,
+    images: watch::Receiver<Arc<Image>>,
+    leader_epoch: Option<LeaderEpoch>,
+    settings: Settings,
+    isolation: Isolation,
+    /// `None` while it is loaded.
+    core: Option<SharePartition>,
+    state_epoch: i32,
+    jobs: FuturesUnordered<BoxFuture<'static, Done>>,
+    fetches: Fetches,
+    replies: BTreeMap<u64, (Reply, Vec<InFlight>)>,
+    tokens: u64,
+    last_use: Mono,
+    /// The log gets only the first of several equal failures.
+    dead_letter_failure: Option<Failure>,
+}
+
+pub(super) fn start<E: Env>(
+    context: Arc<Context<E>>,
+    key: ShareKey,
+    inbox: mpsc::UnboundedReceiver<Message>,
+) {
+    let (spawner, stopping) = (context.env.spawner().clone(), context.stopping.clone());
+    let task = Task {
+        images: context.image.clone(),
+        last_use: context.env.clock().mono(),
+        context,
+        key,
+        inbox,
+        leader_epoch: None,
+        settings: Settings::default(),
+        isolation: Isolation::Uncommitted,
+        core: None,
+        state_epoch: 0,
+        jobs: FuturesUnordered::new(),
+        fetches: Fetches::default(),
+        replies: BTreeMap::new(),
+        tokens: 0,
+        dead_letter_failure: None,
+    };
+    spawner.spawn("share partition", async move {
+        race(stopping.wait(), Box::pin(task.run())).await;
+    });
+}
+
+impl<E: Env> Task<E> {
+    async fn run(mut self) {
+        let Err(refusal) = self.serve().await else {
+            return;
+        };
+        self.context.shares.lock().remove(&self.key);
+        while let Ok(message) = self.inbox.try_recv() {
+            if let Message::Fetch { waiter, .. } = message {
+                self.fetches.add(waiter);
+            }
+        }
+        self.fetches.refuse_all(self.key.partition, refusal);
+    }
+
+    /// Returns when the task is idle and has left the registry, or with the reason why it must end.
+    async fn serve(&mut self) -> Result<(), Refusal> {
+        self.follow_metadata()?;
+        self.load(0);
+        let mut wake_at = Mono(0);
+        loop {
+            let timer = self.context.env.clock().sleep_until(wake_at);
+            let asked = race3(self.fetches.news(), self.inbox.recv(), timer);
+            match race3(self.images.changed(), next_job(&mut self.jobs), asked).await {
+                Either3::First(Ok(())) => self.follow_metadata()?,
+                Either3::First(Err(_)) | Either3::Third(Either3::Second(None)) => {
+                    return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
+                }
+                Either3::Second(done) => self.finish(done)?,
+                Either3::Third(Either3::Second(Some(message))) => self.handle(message),
+                Either3::Third(Either3::First(()) | Either3::Third(())) => {}
+            }
+            for _ in 0..MESSAGES_PER_TURN {
+                match self.inbox.try_recv() {
+                    Ok(message) => self.handle(message),
+                    Err(_) => break,
+                }
+            }
+            let now = self.now().mono;
+            if self.deadline().is_some_and(|at| at <= now) {
+                self.step(Input::Timer);
+            }
+            let next_turn = self.serve_fetches().await;
+            if self.leave_if_idle(now) {
+                return Ok(());
+            }
+            let others = next_turn.into_iter().chain(self.deadline());
+            wake_at = others.fold(self.last_use.after_ms(IDLE_MS), Ord::min);
+        }
+    }
+
+    fn handle(&mut self, message: Message) {
+        let now = self.now().mono;
+        self.last_use = now;
+        match (message, &self.core) {
+            (Message::Fetch { waiter, is_first }, _) => {
+                self.fetches.add(waiter);
+                if is_first {
+                    self.step(Input::Confirm);
+                }
+            }
+            (Message::Left(member), _) => {
+                self.fetches.remove(&member);
+                self.step(Input::Left(&member));
+            }
+            (message, None) => message.answer_without_state(),
+            (Message::Acknowledge(member, acknowledgements, reply), Some(_)) => {
+                let token = self.token(reply, Vec::new());
+                self.step(Input::Acknowledge {
+                    token,
+                    member: &member,
+                    acknowledgements: &acknowledgements,
+                });
+            }
+            (Message::Describe(reply), Some(core)) => drop(reply.send(Ok(core.in_flight(now)))),
+            (Message::Release(selection, reply), Some(core)) => {
+                let token = self.token(reply, core.selected(now, &selection));
+                let selection = &selection;
+                self.step(Input::Release { token, selection });
+            }
+        }
+    }
+
+    fn finish(&mut self, done: Done) -> Result<(), Refusal> {
+        match done {
+            Done::Loaded(Ok(state)) => {
+                let (now, settings) = (self.now(), self.settings.clone());
+                let core = SharePartition::load(now, settings, state.start_offset, &state.batches);
+                (self.core, self.state_epoch) = (Some(core), state.state_epoch);
+            }
+            // Share consumers do not know the first error. Their fetches wait instead.
+            Done::Loaded(Err(
+                ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::OFFSET_NOT_AVAILABLE,
+            )) => self.load(RELOAD_MS),
+            Done::Loaded(Err(ErrorCode::FENCED_LEADER_EPOCH)) => {
+                return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
+            }
+            Done::Loaded(Err(ErrorCode::INVALID_REQUEST)) => {
+                return Err(Refusal {
+                    error: ErrorCode::UNKNOWN_SERVER_ERROR,
+                    message: "The share group has no state for this partition. Join the group first.",
+                });
+            }
+            Done::Loaded(Err(error)) => return Err(error.into()),
+            Done::Written(result @ (Ok(()) | Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))) => {
+                self.step(Input::Written(result));
+            }
+            // The state was reset or deleted, or another leader has read it.
+            Done::Written(Err(error)) => {
+                tracing::info!(key = %self.key, %error, "the state of a share partition is read again");
+                self.load(RELOAD_MS);
+            }
+            Done::DeadLetters(result) => {
+                let end = *result.as_ref().unwrap_or(&NextOffset(0));
+                self.report(result.err());
+                self.step(Input::DeadLettersWritten(end));
+            }
+        }
+        Ok(())
+    }
+
+    fn step(&mut self, input: Input<'_>) {
+        let (now, mut effects) = (self.now(), Vec::new());
+        if let Some(core) = &mut self.core {
+            core.step(now, input, &mut effects);
+        }
+        effects.into_iter().for_each(|it| self.carry_out(it));
+    }
+
+    fn carry_out(&mut self, effect: Effect) {
+        match effect {
+            Effect::Deliver(_) => unreachable!("the fetch that asked has taken its records"),
+            Effect::Answer(token, result) => {
+                let (reply, rows) = self.replies.remove(&token).expect("one answer each");
+                let _ = reply.send(result.map(|()| rows));
+            }
+            Effect::Write(write) => {
+                let write = Write {
+                    key: self.key.clone(),
+                    state_epoch: self.state_epoch,
+                    leader_epoch: self.leader_epoch(),
+                    start_offset: write.start_offset,
+                    delivery_complete_count: write.delivery_complete_count,
+                    batches: write.batches,
+                };
+                let context = self.context.clone();
+                let job = async move { Done::Written(state::ask(&context, write).await) };
+                self.jobs.push(Box::pin(job));
+            }
+            Effect::WriteDeadLetters(letters) => {
+                let (context, key) = (self.context.clone(), self.key.clone());
+                let job = async move {
+                    let result = dead_letters::write(&context, &key, &letters).await;
+                    if result.is_err() {
+                        pause(&context.env, DEAD_LETTERS_RETRY_MS).await;
+                    }
+                    Done::DeadLetters(result)
+                };
+                self.jobs.push(Box::pin(job));
+            }
+        }
+    }
+
+    /// Forgets everything but the waiting fetches, and reads the state after a pause.
+    fn load(&mut self, pause_ms: i64) {
+        self.core = None;
+        self.replies.clear();
+        self.jobs.clear();
+        let (context, key) = (self.context.clone(), self.key.clone());
+        let leader_epoch = self.leader_epoch();
+        self.jobs.push(Box::pin(async move {
+            pause(&context.env, pause_ms).await;
+            Done::Loaded(read_state(&context, Read { key, leader_epoch }).await)
+        }));
+    }
+
+    fn follow_metadata(&mut self) -> Result<(), ErrorCode> {
+        let image = self.images.borrow_and_update().clone();
+        let (topic, epoch) = led_here(&image, &self.key.partition)?;
+        // If an epoch lies between the two, another node may have led and changed the state.
+        if (self.leader_epoch.replace(epoch)).is_some_and(|known| epoch.0 > known.0 + 1) {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        let group = GroupSettings {
+            image: &image,
+            group_id: &self.key.group_id,
+        };
+        let (settings, isolation) = (group.for_topic(&topic.config), group.isolation());
+        if (&settings, isolation) != (&self.settings, self.isolation) {
+            (self.settings, self.isolation) = (settings.clone(), isolation);
+            self.fetches.forget_log();
+            self.step(Input::Configure(settings));
+        }
+        Ok(())
+    }
+
+    fn leave_if_idle(&mut self, now: Mono) -> bool {
+        if now < self.last_use.after_ms(IDLE_MS) {
+            return false;
+        }
+        self.last_use = now;
+        let is_at_rest = self.core.as_ref().is_none_or(SharePartition::is_at_rest);
+        let mut registry = self.context.shares.lock();
+        let is_idle = is_at_rest && self.fetches.is_empty() && self.inbox.is_empty();
+        if is_idle {
+            registry.remove(&self.key);
+        }
+        is_idle
+    }
+
+    fn report(&mut self, failure: Option<Failure>) {
+        if let Some(why) = failure
+            .as_ref()
+            .filter(|_| failure != self.dead_letter_failure)
+        {
+            let (group, partition) = (&*self.key.group_id, self.key.partition);
+            tracing::warn!(group, ?partition, %why, "dead letters cannot be written; their records are kept");
+        }
+        self.dead_letter_failure = failure;
+    }
+
+    fn token(&mut self, reply: Reply, rows: Vec<InFlight>) -> u64 {
+        self.tokens += 1;
+        self.replies.insert(self.tokens, (reply, rows));
+        self.tokens
+    }
+
+    fn deadline(&self) -> Option<Mono> {
+        self.core.as_ref()?.deadline()
+    }
+
+    fn leader_epoch(&self) -> LeaderEpoch {
+        self.leader_epoch.expect("the metadata are read first")
+    }
+
+    fn now(&self) -> Now {
+        let clock = self.context.env.clock();
+        let (mono, wall) = (clock.mono(), clock.wall());
+        Now { mono, wall }
+    }
+}
+
+/// Reads the state, and chooses the start offset if it has none.
+async fn read_state<E: Env>(context: &Arc<Context<E>>, read: Read) -> Result<State, ErrorCode> {
+    let mut state = state::ask(context, read.clone()).await?;
+    if state.start_offset == NO_START {
+        let group = GroupSettings {
+            image: &context.image(),
+            group_id: &read.key.group_id,
+        };
+        let log = Log {
+            context,
+            partition: read.key.partition,
+            isolation: Isolation::Uncommitted,
+        };
+        // The end is looked up first, so that a record that arrives during a search by time is not skipped.
+        let end = log.offset_of(OffsetSpec::Latest).await?;
+        let found = match group.reset(context.env.clock().wall()) {
+            OffsetSpec::Latest => None,
+            spec => log.offset_of(spec).await?,
+        };
+        state.start_offset = found.or(end).ok_or(ErrorCode::OFFSET_NOT_AVAILABLE)?;
+    }
+    Ok(state)
+}

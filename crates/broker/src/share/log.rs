@@ -1,0 +1,163 @@
+//! Reads the log of a share partition through its shard, as a consumer's fetch does.
+
+use std::sync::Weak;
+
+use bytes::Bytes;
+use env::Env;
+use protocol::Str;
+use share::partition::AbortedTransaction;
+use storage::error::ReadError;
+use tokio::sync::{Notify, oneshot};
+use types::{ErrorCode, NextOffset, Offset, TopicPartition};
+
+use crate::context::Context;
+use crate::shard::{
+    Budget, Fetch, FetchAnswer, FetchPartition, Isolation, OffsetFound, OffsetQuery, OffsetSpec,
+    Reader, ShardMessage, read_error,
+};
+
+/// The size of a read, unless its first batch is larger.
+pub(super) const READ_BYTES: usize = 1 << 20;
+
+pub(super) struct Log<'a, E: Env> {
+    pub context: &'a Context<E>,
+    pub partition: TopicPartition,
+    pub isolation: Isolation,
+}
+
+pub(super) enum Found {
+    Batches(Vec<Bytes>, Vec<AbortedTransaction>),
+    /// The offset is deleted. The log starts here.
+    LogStart(Offset),
+    /// No record has the offset yet, or no bytes were asked for.
+    Nothing,
+    /// Retention or compaction has replaced the segment during the read.
+    TryAgain,
+}
+
+impl<E: Env> Log<'_, E> {
+    /// Reads from `offset` on. `news` is notified when the partition has new records.
+    pub async fn read(
+        &self,
+        offset: Offset,
+        bytes: usize,
+        news: Weak<Notify>,
+    ) -> Result<Found, ErrorCode> {
+        let answer = self.plan(offset, bytes, news).await?;
+        match answer.error {
+            ErrorCode::NONE => {}
+            ErrorCode::OFFSET_OUT_OF_RANGE => {
+                let start = self.offset_of(OffsetSpec::Earliest).await?;
+                let start = start.filter(|start| *start > offset);
+                return Ok(start.map_or(Found::Nothing, Found::LogStart));
+            }
+            error => return Err(self.for_client(error)),
+        }
+        let Some(plan) = answer.plan else {
+            return Ok(Found::Nothing);
+        };
+        let reading = async {
+            let read = plan.run_ahead(&self.context.read_ahead).await?;
+            let aborted = match answer.aborted {
+                Some(plan) => plan.run(&read).await?,
+                None => Vec::new(),
+            };
+            let aborted = aborted.iter().map(|it| AbortedTransaction {
+                producer_id: it.producer_id,
+                offsets: it.first_offset..it.last_offset,
+            });
+            Ok(match read.bytes {
+                0 => Found::Nothing,
+                _ => Found::Batches(read.chunks, aborted.collect()),
+            })
+        };
+        match reading.await {
+            Ok(found) => Ok(found),
+            Err(ReadError::Replaced | ReadError::Gone) => Ok(Found::TryAgain),
+            Err(error) => {
+                tracing::error!(partition = ?self.partition, %error, "a read for a share group failed");
+                let code = read_error(&error);
+                self.send(ShardMessage::ReadFailed(self.partition, error))
+                    .await;
+                Err(self.for_client(code))
+            }
+        }
+    }
+
+    /// `None` if no record has such a timestamp.
+    pub async fn offset_of(&self, spec: OffsetSpec) -> Result<Option<Offset>, ErrorCode> {
+        let query = OffsetQuery {
+            index: 0,
+            partition: self.partition,
+            spec,
+            isolation: self.isolation,
+            current_leader_epoch: None,
+        };
+        let (reply, answers) = oneshot::channel();
+        self.send(ShardMessage::ListOffsets(vec![query], reply))
+            .await;
+        let found = match only(answers).await?.found {
+            OffsetFound::Error(error) => return Err(error),
+            OffsetFound::Known { offset, .. } => return Ok(Some(Offset(offset))),
+            OffsetFound::Timestamp(search) => search.run().await,
+            OffsetFound::MaxTimestamp(search) => search.run().await,
+        };
+        let found = found.map_err(|error| read_error(&error))?;
+        Ok(found.map(|it| it.offset))
+    }
+
+    async fn plan(
+        &self,
+        offset: Offset,
+        bytes: usize,
+        waiter: Weak<Notify>,
+    ) -> Result<FetchAnswer<E::Disk>, ErrorCode> {
+        let (reply, answers) = oneshot::channel();
+        let fetch = Fetch {
+            reader: Reader::Consumer {
+                isolation: self.isolation,
+                rack: Str::new(),
+            },
+            is_claim: false,
+            budget: Budget {
+                bytes,
+                min_one: bytes > 0,
+            },
+            partitions: vec![FetchPartition {
+                index: 0,
+                partition: self.partition,
+                offset,
+                bytes_max: bytes,
+                current_leader_epoch: None,
+                last_fetched_epoch: None,
+                log_start: Offset(-1),
+                high_watermark: NextOffset(i64::MAX),
+            }],
+            waiter,
+            reply,
+        };
+        self.send(ShardMessage::Fetch(fetch)).await;
+        only(answers).await
+    }
+
+    async fn send(&self, message: ShardMessage<E::Disk>) {
+        let shard = self.context.shard_of(&self.partition);
+        // If the shard has stopped, the reply channel is dropped with the message.
+        let _ = self.context.shards[shard].send(message).await;
+    }
+
+    /// Consumers give up after a corrupt message. They should not if another replica will take over.
+    fn for_client(&self, error: ErrorCode) -> ErrorCode {
+        match error {
+            ErrorCode::CORRUPT_MESSAGE if self.context.has_other_copy(&self.partition) => {
+                ErrorCode::KAFKA_STORAGE_ERROR
+            }
+            error => error,
+        }
+    }
+}
+
+async fn only<T>(answers: oneshot::Receiver<Vec<T>>) -> Result<T, ErrorCode> {
+    let answer = answers.await.unwrap_or_default().pop();
+    answer.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+}

@@ -1,0 +1,111 @@
+//! The share sessions of this node, and the queues of its share partitions.
+//!
+//! One lock covers both. So no fetch of a session reaches a share partition after the end of that
+//! session, and no message reaches a task that has decided to end.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use env::Env;
+use share::ShareKey;
+use share::session::{Member, Sessions};
+use tokio::sync::{Semaphore, mpsc};
+use types::{PartitionIndex, TopicPartition, Uuid};
+
+use super::delivery::{self, Message};
+use crate::context::Context;
+
+/// How many share partitions read their logs at one time. A fetch wakes the tasks of all its partitions,
+/// but is often full after the first.
+const READS_MAX: usize = 8;
+/// How much all share partitions together keep of their last reads.
+const KEPT_BYTES_MAX: usize = 64 << 20;
+
+pub(crate) struct Shares {
+    registry: Mutex<Registry>,
+    pub(super) reads: Semaphore,
+    pub(super) kept_bytes: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+pub(crate) struct Registry {
+    pub sessions: Sessions,
+    /// The queues need no limit: each message belongs to a session, or to a request that holds memory.
+    tasks: BTreeMap<ShareKey, mpsc::UnboundedSender<Message>>,
+}
+
+/// Closes the sessions of a connection when it is dropped.
+pub(crate) struct SessionsOfConnection {
+    pub shares: Arc<Shares>,
+    pub connection: u64,
+}
+
+impl Default for Shares {
+    fn default() -> Shares {
+        Shares {
+            registry: Mutex::default(),
+            reads: Semaphore::new(READS_MAX),
+            kept_bytes: Arc::new(Semaphore::new(KEPT_BYTES_MAX)),
+        }
+    }
+}
+
+impl Shares {
+    pub fn lock(&self) -> MutexGuard<'_, Registry> {
+        self.registry.lock().expect("no holder of this lock panics")
+    }
+}
+
+impl Registry {
+    /// Sends a message to the task of a share partition. Returns the message if there is no task.
+    pub fn send(&self, key: &ShareKey, message: Message) -> Option<Message> {
+        match self.tasks.get(key) {
+            Some(task) => task.send(message).err().map(|unsent| unsent.0),
+            None => Some(message),
+        }
+    }
+
+    /// The same, but starts the task if there is none.
+    pub fn send_or_start<E: Env>(
+        &mut self,
+        context: &Arc<Context<E>>,
+        key: ShareKey,
+        message: Message,
+    ) {
+        if let Some(message) = self.send(&key, message) {
+            let (task, inbox) = mpsc::unbounded_channel();
+            task.send(message).expect("the queue is open");
+            self.tasks.insert(key.clone(), task);
+            delivery::start(context.clone(), key, inbox);
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &ShareKey) {
+        self.tasks.remove(key);
+    }
+
+    /// Ends a session, and releases the records of its member.
+    pub fn close(&mut self, member: &Member) {
+        self.sessions.close(member);
+        let first = ShareKey {
+            group_id: member.group_id.clone(),
+            partition: TopicPartition {
+                topic_id: Uuid::ZERO,
+                partition: PartitionIndex(0),
+            },
+        };
+        let tasks = self.tasks.range(first..);
+        for (_, task) in tasks.take_while(|(key, _)| key.group_id == member.group_id) {
+            let _ = task.send(Message::Left(member.member_id.clone()));
+        }
+    }
+}
+
+impl Drop for SessionsOfConnection {
+    fn drop(&mut self) {
+        let mut registry = self.shares.lock();
+        for member in registry.sessions.of_connection(self.connection) {
+            registry.close(&member);
+        }
+    }
+}

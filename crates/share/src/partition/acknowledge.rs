@@ -1,0 +1,211 @@
+//! Ends and renews locks: acknowledgements of members, the end of a session, and an operator's release.
+
+use std::ops::Range;
+
+use protocol::Str;
+use types::{ErrorCode, Mono, mutant};
+
+use super::window::{Lock, State};
+use super::{Cause, SharePartition};
+use crate::DeliveryState;
+
+/// What a member says about a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Verdict {
+    /// The offset has no record.
+    Gap,
+    Accept,
+    Release,
+    Reject,
+    Renew,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Acknowledgement {
+    offsets: Range<i64>,
+    verdict: Verdict,
+}
+
+/// The acknowledgements of one request for one partition: sorted, and without overlaps.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Acknowledgements(Vec<Acknowledgement>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub error: ErrorCode,
+    pub message: &'static str,
+}
+
+/// Acquired records that an operator names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Selection {
+    /// `None` for all members.
+    member: Option<Str>,
+    pub(super) offsets: Vec<Range<i64>>,
+}
+
+impl Acknowledgements {
+    /// Adds a batch of a request. `types` has one code for all offsets, or one for each.
+    ///
+    /// **Errors**: `INVALID_REQUEST`. Then none of the acknowledgements must be used.
+    pub fn add(
+        &mut self,
+        (first, last): (i64, i64),
+        types: &[i8],
+        may_renew: bool,
+    ) -> Result<(), Refusal> {
+        let invalid = |message| {
+            let error = ErrorCode::INVALID_REQUEST;
+            Err(Refusal { error, message })
+        };
+        let earliest = self.0.last().map_or(0, |it| it.offsets.end);
+        if first < earliest || last < first || last == i64::MAX {
+            return invalid("The offsets of acknowledgements must ascend and must not overlap.");
+        }
+        if types.len() != 1 && types.len() as i64 != last - first + 1 {
+            return invalid("A batch needs one acknowledge type, or one for each offset.");
+        }
+        let mut start = first;
+        for same in types.chunk_by(|a, b| a == b) {
+            let verdict = match same[0] {
+                0 => Verdict::Gap,
+                1 => Verdict::Accept,
+                2 => Verdict::Release,
+                3 => Verdict::Reject,
+                4 if may_renew => Verdict::Renew,
+                4 => return invalid("A renewal needs version 2 of the request, and IsRenewAck."),
+                _ => return invalid("The acknowledge type is unknown."),
+            };
+            let end = match types.len() {
+                1 => last + 1,
+                _ => start + same.len() as i64,
+            };
+            let offsets = start..end;
+            self.0.push(Acknowledgement { offsets, verdict });
+            start = end;
+        }
+        Ok(())
+    }
+}
+
+impl From<ErrorCode> for Refusal {
+    fn from(error: ErrorCode) -> Refusal {
+        let message = error.message();
+        Refusal { error, message }
+    }
+}
+
+impl Refusal {
+    /// The member does not hold the record.
+    pub const NOT_ACQUIRED: Refusal = Refusal {
+        error: ErrorCode::INVALID_RECORD_STATE,
+        message: "The record is not acquired. Its lock has ended, or the leader has changed.",
+    };
+}
+
+impl SharePartition {
+    /// Applies all acknowledgements or none. Returns whether a write is needed.
+    ///
+    /// As in Kafka, offsets before the start offset are no error: retention may have deleted them.
+    pub(super) fn acknowledge(
+        &mut self,
+        now: Mono,
+        member: &Str,
+        acknowledgements: &Acknowledgements,
+    ) -> Result<bool, Refusal> {
+        for acknowledgement in &acknowledgements.0 {
+            self.validate(member, acknowledgement)?;
+        }
+        let (settings, mut has_changed) = (&self.settings, false);
+        for Acknowledgement { offsets, verdict } in &acknowledgements.0 {
+            self.window.update(offsets.clone(), |run| {
+                has_changed |= *verdict != Verdict::Renew;
+                match verdict {
+                    Verdict::Gap => run.finish(DeliveryState::Archived),
+                    Verdict::Accept => run.finish(DeliveryState::Acknowledged),
+                    Verdict::Release => {
+                        run.give_back(settings, settings.backoff_end(now, run.count));
+                    }
+                    Verdict::Reject => run.give_up(settings, Cause::Rejected),
+                    Verdict::Renew => {
+                        if let State::Acquired(lock) = &mut run.state {
+                            lock.until = now.after_ms(settings.lock_ms);
+                        }
+                    }
+                }
+            });
+        }
+        Ok(has_changed)
+    }
+
+    fn validate(&self, member: &Str, acknowledgement: &Acknowledgement) -> Result<(), Refusal> {
+        let Acknowledgement { offsets, verdict } = acknowledgement;
+        let refuse = |error, message| Err(Refusal { error, message });
+        if offsets.end > self.window.end() {
+            return match self.window.runs() {
+                [] => Err(Refusal::NOT_ACQUIRED),
+                _ => refuse(
+                    ErrorCode::INVALID_REQUEST,
+                    "The offsets are past all acquired records.",
+                ),
+            };
+        }
+        for run in self.window.overlapping(offsets.clone()) {
+            let State::Acquired(lock) = &run.state else {
+                return Err(Refusal::NOT_ACQUIRED);
+            };
+            let error = ErrorCode::INVALID_RECORD_STATE;
+            if lock.member != *member && !mutant!("SHR-09") {
+                return refuse(error, "Another member has acquired the record.");
+            }
+            if *verdict == Verdict::Renew && !self.settings.may_renew {
+                return refuse(error, "The group has share.renew.acknowledge.enable=false.");
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn member_left(&mut self, now: Mono, member: &Str) {
+        let (settings, has_changes) = (&self.settings, &mut self.has_changes);
+        self.window.update_all(|run| match &mut run.state {
+            State::Acquired(lock) if lock.member == *member && mutant!("SHR-10") => {
+                lock.until = Mono(u64::MAX);
+            }
+            State::Acquired(lock) if lock.member == *member => {
+                run.give_back(settings, settings.backoff_end(now, run.count));
+                *has_changes = true;
+            }
+            _ => {}
+        });
+    }
+
+    /// Returns whether any record was released.
+    pub(super) fn release(&mut self, selection: &Selection) -> bool {
+        let mut has_changed = false;
+        for offsets in &selection.offsets {
+            self.window.update(offsets.clone(), |run| {
+                if matches!(&run.state, State::Acquired(lock) if selection.has(lock)) {
+                    run.give_back(&self.settings, None);
+                    has_changed = true;
+                }
+            });
+        }
+        has_changed
+    }
+}
+
+impl Selection {
+    /// The offsets of `named`, or all if it has none.
+    #[must_use]
+    pub fn new(member: Option<Str>, named: Acknowledgements) -> Selection {
+        let mut offsets: Vec<_> = named.0.into_iter().map(|it| it.offsets).collect();
+        if offsets.is_empty() {
+            offsets.push(0..i64::MAX);
+        }
+        Selection { member, offsets }
+    }
+
+    pub(super) fn has(&self, lock: &Lock) -> bool {
+        self.member.as_ref().is_none_or(|it| *it == lock.member)
+    }
+}

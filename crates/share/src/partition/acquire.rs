@@ -1,0 +1,282 @@
+//! Chooses the records for a member, and locks them.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use protocol::Str;
+use types::{Now, Offset};
+
+use super::window::{Lock, Run, State, Stored};
+use super::{Content, LogBatch, LogRead, RecordFacts, SharePartition};
+use crate::DeliveryState;
+
+/// What a member asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    pub member: Str,
+    /// The end of the records that the response already has, or 0. Earlier ones are left to others.
+    pub from: Offset,
+    pub records_max: i64,
+    /// Whether `records_max` may cut a batch (`record_limit`). Otherwise the last batch may exceed it.
+    pub is_exact: bool,
+    /// A [`Delivery`] with so many records ends with its batch.
+    pub batch_size: i64,
+    pub bytes_max: usize,
+    /// Whether the first batch may exceed `bytes_max`.
+    pub min_one: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Acquired {
+    pub deliveries: Vec<Delivery>,
+    /// The places in the read of the batches that have these records. They can have others, too.
+    pub batches: Vec<usize>,
+    pub records: i64,
+    pub bytes: usize,
+    /// Whether the response must get no further records, because these or the next have failed often.
+    pub must_stay_alone: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Delivery {
+    pub offsets: Range<i64>,
+    /// 1 for the first delivery.
+    pub count: i16,
+}
+
+impl SharePartition {
+    /// The offset from which to read for a claim. `None` if no read can give it a record.
+    #[must_use]
+    pub fn next_offset(&self, from: Offset) -> Option<Offset> {
+        if self.confirmed != Stored::Yes {
+            return None;
+        }
+        let mut keys = Keys::default();
+        for run in self.window.runs() {
+            if self.lacks_inspection(run) {
+                // Its keys are unknown, so no later record may pass it.
+                return (run.first >= from.0).then_some(Offset(run.first));
+            }
+            if keys.is_ready(run) && run.end > from.0 {
+                return Some(from.max(Offset(run.first)));
+            }
+        }
+        let end = Offset(self.window.end());
+        (self.has_room() && end >= from).then_some(end)
+    }
+
+    pub(super) fn acquire(&mut self, now: Now, claim: &Claim, read: &LogRead) -> Acquired {
+        let mut acquired = Acquired::default();
+        let Some(Offset(mut at)) = self.next_offset(claim.from).filter(|it| read.has(*it)) else {
+            return acquired;
+        };
+        let mut keys = Keys::default();
+        let earlier = self.window.overlapping(i64::MIN..at);
+        keys.0.extend(earlier.iter().filter_map(|run| run.key));
+        let mut limit = Limit {
+            records_max: claim.records_max,
+            is_exact: claim.is_exact,
+            is_throttled: false,
+            follows_others: claim.from.0 > 0,
+        };
+        let skipped = read.batches.partition_point(|it| it.offsets.end <= at);
+        for (place, batch) in read.batches.iter().enumerate().skip(skipped) {
+            let is_first = claim.min_one && acquired.records == 0;
+            let fits = is_first || acquired.bytes + batch.bytes.len() <= claim.bytes_max;
+            if acquired.records >= limit.records_max || !fits {
+                break;
+            }
+            // Compaction has removed what lies between two batches.
+            self.skip(at..batch.offsets.start);
+            self.admit(now, batch, at.max(batch.offsets.start)..batch.offsets.end);
+            let offsets = at..batch.offsets.end;
+            let chosen = self.choose(batch, offsets, &mut keys, &mut limit, &acquired);
+            if !chosen.is_empty() {
+                acquired.batches.push(place);
+                acquired.bytes += batch.bytes.len();
+            }
+            for delivery in chosen {
+                self.window.update(delivery.offsets.clone(), |run| {
+                    run.count = delivery.count;
+                    run.state = State::Acquired(Lock {
+                        member: claim.member.clone(),
+                        since: now.mono,
+                        until: now.mono.after_ms(self.settings.lock_ms),
+                    });
+                });
+                let starts_batch = delivery.offsets.start == batch.offsets.start;
+                acquired.add(delivery, starts_batch.then_some(claim.batch_size));
+            }
+            at = batch.offsets.end;
+            if self.window.end() < at {
+                break;
+            }
+        }
+        acquired.must_stay_alone = limit.is_throttled;
+        acquired
+    }
+
+    /// The records to take from `offsets`, which end with `batch`.
+    fn choose(
+        &self,
+        batch: &LogBatch,
+        offsets: Range<i64>,
+        keys: &mut Keys,
+        limit: &mut Limit,
+        acquired: &Acquired,
+    ) -> Vec<Delivery> {
+        let (mut chosen, mut records) = (Vec::<Delivery>::new(), acquired.records);
+        for run in self.window.overlapping(offsets.clone()) {
+            if !keys.is_ready(run) {
+                continue;
+            }
+            let count = run.count + 1;
+            let size = run.len().max(batch.offsets.end - batch.offsets.start);
+            let last = chosen.last().or(acquired.deliveries.last());
+            match last.map(|it| it.count) {
+                None if !limit.follows_others => limit.throttle(self.throttled(count, size)),
+                Some(last) if last == count => {}
+                // Records that have failed often are not mixed with others.
+                last => limit.throttle(self.throttled(last.unwrap_or(0).max(count), 0).map(|_| 0)),
+            }
+            let first = run.first.max(offsets.start);
+            let mut end = run.end.min(offsets.end);
+            if limit.is_exact {
+                end = end.min(first.saturating_add(limit.records_max - records));
+            }
+            if end <= first {
+                break;
+            }
+            records += end - first;
+            let offsets = first..end;
+            chosen.push(Delivery { offsets, count });
+        }
+        chosen
+    }
+
+    /// How many of `size` records get their `count`-th delivery together, if there is a limit.
+    ///
+    /// One record that kills its consumer should not take its neighbours with it. So from half of the
+    /// delivery limit on, each delivery has half as many records, and the last has one, as in Kafka.
+    fn throttled(&self, count: i16, size: i64) -> Option<i64> {
+        let limit = self.settings.delivery_limit;
+        let halvings = count - (limit - limit / 2).max(2);
+        match halvings {
+            ..=0 => None,
+            _ if count >= limit => Some(1),
+            _ => Some((size >> halvings.min(63)).max(1)),
+        }
+    }
+
+    /// Adds `offsets` of `batch` to the window as far as there is room, and applies the rules to them.
+    fn admit(&mut self, now: Now, batch: &LogBatch, offsets: Range<i64>) {
+        match &batch.content {
+            Content::Nothing => self.skip(offsets),
+            Content::Unread => {
+                if self.has_room() {
+                    self.window.extend(offsets.end);
+                }
+                if self.settings.rules.need_records() {
+                    self.window.update(offsets, |run| run.is_inspected = true);
+                }
+            }
+            Content::Records(records) => self.inspect(now, records, offsets),
+        }
+    }
+
+    fn inspect(&mut self, now: Now, records: &[RecordFacts], offsets: Range<i64>) {
+        let known = self.window.overlapping(offsets.clone());
+        let unknown = known.iter().find(|run| self.lacks_inspection(run));
+        let first = unknown.map_or(self.window.end(), |run| run.first);
+        let mut at = first.max(offsets.start);
+        for record in &records[records.partition_point(|it| it.offset < at)..] {
+            self.skip(at..record.offset);
+            if record.offset >= self.window.end() && !self.has_room() {
+                return;
+            }
+            at = record.offset + 1;
+            self.window.extend(at);
+            self.window.update(record.offset..at, |run| {
+                if run.is_inspected || !matches!(run.state, State::Available(_)) {
+                    return;
+                }
+                (run.key, run.is_inspected) = (record.key, true);
+                let wait_ms = record.not_before.0.saturating_sub(now.wall.0);
+                if wait_ms > 0 && run.count == 0 {
+                    run.state = State::Available(Some(now.mono.after_ms(wait_ms)));
+                }
+            });
+        }
+        self.skip(at..offsets.end);
+    }
+
+    /// Archives offsets that have nothing to deliver. A member that holds one of them keeps it.
+    fn skip(&mut self, offsets: Range<i64>) {
+        if offsets.is_empty() {
+            return;
+        }
+        self.window.extend(offsets.end);
+        self.window.update(offsets, |run| {
+            if let State::Available(_) = run.state {
+                run.finish(DeliveryState::Archived);
+                self.has_changes = true;
+            }
+        });
+    }
+
+    fn has_room(&self) -> bool {
+        self.window.unfinished() < self.settings.unfinished_max
+    }
+
+    fn lacks_inspection(&self, run: &Run) -> bool {
+        !run.is_inspected
+            && matches!(run.state, State::Available(_))
+            && self.settings.rules.need_records()
+    }
+}
+
+/// How many records one acquisition may take.
+struct Limit {
+    records_max: i64,
+    is_exact: bool,
+    is_throttled: bool,
+    /// Whether the response has records of this partition from an earlier acquisition.
+    follows_others: bool,
+}
+
+impl Limit {
+    fn throttle(&mut self, records_max: Option<i64>) {
+        if let Some(records_max) = records_max {
+            self.records_max = self.records_max.min(records_max);
+            (self.is_exact, self.is_throttled) = (true, true);
+        }
+    }
+}
+
+/// The keys of the unfinished records that a pass over the window has seen.
+#[derive(Default)]
+struct Keys(BTreeSet<u64>);
+
+impl Keys {
+    /// Whether `run` can be acquired. Call it for each run, in their order.
+    fn is_ready(&mut self, run: &Run) -> bool {
+        let is_first_of_key = run.key.is_none_or(|key| self.0.insert(key));
+        is_first_of_key && run.state == State::Available(None) && run.stored == Stored::Yes
+    }
+}
+
+impl Acquired {
+    /// Prolongs the last delivery if possible, unless it has `records_max` records.
+    fn add(&mut self, next: Delivery, records_max: Option<i64>) {
+        self.records += next.offsets.end - next.offsets.start;
+        match self.deliveries.last_mut() {
+            Some(Delivery { offsets, count })
+                if (offsets.end, *count) == (next.offsets.start, next.count)
+                    && records_max.is_none_or(|max| offsets.end - offsets.start < max) =>
+            {
+                offsets.end = next.offsets.end;
+            }
+            _ => self.deliveries.push(next),
+        }
+    }
+}

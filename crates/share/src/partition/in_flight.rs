@@ -1,0 +1,72 @@
+//! Shows operators the unfinished records.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use protocol::Str;
+use types::Mono;
+
+use super::window::{Run, State};
+use super::{Selection, SharePartition};
+use crate::DeliveryState;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InFlight {
+    pub offsets: Range<i64>,
+    pub state: DeliveryState,
+    pub delivery_count: i16,
+    /// Empty unless the records are acquired.
+    pub member: Str,
+    pub held: Duration,
+    /// Until the lock, the back-off or the delay ends.
+    pub remaining: Duration,
+}
+
+impl SharePartition {
+    #[must_use]
+    pub fn in_flight(&self, now: Mono) -> Vec<InFlight> {
+        let unfinished = self.window.runs().iter().filter(|run| !run.is_finished());
+        rows(now, unfinished.map(|run| (run, run.first..run.end)))
+    }
+
+    /// The records that a release of `selection` would take from their members.
+    #[must_use]
+    pub fn selected(&self, now: Mono, selection: &Selection) -> Vec<InFlight> {
+        let parts = selection.offsets.iter().flat_map(|offsets| {
+            let runs = self.window.overlapping(offsets.clone()).iter();
+            runs.filter(|run| matches!(&run.state, State::Acquired(lock) if selection.has(lock)))
+                .map(|run| (run, run.first.max(offsets.start)..run.end.min(offsets.end)))
+        });
+        rows(now, parts)
+    }
+}
+
+fn rows<'a>(now: Mono, parts: impl Iterator<Item = (&'a Run, Range<i64>)>) -> Vec<InFlight> {
+    let mut rows: Vec<(&Run, Range<i64>)> = Vec::new();
+    for (run, offsets) in parts {
+        match rows.last_mut() {
+            Some((last, joined))
+                if (&last.state, last.count, joined.end)
+                    == (&run.state, run.count, offsets.start) =>
+            {
+                joined.end = offsets.end;
+            }
+            _ => rows.push((run, offsets)),
+        }
+    }
+    let row = |(run, offsets): (&Run, _)| {
+        let (member, since) = match &run.state {
+            State::Acquired(lock) => (lock.member.clone(), lock.since),
+            _ => (Str::new(), now),
+        };
+        InFlight {
+            offsets,
+            state: run.delivery_state(),
+            delivery_count: run.count,
+            member,
+            held: now.since(since),
+            remaining: run.deadline().unwrap_or(now).since(now),
+        }
+    };
+    rows.into_iter().map(row).collect()
+}

@@ -1,0 +1,253 @@
+//! A share partition: which records of one partition a share group has got, and what became of them.
+//!
+//! It lives on the leader of the partition. The share coordinator stores its state, but not its locks.
+//!
+//! ```text
+//!              acquire                 accept
+//!  Available ──────────▶ Acquired ──────────────────────────────▶ Acknowledged
+//!      ▲                  │    │
+//!      └──────────────────┘    └──▶ Archiving ── dead letter ───▶ Archived
+//!   release, end of the lock      reject, or the last delivery
+//!   or of the session             (without dead letters: Archived at once)
+//! ```
+//!
+//! A change counts only when it is stored. Until then its acknowledgement is not answered, its record
+//! is not delivered again, and the next record with its key waits. One write is under way at a time, and
+//! carries all changes since the last one.
+//!
+//! Source: KIP-932, KIP-1191, KIP-1206, KIP-1222. Decision 36 lists the differences from Kafka.
+
+mod read;
+mod settings;
+
+mod acknowledge;
+mod acquire;
+mod dead_letters;
+mod in_flight;
+mod writes;
+
+mod window;
+
+use protocol::Str;
+use types::{ErrorCode, Mono, NextOffset, Now, Offset, mutant};
+
+pub use acknowledge::{Acknowledgements, Refusal, Selection};
+pub use acquire::{Acquired, Claim, Delivery};
+pub use dead_letters::{Cause, DeadLetter};
+pub use in_flight::InFlight;
+pub use read::{AbortedTransaction, Content, LogBatch, LogRead, RecordFacts, whole_batches};
+pub use settings::{Rules, Settings};
+pub use writes::StateWrite;
+
+use crate::{DeliveryState, StateBatch};
+use window::{Run, State, Stored, Window};
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct SharePartition {
+    settings: Settings,
+    window: Window,
+    /// Whether a write has succeeded since the load and the last [`Input::Confirm`]. No record is
+    /// acquired before.
+    confirmed: Stored,
+    /// Whether something has changed since the last write began.
+    has_changes: bool,
+    is_writing: bool,
+    is_writing_dead_letters: bool,
+    /// The tokens of requests that wait for a write.
+    waiting: Vec<(u64, Stored)>,
+    deadline: Option<Mono>,
+}
+
+#[derive(Debug)]
+pub enum Input<'a> {
+    /// A member wants records. The read should contain [`SharePartition::next_offset`].
+    Acquire(&'a Claim, &'a LogRead),
+    Acknowledge {
+        token: u64,
+        member: &'a Str,
+        acknowledgements: &'a Acknowledgements,
+    },
+    /// An operator takes records from their members. They are available without a back-off.
+    Release {
+        token: u64,
+        selection: &'a Selection,
+    },
+    /// The session of this member has ended.
+    Left(&'a Str),
+    /// The state may have been reset or deleted. A write finds out.
+    Confirm,
+    /// The result of [`Effect::Write`]. After an error, the changes are written again.
+    Written(Result<(), ErrorCode>),
+    /// The dead letters of [`Effect::WriteDeadLetters`] before this offset are written. The others are
+    /// asked for again.
+    DeadLettersWritten(NextOffset),
+    LogStart(Offset),
+    Configure(Settings),
+    /// [`SharePartition::deadline`] has passed.
+    Timer,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// The result of [`Input::Acquire`]. It can be empty.
+    Deliver(Acquired),
+    Answer(u64, Result<(), Refusal>),
+    Write(StateWrite),
+    WriteDeadLetters(Vec<DeadLetter>),
+}
+
+impl SharePartition {
+    /// Continues from the state of the coordinator. `batches` are sorted and do not overlap.
+    ///
+    /// It writes before it delivers, because `start_offset` may come from `share.auto.offset.reset`.
+    /// Otherwise the next leader would choose another start, and skip the records between the two.
+    #[must_use]
+    pub fn load(
+        now: Now,
+        settings: Settings,
+        start_offset: Offset,
+        batches: &[StateBatch],
+    ) -> SharePartition {
+        let mut window = Window::new(start_offset.0);
+        for batch in batches {
+            let offsets = batch.first_offset.0..batch.last_offset.0.saturating_add(1);
+            let count = match mutant!("SHR-count") {
+                true => 0,
+                false => batch.delivery_count,
+            };
+            window.extend(offsets.end);
+            window.update(offsets, |run| {
+                run.count = count;
+                run.state = match batch.delivery_state {
+                    DeliveryState::Available | DeliveryState::Acquired => {
+                        State::Available(settings.backoff_end(now.mono, count))
+                    }
+                    DeliveryState::Archiving => State::Archiving {
+                        // The cause is not stored.
+                        cause: match count >= settings.delivery_limit {
+                            true => Cause::DeliveryLimit,
+                            false => Cause::Rejected,
+                        },
+                        is_sent: false,
+                    },
+                    finished => State::Finished(finished),
+                };
+            });
+        }
+        window.drop_finished();
+        let is_new = !mutant!("SHR-start");
+        let mut loaded = SharePartition {
+            settings: settings.clone(),
+            window,
+            confirmed: if is_new { Stored::No } else { Stored::Yes },
+            has_changes: is_new,
+            is_writing: false,
+            is_writing_dead_letters: false,
+            waiting: Vec::new(),
+            // The first step begins that write.
+            deadline: Some(now.mono),
+        };
+        loaded.configure(settings);
+        loaded
+    }
+
+    pub fn step(&mut self, now: Now, input: Input<'_>, effects: &mut Vec<Effect>) {
+        if self.deadline.is_some_and(|at| at <= now.mono) {
+            self.expire(now.mono);
+        }
+        match input {
+            Input::Acquire(claim, read) => {
+                let acquired = self.acquire(now, claim, read);
+                effects.push(Effect::Deliver(acquired));
+            }
+            Input::Acknowledge {
+                token,
+                member,
+                acknowledgements,
+            } => match self.acknowledge(now.mono, member, acknowledgements) {
+                Ok(has_changed) => self.answer(token, has_changed, effects),
+                Err(refusal) => effects.push(Effect::Answer(token, Err(refusal))),
+            },
+            Input::Release { token, selection } => {
+                let has_changed = self.release(selection);
+                self.answer(token, has_changed, effects);
+            }
+            Input::Left(member) => self.member_left(now.mono, member),
+            Input::Confirm => (self.confirmed, self.has_changes) = (Stored::No, true),
+            Input::Written(result) => self.written(result, effects),
+            Input::DeadLettersWritten(end) => self.dead_letters_written(end),
+            Input::LogStart(start) => {
+                if start.0 > self.window.start() && !mutant!("SHR-08") {
+                    self.window.cut_before(start.0);
+                    self.has_changes = true;
+                }
+            }
+            Input::Configure(settings) => self.configure(settings),
+            Input::Timer => {}
+        }
+        self.write(effects);
+        self.write_dead_letters(effects);
+        self.deadline = self.window.runs().iter().filter_map(Run::deadline).min();
+        self.window.check();
+    }
+
+    /// When the next lock, back-off or delay ends.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Mono> {
+        self.deadline
+    }
+
+    /// All records before this offset are finished, or deleted from the log.
+    #[must_use]
+    pub fn start_offset(&self) -> Offset {
+        Offset(self.window.start())
+    }
+
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Whether the coordinator has all that is needed to load this again.
+    #[must_use]
+    pub fn is_at_rest(&self) -> bool {
+        let is_busy = |run: &Run| matches!(run.state, State::Acquired(_) | State::Archiving { .. });
+        !self.is_writing && !self.window.runs().iter().any(is_busy)
+    }
+
+    fn expire(&mut self, now: Mono) {
+        let (settings, has_changes) = (&self.settings, &mut self.has_changes);
+        self.window.update_all(|run| match run.state {
+            _ if run.deadline().is_none_or(|at| at > now) => {}
+            State::Available(_) => run.state = State::Available(None),
+            _ => {
+                run.give_back(settings, settings.backoff_end(now, run.count));
+                *has_changes = true;
+            }
+        });
+    }
+
+    fn configure(&mut self, settings: Settings) {
+        let has_new_rules = settings.rules != self.settings.rules;
+        let has_changes = &mut self.has_changes;
+        self.window.update_all(|run| {
+            if has_new_rules {
+                (run.key, run.is_inspected) = (None, false);
+            }
+            match run.state {
+                State::Available(_) if run.count >= settings.delivery_limit => {
+                    run.give_up(&settings, Cause::DeliveryLimit);
+                }
+                State::Available(_) if run.count == 0 && has_new_rules => {
+                    run.state = State::Available(None);
+                }
+                State::Archiving { .. } if !settings.has_dead_letters => {
+                    run.finish(DeliveryState::Archived);
+                }
+                _ => {}
+            }
+            *has_changes |= run.stored == Stored::No;
+        });
+        self.settings = settings;
+    }
+}

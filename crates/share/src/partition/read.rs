@@ -1,0 +1,186 @@
+//! Batches of the log, as a share partition needs to know them.
+
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+use records::{Batch, BatchError, BatchHeader, Batches, RecordView};
+use types::{Offset, TimestampMs, Wall};
+
+use super::Rules;
+
+/// A read ends after so many inspected records. Compressed batches can have millions.
+const INSPECTED_MAX: usize = 20_000;
+
+/// All batches that the log has from `from` to the end of the last one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogRead {
+    from: Offset,
+    pub batches: Vec<LogBatch>,
+    bytes: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogBatch {
+    pub offsets: Range<i64>,
+    pub bytes: Bytes,
+    pub content: Content,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// A control batch, an empty batch, or one of an aborted transaction.
+    Nothing,
+    /// No rule needs the records, or they cannot be decoded. Members report the gaps between them.
+    Unread,
+    Records(Vec<RecordFacts>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecordFacts {
+    pub offset: i64,
+    /// A hash. Two keys with one hash only wait for each other.
+    pub key: Option<u64>,
+    pub not_before: Wall,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AbortedTransaction {
+    pub producer_id: i64,
+    pub offsets: Range<i64>,
+}
+
+impl LogRead {
+    /// `chunks` are the result of a read at `from`. `aborted` is empty for `read_uncommitted`.
+    #[must_use]
+    pub fn new(
+        from: Offset,
+        chunks: &[Bytes],
+        aborted: &[AbortedTransaction],
+        rules: &Rules,
+        decompressed_bytes_max: usize,
+    ) -> LogRead {
+        let (mut batches, mut room) = (Vec::new(), INSPECTED_MAX);
+        for batch in whole_batches(chunks) {
+            let header = batch.header();
+            let mut offsets = header.base_offset.0..header.next_offset().0;
+            let content = if has_nothing(header, aborted) {
+                Content::Nothing
+            } else if rules.need_records() {
+                let records = inspect(&batch, from, room, rules, decompressed_bytes_max);
+                records.map_or(Content::Unread, Content::Records)
+            } else {
+                Content::Unread
+            };
+            if let Content::Records(records) = &content {
+                room -= records.len();
+                if let Some(last) = records.last().filter(|_| room == 0) {
+                    offsets.end = last.offset + 1;
+                }
+            }
+            batches.push(LogBatch {
+                offsets,
+                bytes: batch.into_bytes(),
+                content,
+            });
+            if room == 0 {
+                break;
+            }
+        }
+        LogRead::of(from, batches)
+    }
+
+    #[must_use]
+    pub fn of(from: Offset, batches: Vec<LogBatch>) -> LogRead {
+        let bytes = batches.iter().map(|batch| batch.bytes.len()).sum();
+        LogRead {
+            from,
+            batches,
+            bytes,
+        }
+    }
+
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Whether the read tells what is at `offset`.
+    #[must_use]
+    pub fn has(&self, offset: Offset) -> bool {
+        offset >= self.from && (self.batches.last()).is_some_and(|it| offset.0 < it.offsets.end)
+    }
+}
+
+/// The batches in the result of a read. Only a batch that is split between chunks is copied.
+#[must_use]
+pub fn whole_batches(chunks: &[Bytes]) -> Vec<Batch> {
+    let (mut all, mut split) = (Vec::new(), BytesMut::new());
+    for chunk in chunks {
+        let mut chunk = chunk.clone();
+        while !split.is_empty() && !chunk.is_empty() {
+            let size =
+                BatchHeader::parse(&split).map_or(records::HEADER_SIZE, |it| it.total_size());
+            let missing = size.saturating_sub(split.len()).max(1);
+            split.extend_from_slice(&chunk.split_to(missing.min(chunk.len())));
+            if BatchHeader::parse(&split).is_ok_and(|it| it.total_size() == split.len()) {
+                all.extend(Batch::parse(&split.split().freeze()));
+            }
+        }
+        let mut batches = Batches::new(chunk.clone());
+        all.extend(batches.by_ref().map_while(Result::ok));
+        split.extend_from_slice(&chunk[batches.position()..]);
+    }
+    all
+}
+
+fn has_nothing(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
+    let is_in = |it: &AbortedTransaction| {
+        it.producer_id == header.producer_id.0 && it.offsets.contains(&header.base_offset.0)
+    };
+    header.attributes.is_control()
+        || header.records_count == 0
+        || (header.attributes.is_transactional() && aborted.iter().any(is_in))
+}
+
+/// At most `records_max` records of `batch`, from `from` on.
+fn inspect(
+    batch: &Batch,
+    from: Offset,
+    records_max: usize,
+    rules: &Rules,
+    decompressed_bytes_max: usize,
+) -> Result<Vec<RecordFacts>, BatchError> {
+    let (header, records) = (batch.header(), batch.records(decompressed_bytes_max)?);
+    let mut all = Vec::new();
+    for view in records.views() {
+        let view = view?;
+        let offset = header.offset_of(view.offset_delta);
+        if all.len() == records_max {
+            break;
+        }
+        if offset >= from {
+            all.push(RecordFacts {
+                offset: offset.0,
+                key: view.key.filter(|_| rules.is_ordered_by_key).map(hash),
+                not_before: not_before(&view, header.timestamp_of(view.timestamp_delta), rules),
+            });
+        }
+    }
+    Ok(all)
+}
+
+/// The later of the two times that the rules give. A header that is no number sets no time.
+fn not_before(view: &RecordView<'_>, timestamp: TimestampMs, rules: &Rules) -> Wall {
+    let delayed = (rules.delay_ms > 0).then(|| timestamp.0.saturating_add(rules.delay_ms));
+    let name = rules.not_before_header.as_bytes();
+    let named = (view.headers()).filter(|(key, _)| !name.is_empty() && *key == name);
+    let stated = (named.last()).and_then(|(_, value)| str::from_utf8(value?).ok()?.parse().ok());
+    Wall(delayed.max(stated).unwrap_or(i64::MIN))
+}
+
+/// FNV-1a.
+fn hash(key: &[u8]) -> u64 {
+    key.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
+    })
+}

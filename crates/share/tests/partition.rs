@@ -1,0 +1,484 @@
+//! Stories of one share partition. Ranges in the texts include their ends, as on the wire.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_share::StateBatch;
+use ottla_share::partition::{
+    AbortedTransaction, Acknowledgements, Claim, Effect, Input, LogRead, Rules, Selection,
+    Settings, SharePartition, whole_batches,
+};
+use protocol::Str;
+use records::{BatchBuilder, Codec, Header};
+use types::{
+    ErrorCode, Mono, NextOffset, Now, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs,
+    Wall,
+};
+
+const GAP: i8 = 0;
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const RENEW: i8 = 4;
+
+/// A share partition with its log and its stored state.
+struct Queue {
+    core: SharePartition,
+    ms: i64,
+    log: Vec<Bytes>,
+    aborted: Vec<AbortedTransaction>,
+    stored: (Offset, Vec<StateBatch>),
+    /// Whether a write succeeds at once. Otherwise the test steps its result.
+    stores_at_once: bool,
+}
+
+impl Queue {
+    fn new(settings: Settings, log: Vec<Bytes>) -> Queue {
+        let mut queue = Queue {
+            core: SharePartition::load(Now::default(), settings, Offset(0), &[]),
+            ms: 0,
+            log,
+            aborted: Vec::new(),
+            stored: (Offset(0), Vec::new()),
+            stores_at_once: true,
+        };
+        assert_eq!(queue.step(Input::Timer), "write from 0");
+        queue
+    }
+
+    fn now(&self) -> Now {
+        let (mono, wall) = (Mono(0).after_ms(self.ms), Wall(self.ms));
+        Now { mono, wall }
+    }
+
+    fn step(&mut self, input: Input<'_>) -> String {
+        let (mut effects, mut lines) = (Vec::new(), Vec::new());
+        self.core.step(self.now(), input, &mut effects);
+        while !effects.is_empty() {
+            let effect = effects.remove(0);
+            lines.push(text(&effect));
+            if let Effect::Write(write) = effect {
+                let batches =
+                    ottla_share::merge(&self.stored.1, &write.batches, write.start_offset);
+                self.stored = (write.start_offset, batches);
+                if self.stores_at_once {
+                    (self.core).step(self.now(), Input::Written(Ok(())), &mut effects);
+                }
+            }
+        }
+        lines.join("; ")
+    }
+
+    fn claim(&mut self, claim: Claim) -> String {
+        let Some(from) = self.core.next_offset(claim.from) else {
+            return String::new();
+        };
+        let rules = &self.core.settings().rules;
+        let read = LogRead::new(from, &self.log, &self.aborted, rules, 1 << 20);
+        self.step(Input::Acquire(&claim, &read))
+    }
+
+    /// At most `records_max` records.
+    fn take(&mut self, member: &'static str, records_max: i64) -> String {
+        self.claim(claim(member, records_max))
+    }
+
+    fn ack(&mut self, member: &'static str, offsets: (i64, i64), types: &[i8]) -> String {
+        let mut acknowledgements = Acknowledgements::default();
+        acknowledgements.add(offsets, types, true).unwrap();
+        self.step(Input::Acknowledge {
+            token: 0,
+            member: &Str::from_static(member),
+            acknowledgements: &acknowledgements,
+        })
+    }
+
+    fn at(&mut self, ms: i64) -> String {
+        self.ms = ms;
+        self.step(Input::Timer)
+    }
+
+    fn fail_over(&mut self) -> String {
+        let settings = self.core.settings().clone();
+        self.core = SharePartition::load(self.now(), settings, self.stored.0, &self.stored.1);
+        self.step(Input::Timer)
+    }
+}
+
+fn claim(member: &'static str, records_max: i64) -> Claim {
+    Claim {
+        member: Str::from_static(member),
+        from: Offset(0),
+        records_max,
+        is_exact: true,
+        batch_size: 500,
+        bytes_max: usize::MAX,
+        min_one: true,
+    }
+}
+
+fn text(effect: &Effect) -> String {
+    let range = |it: &Range<i64>| format!("{}-{}", it.start, it.end - 1);
+    let parts: Vec<String> = match effect {
+        Effect::Answer(_, Ok(())) => vec!["ok".to_owned()],
+        Effect::Answer(_, Err(refusal)) => vec![refusal.error.name().to_owned()],
+        Effect::Deliver(acquired) => (acquired.deliveries.iter())
+            .map(|it| format!("{}#{}", range(&it.offsets), it.count))
+            .collect(),
+        Effect::WriteDeadLetters(letters) => (letters.iter())
+            .map(|it| format!("letter {} {:?}", range(&it.offsets), it.cause))
+            .collect(),
+        Effect::Write(write) => {
+            let batches = write.batches.iter().map(|it| {
+                let (state, count) = (it.delivery_state, it.delivery_count);
+                format!("{}-{} {state:?}#{count}", it.first_offset, it.last_offset)
+            });
+            let complete = write.delivery_complete_count;
+            let complete = (complete > 0).then(|| format!("{complete} complete"));
+            let start = format!("write from {}", write.start_offset);
+            [start].into_iter().chain(batches).chain(complete).collect()
+        }
+    };
+    parts.join(", ")
+}
+
+/// A batch with one record for each letter of `keys`. A dot is a record without a key.
+fn keyed(builder: BatchBuilder, first: i64, keys: &str) -> Bytes {
+    let mut builder = builder.base_offset(Offset(first));
+    for key in keys.as_bytes().chunks(1) {
+        let key = Some(key).filter(|key| *key != b".");
+        builder.append(TimestampMs(0), key, Some(b"task"), &[]);
+    }
+    builder.build()
+}
+
+fn batch(offsets: Range<i64>) -> Bytes {
+    let keys = ".".repeat(offsets.clone().count());
+    keyed(BatchBuilder::new(Codec::None), offsets.start, &keys)
+}
+
+fn queue_of(records: i64, change: impl FnOnce(&mut Settings)) -> Queue {
+    let mut settings = Settings::default();
+    change(&mut settings);
+    Queue::new(settings, vec![batch(0..records)])
+}
+
+#[test]
+fn members_share_a_batch_and_the_start_follows_the_oldest_open_record() {
+    let mut q = queue_of(6, |_| {});
+    assert_eq!(
+        (q.take("a", 2), q.take("b", 9)),
+        ("0-1#1".into(), "2-5#1".into())
+    );
+    assert_eq!(
+        q.ack("b", (2, 5), &[ACCEPT, RELEASE, REJECT, GAP]),
+        "write from 0, 2-2 Acknowledged#1, 3-3 Available#1, 4-5 Archived#1, 3 complete; ok"
+    );
+    assert_eq!(
+        q.ack("a", (0, 1), &[ACCEPT]),
+        "write from 3, 2 complete; ok"
+    );
+    assert_eq!(q.take("a", 9), "3-3#2");
+    assert_eq!(q.ack("a", (3, 3), &[ACCEPT]), "write from 6; ok");
+}
+
+#[test]
+fn without_a_record_limit_a_member_gets_whole_batches() {
+    let log = || vec![batch(0..3), batch(3..6), batch(6..9), batch(9..12)];
+    let whole = |records_max, batch_size, bytes_max| {
+        Queue::new(Settings::default(), log()).claim(Claim {
+            is_exact: false,
+            batch_size,
+            bytes_max,
+            ..claim("a", records_max)
+        })
+    };
+    assert_eq!(whole(4, 500, usize::MAX), "0-5#1");
+    assert_eq!(whole(500, 4, usize::MAX), "0-5#1, 6-11#1");
+    assert_eq!(whole(500, 500, 2 * batch(0..3).len()), "0-5#1");
+    assert_eq!(whole(500, 500, 1), "0-2#1");
+}
+
+#[test]
+fn a_request_with_one_wrong_acknowledgement_changes_nothing() {
+    let mut q = queue_of(4, |_| {});
+    let _ = (q.take("a", 2), q.take("b", 1));
+    assert_eq!(q.ack("a", (0, 2), &[ACCEPT]), "INVALID_RECORD_STATE");
+    assert_eq!(q.ack("a", (3, 3), &[ACCEPT]), "INVALID_RECORD_STATE");
+    assert_eq!(q.ack("a", (0, 4), &[ACCEPT]), "INVALID_REQUEST");
+    assert_eq!(q.ack("a", (0, 1), &[ACCEPT]), "write from 2; ok");
+    // Kafka does not refuse what is before the start offset either.
+    assert_eq!(q.ack("b", (0, 1), &[RELEASE]), "ok");
+}
+
+#[test]
+fn malformed_acknowledgements_are_refused() {
+    let cases: [((i64, i64), &[i8]); 8] = [
+        ((3, 3), &[ACCEPT]),
+        ((6, 5), &[ACCEPT]),
+        ((5, i64::MAX), &[ACCEPT]),
+        ((5, 6), &[]),
+        ((5, 7), &[ACCEPT, ACCEPT]),
+        ((5, 5), &[5]),
+        ((5, 5), &[-1]),
+        ((5, 5), &[RENEW]),
+    ];
+    for (offsets, types) in cases {
+        let mut all = Acknowledgements::default();
+        all.add((0, 3), &[ACCEPT], false).unwrap();
+        let refusal = all.add(offsets, types, false).unwrap_err();
+        assert_eq!(refusal.error, ErrorCode::INVALID_REQUEST);
+    }
+}
+
+#[test]
+fn a_lock_ends_unless_it_is_renewed() {
+    let mut q = queue_of(2, |_| {});
+    q.take("a", 2);
+    q.at(20_000);
+    assert_eq!(q.ack("a", (1, 1), &[RENEW]), "ok");
+    assert_eq!(q.at(29_999), "");
+    assert_eq!(q.at(30_000), "write from 0, 0-0 Available#1");
+    assert_eq!(q.core.deadline(), Some(Mono(0).after_ms(50_000)));
+    assert_eq!(q.take("b", 2), "0-0#2");
+    assert_eq!(q.ack("a", (0, 0), &[ACCEPT]), "INVALID_RECORD_STATE");
+
+    let mut q = queue_of(1, |it| it.may_renew = false);
+    q.take("a", 1);
+    assert_eq!(q.ack("a", (0, 0), &[RENEW]), "INVALID_RECORD_STATE");
+}
+
+#[test]
+fn failing_records_come_in_smaller_portions_and_end_at_the_limit() {
+    let mut q = queue_of(8, |_| {});
+    for count in 1..=3 {
+        assert_eq!(q.take("a", 99), format!("0-7#{count}"));
+        q.step(Input::Left(&Str::from_static("a")));
+    }
+    q.log.push(batch(8..9));
+    assert_eq!(q.take("a", 99), "0-3#4");
+    assert_eq!(q.take("b", 99), "4-7#4");
+    q.ack("a", (0, 3), &[RELEASE]);
+    assert_eq!(q.take("a", 99), "0-0#5");
+    assert_eq!(q.ack("a", (0, 0), &[RELEASE]), "write from 1; ok");
+    let lower = Settings {
+        delivery_limit: 4,
+        ..Settings::default()
+    };
+    assert_eq!(q.step(Input::Configure(lower)), "write from 4");
+}
+
+#[test]
+fn changes_wait_for_their_write_and_share_the_next_one() {
+    let mut q = queue_of(3, |_| {});
+    q.take("a", 3);
+    q.stores_at_once = false;
+    assert_eq!(
+        q.ack("a", (0, 0), &[RELEASE]),
+        "write from 0, 0-0 Available#1"
+    );
+    assert_eq!(q.ack("a", (1, 1), &[ACCEPT]), "");
+    assert_eq!(q.ack("a", (2, 2), &[ACCEPT]), "");
+    assert_eq!(q.take("b", 3), "");
+    assert_eq!(
+        q.step(Input::Written(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))),
+        "COORDINATOR_NOT_AVAILABLE; write from 0, 0-0 Available#1, 1-2 Acknowledged#1, 2 complete"
+    );
+    assert_eq!(q.step(Input::Written(Ok(()))), "ok; ok");
+    assert_eq!(q.step(Input::Confirm), "write from 0, 2 complete");
+    assert_eq!(q.take("b", 3), "");
+    q.step(Input::Written(Ok(())));
+    assert_eq!(q.take("b", 3), "0-0#2");
+}
+
+#[test]
+fn a_new_leader_knows_the_counts_but_not_the_locks() {
+    let mut q = queue_of(5, |_| {});
+    q.take("a", 5);
+    q.ack("a", (1, 2), &[ACCEPT, RELEASE]);
+    assert_eq!(q.fail_over(), "write from 0, 1 complete");
+    assert_eq!(q.ack("a", (0, 0), &[ACCEPT]), "INVALID_RECORD_STATE");
+    assert_eq!(q.take("b", 5), "0-0#1, 2-2#2, 3-4#1");
+}
+
+#[test]
+fn a_stuck_record_takes_one_place_of_the_window() {
+    let settings = Settings {
+        unfinished_max: 3,
+        ..Settings::default()
+    };
+    let mut q = Queue::new(settings, (0..201).map(|it| batch(it..it + 1)).collect());
+    q.take("stuck", 1);
+    for first in (1..200).step_by(2) {
+        assert_eq!(q.take("a", 99), format!("{first}-{}#1", first + 1));
+        assert_eq!(q.take("b", 99), "");
+        q.ack("a", (first, first + 1), &[REJECT, ACCEPT]);
+    }
+    assert_eq!(q.stored.1.len(), 1, "the stored state does not grow");
+    assert_eq!(q.ack("stuck", (0, 0), &[ACCEPT]), "write from 201; ok");
+}
+
+#[test]
+fn aborted_batches_markers_and_compacted_offsets_are_passed() {
+    let of = |producer| {
+        let builder = BatchBuilder::new(Codec::None).transactional(true);
+        builder.producer(ProducerId(producer), ProducerEpoch(0), Sequence(0))
+    };
+    let far = 5_000_000_000;
+    let log = vec![
+        keyed(of(1), 0, ".."),
+        keyed(of(2), 2, "."),
+        keyed(of(1).control(true), 3, "."),
+        keyed(of(1), 4, "."),
+        batch(far..far + 1),
+    ];
+    let mut q = Queue::new(Settings::default(), log);
+    q.aborted.push(AbortedTransaction {
+        producer_id: 1,
+        offsets: 0..3,
+    });
+    let taken = q.take("a", 99);
+    let expected = format!("2-2#1, 4-4#1, {far}-{far}#1; write from 2, 3-3 Archived#0, 5-");
+    assert!(taken.starts_with(&expected), "{taken}");
+    // Compaction removes a record that was released.
+    q.ack("a", (2, 2), &[RELEASE]);
+    q.log.remove(1);
+    assert!(q.take("a", 99).starts_with("; write from 4"));
+}
+
+#[test]
+fn the_start_of_the_log_passes_acquired_records() {
+    let mut q = queue_of(6, |_| {});
+    q.take("a", 4);
+    assert_eq!(q.step(Input::LogStart(Offset(2))), "write from 2");
+    assert_eq!(
+        q.ack("a", (0, 2), &[RELEASE]),
+        "write from 2, 2-2 Available#1; ok"
+    );
+    assert_eq!(q.take("b", 9), "2-2#2, 4-5#1");
+    assert_eq!(q.step(Input::LogStart(Offset(9))), "write from 9");
+    assert!(q.core.is_at_rest());
+}
+
+#[test]
+fn a_record_is_archived_only_after_its_dead_letter() {
+    let mut q = queue_of(2, |it| (it.has_dead_letters, it.delivery_limit) = (true, 2));
+    q.take("a", 2);
+    assert_eq!(
+        q.ack("a", (0, 1), &[REJECT, RELEASE]),
+        "write from 0, 0-0 Archiving#1, 1-1 Available#1; ok; letter 0-0 Rejected"
+    );
+    q.take("a", 2);
+    assert_eq!(q.at(30_000), "write from 0, 1-1 Archiving#2");
+    let both = "letter 0-0 Rejected, letter 1-1 DeliveryLimit";
+    assert_eq!(q.step(Input::DeadLettersWritten(NextOffset(0))), both);
+    assert_eq!(q.fail_over(), format!("write from 0; {both}"));
+    assert_eq!(q.take("a", 2), "");
+    assert_eq!(
+        q.step(Input::DeadLettersWritten(NextOffset(1))),
+        "write from 1; letter 1-1 DeliveryLimit"
+    );
+    assert_eq!(
+        q.step(Input::Configure(Settings::default())),
+        "write from 2"
+    );
+}
+
+#[test]
+fn records_with_one_key_follow_each_other() {
+    let mut q = queue_of(1, |it| it.rules.is_ordered_by_key = true);
+    let gzip = || BatchBuilder::new(Codec::Gzip);
+    q.log = vec![keyed(gzip(), 0, "xxy."), keyed(gzip(), 4, ".yx")];
+    assert_eq!(q.take("a", 9), "0-0#1, 2-4#1");
+    assert_eq!(q.take("b", 9), "");
+    q.ack("a", (0, 0), &[RELEASE]);
+    assert_eq!(q.take("b", 9), "0-0#2");
+    q.stores_at_once = false;
+    q.ack("b", (0, 0), &[ACCEPT]);
+    assert_eq!(q.take("b", 9), "", "a new leader could still deliver 0");
+    q.stores_at_once = true;
+    q.step(Input::Written(Ok(())));
+    assert_eq!(q.take("b", 9), "1-1#1");
+    q.ack("a", (2, 2), &[REJECT]);
+    q.fail_over();
+    assert_eq!(q.take("c", 9), "1-1#1, 3-5#1");
+}
+
+#[test]
+fn a_record_waits_for_its_header_and_for_the_delay_of_its_topic() {
+    let mut q = queue_of(1, |it| {
+        it.rules = Rules {
+            is_ordered_by_key: false,
+            delay_ms: 100,
+            not_before_header: Str::from_static("at"),
+        }
+    });
+    let mut builder = BatchBuilder::new(Codec::None);
+    for (timestamp, at) in [(0, "900"), (0, "soon"), (300, "50")] {
+        let headers = [Header::new("at", Some(Bytes::from(at)))];
+        builder.append(TimestampMs(timestamp), None, None, &headers);
+    }
+    q.log = vec![builder.build()];
+    assert_eq!(q.take("a", 9), "");
+    for (ms, expected) in [(100, "1-1#1"), (400, "2-2#1"), (900, "0-0#1")] {
+        assert_eq!(q.core.deadline(), Some(Mono(0).after_ms(ms)));
+        q.at(ms);
+        assert_eq!(q.take("a", 9), expected);
+    }
+}
+
+#[test]
+fn the_back_off_doubles_up_to_its_limit() {
+    let mut q = queue_of(1, |it| (it.backoff_ms, it.backoff_ms_max) = (100, 300));
+    for (count, ms) in [(1, 100), (2, 300), (3, 600), (4, 900)] {
+        assert_eq!(q.take("a", 1), format!("0-0#{count}"));
+        q.ack("a", (0, 0), &[RELEASE]);
+        q.at(ms - 1);
+        assert_eq!(q.take("a", 1), "");
+        q.at(ms);
+    }
+}
+
+#[test]
+fn an_operator_sees_and_releases_what_a_member_holds() {
+    let mut q = queue_of(4, |it| it.backoff_ms = 9_000);
+    let _ = (q.take("a", 2), q.at(1_000), q.take("b", 1), q.at(3_000));
+    let rows = q.core.in_flight(q.now().mono).into_iter().map(|it| {
+        let seconds = (it.held.as_secs(), it.remaining.as_secs());
+        format!("{:?} {:?} {} {seconds:?}", it.offsets, it.state, it.member)
+    });
+    let expected = [
+        "0..2 Acquired a (3, 27)",
+        "2..3 Acquired b (2, 28)",
+        "3..4 Available  (0, 0)",
+    ];
+    assert_eq!(rows.collect::<Vec<_>>(), expected);
+    let selection = &Selection::new(Some(Str::from_static("a")), Acknowledgements::default());
+    assert_eq!(q.core.selected(q.now().mono, selection)[0].offsets, 0..2);
+    q.step(Input::Release {
+        token: 0,
+        selection,
+    });
+    assert_eq!(q.take("c", 9), "0-1#2, 3-3#1");
+}
+
+#[test]
+fn batches_are_found_wherever_the_chunks_end() {
+    let batches = [batch(0..2), batch(2..3), batch(3..9)];
+    let all = Bytes::from(batches.concat());
+    for size in 1..=all.len() {
+        let chunks: Vec<_> = all.chunks(size).map(|it| all.slice_ref(it)).collect();
+        let found = whole_batches(&chunks).into_iter().map(|it| it.into_bytes());
+        assert_eq!(found.collect::<Vec<_>>(), batches, "chunks of {size}");
+    }
+}
+
+#[test]
+fn a_batch_with_very_many_records_is_inspected_in_parts() {
+    let mut q = queue_of(50_000, |it| {
+        (it.rules.delay_ms, it.unfinished_max) = (1, 30_000)
+    });
+    q.at(1);
+    assert_eq!(q.take("a", 99_999), "0-19999#1");
+    assert_eq!(q.take("b", 99_999), "20000-29999#1");
+}
