@@ -139,6 +139,8 @@ apis! {
     DescribeTopicPartitionsRequest 0..=0, 8 * MIB => describe_topic_partitions::handle;
     ShareGroupHeartbeatRequest 1..=1, MIB => share_groups::heartbeat;
     ShareGroupDescribeRequest 1..=1, MIB => share_groups::describe;
+    ShareFetchRequest 1..=2, 8 * MIB => share_fetch::handle;
+    ShareAcknowledgeRequest 1..=2, 8 * MIB => share_acknowledge::handle;
     AddRaftVoterRequest 0..=1, 4 * KIB => quorum::controller;
     RemoveRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
     UpdateRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;

@@ -215,9 +215,7 @@ pub(crate) async fn alter<E: Env>(
     let asked = coordinators::ask(&call, Read, request).await;
     call.to.later(async move {
         let mut response = asked.await;
-        if response.error_code == 0 {
-            response.responses.extend(refused);
-        }
+        response.responses.extend(refused);
         response
     })
 }
@@ -243,9 +241,7 @@ pub(crate) async fn delete<E: Env>(
     let asked = coordinators::ask(&call, Delete, request).await;
     call.to.later(async move {
         let mut response = asked.await;
-        if response.error_code == 0 {
-            response.responses.extend(refused);
-        }
+        response.responses.extend(refused);
         response
     })
 }
