@@ -59,6 +59,8 @@ pub struct Scenario {
     pub operator: Option<Operator>,
     /// Transactions, and a group that reads them.
     pub pipeline: Option<crate::workloads::pipeline::Pipeline>,
+    /// A share group.
+    pub queue: Option<crate::workloads::queue::Queue>,
     /// With these, everybody has to log in, and ACLs and quotas count.
     pub tenants: Option<crate::workloads::tenants::Tenants>,
     /// The planned faults.

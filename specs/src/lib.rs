@@ -19,6 +19,7 @@ mod quorum;
 mod replication;
 mod run;
 mod scenario;
+mod shares;
 mod single;
 mod stable_offset;
 mod transactions;

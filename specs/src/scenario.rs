@@ -7,7 +7,8 @@ use stateright::Model;
 
 use crate::run::{Outcome, check, walk};
 use crate::{
-    compaction, groups, lone_voter, quorum, replication, single, stable_offset, transactions,
+    compaction, groups, lone_voter, quorum, replication, shares, single, stable_offset,
+    transactions,
 };
 
 pub struct Scenario {
@@ -30,6 +31,7 @@ impl Scenario {
             transactions::scenarios::all(),
             stable_offset::scenarios(),
             groups::scenarios::all(),
+            shares::scenarios::all(),
             compaction::scenarios(),
         ];
         models.into_iter().flatten().collect()

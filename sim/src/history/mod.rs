@@ -58,6 +58,8 @@ pub struct Inner {
     pub teams: Teams,
     /// What the clients of the pipeline did and saw.
     pub journal: crate::oracles::journal::Journal,
+    /// What the clients of the queue did and saw.
+    pub queue: crate::oracles::queue::Queue,
     /// Topics of admin clients.
     pub admin: Topics,
     /// The run ends soon after its events differ from these.

@@ -34,6 +34,7 @@ pub mod liveness;
 pub mod log;
 pub mod markers;
 pub mod producer;
+pub mod queue;
 pub mod quorum;
 pub mod quotas;
 pub mod reads;

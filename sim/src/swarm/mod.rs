@@ -8,6 +8,7 @@ mod clients;
 mod cluster;
 mod faults;
 mod pipeline;
+mod queue;
 mod tenants;
 
 use world::seed::{ChaCha8Rng, Draw, Mixer};
@@ -37,6 +38,9 @@ pub struct Given {
     /// Run transactions and the groups that read them in every seed.
     #[arg(long)]
     pub transactions: bool,
+    /// Run a share group in every seed.
+    #[arg(long)]
+    pub queues: bool,
     /// Let a disk misdirect writes in every seed that allows it.
     #[arg(long)]
     pub misdirect: bool,
@@ -62,15 +66,16 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
             .nodes
             .unwrap_or([1, 1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5][rng.index(16)]),
     );
-    let has_pipeline = given.transactions || seed % 8 == 7;
+    let has_pipeline = given.transactions || (seed % 8 == 7 && !given.queues);
+    let has_queue = given.queues || (seed % 32 == 27 && !given.transactions);
     let size = if rng.chance(40_000) {
         Size::Large
     } else {
         Size::Small
     };
     let cluster = cluster::draw(&mut stream("cluster"), nodes, size);
-    // The pipeline ends at damage that no copy makes up for, so it seldom gets any.
-    let may_lose = !has_pipeline || stream("loss").chance(150_000);
+    // The pipeline and the queue end at damage that no copy makes up for, so they seldom get any.
+    let may_lose = !(has_pipeline || has_queue) || stream("loss").chance(150_000);
     let damage = (rng.chance(if nodes == 1 { 350_000 } else { 200_000 }) || given.misdirect)
         && ((nodes == 1 && may_lose) || cluster.survives_a_disk());
     // No quorum is safe if a voter loses a write and cannot know it.
@@ -115,6 +120,7 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
         explorers: Vec::new(),
         operator: None,
         pipeline: None,
+        queue: None,
         tenants: None,
         faults: Vec::new(),
     };
@@ -134,11 +140,14 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
         };
         pipeline::add(&mut stream("pipeline"), &mut scenario, focus);
     }
+    if has_queue {
+        queue::add(&mut stream("queue"), &mut scenario);
+    }
     // The checks of these two follow one wall clock and one disk.
     if nodes == 1 && !scenario.groups.is_empty() && rng.chance(400_000) {
         expire_offsets(rng, &mut scenario);
     }
-    if nodes == 1 && !damage && !has_pipeline && rng.chance(25_000) {
+    if nodes == 1 && !damage && !has_pipeline && !has_queue && rng.chance(25_000) {
         fill_the_disk(rng, &mut scenario);
     }
     let has_plain_brokers = scenario

@@ -44,7 +44,8 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, focus: Focus) {
     aim_faults(rng, scenario);
     configure(rng, scenario, &pipeline);
     if scenario.cluster.nodes.len() > 1 {
-        disturb_coordinators(rng, scenario);
+        let apis = [ApiKey::WRITE_TXN_MARKERS, ApiKey::ADD_PARTITIONS_TO_TXN];
+        disturb_coordinators(rng, scenario, apis);
     }
     for _ in 0..rng.below(if by_hand { 3 } else { 2 }) {
         lose_a_moment(rng, scenario);
@@ -67,7 +68,7 @@ fn members(rng: &mut ChaCha8Rng, focus: Focus) -> Members {
     }
 }
 
-fn make_room(scenario: &mut Scenario) {
+pub(super) fn make_room(scenario: &mut Scenario) {
     scenario.topics.truncate(1);
     scenario.topics[0].partitions = 1;
     // One producer fills the disk with records that can be deleted.
@@ -135,7 +136,11 @@ fn configure(rng: &mut ChaCha8Rng, scenario: &mut Scenario, pipeline: &Pipeline)
 }
 
 /// Moves coordinators, and delays what they and the leaders tell each other.
-fn disturb_coordinators(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+pub(super) fn disturb_coordinators(
+    rng: &mut ChaCha8Rng,
+    scenario: &mut Scenario,
+    apis: [ApiKey; 2],
+) {
     if rng.chance(400_000) {
         let operator = Operator {
             operations: Vec::new(),
@@ -148,7 +153,7 @@ fn disturb_coordinators(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             .push(Operation::PingPong);
     }
     for _ in 0..rng.below(4) {
-        let api = [ApiKey::WRITE_TXN_MARKERS, ApiKey::ADD_PARTITIONS_TO_TXN][rng.index(2)].0;
+        let api = apis[rng.index(2)].0;
         let down_ms = rng.magnitude(1, 1_000);
         let kill = if rng.coin() {
             Fault::Kill { down_ms }
@@ -189,7 +194,7 @@ fn delay_verifications(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 }
 
 /// Disks stall and then lose power. Whatever their nodes have done meanwhile has never happened.
-fn lose_a_moment(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+pub(super) fn lose_a_moment(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let node = node_id(rng.index(scenario.cluster.nodes.len()));
     let on = if rng.coin() {
         Target::All

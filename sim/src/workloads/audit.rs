@@ -67,6 +67,7 @@ pub async fn run(client: Client) {
         look_for_the_deleted(&client, &mut cluster).await;
     }
     super::pipeline::run(&client, super::pipeline::Role::Auditor).await;
+    super::queue::run(&client, super::queue::Role::Auditor).await;
     for spec in &scenario.tables {
         super::table::audit(&client, spec).await;
     }

@@ -11,6 +11,7 @@ pub mod hostile;
 pub mod operator;
 pub mod pipeline;
 pub mod produce;
+pub mod queue;
 pub mod start;
 mod survey;
 pub mod table;

@@ -171,6 +171,12 @@ pub fn add_clients(world: &mut World, scenario: &Scenario, history: &History) ->
             client.history.finish(&client.name);
         });
     }
+    for (name, role) in scenario.queue.iter().flat_map(|it| it.clients()) {
+        clients.add(name, Needs::Everything, move |client, _| async move {
+            super::queue::run(&client, role).await;
+            client.history.finish(&client.name);
+        });
+    }
     for name in scenario
         .tenants
         .iter()

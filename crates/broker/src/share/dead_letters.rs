@@ -86,6 +86,7 @@ pub(super) async fn write<E: Env>(
         context,
         partition: key.partition,
         isolation: Isolation::Uncommitted,
+        leader_epoch: None,
     };
     let found = log.read(from, READ_BYTES, Weak::new()).await;
     let chunks = match found.map_err(Failure::Read)? {

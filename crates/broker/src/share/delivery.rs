@@ -374,6 +374,7 @@ async fn read_state<E: Env>(context: &Arc<Context<E>>, read: Read) -> Result<Sta
             context,
             partition: read.key.partition,
             isolation: Isolation::Uncommitted,
+            leader_epoch: None,
         };
         // The end is looked up first, so that a record that arrives during a search by time is not skipped.
         let end = log.offset_of(OffsetSpec::Latest).await?;

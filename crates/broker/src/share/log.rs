@@ -8,7 +8,7 @@ use protocol::Str;
 use share::partition::AbortedTransaction;
 use storage::error::ReadError;
 use tokio::sync::{Notify, oneshot};
-use types::{ErrorCode, NextOffset, Offset, TopicPartition};
+use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition};
 
 use crate::context::Context;
 use crate::shard::{
@@ -23,6 +23,8 @@ pub(super) struct Log<'a, E: Env> {
     pub context: &'a Context<E>,
     pub partition: TopicPartition,
     pub isolation: Isolation,
+    /// If it is set, only the leader of this epoch gives records.
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 pub(super) enum Found {
@@ -31,7 +33,7 @@ pub(super) enum Found {
     LogStart(Offset),
     /// No record has the offset yet, or no bytes were asked for.
     Nothing,
-    /// Retention or compaction has replaced the segment during the read.
+    /// Retention or compaction has replaced the segment during the read, or the shard has other metadata.
     TryAgain,
 }
 
@@ -46,6 +48,9 @@ impl<E: Env> Log<'_, E> {
         let answer = self.plan(offset, bytes, news).await?;
         match answer.error {
             ErrorCode::NONE => {}
+            ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::UNKNOWN_LEADER_EPOCH => {
+                return Ok(Found::TryAgain);
+            }
             ErrorCode::OFFSET_OUT_OF_RANGE => {
                 let start = self.offset_of(OffsetSpec::Earliest).await?;
                 let start = start.filter(|start| *start > offset);
@@ -128,7 +133,7 @@ impl<E: Env> Log<'_, E> {
                 partition: self.partition,
                 offset,
                 bytes_max: bytes,
-                current_leader_epoch: None,
+                current_leader_epoch: self.leader_epoch,
                 last_fetched_epoch: None,
                 log_start: Offset(-1),
                 high_watermark: NextOffset(i64::MAX),

@@ -122,6 +122,9 @@ impl SharePartition {
                     DeliveryState::Available | DeliveryState::Acquired => {
                         State::Available(settings.backoff_end(now.mono, count))
                     }
+                    DeliveryState::Archiving if mutant!("SHR-letter") => {
+                        State::Finished(DeliveryState::Archived)
+                    }
                     DeliveryState::Archiving => State::Archiving {
                         // The cause is not stored.
                         cause: match count >= settings.delivery_limit {

@@ -72,6 +72,8 @@ pub struct Register {
     copies: BTreeMap<BrokerId, LogCopy>,
     /// The node and the process that led each epoch.
     leaders: BTreeMap<i32, (BrokerId, u32)>,
+    /// How often a replica has begun to lead in the newest epoch so far.
+    terms: u32,
     /// By first offset and epoch.
     originals: BTreeMap<(i64, i32), Original>,
     committed: Batches,
@@ -88,6 +90,7 @@ impl Register {
             at,
             copies: BTreeMap::new(),
             leaders: BTreeMap::new(),
+            terms: 0,
             originals: BTreeMap::new(),
             committed: Batches::new(),
             members: None,
@@ -135,6 +138,13 @@ impl Register {
     #[must_use]
     pub fn leader(&self) -> Option<BrokerId> {
         self.leaders.last_key_value().map(|(_, (node, _))| *node)
+    }
+
+    /// The number of the newest term, and its leader. A restart begins a term, but not always an epoch.
+    #[must_use]
+    pub fn newest_leader(&self) -> Option<(u32, BrokerId)> {
+        let (_, (node, _)) = self.leaders.last_key_value()?;
+        Some((self.terms, *node))
     }
 
     /// The nodes that have or had a replica.
@@ -330,6 +340,7 @@ impl Register {
             },
         );
         if epoch == self.epoch() {
+            self.terms += 1;
             return self.takes_over(node, terms, judge);
         }
         Consequences::default()

@@ -144,7 +144,8 @@ pub async fn run(client: &Client, role: Role) {
     env::race(give_up, Box::pin(work)).await;
 }
 
-fn is_excused(client: &Client) -> bool {
+/// Whether the cluster has lost more than it promises to survive.
+pub(super) fn is_excused(client: &Client) -> bool {
     let mut inner = client.history.lock();
     inner.has_lost_compacted_records() || inner.has_lasting_damage()
 }

@@ -17,7 +17,7 @@ use crate::share::basket::Basket;
 use crate::share::log::{Found, Log, READ_BYTES};
 
 const KEEP_MS: i64 = 2_000;
-/// The pause after a read has lost its segment.
+/// The pause before a read is repeated.
 const RETRY_MS: i64 = 5;
 
 pub(crate) struct Waiter {
@@ -68,6 +68,11 @@ impl Fetches {
         }
     }
 
+    /// Lets the fetches be answered without records of this partition.
+    fn end_first_looks(&mut self) {
+        self.waiting.iter_mut().for_each(|it| it.first_look = None);
+    }
+
     pub fn forget_log(&mut self) {
         (self.kept, self.log_end) = (None, None);
     }
@@ -85,9 +90,7 @@ impl<E: Env> Task<E> {
         let now = self.now().mono;
         self.fetches.kept.take_if(|kept| kept.until <= now);
         let Some((_, _, offset)) = self.next_fetch(0) else {
-            for waiter in &mut self.fetches.waiting {
-                waiter.first_look = None;
-            }
+            self.fetches.end_first_looks();
             return self.fetches.kept.as_ref().map(|kept| kept.until);
         };
         let (context, mut pause_ms) = (self.context.clone(), 0);
@@ -106,7 +109,10 @@ impl<E: Env> Task<E> {
             .await
         {
             Ok(true) => self.fill_baskets(),
-            Ok(false) => pause_ms = RETRY_MS,
+            Ok(false) => {
+                self.fetches.end_first_looks();
+                pause_ms = RETRY_MS;
+            }
             Err(error) => self.fetches.refuse_all(self.key.partition, error.into()),
         }
         Some(now.after_ms(pause_ms))
@@ -145,6 +151,7 @@ impl<E: Env> Task<E> {
             context,
             partition: self.key.partition,
             isolation: self.isolation,
+            leader_epoch: self.leader_epoch,
         };
         let news = Arc::downgrade(&self.fetches.news);
         match log.read(offset, bytes, news).await? {

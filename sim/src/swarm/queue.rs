@@ -1,0 +1,50 @@
+//! Gives a scenario a share group, in the place of its other clients.
+
+use protocol::ApiKey;
+use world::seed::{ChaCha8Rng, Draw};
+
+use super::pipeline::{disturb_coordinators, lose_a_moment, make_room};
+use super::text;
+use crate::scenario::Scenario;
+use crate::workloads::queue::Queue;
+
+pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    scenario.queue = Some(Queue {
+        partitions: 1 + rng.below(2) as i32,
+        workers: 2 + rng.below(2) as u32,
+        delivery_limit: rng.between(2, 6) as i16,
+        lock_ms: rng.between(1_000, 1_500),
+        backoff_ms: [0, 0, 50][rng.index(3)],
+        by_key: rng.chance(400_000),
+        dead_letters: rng.chance(700_000),
+        letters_wait: rng.chance(200_000),
+        deletes: rng.chance(300_000),
+        pause_ms_max: rng.magnitude(100, 700),
+        mischief_ppm: rng.magnitude(150_000, 600_000) as u32,
+    });
+    make_room(scenario);
+    let cluster = &mut scenario.cluster;
+    let (replicas, min_isr) = (cluster.replicas() as u64, cluster.min_isr() as u64);
+    let mut set = |key: &str, value: u64| cluster.configs.insert(key.to_owned(), text(value));
+    set("group.share.min.record.lock.duration.ms", 1_000);
+    set("group.share.assignment.interval.ms", [0, 200][rng.index(2)]);
+    for (key, value) in [
+        ("state.topic.num.partitions", 1 + rng.below(2)),
+        ("state.topic.replication.factor", replicas),
+        ("state.topic.min.isr", min_isr),
+        ("state.topic.prune.interval.ms", rng.magnitude(500, 20_000)),
+        ("snapshot.update.records.per.snapshot", rng.magnitude(1, 50)),
+    ] {
+        set(&format!("share.coordinator.{key}"), value);
+    }
+    if scenario.cluster.nodes.len() > 1 {
+        let apis = [
+            ApiKey::WRITE_SHARE_GROUP_STATE,
+            ApiKey::READ_SHARE_GROUP_STATE,
+        ];
+        disturb_coordinators(rng, scenario, apis);
+    }
+    for _ in 0..rng.below(3) {
+        lose_a_moment(rng, scenario);
+    }
+}

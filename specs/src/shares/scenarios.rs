@@ -1,0 +1,54 @@
+//! The bounds of M10, and the planted bugs that each scenario must find.
+
+use super::Event::{self, *};
+use super::Shares;
+use crate::Scenario;
+use crate::parts::Bounds;
+
+#[rustfmt::skip]
+const EVERYTHING: Bounds<Event> = &[
+    (3, Release), (2, Reject), (1, Renew), (2, Expire), (1, Leave), (2, LateWrite), (2, FailOver),
+    (1, Delete), (1, Initialize), (1, Reset),
+];
+
+fn model(keys: &'static str, bounds: Bounds<Event>) -> Shares {
+    Shares {
+        keys,
+        starts_late: false,
+        has_dead_letters: false,
+        bounds,
+    }
+}
+
+fn at_latest(model: Shares) -> Shares {
+    Shares {
+        starts_late: true,
+        ..model
+    }
+}
+
+fn with_letters(model: Shares) -> Shares {
+    Shares {
+        has_dead_letters: true,
+        ..model
+    }
+}
+
+#[rustfmt::skip]
+pub(crate) fn all() -> Vec<Scenario> {
+    vec![
+        Scenario::new("m10-locks", model("xxx", &[(1, Expire), (1, Renew), (1, Leave)]))
+            .kills(&["SHR-02", "SHR-07", "SHR-09", "SHR-10"]),
+        Scenario::new("m10-window", model("xxxx", &[(1, Release), (1, Delete)]))
+            .kills(&["SHR-08"]),
+        Scenario::new("m10-fail-over", model("xx", &[(1, Release), (1, FailOver), (1, LateWrite)]))
+            .kills(&["SHR-01", "SHR-count"]),
+        Scenario::new("m10-start", at_latest(model("xx", &[(1, FailOver), (1, Initialize), (1, Reset)])))
+            .kills(&["SHR-06", "SHR-start"]),
+        Scenario::new("m10-letters", with_letters(model("xx", &[(1, Reject), (1, FailOver)])))
+            .kills(&["SHR-letter"]),
+        Scenario::new("m10-keys", model("xxy", &[(1, Release), (1, Expire)]))
+            .kills(&["SHR-key"]),
+        Scenario::new("m10-walks", with_letters(model("xxyx", EVERYTHING))).by_walks(300),
+    ]
+}
