@@ -2,7 +2,7 @@
 # Tests the built program: Kafka's recorded answers, kill -9, other clients, Kafka's tools, clusters.
 # Needs Python 3 and target/release/ottla, or the program that OTTLA_BIN names.
 # Installs missing clients if possible. Otherwise it skips them and says so.
-#   tests/run.sh [conformance] [kill] [log-dirs] [clients] [groups] [transactions] [tools] [cluster] [security] [monitoring] [packages] [ecosystem]      without arguments: all but ecosystem
+#   tests/run.sh [conformance] [kill] [log-dirs] [clients] [groups] [transactions] [queues] [tools] [cluster] [security] [monitoring] [packages] [ecosystem]      without arguments: all but ecosystem
 set -uo pipefail
 cd "$(dirname "$0")/.."
 export OTTLA_BIN=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/release/ottla}
@@ -49,7 +49,7 @@ conformance() {
     echo "conformance: $(find tests/conformance -name '*.session' | wc -l) passed, 0 failed, 0 skipped"
 }
 
-for name in ${*:-conformance kill log-dirs clients groups transactions tools cluster security monitoring packages}; do
+for name in ${*:-conformance kill log-dirs clients groups transactions queues tools cluster security monitoring packages}; do
     case $name in
         conformance) part conformance conformance ;;
         kill) part kill python_part kill tests/kill/kill.py ;;
@@ -57,6 +57,7 @@ for name in ${*:-conformance kill log-dirs clients groups transactions tools clu
         clients) part clients python_part clients tests/clients/run.py ;;
         groups) part groups python_part groups tests/clients/groups.py ;;
         transactions) part transactions python_part transactions tests/clients/transactions.py ;;
+        queues) part queues python_part queues tests/queues/queues.py ;;
         tools) part tools python_part tools tests/tools/tools.py ;;
         cluster) part cluster python_part cluster tests/cluster/cluster.py ;;
         security) part security python_part security tests/security/security.py ;;

@@ -122,6 +122,7 @@ const NEEDS: &[(&str, Need)] = &[
 const NOT_RUN: &[&str] = &[
     "cargo ",
     "kcat ",
+    "python3 ",
     "git ",
     "ottla-bench ",
     "sudo ",

@@ -20,6 +20,7 @@
 //! `join` accepts `owns=t0+t1`, and the assignment `@t0+t1` has the format of consumers.
 
 mod incremental;
+mod share;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -134,6 +135,7 @@ impl Story {
 
     fn carry_out(&mut self, command: &Command<'_>) -> String {
         let mut said = String::new();
+        let orders = self.world.as_ref().map_or(0, |it| it.orders.len());
         match command.verb {
             "config" => {
                 assert!(self.world.is_none(), "{}: config comes first", self.name);
@@ -211,6 +213,7 @@ impl Story {
             };
             writeln!(said, "{at}{line}").expect("a string takes text");
         }
+        said.extend((self.world().orders.iter().enumerate().skip(orders)).map(share::order));
         said
     }
 
@@ -425,6 +428,7 @@ impl Story {
             "delete-topic" => Request::DeleteTopics(DeleteTopics {
                 topics: vec![(command.words[0].into(), Uuid::ZERO)],
             }),
+            verb if verb.starts_with("share") => share::request(command, self.world()),
             _ => incremental::request(command),
         }
     }
@@ -454,6 +458,7 @@ impl Story {
     fn record(&self, record: &Record) -> String {
         match record {
             Record::Consumer { change, .. } => self.change(change),
+            Record::Share { change, .. } => self.change(change),
             Record::Streams { change, .. } => self.change(change),
             Record::GroupMetadata {
                 group_id,
@@ -662,7 +667,7 @@ impl Story {
                 format!("ListGroups{}", groups.concat())
             }
             Response::DeleteTopics(result) => format!("DeleteTopics {result:?}"),
-            other => self.incremental_response(other),
+            other => share::response(other).unwrap_or_else(|| self.incremental_response(other)),
         }
     }
 }

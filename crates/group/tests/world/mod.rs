@@ -11,7 +11,7 @@ use std::sync::Arc;
 use metadata::{Image, ResourceType};
 use ottla_group::{
     DescribeGroup, GroupConfig, GroupCoordinator, JoinGroup, LeaveGroup, OffsetCommit,
-    OffsetFetchGroup, Record, Request, Response, Soft, SyncGroup, merge_offset_fetch,
+    OffsetFetchGroup, Record, Request, Response, Soft, StateWork, SyncGroup, merge_offset_fetch,
 };
 use protocol::{
     DeleteGroupsResponse, DescribeGroupsResponse, ListGroupsResponse, Message, MetadataRecord, Str,
@@ -38,6 +38,8 @@ pub struct World {
     pub waiting: BTreeMap<Ticket, (&'static str, i16)>,
     /// New records and answers, with their times.
     pub news: Vec<(i64, News)>,
+    /// What share groups have ordered, from the start.
+    pub orders: Vec<StateWork>,
 }
 
 #[derive(Clone, Debug)]
@@ -82,6 +84,7 @@ impl World {
             next_ticket: 0,
             waiting: BTreeMap::new(),
             news: Vec::new(),
+            orders: Vec::new(),
         };
         world.activate();
         world
@@ -267,6 +270,12 @@ impl World {
             encodes(api, version, &response);
             self.news.push((self.now_ms, News::Reply(ticket, response)));
         }
+        for order in decision.orders {
+            let Response::StateWork(work) = order else {
+                panic!("{order:?} is no order");
+            };
+            self.orders.push(work);
+        }
         self.coordinator.check(&self.soft);
     }
 }
@@ -296,6 +305,12 @@ fn api_and_version(request: &Request) -> (&'static str, i16) {
         Request::StreamsGroupHeartbeat(_) => ("StreamsGroupHeartbeat", 0),
         Request::DescribeConsumerGroup(_) => ("DescribeConsumerGroup", 0),
         Request::DescribeStreamsGroup(_) => ("DescribeStreamsGroup", 0),
+        Request::ShareGroupHeartbeat(_) => ("ShareGroupHeartbeat", 1),
+        Request::DescribeShareGroup(_) => ("DescribeShareGroup", 1),
+        Request::ListSharePartitions(_) => ("ListSharePartitions", 0),
+        Request::AlterShareOffsets(_) => ("AlterShareOffsets", 0),
+        Request::DeleteShareOffsets(_) => ("DeleteShareOffsets", 0),
+        Request::StateWorkDone(_) => ("StateWorkDone", 0),
         Request::ListGroups(_) => ("ListGroups", 5),
         Request::SampleGroups(_) => ("SampleGroups", 0),
         Request::DeleteTopics(_) => ("DeleteTopics", 0),
@@ -376,7 +391,12 @@ pub fn encodes(api: &str, version: i16, response: &Response) {
             };
             encode(&response, version);
         }
-        ("DeleteTopics", Response::DeleteTopics(Ok(()))) => {}
+        ("ShareGroupHeartbeat", Response::ShareGroupHeartbeat(it)) => encode(it, version),
+        ("AlterShareOffsets", Response::AlterShareOffsets(it)) => encode(it, version),
+        ("DeleteShareOffsets", Response::DeleteShareOffsets(it)) => encode(it, version),
+        ("ListSharePartitions", Response::ListSharePartitions(Ok(_)))
+        | ("StateWorkDone", Response::StateWorkDone(()))
+        | ("DeleteTopics", Response::DeleteTopics(Ok(()))) => {}
         (api, response) => panic!("{api} is answered with {response:?}"),
     }
 }
