@@ -28,6 +28,9 @@ pub(crate) struct Content {
     /// The memory of the request and of these records.
     pub held: Held,
     request_bytes: usize,
+    bytes_min: usize,
+    /// See [`Basket::hurry`].
+    is_hurried: bool,
     /// The fetch must wait for so much memory in all before it can get a record.
     pub missing_bytes: Option<usize>,
     /// Whether the fetch must be answered, whatever `min_bytes` says.
@@ -46,7 +49,7 @@ pub(crate) struct Part {
 }
 
 impl Basket {
-    pub fn new(claim: Claim, held: Held, request_bytes: usize) -> Basket {
+    pub fn new(claim: Claim, held: Held, request_bytes: usize, bytes_min: usize) -> Basket {
         Basket {
             member: claim.member.clone(),
             content: Mutex::new(Some(Content {
@@ -54,6 +57,8 @@ impl Basket {
                 parts: BTreeMap::new(),
                 bytes: 0,
                 request_bytes,
+                bytes_min,
+                is_hurried: false,
                 held,
                 missing_bytes: None,
                 is_complete: false,
@@ -72,6 +77,14 @@ impl Basket {
         let content = self.lock();
         let content = content.as_ref().filter(|it| !it.is_complete)?;
         Some(content.next_offset(partition))
+    }
+
+    /// One of the partitions is still being loaded. As in Kafka, the first that has enough then answers
+    /// the fetch alone. librdkafka's tests rely on that.
+    pub(super) fn hurry(&self) {
+        if let Some(content) = &mut *self.lock() {
+            content.is_hurried = true;
+        }
     }
 
     pub(super) fn refuse(&self, partition: TopicPartition, refusal: Refusal) {
@@ -158,6 +171,7 @@ impl Content {
         self.claim.min_one = false;
         self.claim.records_max -= acquired.records;
         self.claim.bytes_max = self.claim.bytes_max.saturating_sub(acquired.bytes);
-        self.is_complete |= self.claim.records_max <= 0;
+        self.is_complete |=
+            self.claim.records_max <= 0 || (self.is_hurried && self.bytes >= self.bytes_min);
     }
 }

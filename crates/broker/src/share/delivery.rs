@@ -175,7 +175,10 @@ impl<E: Env> Task<E> {
         let now = self.now().mono;
         self.last_use = now;
         match (message, &self.core) {
-            (Message::Fetch { waiter, is_first }, _) => {
+            (Message::Fetch { waiter, is_first }, core) => {
+                if let Some(basket) = waiter.basket.upgrade().filter(|_| core.is_none()) {
+                    basket.hurry();
+                }
                 self.fetches.add(waiter);
                 if is_first {
                     self.step(Input::Confirm);

@@ -89,7 +89,12 @@ impl<E: Env> Poll<E> {
     ) -> BTreeMap<TopicPartition, Part> {
         let request_bytes = self.held.bytes();
         loop {
-            let basket = Basket::new(self.claim.clone(), self.held.take(), request_bytes);
+            let basket = Basket::new(
+                self.claim.clone(),
+                self.held.take(),
+                request_bytes,
+                self.bytes_min,
+            );
             let basket = Arc::new(basket);
             self.hand_out(&basket, refused).await;
             self.wait(&basket).await;
