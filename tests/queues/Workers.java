@@ -25,6 +25,7 @@ public class Workers {
                 "max.poll.records", args[5],
                 "share.acknowledgement.mode", args[4].equals("count") ? "implicit" : "explicit",
                 "share.acquire.mode", "record_limit",
+                "max.poll.interval.ms", Integer.MAX_VALUE,
                 "enable.metrics.push", false,
                 "metric.reporters", "");
         for (int i = 0; i < Integer.parseInt(args[3]); i++) {

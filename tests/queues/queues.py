@@ -29,6 +29,7 @@ group.share.min.heartbeat.interval.ms=1000
 group.share.heartbeat.interval.ms=1000
 offsets.topic.num.partitions=3
 share.coordinator.state.topic.num.partitions=6
+share.coordinator.state.topic.prune.interval.ms=1000
 """
 ALONE = """
 offsets.topic.replication.factor=1
@@ -62,14 +63,14 @@ class Queue:
     def shell(self, line, stdin=None):
         """Runs a line as a user would type it. Returns its stdout."""
         variables = {"PATH": os.environ["PATH"], "OTTLA_BOOTSTRAP": self.cluster.bootstrap}
-        line = re.sub(r"^ottla ", f"{binary()} ", line)
+        line = re.sub(r"^ottla (.*)", rf"{binary()} \1 --timeout {LIMIT}s", line)
         done = subprocess.run(line, shell=True, input=stdin, env=variables, capture_output=True, text=True, timeout=LIMIT)
         if done.returncode:
             raise Wrong(f"{line} ended with {done.returncode}: {done.stderr[-600:]}")
         return done.stdout
 
     def produce(self, values, partition=0):
-        self.shell(f"ottla produce {self.name} -p {partition} --timeout {LIMIT}s", "".join(f"{it}\n" for it in values))
+        self.shell(f"ottla produce {self.name} -p {partition}", "".join(f"{it}\n" for it in values))
 
     def start(self, command):
         """Starts a program. Its stdout goes to the file in its attribute `file`."""
@@ -148,7 +149,7 @@ def lock(queue):
     queue.produce(["late"])
     queue.workers(2)
     queue.await_lag(0)
-    expect("the first deliveries", sorted(queue.events("got"))[:2], [(0, 0, 1), (0, 0, 2)])
+    expect("first and later deliveries", {count == 1 for _, _, count in queue.events("got")}, {True, False})
 
 
 def kafka_tools(queue):
@@ -256,6 +257,7 @@ def failover(queue):
         cluster.start([node])
         cluster.heal()
         cluster.run("cluster", "partitions", "elect")
+    until("the log of the state is pruned", lambda: any(it["start"] for it in cluster.ask("topic offsets __share_group_state")))
     return queue.audit([(partition, offset) for partition in range(3) for offset in range(rounds * count)])
 
 

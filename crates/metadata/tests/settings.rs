@@ -223,6 +223,8 @@ fn every_setting_of_a_topic_arrives() {
         ("segment.index.bytes", "16"),
         ("segment.jitter.ms", "17"),
         ("segment.ms", "18"),
+        ("ottla.share.delay.ms", "19"),
+        ("errors.deadletterqueue.group.enable", "true"),
         ("unclean.leader.election.enable", "true"),
         ("min.cleanable.dirty.ratio", "0.25"),
         ("min.compaction.lag.ms", "19"),
@@ -265,6 +267,8 @@ fn every_setting_of_a_topic_arrives() {
         segment_index_bytes: 16,
         segment_jitter_ms: 17,
         segment_ms: 18,
+        share_delay_ms: 19,
+        accepts_dead_letters: true,
         unclean_leader_election_enable: true,
     };
     assert_eq!(topic_config(&image, &file(&[])), expected);
