@@ -21,7 +21,7 @@ const REQUESTS_MAX: usize = 4;
 /// Groups come and go, so unused lanes are dropped when there are so many.
 const LANES_KEPT: usize = 1024;
 /// The time for connecting, and for the way there and back.
-const NETWORK_MS: i64 = 2_000;
+pub(crate) const NETWORK_MS: i64 = 2_000;
 /// How long the other broker may wait for a commit.
 pub(crate) const COMMIT_MS: i64 = 5_000;
 

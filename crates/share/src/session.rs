@@ -26,8 +26,15 @@ pub struct Session {
     connection: u64,
     /// The epoch that the next request must have.
     epoch: i32,
-    /// For each partition, whether the next response must name it even without records.
-    partitions: BTreeMap<TopicPartition, bool>,
+    partitions: BTreeMap<TopicPartition, Entry>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// No fetch of this session has reached the share partition yet.
+    is_new: bool,
+    /// The next response must name the partition even without records.
+    is_due: bool,
 }
 
 impl Sessions {
@@ -90,11 +97,16 @@ impl Sessions {
 }
 
 impl Session {
-    /// Returns whether the partition is new in the session.
-    pub fn add(&mut self, partition: TopicPartition) -> bool {
-        let is_new = !self.partitions.contains_key(&partition);
-        self.partitions.entry(partition).or_insert(true);
-        is_new
+    pub fn add(&mut self, partition: TopicPartition) {
+        let (is_new, is_due) = (true, true);
+        let entry = self.partitions.entry(partition);
+        entry.or_insert(Entry { is_new, is_due });
+    }
+
+    /// Notes that a fetch reaches the share partition. Returns whether it is the first of the session.
+    pub fn reach(&mut self, partition: &TopicPartition) -> bool {
+        let entry = self.partitions.get_mut(partition);
+        entry.is_some_and(|it| std::mem::take(&mut it.is_new))
     }
 
     pub fn forget(&mut self, partition: &TopicPartition) {
@@ -113,8 +125,8 @@ impl Session {
     /// Whether the response must name a partition that has no records: if it is new, has an error, or
     /// had one in the last response.
     pub fn must_name(&mut self, partition: &TopicPartition, has_error: bool) -> bool {
-        let was_due = self.partitions.get_mut(partition);
-        was_due.is_some_and(|due| std::mem::replace(due, has_error)) || has_error
+        let entry = self.partitions.get_mut(partition);
+        entry.is_some_and(|it| std::mem::replace(&mut it.is_due, has_error)) || has_error
     }
 }
 
@@ -166,15 +178,18 @@ mod tests {
     fn partitions_take_turns_and_are_named_when_there_is_news() {
         let (mut sessions, a) = (Sessions::default(), member("a"));
         let session = sessions.open(&a, 1, 1).unwrap();
-        assert_eq!(
-            [0, 1, 0].map(|it| session.add(partition(it))),
-            [true, true, false]
-        );
+        [0, 1, 0]
+            .into_iter()
+            .for_each(|it| session.add(partition(it)));
         assert_eq!(session.partitions(), [0, 1].map(partition));
         let named =
             [false, false, true, false, false].map(|it| session.must_name(&partition(0), it));
         assert_eq!(named, [true, false, true, true, false]);
         let session = sessions.resume(&a, 1, 1).unwrap();
         assert_eq!(session.partitions(), [1, 0].map(partition));
+        // The first request has reached no share partition.
+        assert!(session.reach(&partition(0)));
+        session.add(partition(0));
+        assert!(!session.reach(&partition(0)));
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use ottla_share::StateBatch;
 use ottla_share::partition::{
-    AbortedTransaction, Acknowledgements, Claim, Effect, Input, LogRead, Rules, Selection,
+    AbortedTransaction, Acknowledgements, Demand, Effect, Input, LogRead, Rules, Selection,
     Settings, SharePartition, whole_batches,
 };
 use protocol::Str;
@@ -52,8 +52,12 @@ impl Queue {
     }
 
     fn step(&mut self, input: Input<'_>) -> String {
-        let (mut effects, mut lines) = (Vec::new(), Vec::new());
+        let mut effects = Vec::new();
         self.core.step(self.now(), input, &mut effects);
+        self.carry_out(effects, Vec::new())
+    }
+
+    fn carry_out(&mut self, mut effects: Vec<Effect>, mut lines: Vec<String>) -> String {
         while !effects.is_empty() {
             let effect = effects.remove(0);
             lines.push(text(&effect));
@@ -69,18 +73,22 @@ impl Queue {
         lines.join("; ")
     }
 
-    fn claim(&mut self, claim: Claim) -> String {
-        let Some(from) = self.core.next_offset(claim.from) else {
+    fn demand(&mut self, demand: Demand) -> String {
+        let Some(from) = self.core.next_offset(demand.from) else {
             return String::new();
         };
         let rules = &self.core.settings().rules;
         let read = LogRead::new(from, &self.log, &self.aborted, rules, 1 << 20);
-        self.step(Input::Acquire(&claim, &read))
+        let mut effects = Vec::new();
+        let acquired = self.core.acquire(self.now(), &demand, &read, &mut effects);
+        let each =
+            (acquired.deliveries.iter()).map(|it| format!("{}#{}", range(&it.offsets), it.count));
+        self.carry_out(effects, vec![each.collect::<Vec<_>>().join(", ")])
     }
 
     /// At most `records_max` records.
     fn take(&mut self, member: &'static str, records_max: i64) -> String {
-        self.claim(claim(member, records_max))
+        self.demand(demand(member, records_max))
     }
 
     fn ack(&mut self, member: &'static str, offsets: (i64, i64), types: &[i8]) -> String {
@@ -105,8 +113,8 @@ impl Queue {
     }
 }
 
-fn claim(member: &'static str, records_max: i64) -> Claim {
-    Claim {
+fn demand(member: &'static str, records_max: i64) -> Demand {
+    Demand {
         member: Str::from_static(member),
         from: Offset(0),
         records_max,
@@ -117,14 +125,14 @@ fn claim(member: &'static str, records_max: i64) -> Claim {
     }
 }
 
+fn range(offsets: &Range<i64>) -> String {
+    format!("{}-{}", offsets.start, offsets.end - 1)
+}
+
 fn text(effect: &Effect) -> String {
-    let range = |it: &Range<i64>| format!("{}-{}", it.start, it.end - 1);
     let parts: Vec<String> = match effect {
         Effect::Answer(_, Ok(())) => vec!["ok".to_owned()],
         Effect::Answer(_, Err(refusal)) => vec![refusal.error.name().to_owned()],
-        Effect::Deliver(acquired) => (acquired.deliveries.iter())
-            .map(|it| format!("{}#{}", range(&it.offsets), it.count))
-            .collect(),
         Effect::WriteDeadLetters(letters) => (letters.iter())
             .map(|it| format!("letter {} {:?}", range(&it.offsets), it.cause))
             .collect(),
@@ -186,11 +194,11 @@ fn members_share_a_batch_and_the_start_follows_the_oldest_open_record() {
 fn without_a_record_limit_a_member_gets_whole_batches() {
     let log = || vec![batch(0..3), batch(3..6), batch(6..9), batch(9..12)];
     let whole = |records_max, batch_size, bytes_max| {
-        Queue::new(Settings::default(), log()).claim(Claim {
+        Queue::new(Settings::default(), log()).demand(Demand {
             is_exact: false,
             batch_size,
             bytes_max,
-            ..claim("a", records_max)
+            ..demand("a", records_max)
         })
     };
     assert_eq!(whole(4, 500, usize::MAX), "0-5#1");
@@ -437,6 +445,54 @@ fn the_back_off_doubles_up_to_its_limit() {
         assert_eq!(q.take("a", 1), "");
         q.at(ms);
     }
+}
+
+#[test]
+fn a_back_off_keeps_the_share_partition_and_does_not_begin_anew() {
+    let mut q = queue_of(1, |it| it.backoff_ms = 9_000);
+    q.take("a", 1);
+    q.ack("a", (0, 0), &[RELEASE]);
+    assert!(!q.core.is_at_rest());
+    q.at(9_000);
+    assert!(q.core.is_at_rest());
+    q.fail_over();
+    assert_eq!(q.take("a", 1), "0-0#2");
+}
+
+#[test]
+fn new_rules_keep_the_order_of_records_that_are_held() {
+    let mut q = queue_of(1, |_| {});
+    q.log = vec![keyed(BatchBuilder::new(Codec::None), 0, "xxxy")];
+    let ordered = |header| {
+        let mut settings = Settings::default();
+        settings.rules.is_ordered_by_key = true;
+        settings.rules.not_before_header = Str::from_static(header);
+        Input::Configure(settings)
+    };
+    q.take("a", 1);
+    q.step(ordered(""));
+    assert_eq!(q.take("b", 9), "", "the key of 0 is unknown");
+    q.ack("a", (0, 0), &[ACCEPT]);
+    assert_eq!(q.take("a", 1), "1-1#1");
+    q.step(ordered("at"));
+    assert_eq!(q.take("b", 9), "3-3#1");
+}
+
+#[test]
+fn a_deleted_record_keeps_its_place_until_it_has_its_dead_letter() {
+    let mut q = queue_of(5, |it| it.has_dead_letters = true);
+    q.take("a", 3);
+    q.ack("a", (1, 1), &[REJECT]);
+    assert_eq!(
+        q.step(Input::LogStart(Offset(4))),
+        "write from 1, 2-3 Archived#1, 2 complete"
+    );
+    assert_eq!(q.step(Input::LogStart(Offset(4))), "");
+    assert_eq!(q.take("b", 9), "4-4#1");
+    assert_eq!(
+        q.step(Input::DeadLettersWritten(NextOffset(4))),
+        "write from 4"
+    );
 }
 
 #[test]

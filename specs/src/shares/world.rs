@@ -7,7 +7,7 @@ use protocol::Str;
 use share::DeliveryState;
 use share::coordinator::{Initialize, NO_START, Read, Write};
 use share::partition::{
-    Acknowledgements, Claim, Content, DeadLetter, Effect, Input, LogBatch, LogRead, RecordFacts,
+    Acknowledgements, Content, DeadLetter, Demand, Effect, Input, LogBatch, LogRead, RecordFacts,
     Rules, Settings, SharePartition,
 };
 use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, Offset, Wall};
@@ -224,6 +224,8 @@ impl World {
         let from = self.leaders[leader].core.as_ref()?.next_offset(Offset(0))?;
         if from.0 < self.log.start {
             let start = Offset(self.log.start);
+            // A record that waits for its dead letter stays, and the members lose the others.
+            self.leaders[leader].locks[..start.0 as usize].fill(None);
             return self.step(leader, Input::LogStart(start)).map(drop);
         }
         let batch = |offset: i64| LogBatch {
@@ -240,7 +242,7 @@ impl World {
         };
         let read = LogRead::of(from, (from.0..self.log.end).map(batch).collect());
         read.has(from).then_some(())?;
-        let claim = Claim {
+        let demand = Demand {
             member: MEMBERS[member].clone(),
             from: Offset(0),
             records_max: 1,
@@ -249,21 +251,21 @@ impl World {
             bytes_max: 1,
             min_one: true,
         };
-        for effect in self.step(leader, Input::Acquire(&claim, &read))? {
-            if let Effect::Deliver(acquired) = effect {
-                for delivery in acquired.deliveries {
-                    let offset = delivery.offsets.start;
-                    self.delivered(
-                        model,
-                        Grant {
-                            leader,
-                            member,
-                            offset,
-                        },
-                        delivery.count,
-                    );
-                }
-            }
+        let mut deliveries = Vec::new();
+        self.step_with(leader, |core, now, effects| {
+            deliveries = core.acquire(now, &demand, &read, effects).deliveries;
+        })?;
+        for delivery in deliveries {
+            let offset = delivery.offsets.start;
+            self.delivered(
+                model,
+                Grant {
+                    leader,
+                    member,
+                    offset,
+                },
+                delivery.count,
+            );
         }
         Some(())
     }
@@ -397,9 +399,17 @@ impl World {
     }
 
     fn step(&mut self, leader: usize, input: Input<'_>) -> Option<Vec<Effect>> {
+        self.step_with(leader, |core, now, effects| core.step(now, input, effects))
+    }
+
+    fn step_with(
+        &mut self,
+        leader: usize,
+        step: impl FnOnce(&mut SharePartition, Now, &mut Vec<Effect>),
+    ) -> Option<Vec<Effect>> {
         let (it, mut effects) = (&mut *self.leaders[leader], Vec::new());
         let (core, mono, wall) = (it.core.as_mut()?, it.now, Wall(0));
-        core.step(Now { mono, wall }, input, &mut effects);
+        step(core, Now { mono, wall }, &mut effects);
         let unfinished = core.in_flight(mono).into_iter().flat_map(|it| it.offsets);
         (self.broken).unless(unfinished.count() as i64 <= UNFINISHED_MAX, BOUNDED);
         for effect in &effects {
@@ -417,7 +427,6 @@ impl World {
                 }
                 Effect::WriteDeadLetters(letters) => it.letters.clone_from(letters),
                 Effect::Answer(token, result) => self.answered(leader, *token, result.is_ok()),
-                Effect::Deliver(_) => {}
             }
         }
         Some(effects)

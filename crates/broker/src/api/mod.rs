@@ -50,6 +50,7 @@ pub(crate) mod share_acknowledge;
 pub(crate) mod share_fetch;
 pub(crate) mod share_groups;
 pub(crate) mod share_offsets;
+mod share_session;
 pub(crate) mod share_state;
 pub(crate) mod streams_groups;
 pub(crate) mod topics;

@@ -3,29 +3,24 @@
 //! With the tagged field `OttlaAction`, an operator sees or releases what is in flight, without a session.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use env::Env;
-use metadata::features::SHARE_VERSION;
-use metadata::{Image, TopicImage};
+use metadata::Image;
 use protocol::share_acknowledge_request::AcknowledgePartition;
 use protocol::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, OttlaInFlight, PartitionData, ShareAcknowledgeTopicResponse,
 };
 use protocol::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, Str};
-use share::ShareKey;
 use share::partition::{Acknowledgements, InFlight, Refusal, Selection};
 use share::session::{FINAL_EPOCH, Member};
-use tokio::sync::oneshot;
 use types::{ErrorCode, PartitionIndex, TopicPartition};
 
 use super::Call;
 use super::leader_hints::LeaderHints;
+use super::share_session::{ask, invalid, join_connection, lock_ms, member};
 use crate::answer::Reply;
-use crate::guard::{Describe, Group, Operation, Read, needs};
+use crate::guard::{Describe, Operation, Read, needs};
 use crate::share::delivery::{self, Message};
-use crate::share::registry::SessionsOfConnection;
-use crate::share::settings::GroupSettings;
 
 needs!(ShareAcknowledgeRequest: Read on Group, Read on Topic, Describe on Group, Describe on Topic);
 
@@ -33,9 +28,6 @@ needs!(ShareAcknowledgeRequest: Read on Group, Read on Topic, Describe on Group,
 const ACKNOWLEDGE: i8 = 0;
 const DESCRIBE: i8 = 1;
 const RELEASE: i8 = 2;
-
-/// As in Kafka: the length of a UUID.
-const MEMBER_ID_BYTES_MAX: usize = 36;
 
 pub(crate) async fn handle<E: Env>(
     mut call: Call<'_, E>,
@@ -189,86 +181,4 @@ fn row(row: InFlight) -> OttlaInFlight {
         held_ms: ms(row.held),
         remaining_ms: ms(row.remaining),
     }
-}
-
-/// The sender, if share groups are on and it has `right` on its group.
-pub(super) fn member<E: Env>(
-    call: &Call<'_, E>,
-    image: &Image,
-    right: Operation,
-    (group_id, member_id): (Option<&Str>, Option<&Str>),
-) -> Result<Member, Refusal> {
-    let group_id = group_id.ok_or(invalid("The request has no group id."))?;
-    call.access.check(right, Group, group_id)?;
-    if image.feature_level(SHARE_VERSION) == 0 {
-        return Err(Refusal {
-            error: ErrorCode::UNSUPPORTED_VERSION,
-            message: "Share groups are off. Upgrade the feature share.version.",
-        });
-    }
-    Ok(Member {
-        group_id: group_id.detached(),
-        member_id: member_id.map(Str::detached).unwrap_or_default(),
-    })
-}
-
-/// Checks that `member` can have a session, and lets that session end with this connection.
-pub(super) fn join_connection<E: Env>(
-    call: &mut Call<'_, E>,
-    member: &Member,
-) -> Result<(), Refusal> {
-    if !(1..=MEMBER_ID_BYTES_MAX).contains(&member.member_id.len()) {
-        return Err(invalid("The member id must have 1 to 36 characters."));
-    }
-    let (shares, connection) = (&call.context.shares, call.peer.id);
-    (call.peer.share_sessions).get_or_insert_with(|| SessionsOfConnection {
-        shares: shares.clone(),
-        connection,
-    });
-    Ok(())
-}
-
-/// The answer of a share partition.
-pub(super) struct Answer(Result<oneshot::Receiver<Result<Vec<InFlight>, Refusal>>, Refusal>);
-
-impl Answer {
-    pub async fn get(self) -> Result<Vec<InFlight>, Refusal> {
-        (self.0?.await).unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into()))
-    }
-}
-
-/// Sends a message to a share partition of this node. `topic` is the result of the check of rights.
-pub(super) fn ask<E: Env>(
-    call: &Call<'_, E>,
-    image: &Image,
-    member: &Member,
-    topic: Result<&Arc<TopicImage>, ErrorCode>,
-    partition: TopicPartition,
-    message: impl FnOnce(delivery::Reply) -> Result<Message, Refusal>,
-) -> Answer {
-    let send = || {
-        topic?;
-        let (reply, answer) = oneshot::channel();
-        let message = message(reply)?;
-        crate::share::led_here(image, &partition)?;
-        let key = ShareKey {
-            group_id: member.group_id.clone(),
-            partition,
-        };
-        if let Some(unsent) = call.context.shares.lock().send(&key, message) {
-            unsent.answer_without_state();
-        }
-        Ok(answer)
-    };
-    Answer(send())
-}
-
-pub(super) fn lock_ms(image: &Image, member: &Member) -> i32 {
-    let group_id = &member.group_id;
-    GroupSettings { image, group_id }.lock_ms()
-}
-
-pub(super) fn invalid(message: &'static str) -> Refusal {
-    let error = ErrorCode::INVALID_REQUEST;
-    Refusal { error, message }
 }

@@ -5,7 +5,7 @@
 
 mod long_poll;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use env::{Clock, Env};
 use metadata::Image;
@@ -15,14 +15,14 @@ use protocol::share_fetch_response::{
 };
 use protocol::{ShareFetchRequest, ShareFetchResponse, Str};
 use security::quota;
-use share::partition::{Acknowledgements, Claim, Refusal};
+use share::partition::{Acknowledgements, Demand, Refusal};
 use share::session::{FINAL_EPOCH, INITIAL_EPOCH, Member};
 use types::{ErrorCode, Offset, PartitionIndex, TopicPartition, Uuid};
 
 use self::long_poll::Poll;
 use super::Call;
 use super::leader_hints::LeaderHints;
-use super::share_acknowledge::{Answer, ask, invalid, join_connection, lock_ms, member};
+use super::share_session::{Answer, ask, invalid, join_connection, lock_ms, member};
 use crate::answer::{Outcome, Reply};
 use crate::guard::{Read, needs};
 use crate::rejections::{Closing, Reason};
@@ -61,11 +61,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ShareFetchReq
             });
         }
     };
-    let Begun {
-        member,
-        mut partitions,
-        added,
-    } = begun;
+    let (member, mut partitions) = begun;
     let acknowledged = acknowledge(&call, &image, &member, &request);
     let is_final = request.share_session_epoch == FINAL_EPOCH;
     if is_final {
@@ -83,7 +79,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ShareFetchReq
     let poll = Poll {
         context: context.clone(),
         access: call.access,
-        claim: Claim {
+        demand: Demand {
             member: member.member_id.clone(),
             from: Offset(0),
             records_max: match request.max_bytes {
@@ -98,7 +94,6 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ShareFetchReq
         bytes_min: limit(request.min_bytes).min(bytes_max),
         member: member.clone(),
         partitions,
-        added,
         deadline,
         held: call.held.take(),
     };
@@ -124,20 +119,12 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ShareFetchReq
     }))
 }
 
-struct Begun {
-    member: Member,
-    /// The partitions of the session.
-    partitions: Vec<TopicPartition>,
-    /// Those that this request has added.
-    added: BTreeSet<TopicPartition>,
-}
-
-/// Checks the request as a whole, and opens or updates its session.
+/// Checks the request as a whole, and opens or updates its session. Returns the session's partitions.
 fn begin<E: Env>(
     call: &mut Call<'_, E>,
     image: &Image,
     request: &ShareFetchRequest,
-) -> Result<Begun, Refusal> {
+) -> Result<(Member, Vec<TopicPartition>), Refusal> {
     let ids = (request.group_id.as_ref(), request.member_id.as_ref());
     let member = member(call, image, Read, ids)?;
     join_connection(call, &member)?;
@@ -150,11 +137,11 @@ fn begin<E: Env>(
         }
         epoch => registry.sessions.resume(&member, connection, epoch)?,
     };
-    let added = (request.topics.iter())
-        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it)))
-        .map(|(topic_id, it)| partition(topic_id, it.partition_index))
-        .filter(|partition| session.add(*partition))
-        .collect();
+    for topic in &request.topics {
+        for data in &topic.partitions {
+            session.add(partition(topic.topic_id, data.partition_index));
+        }
+    }
     for topic in &request.forgotten_topics_data {
         for index in &topic.partitions {
             session.forget(&partition(topic.topic_id, *index));
@@ -165,11 +152,7 @@ fn begin<E: Env>(
         registry.close(&member);
         return Err(invalid("The session has too many unknown partitions."));
     }
-    Ok(Begun {
-        member,
-        partitions,
-        added,
-    })
+    Ok((member, partitions))
 }
 
 fn validate(request: &ShareFetchRequest) -> Result<(), Refusal> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use protocol::{Records, Str};
-use share::partition::{Acquired, Claim, Delivery, LogRead, Refusal};
+use share::partition::{Acquired, Delivery, Demand, LogRead, Refusal};
 use tokio::sync::Notify;
 use types::{Mono, Offset, TopicPartition};
 
@@ -22,15 +22,15 @@ pub(crate) struct Basket {
 
 pub(crate) struct Content {
     /// What is left of the limits.
-    claim: Claim,
+    demand: Demand,
     pub parts: BTreeMap<TopicPartition, Part>,
     pub bytes: usize,
     /// The memory of the request and of these records.
     pub held: Held,
     request_bytes: usize,
     bytes_min: usize,
-    /// See [`Basket::hurry`].
-    is_hurried: bool,
+    /// See [`Basket::stop_at_min_bytes`].
+    stops_at_min_bytes: bool,
     /// The fetch must wait for so much memory in all before it can get a record.
     pub missing_bytes: Option<usize>,
     /// Whether the fetch must be answered, whatever `min_bytes` says.
@@ -49,16 +49,16 @@ pub(crate) struct Part {
 }
 
 impl Basket {
-    pub fn new(claim: Claim, held: Held, request_bytes: usize, bytes_min: usize) -> Basket {
+    pub fn new(demand: Demand, held: Held, request_bytes: usize, bytes_min: usize) -> Basket {
         Basket {
-            member: claim.member.clone(),
+            member: demand.member.clone(),
             content: Mutex::new(Some(Content {
-                claim,
+                demand,
                 parts: BTreeMap::new(),
                 bytes: 0,
                 request_bytes,
                 bytes_min,
-                is_hurried: false,
+                stops_at_min_bytes: false,
                 held,
                 missing_bytes: None,
                 is_complete: false,
@@ -81,9 +81,9 @@ impl Basket {
 
     /// One of the partitions is still being loaded. As in Kafka, the first that has enough then answers
     /// the fetch alone. librdkafka's tests rely on that.
-    pub(super) fn hurry(&self) {
+    pub(super) fn stop_at_min_bytes(&self) {
         if let Some(content) = &mut *self.lock() {
-            content.is_hurried = true;
+            content.stops_at_min_bytes = true;
         }
     }
 
@@ -103,7 +103,7 @@ impl Basket {
         partition: TopicPartition,
         (read, offset): (&LogRead, Offset),
         answer_by: Mono,
-        acquire: impl FnOnce(&Claim) -> Acquired,
+        acquire: impl FnOnce(&Demand) -> Acquired,
     ) {
         let mut content = self.lock();
         let Some(content) = content.as_mut().filter(|it| !it.is_complete) else {
@@ -113,12 +113,12 @@ impl Basket {
             content.is_complete = true;
             return self.changed.notify_one();
         };
-        let claim = Claim {
+        let demand = Demand {
             from: content.next_offset(&partition),
             bytes_max,
-            ..content.claim.clone()
+            ..content.demand.clone()
         };
-        let acquired = acquire(&claim);
+        let acquired = acquire(&demand);
         content.is_complete = acquired.must_stay_alone;
         if acquired.records > 0 {
             content.answer_by.get_or_insert(answer_by);
@@ -147,11 +147,11 @@ impl Content {
     fn reserve(&mut self, read: &LogRead, offset: Offset) -> Option<usize> {
         let skipped = (read.batches).partition_point(|it| it.offsets.end <= offset.0);
         let first = read.batches.get(skipped)?.bytes.len();
-        if first > self.claim.bytes_max && !self.claim.min_one {
+        if first > self.demand.bytes_max && !self.demand.min_one {
             return None;
         }
         let used = self.request_bytes + self.bytes;
-        let most = read.bytes().min(self.claim.bytes_max).max(first);
+        let most = read.bytes().min(self.demand.bytes_max).max(first);
         if self.held.try_grow(used + most) {
             return Some(most);
         }
@@ -168,10 +168,10 @@ impl Content {
         }
         part.deliveries.extend(acquired.deliveries);
         self.bytes += acquired.bytes;
-        self.claim.min_one = false;
-        self.claim.records_max -= acquired.records;
-        self.claim.bytes_max = self.claim.bytes_max.saturating_sub(acquired.bytes);
-        self.is_complete |=
-            self.claim.records_max <= 0 || (self.is_hurried && self.bytes >= self.bytes_min);
+        self.demand.min_one = false;
+        self.demand.records_max -= acquired.records;
+        self.demand.bytes_max = self.demand.bytes_max.saturating_sub(acquired.bytes);
+        self.is_complete |= self.demand.records_max <= 0
+            || (self.stops_at_min_bytes && self.bytes >= self.bytes_min);
     }
 }

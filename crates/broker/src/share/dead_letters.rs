@@ -1,13 +1,14 @@
 //! Writes dead letters (KIP-1191): one record in the group's dead-letter topic for each that was given up.
 //!
 //! A letter can be written twice, but is never dropped. If the topic cannot take it, the record stays
-//! in the state *Archiving*, and the node logs why.
+//! in the state *Archiving*, and the node logs why. If the log no longer has the record, its letter has only
+//! the headers.
 
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use channel::Dialer;
-use env::{Clock, Env};
+use env::{Clock, Env, Spawner};
 use metadata::{Image, TopicImage};
 use partition::Acks;
 use protocol::produce_request::{PartitionProduceData, TopicProduceData};
@@ -21,7 +22,7 @@ use types::{ErrorCode, NextOffset, Offset, PartitionIndex, TimestampMs, TopicPar
 use super::log::{Found, Log, READ_BYTES};
 use super::settings::GroupSettings;
 use crate::context::Context;
-use crate::lanes::COMMIT_MS;
+use crate::lanes::{COMMIT_MS, NETWORK_MS};
 use crate::memory::{Account, Held};
 use crate::peers::Peers;
 use crate::shard::{Isolation, Produce, ShardMessage};
@@ -30,8 +31,6 @@ use crate::{auto_create, policy};
 
 /// How many share partitions of a node write dead letters at one time.
 const WRITES_MAX: usize = 4;
-/// The time for connecting to another broker, and for the way there and back.
-const NETWORK_MS: i64 = 2_000;
 
 pub(crate) struct DeadLetterSender<E: Env> {
     peers: Peers<E>,
@@ -67,7 +66,7 @@ impl<E: Env> DeadLetterSender<E> {
 pub(super) async fn write<E: Env>(
     context: &Context<E>,
     key: &ShareKey,
-    letters: &[DeadLetter],
+    letters: Vec<DeadLetter>,
 ) -> Result<NextOffset, Failure> {
     let _turn = context.dead_letters.turns.acquire().await;
     let from = Offset(letters[0].offsets.start);
@@ -89,9 +88,9 @@ pub(super) async fn write<E: Env>(
         leader_epoch: None,
     };
     let found = log.read(from, READ_BYTES, Weak::new()).await;
-    let chunks = match found.map_err(Failure::Read)? {
-        Found::Batches(chunks, _) => chunks,
-        Found::LogStart(start) => return Ok(start.end_before()),
+    let (batches, log_start) = match found.map_err(Failure::Read)? {
+        Found::Batches(chunks, _) => (whole_batches(&chunks), from),
+        Found::LogStart(start) => (Vec::new(), start),
         Found::Nothing | Found::TryAgain => {
             return Err(Failure::Read(ErrorCode::OFFSET_NOT_AVAILABLE));
         }
@@ -99,18 +98,20 @@ pub(super) async fn write<E: Env>(
     let config = &target.config;
     let bytes_max = i64::from(config.max_message_bytes).min(config.segment_bytes.into());
     let mut writer = Writer {
-        key,
-        topic: &source.name,
+        key: key.clone(),
+        topic: source.name.clone(),
         copies: settings.is_set("errors.deadletterqueue.copy.record.enable"),
         now: context.env.clock().wall().into(),
         bytes_max: usize::try_from(bytes_max).unwrap_or(0),
         decompressed_bytes_max: context.config.limits.decompressed_bytes_max,
         builder: BatchBuilder::new(Codec::None),
     };
-    let end = writer.add_all(&whole_batches(&chunks), letters);
-    if !writer.builder.is_empty() {
+    let read_end = (batches.last()).map_or(log_start.end_before(), |it| it.header().next_offset());
+    let build = move || (writer.add_all(&batches, read_end, &letters), writer.builder);
+    let (end, builder) = context.env.spawner().offload("dead letters", build).await;
+    if !builder.is_empty() {
         let index = key.partition.partition.0 % target.partitions.len() as i32;
-        let appended = append(context, &target, index, writer.builder.build()).await;
+        let appended = append(context, &target, index, builder.build()).await;
         appended.map_err(|why| Failure::Write(target.name.clone(), why))?;
     }
     Ok(end)
@@ -145,9 +146,9 @@ async fn find_topic<E: Env>(
 }
 
 /// Builds one batch of dead letters.
-struct Writer<'a> {
-    key: &'a ShareKey,
-    topic: &'a str,
+struct Writer {
+    key: ShareKey,
+    topic: Str,
     /// Whether a letter has the key, the value and the headers of its record.
     copies: bool,
     now: TimestampMs,
@@ -156,28 +157,31 @@ struct Writer<'a> {
     builder: BatchBuilder,
 }
 
-impl Writer<'_> {
-    /// Returns the offset before which all letters are added. An offset without a record needs none.
-    fn add_all(&mut self, batches: &[Batch], letters: &[DeadLetter]) -> NextOffset {
-        let mut end = NextOffset(letters[0].offsets.start);
-        let next_letter = |at| letters.get(letters.partition_point(|it| it.offsets.end <= at));
-        for batch in batches {
-            let (first, next) = (batch.header().base_offset.0, batch.header().next_offset());
-            end = next;
-            if next_letter(first).is_none_or(|it| it.offsets.start >= next.0) {
-                continue;
-            }
-            let records: Box<dyn Iterator<Item = Record>> =
-                match batch.records(self.decompressed_bytes_max) {
-                    Ok(records) => Box::new(records.map_while(Result::ok)),
-                    // This may be why the consumers have failed. The headers still tell where it is.
-                    Err(_) => Box::new((first..next.0).map(without_content)),
-                };
-            for record in records {
-                let offset = record.offset;
-                let letter = next_letter(offset.0).filter(|it| it.offsets.contains(&offset.0));
-                if letter.is_some_and(|letter| !self.add(letter, record)) {
-                    return offset.end_before();
+impl Writer {
+    /// Adds the letters before `end`, up to which `batches` are all that the log has. Returns the offset
+    /// before which all are added.
+    fn add_all(
+        &mut self,
+        batches: &[Batch],
+        end: NextOffset,
+        letters: &[DeadLetter],
+    ) -> NextOffset {
+        let is_wanted = |batch: &&Batch| {
+            let (first, next) = (batch.header().base_offset.0, batch.header().next_offset().0);
+            let letter = letters.get(letters.partition_point(|it| it.offsets.end <= first));
+            letter.is_some_and(|it| it.offsets.start < next)
+        };
+        let (copies, bytes_max) = (self.copies, self.decompressed_bytes_max);
+        // A batch that cannot be decoded may be why the consumers have failed. It gets letters, too.
+        let decoded = (batches.iter().filter(|it| copies && is_wanted(it)))
+            .filter_map(|batch| batch.records(bytes_max).ok());
+        let mut records = decoded.flatten().filter_map(Result::ok).peekable();
+        for letter in letters {
+            for offset in letter.offsets.start..letter.offsets.end.min(end.0) {
+                while records.next_if(|it| it.offset.0 < offset).is_some() {}
+                let record = records.next_if(|it| it.offset.0 == offset);
+                if !self.add(letter, record.unwrap_or_else(|| without_content(offset))) {
+                    return NextOffset(offset);
                 }
             }
         }
@@ -185,13 +189,9 @@ impl Writer<'_> {
     }
 
     /// Returns false if the batch is full. A record that is too large for the topic is not copied.
-    fn add(&mut self, letter: &DeadLetter, record: Record) -> bool {
-        let (offset, index) = (record.offset, self.key.partition.partition);
-        let headers = letter.headers(&self.key.group_id, self.topic, index, offset);
-        let mut copy = match self.copies {
-            true => record,
-            false => without_content(offset.0),
-        };
+    fn add(&mut self, letter: &DeadLetter, mut copy: Record) -> bool {
+        let (offset, index) = (copy.offset, self.key.partition.partition);
+        let headers = letter.headers(&self.key.group_id, &self.topic, index, offset);
         copy.headers.extend(headers.clone());
         let (key, value) = (copy.key.as_deref(), copy.value.as_deref());
         if self.builder.size_with(self.now, key, value, &copy.headers) <= self.bytes_max {
@@ -290,4 +290,51 @@ async fn append_here<E: Env>(
     let result = within(&context.env, COMMIT_MS + NETWORK_MS, result).await;
     let result = (result.and_then(Result::ok)).unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
     result.map(drop).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use share::partition::Cause;
+    use types::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_record_that_is_gone_or_too_large_gets_a_letter_without_a_copy() {
+        let mut log = BatchBuilder::new(Codec::Gzip).base_offset(Offset(5));
+        for value in [&b"small"[..], &[0; 2_000]] {
+            log.append(TimestampMs(0), None, Some(value), &[]);
+        }
+        let batches = whole_batches(&[log.build()]);
+        let write = |offsets| {
+            let partition = TopicPartition {
+                topic_id: Uuid::ZERO,
+                partition: PartitionIndex(0),
+            };
+            let group_id = Str::from_static("g");
+            let mut writer = Writer {
+                key: ShareKey {
+                    group_id,
+                    partition,
+                },
+                topic: Str::from_static("t"),
+                copies: true,
+                now: TimestampMs(0),
+                bytes_max: 1_000,
+                decompressed_bytes_max: 1 << 20,
+                builder: BatchBuilder::new(Codec::None),
+            };
+            let letter = DeadLetter {
+                offsets,
+                delivery_count: 1,
+                cause: Cause::Rejected,
+            };
+            let end = writer.add_all(&batches, NextOffset(7), &[letter]);
+            let batch = Batch::parse(&writer.builder.build()).unwrap();
+            let values = batch.records(0).unwrap().map(|it| it.unwrap().value);
+            (end.0, values.collect::<Vec<_>>())
+        };
+        assert_eq!(write(4..9), (6, vec![None, Some(Bytes::from("small"))]));
+        assert_eq!(write(6..9), (7, vec![None]));
+    }
 }

@@ -1,7 +1,8 @@
 //! The task of one share partition on the leader of its partition.
 //!
 //! The first fetch starts it. It ends when this node stops leading, or after a minute without use.
-//! It reads the log itself (`fetches`), while writes of state and of dead letters run beside it.
+//! It waits only for its next event. Reads of the log (`fetches`), writes of state, and dead letters are
+//! jobs that run beside each other.
 
 mod fetches;
 
@@ -23,7 +24,7 @@ use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now};
 
 pub(crate) use self::fetches::Waiter;
 
-use self::fetches::Fetches;
+use self::fetches::{Fetches, ReadDone};
 use super::dead_letters::{self, Failure};
 use super::log::Log;
 use super::settings::GroupSettings;
@@ -69,6 +70,7 @@ impl Message {
 
 enum Done {
     Loaded(Result<State, ErrorCode>),
+    Read(ReadDone),
     Written(Result<(), ErrorCode>),
     DeadLetters(Result<NextOffset, Failure>),
 }
@@ -81,7 +83,7 @@ struct Task<E: Env> {
     leader_epoch: Option<LeaderEpoch>,
     settings: Settings,
     isolation: Isolation,
-    /// `None` while it is loaded.
+    /// `None` until the state has been read.
     core: Option<SharePartition>,
     state_epoch: i32,
     jobs: FuturesUnordered<BoxFuture<'static, Done>>,
@@ -162,7 +164,7 @@ impl<E: Env> Task<E> {
             if self.deadline().is_some_and(|at| at <= now) {
                 self.step(Input::Timer);
             }
-            let next_turn = self.serve_fetches().await;
+            let next_turn = self.start_read(now);
             if self.leave_if_idle(now) {
                 return Ok(());
             }
@@ -177,11 +179,14 @@ impl<E: Env> Task<E> {
         match (message, &self.core) {
             (Message::Fetch { waiter, is_first }, core) => {
                 if let Some(basket) = waiter.basket.upgrade().filter(|_| core.is_none()) {
-                    basket.hurry();
+                    basket.stop_at_min_bytes();
                 }
                 self.fetches.add(waiter);
-                if is_first {
-                    self.step(Input::Confirm);
+                match self.core.as_ref().filter(|_| is_first) {
+                    // This also notices a group that was deleted and made again.
+                    Some(core) if core.is_at_rest() => self.load(0),
+                    Some(_) => self.step(Input::Confirm),
+                    None => {}
                 }
             }
             (Message::Left(member), _) => {
@@ -227,6 +232,7 @@ impl<E: Env> Task<E> {
                 });
             }
             Done::Loaded(Err(error)) => return Err(error.into()),
+            Done::Read(done) => self.finish_read(done),
             Done::Written(result @ (Ok(()) | Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))) => {
                 self.step(Input::Written(result));
             }
@@ -254,7 +260,6 @@ impl<E: Env> Task<E> {
 
     fn carry_out(&mut self, effect: Effect) {
         match effect {
-            Effect::Deliver(_) => unreachable!("the fetch that asked has taken its records"),
             Effect::Answer(token, result) => {
                 let (reply, rows) = self.replies.remove(&token).expect("one answer each");
                 let _ = reply.send(result.map(|()| rows));
@@ -275,7 +280,7 @@ impl<E: Env> Task<E> {
             Effect::WriteDeadLetters(letters) => {
                 let (context, key) = (self.context.clone(), self.key.clone());
                 let job = async move {
-                    let result = dead_letters::write(&context, &key, &letters).await;
+                    let result = dead_letters::write(&context, &key, letters).await;
                     if result.is_err() {
                         pause(&context.env, DEAD_LETTERS_RETRY_MS).await;
                     }
@@ -291,6 +296,8 @@ impl<E: Env> Task<E> {
         self.core = None;
         self.replies.clear();
         self.jobs.clear();
+        self.fetches.forget_log();
+        self.fetches.is_reading = false;
         let (context, key) = (self.context.clone(), self.key.clone());
         let leader_epoch = self.leader_epoch();
         self.jobs.push(Box::pin(async move {

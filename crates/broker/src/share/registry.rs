@@ -23,7 +23,7 @@ const KEPT_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) struct Shares {
     registry: Mutex<Registry>,
-    pub(super) reads: Semaphore,
+    pub(super) reads: Arc<Semaphore>,
     pub(super) kept_bytes: Arc<Semaphore>,
 }
 
@@ -44,7 +44,7 @@ impl Default for Shares {
     fn default() -> Shares {
         Shares {
             registry: Mutex::default(),
-            reads: Semaphore::new(READS_MAX),
+            reads: Arc::new(Semaphore::new(READS_MAX)),
             kept_bytes: Arc::new(Semaphore::new(KEPT_BYTES_MAX)),
         }
     }

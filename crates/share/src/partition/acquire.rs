@@ -12,7 +12,7 @@ use crate::DeliveryState;
 
 /// What a member asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claim {
+pub struct Demand {
     pub member: Str,
     /// The end of the records that the response already has, or 0. Earlier ones are left to others.
     pub from: Offset,
@@ -45,44 +45,44 @@ pub struct Delivery {
 }
 
 impl SharePartition {
-    /// The offset from which to read for a claim. `None` if no read can give it a record.
+    /// The offset from which to read for a demand. `None` if no read can give it a record.
     #[must_use]
     pub fn next_offset(&self, from: Offset) -> Option<Offset> {
         if self.confirmed != Stored::Yes {
             return None;
         }
-        let mut keys = Keys::default();
+        let mut keys = Keys::new(self);
         for run in self.window.runs() {
             if self.lacks_inspection(run) {
                 // Its keys are unknown, so no later record may pass it.
-                return (run.first >= from.0).then_some(Offset(run.first));
+                return (run.first >= from.0 && !keys.has_unknown).then_some(Offset(run.first));
             }
             if keys.is_ready(run) && run.end > from.0 {
                 return Some(from.max(Offset(run.first)));
             }
         }
         let end = Offset(self.window.end());
-        (self.has_room() && end >= from).then_some(end)
+        (self.has_room() && end >= from && !keys.has_unknown).then_some(end)
     }
 
-    pub(super) fn acquire(&mut self, now: Now, claim: &Claim, read: &LogRead) -> Acquired {
+    pub(super) fn lock_records(&mut self, now: Now, demand: &Demand, read: &LogRead) -> Acquired {
         let mut acquired = Acquired::default();
-        let Some(Offset(mut at)) = self.next_offset(claim.from).filter(|it| read.has(*it)) else {
+        let Some(Offset(mut at)) = self.next_offset(demand.from).filter(|it| read.has(*it)) else {
             return acquired;
         };
-        let mut keys = Keys::default();
+        let mut keys = Keys::new(self);
         let earlier = self.window.overlapping(i64::MIN..at);
-        keys.0.extend(earlier.iter().filter_map(|run| run.key));
+        keys.seen.extend(earlier.iter().filter_map(|run| run.key));
         let mut limit = Limit {
-            records_max: claim.records_max,
-            is_exact: claim.is_exact,
+            records_max: demand.records_max,
+            is_exact: demand.is_exact,
             is_throttled: false,
-            follows_others: claim.from.0 > 0,
+            follows_others: demand.from.0 > 0,
         };
         let skipped = read.batches.partition_point(|it| it.offsets.end <= at);
         for (place, batch) in read.batches.iter().enumerate().skip(skipped) {
-            let is_first = claim.min_one && acquired.records == 0;
-            let fits = is_first || acquired.bytes + batch.bytes.len() <= claim.bytes_max;
+            let is_first = demand.min_one && acquired.records == 0;
+            let fits = is_first || acquired.bytes + batch.bytes.len() <= demand.bytes_max;
             if acquired.records >= limit.records_max || !fits {
                 break;
             }
@@ -99,13 +99,13 @@ impl SharePartition {
                 self.window.update(delivery.offsets.clone(), |run| {
                     run.count = delivery.count;
                     run.state = State::Acquired(Lock {
-                        member: claim.member.clone(),
+                        member: demand.member.clone(),
                         since: now.mono,
                         until: now.mono.after_ms(self.settings.lock_ms),
                     });
                 });
                 let starts_batch = delivery.offsets.start == batch.offsets.start;
-                acquired.add(delivery, starts_batch.then_some(claim.batch_size));
+                acquired.add(delivery, starts_batch.then_some(demand.batch_size));
             }
             at = batch.offsets.end;
             if self.window.end() < at {
@@ -137,7 +137,11 @@ impl SharePartition {
                 None if !limit.follows_others => limit.throttle(self.throttled(count, size)),
                 Some(last) if last == count => {}
                 // Records that have failed often are not mixed with others.
-                last => limit.throttle(self.throttled(last.unwrap_or(0).max(count), 0).map(|_| 0)),
+                last => {
+                    if self.throttled(last.unwrap_or(0).max(count), size).is_some() {
+                        limit.throttle(Some(0));
+                    }
+                }
             }
             let first = run.first.max(offsets.start);
             let mut end = run.end.min(offsets.end);
@@ -254,13 +258,27 @@ impl Limit {
 }
 
 /// The keys of the unfinished records that a pass over the window has seen.
-#[derive(Default)]
-struct Keys(BTreeSet<u64>);
+struct Keys {
+    is_ordered: bool,
+    seen: BTreeSet<u64>,
+    /// A record was delivered before the order was switched on. It may have any key.
+    has_unknown: bool,
+}
 
 impl Keys {
+    fn new(partition: &SharePartition) -> Keys {
+        Keys {
+            is_ordered: partition.settings.rules.is_ordered_by_key,
+            seen: BTreeSet::new(),
+            has_unknown: false,
+        }
+    }
+
     /// Whether `run` can be acquired. Call it for each run, in their order.
     fn is_ready(&mut self, run: &Run) -> bool {
-        let is_first_of_key = run.key.is_none_or(|key| self.0.insert(key));
+        let is_out = matches!(run.state, State::Acquired(_)) || run.stored != Stored::Yes;
+        self.has_unknown |= self.is_ordered && !run.is_inspected && run.count > 0 && is_out;
+        let is_first_of_key = !self.has_unknown && run.key.is_none_or(|key| self.seen.insert(key));
         is_first_of_key && run.state == State::Available(None) && run.stored == Stored::Yes
     }
 }

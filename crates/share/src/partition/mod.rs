@@ -32,7 +32,7 @@ use protocol::Str;
 use types::{ErrorCode, Mono, NextOffset, Now, Offset, mutant};
 
 pub use acknowledge::{Acknowledgements, Refusal, Selection};
-pub use acquire::{Acquired, Claim, Delivery};
+pub use acquire::{Acquired, Delivery, Demand};
 pub use dead_letters::{Cause, DeadLetter};
 pub use in_flight::InFlight;
 pub use read::{AbortedTransaction, Content, LogBatch, LogRead, RecordFacts, whole_batches};
@@ -60,8 +60,6 @@ pub struct SharePartition {
 
 #[derive(Debug)]
 pub enum Input<'a> {
-    /// A member wants records. The read should contain [`SharePartition::next_offset`].
-    Acquire(&'a Claim, &'a LogRead),
     Acknowledge {
         token: u64,
         member: &'a Str,
@@ -89,8 +87,6 @@ pub enum Input<'a> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The result of [`Input::Acquire`]. It can be empty.
-    Deliver(Acquired),
     Answer(u64, Result<(), Refusal>),
     Write(StateWrite),
     WriteDeadLetters(Vec<DeadLetter>),
@@ -119,9 +115,8 @@ impl SharePartition {
             window.update(offsets, |run| {
                 run.count = count;
                 run.state = match batch.delivery_state {
-                    DeliveryState::Available | DeliveryState::Acquired => {
-                        State::Available(settings.backoff_end(now.mono, count))
-                    }
+                    // If a back-off began anew here, workers that come and go might never see its end.
+                    DeliveryState::Available | DeliveryState::Acquired => State::Available(None),
                     DeliveryState::Archiving if mutant!("SHR-letter") => {
                         State::Finished(DeliveryState::Archived)
                     }
@@ -155,14 +150,8 @@ impl SharePartition {
     }
 
     pub fn step(&mut self, now: Now, input: Input<'_>, effects: &mut Vec<Effect>) {
-        if self.deadline.is_some_and(|at| at <= now.mono) {
-            self.expire(now.mono);
-        }
+        self.expire(now.mono);
         match input {
-            Input::Acquire(claim, read) => {
-                let acquired = self.acquire(now, claim, read);
-                effects.push(Effect::Deliver(acquired));
-            }
             Input::Acknowledge {
                 token,
                 member,
@@ -179,19 +168,25 @@ impl SharePartition {
             Input::Confirm => (self.confirmed, self.has_changes) = (Stored::No, true),
             Input::Written(result) => self.written(result, effects),
             Input::DeadLettersWritten(end) => self.dead_letters_written(end),
-            Input::LogStart(start) => {
-                if start.0 > self.window.start() && !mutant!("SHR-08") {
-                    self.window.cut_before(start.0);
-                    self.has_changes = true;
-                }
-            }
+            Input::LogStart(start) => self.log_starts_at(start.0),
             Input::Configure(settings) => self.configure(settings),
             Input::Timer => {}
         }
-        self.write(effects);
-        self.write_dead_letters(effects);
-        self.deadline = self.window.runs().iter().filter_map(Run::deadline).min();
-        self.window.check();
+        self.end_step(effects);
+    }
+
+    /// A step that gives a member records. `read` should contain [`SharePartition::next_offset`].
+    pub fn acquire(
+        &mut self,
+        now: Now,
+        demand: &Demand,
+        read: &LogRead,
+        effects: &mut Vec<Effect>,
+    ) -> Acquired {
+        self.expire(now.mono);
+        let acquired = self.lock_records(now, demand, read);
+        self.end_step(effects);
+        acquired
     }
 
     /// When the next lock, back-off or delay ends.
@@ -211,14 +206,53 @@ impl SharePartition {
         &self.settings
     }
 
-    /// Whether the coordinator has all that is needed to load this again.
+    /// Whether some records are begun but not finished.
+    #[must_use]
+    pub fn has_unfinished(&self) -> bool {
+        self.window.unfinished() > 0
+    }
+
+    /// Whether nothing is lost if this is dropped and loaded again.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
-        let is_busy = |run: &Run| matches!(run.state, State::Acquired(_) | State::Archiving { .. });
+        let is_busy = |run: &Run| match run.state {
+            State::Available(not_before) => not_before.is_some() && run.count > 0,
+            State::Acquired(_) | State::Archiving { .. } => true,
+            State::Finished(_) => false,
+        };
         !self.is_writing && !self.window.runs().iter().any(is_busy)
     }
 
+    fn end_step(&mut self, effects: &mut Vec<Effect>) {
+        self.write(effects);
+        self.write_dead_letters(effects);
+        self.deadline = self.window.runs().iter().filter_map(Run::deadline).min();
+        self.window.check();
+    }
+
+    /// Forgets deleted records, except those that wait for their dead letters.
+    fn log_starts_at(&mut self, start: i64) {
+        if start <= self.window.start() || mutant!("SHR-08") {
+            return;
+        }
+        self.window.extend(start);
+        let is_kept = |run: &Run| matches!(run.state, State::Archiving { .. });
+        let kept = self.window.runs().iter().find(|run| is_kept(run));
+        let first = kept.map_or(start, |run| run.first.min(start));
+        self.has_changes |= first > self.window.start();
+        self.window.cut_before(first);
+        self.window.update(first..start, |run| {
+            if !is_kept(run) && !run.is_finished() {
+                run.finish(DeliveryState::Archived);
+                self.has_changes = true;
+            }
+        });
+    }
+
     fn expire(&mut self, now: Mono) {
+        if self.deadline.is_none_or(|at| at > now) {
+            return;
+        }
         let (settings, has_changes) = (&self.settings, &mut self.has_changes);
         self.window.update_all(|run| match run.state {
             _ if run.deadline().is_none_or(|at| at > now) => {}
@@ -232,10 +266,14 @@ impl SharePartition {
 
     fn configure(&mut self, settings: Settings) {
         let has_new_rules = settings.rules != self.settings.rules;
+        let has_new_order =
+            settings.rules.is_ordered_by_key != self.settings.rules.is_ordered_by_key;
         let has_changes = &mut self.has_changes;
         self.window.update_all(|run| {
-            if has_new_rules {
+            if has_new_order {
                 (run.key, run.is_inspected) = (None, false);
+            } else if has_new_rules && matches!(run.state, State::Available(_)) {
+                run.is_inspected = false;
             }
             match run.state {
                 State::Available(_) if run.count >= settings.delivery_limit => {

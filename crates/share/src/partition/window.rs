@@ -58,7 +58,7 @@ pub(super) struct Lock {
 pub(super) enum Stored {
     No,
     /// The write that is under way has it.
-    Soon,
+    Writing,
     Yes,
 }
 

@@ -43,7 +43,7 @@ impl SharePartition {
             delivery_complete_count: i32::try_from(finished).unwrap_or(i32::MAX),
             batches: changed.map(batch_of).collect(),
         }));
-        self.advance(Stored::No, Stored::Soon);
+        self.advance(Stored::No, Stored::Writing);
     }
 
     pub(super) fn written(&mut self, result: Result<(), ErrorCode>, effects: &mut Vec<Effect>) {
@@ -53,13 +53,15 @@ impl SharePartition {
             error,
             message: "The share coordinator has not confirmed the change. It may still be stored.",
         });
-        let answered = self.waiting.extract_if(.., |(_, it)| *it == Stored::Soon);
+        let answered = self
+            .waiting
+            .extract_if(.., |(_, it)| *it == Stored::Writing);
         effects.extend(answered.map(|(token, _)| Effect::Answer(token, result)));
         if result.is_ok() {
-            self.advance(Stored::Soon, Stored::Yes);
+            self.advance(Stored::Writing, Stored::Yes);
             self.window.drop_finished();
         } else {
-            self.advance(Stored::Soon, Stored::No);
+            self.advance(Stored::Writing, Stored::No);
             self.has_changes = true;
         }
     }
@@ -75,8 +77,10 @@ impl SharePartition {
         self.window.update_all(|run| {
             advance(&mut run.stored);
             let is_over = matches!(run.state, State::Finished(_) | State::Archiving { .. });
-            if is_over && (run.stored == Stored::Yes || mutant!("SHR-key")) {
+            if is_over && run.stored == Stored::Yes {
                 (run.key, run.is_inspected) = (None, false);
+            } else if is_over && mutant!("SHR-key") {
+                run.key = None;
             }
         });
     }

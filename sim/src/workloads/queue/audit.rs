@@ -46,12 +46,14 @@ async fn read_letters(actor: &Actor<'_>) {
         for letter in letters {
             client.history.exercised("dead-letter");
             let place = number(&letter, "partition").zip(number(&letter, "offset"));
-            let place = place.filter(|_| letter.value.as_deref() == Some(b"task"));
+            let is_copy = letter.value.as_deref() == Some(b"task");
             actor.note(|queue, judge| match place {
-                Some((partition, offset)) => {
+                Some((partition, offset))
+                    if is_copy || queue.may_be_deleted((partition as i32, offset)) =>
+                {
                     queue.letter((partition as i32, offset), actor.spec.delivery_limit, judge);
                 }
-                None => judge.check("SH10", false, || format!("{letter:?} is incomplete")),
+                _ => judge.check("SH10", false, || format!("{letter:?} is incomplete")),
             });
         }
     }

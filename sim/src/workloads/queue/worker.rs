@@ -306,7 +306,11 @@ impl Worker<'_> {
             && term.is_some()
             && held.deliveries.iter().all(|it| it.term == term);
         self.actor.note(|queue, judge| {
-            let is_refused = error == ErrorCode::INVALID_RECORD_STATE;
+            let is_refused = error == ErrorCode::INVALID_RECORD_STATE
+                && !held
+                    .deliveries
+                    .iter()
+                    .any(|it| queue.may_be_deleted(it.place));
             judge.check("SH2", !(is_refused && has_locks), || {
                 format!(
                     "{} has lost {:?} after {held_ms} ms",

@@ -1,12 +1,12 @@
 //! Hands a basket to the share partitions of a session, and waits until it has `min_bytes` or an error, or
 //! until `max_wait_ms` are over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use env::{Either, Env, race};
 use share::ShareKey;
-use share::partition::Claim;
+use share::partition::Demand;
 use share::session::Member;
 use tokio::sync::mpsc;
 use types::{ErrorCode, Mono, TopicPartition};
@@ -24,9 +24,7 @@ pub(super) struct Poll<E: Env> {
     pub access: Access,
     pub member: Member,
     pub partitions: Vec<TopicPartition>,
-    /// The partitions that are new in the session.
-    pub added: BTreeSet<TopicPartition>,
-    pub claim: Claim,
+    pub demand: Demand,
     pub bytes_min: usize,
     pub deadline: Mono,
     /// Memory of the request, and then of its answer.
@@ -46,7 +44,7 @@ impl<E: Env> Poll<E> {
         }
         drop(image);
         let mut parts = BTreeMap::new();
-        if self.claim.records_max > 0 && refused.len() < self.partitions.len() {
+        if self.demand.records_max > 0 && refused.len() < self.partitions.len() {
             parts = self.collect(&refused).await;
             // A fetch can wait for longer than a right lasts.
             if !parts.is_empty() {
@@ -90,7 +88,7 @@ impl<E: Env> Poll<E> {
         let request_bytes = self.held.bytes();
         loop {
             let basket = Basket::new(
-                self.claim.clone(),
+                self.demand.clone(),
                 self.held.take(),
                 request_bytes,
                 self.bytes_min,
@@ -122,10 +120,16 @@ impl<E: Env> Poll<E> {
         let (first_look, mut looking) = mpsc::channel(1);
         {
             let mut registry = self.context.shares.lock();
-            // Nobody would release the records of a session that has ended.
-            let is_open = registry.sessions.find(&self.member).is_some();
-            let wanted = |it: &&TopicPartition| is_open && !refused.contains_key(it);
-            for partition in self.partitions.iter().filter(wanted) {
+            for partition in self
+                .partitions
+                .iter()
+                .filter(|it| !refused.contains_key(it))
+            {
+                // Nobody would release the records of a session that has ended.
+                let Some(session) = registry.sessions.find(&self.member) else {
+                    break;
+                };
+                let is_first = session.reach(partition);
                 let key = ShareKey {
                     group_id: self.member.group_id.clone(),
                     partition: *partition,
@@ -134,7 +138,6 @@ impl<E: Env> Poll<E> {
                     basket: Arc::downgrade(basket),
                     first_look: Some(first_look.clone()),
                 };
-                let is_first = self.added.remove(partition);
                 registry.send_or_start(&self.context, key, Message::Fetch { waiter, is_first });
             }
         }

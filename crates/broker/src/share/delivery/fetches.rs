@@ -8,15 +8,18 @@ use std::sync::{Arc, Weak};
 
 use env::{Env, Spawner};
 use protocol::Str;
-use share::partition::{Effect, Input, LogRead, Refusal};
+use share::partition::{Input, LogRead, Refusal, Rules};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
 use types::{ErrorCode, Mono, Offset, TopicPartition};
 
-use super::Task;
+use super::{Done, Task};
 use crate::share::basket::Basket;
 use crate::share::log::{Found, Log, READ_BYTES};
+use crate::wait::pause;
 
 const KEEP_MS: i64 = 2_000;
+/// How often the start offset is compared with the start of the log, while fetches wait.
+const CHECK_MS: i64 = 1_000;
 /// The pause before a read is repeated.
 const RETRY_MS: i64 = 5;
 
@@ -33,6 +36,24 @@ pub(super) struct Fetches {
     /// The log has nothing from this offset on, until `news` is notified.
     log_end: Option<Offset>,
     news: Arc<Notify>,
+    next_check: Mono,
+    pub is_reading: bool,
+    /// Whether the partition has got records since that read began.
+    has_news: bool,
+    /// Whether the settings have changed since then.
+    is_outdated: bool,
+}
+
+pub(super) enum ReadDone {
+    /// With the turn of the read, which bounds the memory of reads that are not kept.
+    Records(LogRead, Option<OwnedSemaphorePermit>),
+    StillThere,
+    LogStart(Offset),
+    LogEnd(Offset),
+    /// Other partitions have filled the fetch meanwhile.
+    Unwanted,
+    TryAgain,
+    Failed(ErrorCode),
 }
 
 struct Kept {
@@ -74,48 +95,90 @@ impl Fetches {
     }
 
     pub fn forget_log(&mut self) {
-        (self.kept, self.log_end) = (None, None);
+        (self.kept, self.log_end, self.is_outdated) = (None, None, true);
     }
 
     /// Returns when the partition has new records.
     pub async fn news(&mut self) {
         self.news.notified().await;
-        self.log_end = None;
+        (self.log_end, self.has_news) = (None, true);
     }
 }
 
 impl<E: Env> Task<E> {
-    /// Asks the shard at most once, so that acknowledgements do not wait long. Returns when to go on.
-    pub(super) async fn serve_fetches(&mut self) -> Option<Mono> {
-        let now = self.now().mono;
+    /// Starts a read if a fetch needs one and none is under way. Returns when to call this again.
+    pub(super) fn start_read(&mut self, now: Mono) -> Option<Mono> {
         self.fetches.kept.take_if(|kept| kept.until <= now);
-        let Some((_, _, offset)) = self.next_fetch(0) else {
-            self.fetches.end_first_looks();
-            return self.fetches.kept.as_ref().map(|kept| kept.until);
-        };
-        let (context, mut pause_ms) = (self.context.clone(), 0);
-        let is_kept = (self.fetches.kept.as_ref()).is_some_and(|kept| kept.read.has(offset));
-        let mut _turn = None;
-        if !is_kept {
-            _turn = Some(context.shares.reads.acquire().await);
-            // Other partitions may have filled the fetches meanwhile.
-            if self.next_fetch(0).is_none() {
-                return Some(now);
-            }
+        let until = self.fetches.kept.as_ref().map(|kept| kept.until);
+        if self.fetches.is_reading {
+            return until;
         }
-        // Even if the records are kept, the shard must say that they are not deleted.
-        match self
-            .read(offset, if is_kept { 0 } else { READ_BYTES })
-            .await
-        {
-            Ok(true) => self.fill_baskets(),
-            Ok(false) => {
-                self.fetches.end_first_looks();
-                pause_ms = RETRY_MS;
-            }
-            Err(error) => self.fetches.refuse_all(self.key.partition, error.into()),
+        let next = self.next_fetch(0);
+        let fetches = &mut self.fetches;
+        if next.is_none() {
+            fetches.end_first_looks();
         }
-        Some(now.after_ms(pause_ms))
+        // Records that wait are not read, so only this finds out that they are deleted.
+        let core = self.core.as_ref().filter(|it| it.has_unfinished());
+        let checked = core.filter(|_| !fetches.is_empty());
+        match (checked, next) {
+            (Some(core), _) if fetches.next_check <= now => {
+                fetches.next_check = now.after_ms(CHECK_MS);
+                self.read(core.start_offset(), None);
+            }
+            (_, Some((_, basket, offset))) => {
+                // Even if the records are kept, the shard must say that they are not deleted.
+                let is_kept = fetches.kept.as_ref().is_some_and(|it| it.read.has(offset));
+                self.read(offset, (!is_kept).then(|| Arc::downgrade(&basket)));
+            }
+            (Some(_), None) => return until.into_iter().chain([fetches.next_check]).min(),
+            (None, None) => {}
+        }
+        until
+    }
+
+    /// Reads records for `basket`. Without one, it only asks whether `offset` is still in the log.
+    fn read(&mut self, offset: Offset, basket: Option<Weak<Basket>>) {
+        let fetches = &mut self.fetches;
+        (fetches.is_reading, fetches.has_news, fetches.is_outdated) = (true, false, false);
+        let (context, news) = (self.context.clone(), Arc::downgrade(&fetches.news));
+        let (partition, isolation) = (self.key.partition, self.isolation);
+        let (leader_epoch, rules) = (self.leader_epoch, self.settings.rules.clone());
+        self.jobs.push(Box::pin(async move {
+            let log = Log {
+                context: &context,
+                partition,
+                isolation,
+                leader_epoch,
+            };
+            Done::Read(read_log(&log, offset, basket, news, rules).await)
+        }));
+    }
+
+    pub(super) fn finish_read(&mut self, done: ReadDone) {
+        self.fetches.is_reading = false;
+        match done {
+            _ if self.fetches.is_outdated => {}
+            ReadDone::Records(read, _turn) => {
+                self.fetches.kept = None;
+                let bytes = u32::try_from(read.bytes()).unwrap_or(u32::MAX);
+                let memory = self.context.shares.kept_bytes.clone();
+                self.fetches.kept = Some(Kept {
+                    read,
+                    until: self.now().mono.after_ms(KEEP_MS),
+                    memory: memory.try_acquire_many_owned(bytes).ok(),
+                });
+                self.fill_baskets();
+            }
+            ReadDone::StillThere => self.fill_baskets(),
+            ReadDone::LogStart(start) => self.step(Input::LogStart(start)),
+            ReadDone::LogEnd(end) => {
+                self.fetches.log_end = Some(end).filter(|_| !self.fetches.has_news);
+            }
+            ReadDone::Unwanted => {}
+            ReadDone::TryAgain => self.fetches.end_first_looks(),
+            ReadDone::Failed(error) => self.fetches.refuse_all(self.key.partition, error.into()),
+        }
     }
 
     /// The first fetch from `place` on that may get records: its place, its basket, and where to read.
@@ -144,46 +207,6 @@ impl<E: Env> Task<E> {
         }
     }
 
-    /// Returns false if the read must be repeated.
-    async fn read(&mut self, offset: Offset, bytes: usize) -> Result<bool, ErrorCode> {
-        let context = &self.context;
-        let log = Log {
-            context,
-            partition: self.key.partition,
-            isolation: self.isolation,
-            leader_epoch: self.leader_epoch,
-        };
-        let news = Arc::downgrade(&self.fetches.news);
-        match log.read(offset, bytes, news).await? {
-            Found::Batches(chunks, aborted) => {
-                let rules = self.settings.rules.clone();
-                let bytes_max = context.config.limits.decompressed_bytes_max;
-                let decompresses = rules.need_records();
-                let parse = move || LogRead::new(offset, &chunks, &aborted, &rules, bytes_max);
-                let read = match decompresses {
-                    true => context.env.spawner().offload("share read", parse).await,
-                    false => parse(),
-                };
-                if !read.has(offset) {
-                    return Err(ErrorCode::KAFKA_STORAGE_ERROR);
-                }
-                self.fetches.kept = None;
-                let bytes = u32::try_from(read.bytes()).unwrap_or(u32::MAX);
-                let memory = context.shares.kept_bytes.clone();
-                self.fetches.kept = Some(Kept {
-                    read,
-                    until: self.now().mono.after_ms(KEEP_MS),
-                    memory: memory.try_acquire_many_owned(bytes).ok(),
-                });
-            }
-            Found::LogStart(start) => self.step(Input::LogStart(start)),
-            Found::Nothing if bytes == 0 => {}
-            Found::Nothing => self.fetches.log_end = Some(offset),
-            Found::TryAgain => return Ok(false),
-        }
-        Ok(true)
-    }
-
     /// Gives each fetch what the kept read has for it.
     fn fill_baskets(&mut self) {
         let Some(kept) = self.fetches.kept.take() else {
@@ -195,17 +218,58 @@ impl<E: Env> Task<E> {
             && let Some(core) = self.core.as_mut().filter(|_| kept.read.has(offset))
         {
             let read = &kept.read;
-            basket.fill(self.key.partition, (read, offset), answer_by, |claim| {
-                core.step(now, Input::Acquire(claim, read), &mut effects);
-                let mut delivered = effects.extract_if(.., |it| matches!(it, Effect::Deliver(_)));
-                match delivered.next() {
-                    Some(Effect::Deliver(acquired)) => acquired,
-                    _ => unreachable!("each claim has a result"),
-                }
+            basket.fill(self.key.partition, (read, offset), answer_by, |demand| {
+                core.acquire(now, demand, read, &mut effects)
             });
             next = place + 1;
         }
         effects.into_iter().for_each(|it| self.carry_out(it));
         self.fetches.kept = Some(kept).filter(|kept| kept.memory.is_some());
+    }
+}
+
+async fn read_log<E: Env>(
+    log: &Log<'_, E>,
+    offset: Offset,
+    basket: Option<Weak<Basket>>,
+    news: Weak<Notify>,
+    rules: Rules,
+) -> ReadDone {
+    let (context, mut turn, mut bytes) = (log.context, None, 0);
+    if let Some(basket) = basket {
+        (turn, bytes) = (
+            context.shares.reads.clone().acquire_owned().await.ok(),
+            READ_BYTES,
+        );
+        if basket
+            .upgrade()
+            .is_none_or(|it| it.wants(&log.partition).is_none())
+        {
+            return ReadDone::Unwanted;
+        }
+    }
+    match log.read(offset, bytes, news).await {
+        Ok(Found::Batches(chunks, aborted)) => {
+            let bytes_max = context.config.limits.decompressed_bytes_max;
+            let decompresses = rules.need_records();
+            let parse = move || LogRead::new(offset, &chunks, &aborted, &rules, bytes_max);
+            let read = match decompresses {
+                true => context.env.spawner().offload("share read", parse).await,
+                false => parse(),
+            };
+            match read.has(offset) {
+                true => ReadDone::Records(read, turn),
+                false => ReadDone::Failed(ErrorCode::KAFKA_STORAGE_ERROR),
+            }
+        }
+        Ok(Found::LogStart(start)) => ReadDone::LogStart(start),
+        Ok(Found::Nothing) if bytes == 0 => ReadDone::StillThere,
+        Ok(Found::Nothing) => ReadDone::LogEnd(offset),
+        Ok(Found::TryAgain) => {
+            drop(turn);
+            pause(&context.env, RETRY_MS).await;
+            ReadDone::TryAgain
+        }
+        Err(error) => ReadDone::Failed(error),
     }
 }
