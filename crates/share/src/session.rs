@@ -11,6 +11,9 @@ use types::{ErrorCode, TopicPartition};
 pub const INITIAL_EPOCH: i32 = 0;
 pub const FINAL_EPOCH: i32 = -1;
 
+/// A client needs one. Without a limit, one connection could take all sessions of the node.
+const SESSIONS_OF_CONNECTION_MAX: usize = 8;
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Member {
     pub group_id: Str,
@@ -38,7 +41,8 @@ struct Entry {
 }
 
 impl Sessions {
-    /// **Errors**: `SHARE_SESSION_LIMIT_REACHED` if `sessions_max` other sessions are open.
+    /// **Errors**: `SHARE_SESSION_LIMIT_REACHED` if `sessions_max` other sessions are open, or if the
+    /// connection has too many.
     pub fn open(
         &mut self,
         member: &Member,
@@ -46,7 +50,7 @@ impl Sessions {
         sessions_max: usize,
     ) -> Result<&mut Session, ErrorCode> {
         self.0.remove(member);
-        if self.0.len() >= sessions_max {
+        if self.0.len() >= sessions_max || self.is_full(connection) {
             return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
         }
         Ok(self.0.entry(member.clone()).or_insert(Session {
@@ -68,6 +72,10 @@ impl Sessions {
     ) -> Result<&mut Session, ErrorCode> {
         if epoch == INITIAL_EPOCH {
             return Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH);
+        }
+        let moves = (self.0.get(member)).is_some_and(|it| it.connection != connection);
+        if moves && self.is_full(connection) {
+            return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
         }
         let session = self
             .find(member)
@@ -93,6 +101,10 @@ impl Sessions {
     pub fn of_connection(&self, connection: u64) -> Vec<Member> {
         let found = self.0.iter().filter(|(_, it)| it.connection == connection);
         found.map(|(member, _)| member.clone()).collect()
+    }
+
+    fn is_full(&self, connection: u64) -> bool {
+        self.of_connection(connection).len() >= SESSIONS_OF_CONNECTION_MAX
     }
 }
 
@@ -172,6 +184,18 @@ mod tests {
         sessions.open(&a, 3, 1).unwrap();
         assert_eq!(sessions.of_connection(1), []);
         assert_eq!(sessions.of_connection(3), [a]);
+    }
+
+    #[test]
+    fn one_connection_cannot_take_all_sessions() {
+        let mut sessions = Sessions::default();
+        for id in ["0", "1", "2", "3", "4", "5", "6", "7"] {
+            sessions.open(&member(id), 1, 100).unwrap();
+        }
+        let (a, refused) = (member("a"), Some(ErrorCode::SHARE_SESSION_LIMIT_REACHED));
+        assert_eq!(sessions.open(&a, 1, 100).err(), refused);
+        sessions.open(&a, 2, 100).unwrap();
+        assert_eq!(sessions.resume(&a, 1, 1).err(), refused);
     }
 
     #[test]

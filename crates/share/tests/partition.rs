@@ -327,6 +327,19 @@ fn a_stuck_record_takes_one_place_of_the_window() {
 }
 
 #[test]
+fn a_huge_batch_is_delivered_in_parts() {
+    let mut q = queue_of(42_000, |_| {});
+    let all = || Demand {
+        is_exact: false,
+        ..demand("a", 500)
+    };
+    assert_eq!(q.demand(all()), "0-6999#1");
+    assert_eq!(q.demand(all()), "");
+    q.ack("a", (0, 6_999), &[ACCEPT]);
+    assert_eq!(q.demand(all()), "7000-13999#1");
+}
+
+#[test]
 fn aborted_batches_markers_and_compacted_offsets_are_passed() {
     let of = |producer| {
         let builder = BatchBuilder::new(Codec::None).transactional(true);

@@ -128,7 +128,8 @@ fn begin<E: Env>(
     let ids = (request.group_id.as_ref(), request.member_id.as_ref());
     let member = member(call, image, Read, ids)?;
     join_connection(call, &member)?;
-    validate(request)?;
+    let partitions_max = image.partition_count() + UNKNOWN_PARTITIONS_MAX;
+    validate(request, partitions_max)?;
     let (mut registry, connection) = (call.context.shares.lock(), call.peer.id);
     let session = match request.share_session_epoch {
         INITIAL_EPOCH => {
@@ -148,14 +149,20 @@ fn begin<E: Env>(
         }
     }
     let partitions = session.partitions();
-    if partitions.len() > image.partition_count() + UNKNOWN_PARTITIONS_MAX {
+    if partitions.len() > partitions_max {
         registry.close(&member);
         return Err(invalid("The session has too many unknown partitions."));
     }
     Ok((member, partitions))
 }
 
-fn validate(request: &ShareFetchRequest) -> Result<(), Refusal> {
+fn validate(request: &ShareFetchRequest, partitions_max: usize) -> Result<(), Refusal> {
+    // The session is changed under the lock of the whole node, so that must be quick.
+    let added = request.topics.iter().map(|it| it.partitions.len().max(1));
+    let forgotten = (request.forgotten_topics_data.iter()).map(|it| it.partitions.len().max(1));
+    if added.sum::<usize>().max(forgotten.sum()) > partitions_max {
+        return Err(invalid("The request names too many unknown partitions."));
+    }
     let mut partitions = request.topics.iter().flat_map(|it| &it.partitions);
     let limits = [
         request.max_wait_ms,

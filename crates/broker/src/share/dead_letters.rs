@@ -4,6 +4,7 @@
 //! in the state *Archiving*, and the node logs why. If the log no longer has the record, its letter has only
 //! the headers.
 
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use metadata::{Image, TopicImage};
 use partition::Acks;
 use protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::{Message, ProduceRequest, Records, Str};
-use records::{Batch, BatchBuilder, Codec, Record};
+use records::{Batch, BatchBuilder, Codec, Record, RecordIter};
 use share::ShareKey;
 use share::partition::{DeadLetter, whole_batches};
 use tokio::sync::{Semaphore, oneshot};
@@ -31,6 +32,8 @@ use crate::{auto_create, policy};
 
 /// How many share partitions of a node write dead letters at one time.
 const WRITES_MAX: usize = 4;
+/// A write decompresses no further batch after so many bytes, so that others get their turns.
+const DECODED_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) struct DeadLetterSender<E: Env> {
     peers: Peers<E>,
@@ -47,6 +50,8 @@ pub(super) enum Failure {
     NotEnabled(Str),
     #[error("topic {0} cannot take its own dead letters: give the group another topic")]
     Circle(Str),
+    #[error("topic {0} would lose letters by compaction: give it cleanup.policy=delete")]
+    Compacted(Str),
     #[error("the records cannot be read: {0}")]
     Read(ErrorCode),
     #[error("topic {0} has not taken them: {1}")]
@@ -139,6 +144,7 @@ async fn find_topic<E: Env>(
         return Err(Failure::Write(name, error.to_string()));
     }
     match context.image().topic(&name) {
+        Some(topic) if topic.config.compacts() => Err(Failure::Compacted(name)),
         Some(topic) if topic.config.accepts_dead_letters => Ok(topic.clone()),
         Some(_) => Err(Failure::NotEnabled(name)),
         None => Err(Failure::Missing(name)),
@@ -171,21 +177,41 @@ impl Writer {
             let letter = letters.get(letters.partition_point(|it| it.offsets.end <= first));
             letter.is_some_and(|it| it.offsets.start < next)
         };
-        let (copies, bytes_max) = (self.copies, self.decompressed_bytes_max);
-        // A batch that cannot be decoded may be why the consumers have failed. It gets letters, too.
-        let decoded = (batches.iter().filter(|it| copies && is_wanted(it)))
-            .filter_map(|batch| batch.records(bytes_max).ok());
-        let mut records = decoded.flatten().filter_map(Result::ok).peekable();
+        let (copies, mut at, mut decoded) = (self.copies, letters[0].offsets.start, 0);
+        for batch in batches.iter().filter(|it| copies && is_wanted(it)) {
+            let (header, bytes_max) = (*batch.header(), self.decompressed_bytes_max);
+            // A batch that cannot be decoded may be why the consumers have failed. It gets letters, too.
+            let body = batch.body(bytes_max).ok();
+            decoded += body.as_ref().map_or(bytes_max, Bytes::len);
+            let records = body.and_then(|body| RecordIter::new(header, body).ok());
+            let next = header.next_offset().0;
+            at = self.add_some(at..next, letters, records);
+            if at < next || decoded > DECODED_BYTES_MAX {
+                return NextOffset(at);
+            }
+        }
+        NextOffset(self.add_some(at..end.0, letters, None))
+    }
+
+    /// Adds the letters for `offsets`. Returns the offset before which all are added.
+    fn add_some(
+        &mut self,
+        offsets: Range<i64>,
+        letters: &[DeadLetter],
+        records: Option<RecordIter>,
+    ) -> i64 {
+        let mut records = records.into_iter().flatten().flatten().peekable();
         for letter in letters {
-            for offset in letter.offsets.start..letter.offsets.end.min(end.0) {
+            let own = &letter.offsets;
+            for offset in own.start.max(offsets.start)..own.end.min(offsets.end) {
                 while records.next_if(|it| it.offset.0 < offset).is_some() {}
                 let record = records.next_if(|it| it.offset.0 == offset);
                 if !self.add(letter, record.unwrap_or_else(|| without_content(offset))) {
-                    return NextOffset(offset);
+                    return offset;
                 }
             }
         }
-        end
+        offsets.end
     }
 
     /// Returns false if the batch is full. A record that is too large for the topic is not copied.

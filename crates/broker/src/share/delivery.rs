@@ -238,7 +238,15 @@ impl<E: Env> Task<E> {
             }
             // The state was reset or deleted, or another leader has read it.
             Done::Written(Err(error)) => {
-                tracing::info!(key = %self.key, %error, "the state of a share partition is read again");
+                let key = &self.key;
+                match error {
+                    ErrorCode::FENCED_STATE_EPOCH | ErrorCode::FENCED_LEADER_EPOCH => {
+                        tracing::info!(%key, %error, "the state of a share partition is read again");
+                    }
+                    _ => {
+                        tracing::error!(%key, %error, "the share coordinator refuses a write; all locks end")
+                    }
+                }
                 self.load(RELOAD_MS);
             }
             Done::DeadLetters(result) => {

@@ -27,8 +27,10 @@ struct Acknowledgement {
 }
 
 /// The acknowledgements of one request for one partition: sorted, and without overlaps.
+///
+/// Each batch has one verdict for all its offsets, or one for each. So this is no larger than its request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Acknowledgements(Vec<Acknowledgement>);
+pub struct Acknowledgements(Vec<(Range<i64>, Vec<Verdict>)>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal {
@@ -58,16 +60,16 @@ impl Acknowledgements {
             let error = ErrorCode::INVALID_REQUEST;
             Err(Refusal { error, message })
         };
-        let earliest = self.0.last().map_or(0, |it| it.offsets.end);
+        let earliest = self.0.last().map_or(0, |(offsets, _)| offsets.end);
         if first < earliest || last < first || last == i64::MAX {
             return invalid("The offsets of acknowledgements must ascend and must not overlap.");
         }
         if types.len() != 1 && types.len() as i64 != last - first + 1 {
             return invalid("A batch needs one acknowledge type, or one for each offset.");
         }
-        let mut start = first;
-        for same in types.chunk_by(|a, b| a == b) {
-            let verdict = match same[0] {
+        let mut verdicts = Vec::with_capacity(types.len());
+        for code in types {
+            verdicts.push(match code {
                 0 => Verdict::Gap,
                 1 => Verdict::Accept,
                 2 => Verdict::Release,
@@ -75,16 +77,26 @@ impl Acknowledgements {
                 4 if may_renew => Verdict::Renew,
                 4 => return invalid("A renewal needs version 2 of the request, and IsRenewAck."),
                 _ => return invalid("The acknowledge type is unknown."),
-            };
-            let end = match types.len() {
-                1 => last + 1,
-                _ => start + same.len() as i64,
-            };
-            let offsets = start..end;
-            self.0.push(Acknowledgement { offsets, verdict });
-            start = end;
+            });
         }
+        self.0.push((first..last + 1, verdicts));
         Ok(())
+    }
+
+    /// Neighbouring offsets with the same verdict.
+    fn runs(&self) -> impl Iterator<Item = Acknowledgement> {
+        self.0.iter().flat_map(|(all, verdicts)| {
+            let mut end = all.start;
+            verdicts.chunk_by(|a, b| a == b).map(move |same| {
+                let start = end;
+                end = match verdicts.len() {
+                    1 => all.end,
+                    _ => start + same.len() as i64,
+                };
+                let (offsets, verdict) = (start..end, same[0]);
+                Acknowledgement { offsets, verdict }
+            })
+        })
     }
 }
 
@@ -113,13 +125,13 @@ impl SharePartition {
         member: &Str,
         acknowledgements: &Acknowledgements,
     ) -> Result<bool, Refusal> {
-        for acknowledgement in &acknowledgements.0 {
-            self.validate(member, acknowledgement)?;
+        for acknowledgement in acknowledgements.runs() {
+            self.validate(member, &acknowledgement)?;
         }
         let (settings, mut has_changed) = (&self.settings, false);
-        for Acknowledgement { offsets, verdict } in &acknowledgements.0 {
-            self.window.update(offsets.clone(), |run| {
-                has_changed |= *verdict != Verdict::Renew;
+        for Acknowledgement { offsets, verdict } in acknowledgements.runs() {
+            self.window.update(offsets, |run| {
+                has_changed |= verdict != Verdict::Renew;
                 match verdict {
                     Verdict::Gap => run.finish(DeliveryState::Archived),
                     Verdict::Accept => run.finish(DeliveryState::Acknowledged),
@@ -198,7 +210,7 @@ impl Selection {
     /// The offsets of `named`, or all if it has none.
     #[must_use]
     pub fn new(member: Option<Str>, named: Acknowledgements) -> Selection {
-        let mut offsets: Vec<_> = named.0.into_iter().map(|it| it.offsets).collect();
+        let mut offsets: Vec<_> = named.0.into_iter().map(|(offsets, _)| offsets).collect();
         if offsets.is_empty() {
             offsets.push(0..i64::MAX);
         }

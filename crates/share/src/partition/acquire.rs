@@ -10,6 +10,10 @@ use super::window::{Lock, Run, State, Stored};
 use super::{Content, LogBatch, LogRead, RecordFacts, SharePartition};
 use crate::DeliveryState;
 
+/// A batch is admitted whole unless it exceeds the window by more. Each unfinished record can split the
+/// stored state, and the coordinator limits its size.
+const BEYOND_WINDOW_MAX: i64 = 5_000;
+
 /// What a member asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Demand {
@@ -178,7 +182,9 @@ impl SharePartition {
             Content::Nothing => self.skip(offsets),
             Content::Unread => {
                 if self.has_room() {
-                    self.window.extend(offsets.end);
+                    let room = self.settings.unfinished_max - self.window.unfinished();
+                    let end_max = self.window.end() + room + BEYOND_WINDOW_MAX;
+                    self.window.extend(offsets.end.min(end_max));
                 }
                 if self.settings.rules.need_records() {
                     self.window.update(offsets, |run| run.is_inspected = true);
