@@ -190,6 +190,24 @@ def added_partition(queue):
     until("the record of the new partition", lambda: queue.events("done") == [(1, 0)])
 
 
+def deleted_while_waiting(queue):
+    queue.create(1, "share.partition.max.record.locks=100")
+    queue.cluster.run("config", "set", "--topic", queue.name, f"ottla.share.delay.ms={10**12}")
+    queue.produce(range(150))
+    queue.workers(1)
+
+    def has_started_at(offset):
+        queue.check_alive()
+        found = queue.describe()
+        return [it["start"] for it in found["partitions"]] == [offset] and found["in_flight"]
+
+    until("the group exists", lambda: queue.name in queue.cluster.run("group", "list"))
+    until("delayed records fill the window", lambda: has_started_at(0))
+    queue.cluster.run("topic", "trim", queue.name, "--before", 120, "--yes")
+    until("the group has passed the deleted records", lambda: has_started_at(120))
+    expect("deliveries", queue.events("got"), [])
+
+
 def hundred(queue):
     count = 10_000
     queue.create()
@@ -280,7 +298,7 @@ def rate(queue):
     return "; ".join(figures)
 
 
-USUAL = (acknowledgements, lock, kafka_tools, added_partition, hundred, example, failover)
+USUAL = (acknowledgements, lock, kafka_tools, added_partition, deleted_while_waiting, hundred, example, failover)
 STORIES = {story.__name__: story for story in (*USUAL, rate)}
 
 
