@@ -93,7 +93,7 @@ impl Queue {
 
     fn ack(&mut self, member: &'static str, offsets: (i64, i64), types: &[i8]) -> String {
         let mut acknowledgements = Acknowledgements::default();
-        acknowledgements.add(offsets, types, true).unwrap();
+        acknowledgements.add(offsets, types, true).expect("valid");
         self.step(Input::Acknowledge {
             token: 0,
             member: &Str::from_static(member),

@@ -114,8 +114,10 @@ async fn create(admin: &mut Admin<SimEnv>, topic: NewTopic) -> Result<()> {
         .config("message.timestamp.type", "LogAppendTime");
     for (_, result) in admin.create_topics(&[topic], false).await? {
         match result {
-            Err(error) if error.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => {}
-            result => drop(result?),
+            Err(error) if error.code() != Some(ErrorCode::TOPIC_ALREADY_EXISTS) => {
+                return Err(error);
+            }
+            _ => {}
         }
     }
     Ok(())

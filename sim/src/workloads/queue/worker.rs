@@ -184,7 +184,6 @@ impl Worker<'_> {
                 partitions: vec![fetch::FetchPartition {
                     partition_index: at.1,
                     acknowledgement_batches: batches.collect(),
-                    ..Default::default()
                 }],
             }],
             forgotten_topics_data: forgotten.into_iter().collect(),
