@@ -49,7 +49,7 @@ conformance() {
     echo "conformance: $(find tests/conformance -name '*.session' | wc -l) passed, 0 failed, 0 skipped"
 }
 
-parts="conformance kill log-dirs clients groups transactions tools scripts cluster security monitoring console packages viewer backup quick-start telemetry"
+parts="conformance kill log-dirs clients groups transactions queues tools scripts cluster security monitoring console packages viewer backup quick-start telemetry"
 for name in ${*:-$parts}; do
     case $name in
         conformance) part conformance conformance ;;
@@ -58,6 +58,7 @@ for name in ${*:-$parts}; do
         clients) part clients python_part clients tests/clients/run.py ;;
         groups) part groups python_part groups tests/clients/groups.py ;;
         transactions) part transactions python_part transactions tests/clients/transactions.py ;;
+        queues) part queues python_part queues tests/queues/queues.py ;;
         tools) part tools python_part tools tests/tools/tools.py ;;
         scripts) part scripts python_part scripts tests/scripts/scripts.py ;;
         cluster) part cluster python_part cluster tests/cluster/cluster.py ;;

@@ -139,11 +139,23 @@ apis! {
     AssignReplicasToDirsRequest 0..=0, 8 * MIB => quorum::controller;
     ListConfigResourcesRequest 0..=1, 64 * KIB => list_config_resources::handle;
     DescribeTopicPartitionsRequest 0..=0, 8 * MIB => describe_topic_partitions::handle;
+    ShareGroupHeartbeatRequest 1..=1, MIB => share_groups::heartbeat;
+    ShareGroupDescribeRequest 1..=1, MIB => share_groups::describe;
+    ShareFetchRequest 1..=2, 8 * MIB => share_fetch::handle;
+    ShareAcknowledgeRequest 1..=2, 8 * MIB => share_acknowledge::handle;
     AddRaftVoterRequest 0..=1, 4 * KIB => quorum::controller;
     RemoveRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
     UpdateRaftVoterRequest 0..=0, 4 * KIB => quorum::controller;
+    InitializeShareGroupStateRequest 0..=0, MIB => share_state::handle;
+    ReadShareGroupStateRequest 0..=0, 64 * KIB => share_state::handle;
+    WriteShareGroupStateRequest 0..=1, 0 => share_state::handle;
+    DeleteShareGroupStateRequest 0..=0, MIB => share_state::handle;
+    ReadShareGroupStateSummaryRequest 0..=1, MIB => share_state::handle;
     StreamsGroupHeartbeatRequest 0..=0, MIB => streams_groups::heartbeat;
     StreamsGroupDescribeRequest 0..=0, MIB => streams_groups::describe;
+    DescribeShareGroupOffsetsRequest 0..=1, 256 * KIB => share_offsets::describe;
+    AlterShareGroupOffsetsRequest 0..=0, MIB => share_offsets::alter;
+    DeleteShareGroupOffsetsRequest 0..=0, MIB => share_offsets::delete;
 }
 
 /// How long the request of a client waits for a node that is starting. Then the client should try another.

@@ -32,6 +32,7 @@ seq 300 | ottla produce payments -k customer-7
 for group in billing shipping; do
     ottla group seek $group --to +10 --topic orders --topic payments --yes
 done
+ottla group share seek workers --to start --topic orders --yes
 ottla backup create backups --topic orders
 for run in before after; do
     ottla bench produce --duration 100ms --rate 100 --output json > $run.json
@@ -152,7 +153,7 @@ const NEEDS: &[(&str, Need)] = &[
 
 /// Lines of documents that begin with these words are for people: they install something or need another program.
 const NOT_RUN: &[&str] = &[
-    "cargo ", "kcat ", "git ", "tests/", "sudo ", "docker ", "kubectl ", "helm ",
+    "cargo ", "kcat ", "python3 ", "git ", "tests/", "sudo ", "docker ", "kubectl ", "helm ",
 ];
 
 fn repository() -> PathBuf {
@@ -206,6 +207,7 @@ fn small(command: &mut Command) {
     command.env("OTTLA_OTTLA_DISK_RESERVE_BYTES", "0");
     command.env("OTTLA_OFFSETS_TOPIC_NUM_PARTITIONS", "1");
     command.env("OTTLA_TRANSACTION_STATE_LOG_NUM_PARTITIONS", "1");
+    command.env("OTTLA_SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS", "1");
     // For the examples of `ottla acl`.
     command.env(
         "OTTLA_AUTHORIZER_CLASS_NAME",

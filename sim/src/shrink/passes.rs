@@ -44,6 +44,7 @@ const SWITCHES: [fn(&mut Scenario); 11] = [
 fn clients(search: &mut Search<'_>) {
     search.attempt(|it| it.tenants = None);
     search.attempt(|it| it.pipeline = None);
+    search.attempt(|it| it.queue = None);
     search.attempt(|it| it.operator = None);
     search.thin(|it| &mut it.explorers);
     search.thin(|it| &mut it.hostiles);

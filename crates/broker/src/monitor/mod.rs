@@ -36,7 +36,6 @@ use tokio::sync::{Mutex, oneshot};
 use types::{BrokerId, TopicPartition};
 
 use self::lag::Lags;
-use self::leaders::Leaders;
 use crate::config::{BrokerConfig, ListenerConfig, Roles};
 use crate::context::Context;
 use crate::coordinators;
@@ -51,6 +50,7 @@ pub use self::lag::{GroupLag, PartitionLag};
 pub use self::pushes::Push;
 pub(crate) use self::pushes::Pushes;
 pub use self::survey::Survey;
+pub(crate) use self::leaders::Leaders;
 pub use crate::link::LinkCounts;
 pub use crate::quorum::{QuorumCounts, QuorumSample};
 pub use crate::shard::{LogSample, ReplicaSample};

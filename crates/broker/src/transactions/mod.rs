@@ -8,13 +8,10 @@
 //! |---|---|
 //! | `verification` | a leader asks whether its partition is in a transaction |
 //! | `markers` | a coordinator ends a transaction in its partitions |
-//! | `lanes` | sends both to other brokers, many in one request |
 
 pub(crate) mod verification;
 
 pub(crate) mod markers;
-
-mod lanes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,18 +30,21 @@ pub(crate) use verification::{Verification, Writer};
 
 use crate::context::Context;
 use crate::coordinators;
+use crate::lanes::Lanes;
 use crate::log_driver::next_job;
-use lanes::Lanes;
+use crate::share::group_work;
 
 const ERRANDS_PER_TURN: usize = 1024;
 
 pub(crate) enum Errand {
     Verify(Verification),
     Markers(markers::Order),
+    /// An order of the group coordinator on this partition. It needs no task of its own.
+    ShareState(TopicPartition, group::StateWork),
 }
 
-/// The queue needs no limit: each errand belongs to a prepared transaction, or to a request that
-/// holds memory.
+/// The queue needs no limit: each errand belongs to a prepared transaction, to a share group, or to
+/// a request that holds memory.
 pub(crate) struct Errands {
     queue: mpsc::UnboundedSender<Errand>,
     loads: AtomicU64,
@@ -73,7 +73,8 @@ pub(crate) async fn run_errands<E: Env>(
     mut queue: mpsc::UnboundedReceiver<Errand>,
 ) {
     // A verification can wait for a marker, so they must not share a lane.
-    let (to_coordinators, to_leaders) = (Lanes::new(&context), Lanes::new(&context));
+    let (env, dialer) = (&context.env, &context.config.security.to_brokers);
+    let (to_coordinators, to_leaders) = (Lanes::new(env, dialer), Lanes::new(env, dialer));
     let mut running: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
     let mut errands = Vec::new();
     loop {
@@ -85,6 +86,9 @@ pub(crate) async fn run_errands<E: Env>(
         for errand in errands.drain(..) {
             match errand {
                 Errand::Verify(it) => by_writer.entry(it.writer.clone()).or_default().push(it),
+                Errand::ShareState(coordinator, work) => {
+                    running.push(Box::pin(group_work::carry_out(&context, coordinator, work)))
+                }
                 Errand::Markers(order) => {
                     running.push(Box::pin(markers::deliver(&context, &to_leaders, order)))
                 }

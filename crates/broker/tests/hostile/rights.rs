@@ -81,6 +81,22 @@ fn refused() -> Vec<Case> {
             topic!(r.topic_data, name, partition_data).topic_id = id;
         }
         FetchRequest [Read Topic] { topic!(r.topics, topic, partitions).topic_id = id; }
+        ShareFetchRequest [Read Group, Read Topic] {
+            (r.group_id, r.member_id, r.max_records) = (Some(GROUP), Some(Str::from("m")), 1);
+            add(&mut r.topics).topic_id = id;
+            add(&mut r.topics[0].partitions);
+        }
+        ShareAcknowledgeRequest [Read Group] { r.group_id = Some(GROUP); }
+        ShareAcknowledgeRequest(2..=2) [Read Group, Read Topic] {
+            (r.group_id, r.ottla_action) = (Some(GROUP), 2);
+            add(&mut r.topics).topic_id = id;
+            add(&mut r.topics[0].partitions);
+        }
+        ShareAcknowledgeRequest(2..=2) [Describe Group, Describe Topic] {
+            (r.group_id, r.ottla_action) = (Some(GROUP), 1);
+            add(&mut r.topics).topic_id = id;
+            add(&mut r.topics[0].partitions);
+        }
         ListOffsetsRequest [Describe Topic] { topic!(r.topics, name, partitions); }
         OffsetForLeaderEpochRequest [Describe Topic] { topic!(r.topics, topic, partitions); }
         MetadataRequest [Describe Topic] { *r = make(&TOPIC); }
@@ -106,6 +122,22 @@ fn refused() -> Vec<Case> {
             r.group_id = GROUP;
             add(&mut r.topology.get_or_insert_default().subtopologies).source_topics = vec![TOPIC];
         }
+        ShareGroupHeartbeatRequest [Read Group, Describe Topic] {
+            (r.group_id, r.subscribed_topic_names, r.member_epoch) = (GROUP, Some(vec![TOPIC]), 1);
+        }
+        ShareGroupDescribeRequest [Describe Group] { r.group_ids = vec![GROUP]; }
+        DescribeShareGroupOffsetsRequest [Describe Group, Describe Topic] {
+            add(&mut r.groups).group_id = GROUP;
+            topic!(*r.groups[0].topics.insert(vec![]), topic_name, partitions);
+        }
+        AlterShareGroupOffsetsRequest [Read Group, Read Topic] { r.group_id = GROUP; topic!(r.topics, topic_name, partitions); }
+        DeleteShareGroupOffsetsRequest [Delete Group, Read Topic] { r.group_id = GROUP; add(&mut r.topics).topic_name = TOPIC; }
+        FindCoordinatorRequest(6..=6) [ClusterAction Cluster] { (r.key_type, r.coordinator_keys) = (2, vec![GROUP]); }
+        InitializeShareGroupStateRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
+        ReadShareGroupStateRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
+        WriteShareGroupStateRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
+        DeleteShareGroupStateRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
+        ReadShareGroupStateSummaryRequest [ClusterAction Cluster] { add(&mut add(&mut r.topics).partitions); }
         DescribeGroupsRequest [Describe Group] { r.groups = vec![GROUP]; }
         ConsumerGroupDescribeRequest [Describe Group] { r.group_ids = vec![GROUP]; }
         StreamsGroupDescribeRequest [Describe Group] { r.group_ids = vec![GROUP]; }
@@ -319,6 +351,7 @@ fn every_api_needs_each_of_its_rights() {
     let small = [
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
     ];
     let mut config = secure(site::config(site::limits(), &small), 0);
     config.cluster.controller_listener = Some(config.listeners[1].name.clone());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
+use client::group::admin::GroupDescription;
 use client::{Admin, CommittedOffset, Isolation, TopicPartition};
 use env_tokio::TokioEnv;
 use jiff::Timestamp;
@@ -11,6 +12,7 @@ use protocol::Str;
 use types::Offset;
 
 use super::Selection;
+use super::share::SHARE;
 use super::show::committed;
 use crate::commands::topic::{find, partitions_of};
 use crate::completion;
@@ -152,19 +154,19 @@ fn has_members(group: &Str, count: usize, change: &str) -> Failure {
     ))
 }
 
+/// `None` if the group cannot be described: it does not exist yet, or the broker will refuse.
+async fn find_group(admin: &mut Admin<TokioEnv>, group: &Str) -> Option<GroupDescription> {
+    let mut described = admin.describe_groups(std::slice::from_ref(group)).await;
+    described.pop()?.1.ok()
+}
+
 /// Fails if the group has members: they would overwrite the new offsets. A dry run only warns.
 pub(crate) async fn refuse_members(
     admin: &mut Admin<TokioEnv>,
     group: &Str,
     is_dry_run: bool,
 ) -> Result<()> {
-    let described = admin.describe_groups(std::slice::from_ref(group)).await;
-    // A group that cannot be described is refused by the broker, or does not exist yet.
-    let members = described
-        .iter()
-        .filter_map(|(_, group)| group.as_ref().ok())
-        .map(|group| group.members.len())
-        .sum::<usize>();
+    let members = find_group(admin, group).await.map_or(0, |it| it.members.len());
     if members == 0 {
         return Ok(());
     }
@@ -176,17 +178,26 @@ pub(crate) async fn refuse_members(
     Ok(())
 }
 
+/// With `wants_share`, a new group becomes a share group.
 pub(super) async fn seek(
     admin: &mut Admin<TokioEnv>,
     args: &Seek,
+    wants_share: bool,
     output: Output,
     deadline: &Deadline,
 ) -> Result<Exit> {
     let target = target(&args.to).map_err(Failure::usage)?;
     let group = Str::from(&args.group);
+    let found = find_group(admin, &group).await;
+    if let Some(found) = found.as_ref().filter(|_| wants_share) {
+        super::share::require_share(found)?;
+    }
+    let is_share = found
+        .as_ref()
+        .map_or(wants_share, |it| it.group_type == SHARE);
     refuse_members(admin, &group, args.consent.dry_run).await?;
     let mut tally = Tally::default();
-    let mut rows = plan_seek(admin, &group, target, &args.topic, &mut tally).await?;
+    let mut rows = plan_seek(admin, &group, is_share, target, &args.topic, &mut tally).await?;
     if tally.exit() != Exit::Ok {
         return Ok(tally.exit());
     }
@@ -201,16 +212,19 @@ pub(super) async fn seek(
         output::list(output, &rows)?;
         return Ok(Exit::Ok);
     }
-    let wire = rows.iter().map(|row| {
+    let offsets = rows.iter().map(|row| {
         let at = TopicPartition::new(row.topic.as_str(), row.partition);
-        (at, CommittedOffset::new(Offset(row.offset), None))
+        (at, Offset(row.offset))
     });
-    let results = admin
-        .alter_group_offsets(&group, &wire.collect())
-        .await
-        .map_err(|error| {
-            Failure::client(&format!("setting the offsets of group {group}"), &error)
-        })?;
+    let results = if is_share {
+        admin.alter_share_offsets(&group, &offsets.collect()).await
+    } else {
+        let offsets = offsets.map(|(at, offset)| (at, CommittedOffset::new(offset, None)));
+        admin.alter_group_offsets(&group, &offsets.collect()).await
+    };
+    let results = results.map_err(|error| {
+        Failure::client(&format!("setting the offsets of group {group}"), &error)
+    })?;
     let rows = succeeded(results, rows, &mut tally, "setting the offset of", |row| {
         (row.topic.as_str(), row.partition)
     });
@@ -222,11 +236,12 @@ pub(super) async fn seek(
 pub(crate) async fn plan_seek(
     admin: &mut Admin<TokioEnv>,
     group: &Str,
+    is_share: bool,
     target: Target,
     selections: &[Selection],
     tally: &mut Tally,
 ) -> Result<Vec<NewOffset>> {
-    let before = committed(admin, group).await?;
+    let before = committed(admin, group, is_share).await?;
     let mut partitions: Vec<TopicPartition> = Vec::new();
     for selection in selections {
         for topic in find(admin, std::slice::from_ref(&selection.topic), tally).await? {
@@ -355,13 +370,15 @@ pub(super) async fn delete_offsets(
     deadline: &Deadline,
 ) -> Result<Exit> {
     let group = Str::from(&args.group);
-    let before = committed(admin, &group).await?;
-    let chosen = |at: &TopicPartition| {
-        args.topic.iter().any(|selection| {
-            at.topic == selection.topic
-                && (selection.partitions.is_empty() || selection.partitions.contains(&at.partition))
-        })
-    };
+    let is_share = (find_group(admin, &group).await).is_some_and(|it| it.group_type == SHARE);
+    if is_share && args.topic.iter().any(|it| !it.partitions.is_empty()) {
+        let text = format!("group {group} is a share group, which can only forget whole topics");
+        return Err(Failure::usage(text)
+            .next("name the topic without partitions")
+            .into());
+    }
+    let before = committed(admin, &group, is_share).await?;
+    let chosen = |at: &TopicPartition| args.topic.iter().any(|it| it.contains(at));
     let rows: Vec<DeletedOffset> = before
         .iter()
         .filter(|(at, _)| chosen(at))
@@ -388,9 +405,21 @@ pub(super) async fn delete_offsets(
         return Ok(Exit::Ok);
     }
     let partitions: Vec<TopicPartition> = before.into_keys().filter(|at| chosen(at)).collect();
-    let results = admin
-        .delete_group_offsets(&group, &partitions)
-        .await
+    let results = if is_share {
+        let mut topics: Vec<Str> = partitions.iter().map(|at| at.topic.clone()).collect();
+        topics.dedup();
+        admin
+            .delete_share_offsets(&group, &topics)
+            .await
+            .map(|by_topic| {
+                let result =
+                    |at: TopicPartition| Some((at.clone(), by_topic.get(&at.topic)?.clone()));
+                partitions.into_iter().filter_map(result).collect()
+            })
+    } else {
+        admin.delete_group_offsets(&group, &partitions).await
+    };
+    let results = results
         .map_err(|error| Failure::client(&format!("deleting offsets of group {group}"), &error))?;
     let mut tally = Tally::default();
     let rows = succeeded(results, rows, &mut tally, "deleting the offset of", |row| {

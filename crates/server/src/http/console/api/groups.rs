@@ -90,7 +90,7 @@ pub(super) async fn plan(call: Call<'_>) -> Answer {
     let selection: Option<String> = call.take("topic")?;
     let selection = selection.map(|it| it.parse::<Selection>()).transpose()?;
     let rows =
-        change::plan_seek(call.admin, &group, target, selection.as_slice(), &mut tally).await?;
+        change::plan_seek(call.admin, &group, false, target, selection.as_slice(), &mut tally).await?;
     tally.result()?;
     Ok(json!(rows))
 }

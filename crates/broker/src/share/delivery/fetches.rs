@@ -1,0 +1,275 @@
+//! Serves the fetches that wait for a share partition, the oldest first.
+//!
+//! One read of the log serves many fetches, so it is kept for a moment.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::{Arc, Weak};
+
+use env::{Env, Spawner};
+use protocol::Str;
+use share::partition::{Input, LogRead, Refusal, Rules};
+use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
+use types::{ErrorCode, Mono, Offset, TopicPartition};
+
+use super::{Done, Task};
+use crate::share::basket::Basket;
+use crate::share::log::{Found, Log, READ_BYTES};
+use crate::wait::pause;
+
+const KEEP_MS: i64 = 2_000;
+/// How often the start offset is compared with the start of the log, while fetches wait.
+const CHECK_MS: i64 = 1_000;
+/// The pause before a read is repeated.
+const RETRY_MS: i64 = 5;
+
+pub(crate) struct Waiter {
+    pub basket: Weak<Basket>,
+    /// Dropped when the fetch has got what there is now.
+    pub first_look: Option<mpsc::Sender<Infallible>>,
+}
+
+#[derive(Default)]
+pub(super) struct Fetches {
+    waiting: VecDeque<Waiter>,
+    kept: Option<Kept>,
+    /// The log has nothing from this offset on, until `news` is notified.
+    log_end: Option<Offset>,
+    news: Arc<Notify>,
+    next_check: Mono,
+    pub is_reading: bool,
+    /// Whether the partition has got records since that read began.
+    has_news: bool,
+    /// Whether the settings have changed since then.
+    is_outdated: bool,
+}
+
+pub(super) enum ReadDone {
+    /// With the turn of the read, which bounds the memory of reads that are not kept.
+    Records(LogRead, Option<OwnedSemaphorePermit>),
+    StillThere,
+    LogStart(Offset),
+    LogEnd(Offset),
+    /// Other partitions have filled the fetch meanwhile.
+    Unwanted,
+    TryAgain,
+    Failed(ErrorCode),
+}
+
+struct Kept {
+    read: LogRead,
+    until: Mono,
+    /// Without it, the read is not kept.
+    memory: Option<OwnedSemaphorePermit>,
+}
+
+impl Fetches {
+    /// Replaces an earlier fetch of the member, whose connection may be dead.
+    pub fn add(&mut self, waiter: Waiter) {
+        if let Some(basket) = waiter.basket.upgrade() {
+            self.remove(&basket.member);
+            self.waiting.push_back(waiter);
+        }
+    }
+
+    /// Removes the fetch of `member`, and all that are answered.
+    pub fn remove(&mut self, member: &Str) {
+        (self.waiting).retain(|it| it.basket.upgrade().is_some_and(|it| it.member != *member));
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.waiting.iter().all(|it| it.basket.strong_count() == 0)
+    }
+
+    pub fn refuse_all(&mut self, partition: TopicPartition, refusal: Refusal) {
+        for waiter in self.waiting.drain(..) {
+            if let Some(basket) = waiter.basket.upgrade() {
+                basket.refuse(partition, refusal);
+            }
+        }
+    }
+
+    /// Lets the fetches be answered without records of this partition.
+    fn end_first_looks(&mut self) {
+        self.waiting.iter_mut().for_each(|it| it.first_look = None);
+    }
+
+    pub fn forget_log(&mut self) {
+        (self.kept, self.log_end, self.is_outdated) = (None, None, true);
+    }
+
+    /// Returns when the partition has new records.
+    pub async fn news(&mut self) {
+        self.news.notified().await;
+        (self.log_end, self.has_news) = (None, true);
+    }
+}
+
+impl<E: Env> Task<E> {
+    /// Starts a read if a fetch needs one and none is under way. Returns when to call this again.
+    pub(super) fn start_read(&mut self, now: Mono) -> Option<Mono> {
+        self.fetches.kept.take_if(|kept| kept.until <= now);
+        let until = self.fetches.kept.as_ref().map(|kept| kept.until);
+        if self.fetches.is_reading {
+            return until;
+        }
+        let next = self.next_fetch(0);
+        let fetches = &mut self.fetches;
+        if next.is_none() {
+            fetches.end_first_looks();
+        }
+        // Records that wait are not read, so only this finds out that they are deleted.
+        let core = self.core.as_ref().filter(|it| it.has_unfinished());
+        let checked = core.filter(|_| !fetches.is_empty());
+        match (checked, next) {
+            (Some(core), _) if fetches.next_check <= now => {
+                fetches.next_check = now.after_ms(CHECK_MS);
+                self.read(core.start_offset(), None);
+            }
+            (_, Some((_, basket, offset))) => {
+                // Even if the records are kept, the shard must say that they are not deleted.
+                let is_kept = fetches.kept.as_ref().is_some_and(|it| it.read.has(offset));
+                self.read(offset, (!is_kept).then(|| Arc::downgrade(&basket)));
+            }
+            (Some(_), None) => return until.into_iter().chain([fetches.next_check]).min(),
+            (None, None) => {}
+        }
+        until
+    }
+
+    /// Reads records for `basket`. Without one, it only asks whether `offset` is still in the log.
+    fn read(&mut self, offset: Offset, basket: Option<Weak<Basket>>) {
+        let fetches = &mut self.fetches;
+        (fetches.is_reading, fetches.has_news, fetches.is_outdated) = (true, false, false);
+        let (context, news) = (self.context.clone(), Arc::downgrade(&fetches.news));
+        let (partition, isolation) = (self.key.partition, self.isolation);
+        let (leader_epoch, rules) = (self.leader_epoch, self.settings.rules.clone());
+        self.jobs.push(Box::pin(async move {
+            let log = Log {
+                context: &context,
+                partition,
+                isolation,
+                leader_epoch,
+            };
+            Done::Read(read_log(&log, offset, basket, news, rules).await)
+        }));
+    }
+
+    pub(super) fn finish_read(&mut self, done: ReadDone) {
+        self.fetches.is_reading = false;
+        match done {
+            _ if self.fetches.is_outdated => {}
+            ReadDone::Records(read, _turn) => {
+                self.fetches.kept = None;
+                let bytes = u32::try_from(read.bytes()).unwrap_or(u32::MAX);
+                let memory = self.context.shares.kept_bytes.clone();
+                self.fetches.kept = Some(Kept {
+                    read,
+                    until: self.now().mono.after_ms(KEEP_MS),
+                    memory: memory.try_acquire_many_owned(bytes).ok(),
+                });
+                self.fill_baskets();
+            }
+            ReadDone::StillThere => self.fill_baskets(),
+            ReadDone::LogStart(start) => self.step(Input::LogStart(start)),
+            ReadDone::LogEnd(end) => {
+                self.fetches.log_end = Some(end).filter(|_| !self.fetches.has_news);
+            }
+            ReadDone::Unwanted => {}
+            ReadDone::TryAgain => self.fetches.end_first_looks(),
+            ReadDone::Failed(error) => self.fetches.refuse_all(self.key.partition, error.into()),
+        }
+    }
+
+    /// The first fetch from `place` on that may get records: its place, its basket, and where to read.
+    fn next_fetch(&mut self, mut place: usize) -> Option<(usize, Arc<Basket>, Offset)> {
+        let (core, fetches) = (self.core.as_ref()?, &mut self.fetches);
+        if place >= fetches.waiting.len() {
+            return None;
+        }
+        let is_in_log = |offset: &Offset| fetches.log_end.is_none_or(|end| *offset < end);
+        let first = core.next_offset(Offset(0)).filter(is_in_log)?;
+        loop {
+            let basket = fetches.waiting.get(place)?.basket.upgrade();
+            let wanted = basket.and_then(|it| Some((it.wants(&self.key.partition)?, it)));
+            let Some((from, basket)) = wanted else {
+                fetches.waiting.remove(place);
+                continue;
+            };
+            let offset = match from <= first {
+                true => Some(first),
+                false => core.next_offset(from).filter(is_in_log),
+            };
+            match offset {
+                Some(offset) => return Some((place, basket, offset)),
+                None => place += 1,
+            }
+        }
+    }
+
+    /// Gives each fetch what the kept read has for it.
+    fn fill_baskets(&mut self) {
+        let Some(kept) = self.fetches.kept.take() else {
+            return;
+        };
+        let (now, mut effects, mut next) = (self.now(), Vec::new(), 0);
+        let answer_by = now.mono.after_ms(self.settings.lock_ms / 10);
+        while let Some((place, basket, offset)) = self.next_fetch(next)
+            && let Some(core) = self.core.as_mut().filter(|_| kept.read.has(offset))
+        {
+            let read = &kept.read;
+            basket.fill(self.key.partition, (read, offset), answer_by, |demand| {
+                core.acquire(now, demand, read, &mut effects)
+            });
+            next = place + 1;
+        }
+        effects.into_iter().for_each(|it| self.carry_out(it));
+        self.fetches.kept = Some(kept).filter(|kept| kept.memory.is_some());
+    }
+}
+
+async fn read_log<E: Env>(
+    log: &Log<'_, E>,
+    offset: Offset,
+    basket: Option<Weak<Basket>>,
+    news: Weak<Notify>,
+    rules: Rules,
+) -> ReadDone {
+    let (context, mut turn, mut bytes) = (log.context, None, 0);
+    if let Some(basket) = basket {
+        (turn, bytes) = (
+            context.shares.reads.clone().acquire_owned().await.ok(),
+            READ_BYTES,
+        );
+        if basket
+            .upgrade()
+            .is_none_or(|it| it.wants(&log.partition).is_none())
+        {
+            return ReadDone::Unwanted;
+        }
+    }
+    match log.read(offset, bytes, news).await {
+        Ok(Found::Batches(chunks, aborted)) => {
+            let bytes_max = context.config.limits.decompressed_bytes_max;
+            let decompresses = rules.need_records();
+            let parse = move || LogRead::new(offset, &chunks, &aborted, &rules, bytes_max);
+            let read = match decompresses {
+                true => context.env.spawner().offload("share read", parse).await,
+                false => parse(),
+            };
+            match read.has(offset) {
+                true => ReadDone::Records(read, turn),
+                false => ReadDone::Failed(ErrorCode::KAFKA_STORAGE_ERROR),
+            }
+        }
+        Ok(Found::LogStart(start)) => ReadDone::LogStart(start),
+        Ok(Found::Nothing) if bytes == 0 => ReadDone::StillThere,
+        Ok(Found::Nothing) => ReadDone::LogEnd(offset),
+        Ok(Found::TryAgain) => {
+            drop(turn);
+            pause(&context.env, RETRY_MS).await;
+            ReadDone::TryAgain
+        }
+        Err(error) => ReadDone::Failed(error),
+    }
+}
