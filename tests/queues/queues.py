@@ -179,6 +179,8 @@ def kafka_tools(queue):
     expect("partitions after their deletion", queue.describe()["partitions"], [])
     want(tool(*group, "--delete"), r"was successful")
     lack(queue.cluster.run("group", "list"), name)
+    # The leaders still have the state of the old group.
+    expect("acknowledged records of a new group with the same name", consume(200), 200)
 
 
 def added_partition(queue):

@@ -15,6 +15,7 @@
 //! | `replication`, `link` | fetches from other brokers, and ISR changes |
 //! | `coordinators`, `transactions` | requests to coordinators; verification and markers |
 //! | `share` | share groups: the delivery of records, and its state |
+//! | `errands` | work that shards hand over, because it waits |
 //! | `lanes` | sends the items of many callers to another broker in one request |
 //! | `log_driver` | writes and syncs a log for its owner |
 //! | `quorum`, `publish` | the metadata log and its controller; publish metadata to the node |
@@ -50,6 +51,7 @@ mod auto_create;
 mod cleaner;
 mod coordinators;
 mod disk_watch;
+mod errands;
 mod fetch_session;
 mod first_batches;
 mod policy;

@@ -57,6 +57,8 @@ pub struct Soft {
     /// Groups of the other types with members.
     pub(crate) live: BTreeMap<Str, Live>,
     pub(crate) share_jobs: BTreeMap<Str, Job>,
+    /// With their last state epochs, until the clock has passed those.
+    pub(crate) deleted_share_groups: BTreeMap<Str, i32>,
     pub(crate) timers: Timers,
     pub(crate) expiry: Option<ExpiryPass>,
     pub(crate) deletions: VecDeque<Deletion>,

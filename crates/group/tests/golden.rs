@@ -226,8 +226,8 @@ fn tombstones() {
 
 #[test]
 fn what_is_skipped_and_what_is_an_error() {
-    // A group of the new protocol.
-    let skipped = Record::decode(&key_value("000b 0001 67", Some("0000 00000001 00")));
+    // A type that no version of Kafka has.
+    let skipped = Record::decode(&key_value("007f 0001 67", Some("0000 00000001 00")));
     assert_eq!(skipped, Ok(None));
     let keyless = KeyValue {
         key: None,

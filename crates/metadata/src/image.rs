@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::Str;
-use types::{BrokerId, ClusterId, LeaderEpoch, NextOffset, Uuid};
+use types::{BrokerId, ClusterId, LeaderEpoch, NextOffset, TopicPartition, Uuid};
 
 use crate::broker::BrokerRegistration;
 use crate::configs::broker::BrokerConfig;
@@ -265,6 +265,11 @@ impl Image {
                 &self.static_configs
             },
         )
+    }
+
+    #[must_use]
+    pub fn has_partition(&self, id: TopicPartition) -> bool {
+        (self.topic_by_id(id.topic_id)).is_some_and(|it| it.partition(id.partition.0).is_some())
     }
 
     /// See [`Layers::group_value`].

@@ -7,6 +7,11 @@ use std::fmt;
 /// The longest name.
 pub const LENGTH_MAX: usize = 249;
 
+/// The id of a share group is repeated for each of its partitions, sessions and dead letters.
+pub const SHARE_GROUP_ID_BYTES_MAX: usize = 255;
+/// As in Kafka: the length of a UUID.
+pub const SHARE_MEMBER_ID_BYTES_MAX: usize = 36;
+
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The topic with the state of share groups.

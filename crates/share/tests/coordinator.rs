@@ -184,7 +184,12 @@ fn a_reset_and_a_deletion_fence_the_old_state() {
     host.initialize(3, 1).unwrap();
     assert_eq!(host.write(2, 0, 9), Err(ErrorCode::FENCED_STATE_EPOCH));
     assert_eq!(host.read(0), state(3, 1, Vec::new()));
-    host.ask(Delete { key: key() }).unwrap();
+    let delete = |state_epoch| Delete {
+        key: key(),
+        state_epoch,
+    };
+    assert_eq!(host.ask(delete(2)), Err(ErrorCode::FENCED_STATE_EPOCH));
+    host.ask(delete(4)).unwrap();
     assert_eq!(host.write(3, 0, 9), Err(ErrorCode::FENCED_STATE_EPOCH));
     host.fail_over();
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use env::Env;
 use metadata::features::SHARE_VERSION;
+use metadata::names::{SHARE_GROUP_ID_BYTES_MAX, SHARE_MEMBER_ID_BYTES_MAX};
 use metadata::{Image, TopicImage};
 use protocol::Str;
 use share::ShareKey;
@@ -18,9 +19,6 @@ use crate::share::delivery::{self, Message};
 use crate::share::registry::SessionsOfConnection;
 use crate::share::settings::GroupSettings;
 
-/// As in Kafka: the length of a UUID.
-const MEMBER_ID_BYTES_MAX: usize = 36;
-
 /// The sender, if share groups are on and it has `right` on its group.
 pub(super) fn member<E: Env>(
     call: &Call<'_, E>,
@@ -30,6 +28,11 @@ pub(super) fn member<E: Env>(
 ) -> Result<Member, Refusal> {
     let group_id = group_id.ok_or(invalid("The request has no group id."))?;
     call.access.check(right, Group, group_id)?;
+    if group_id.len() > SHARE_GROUP_ID_BYTES_MAX {
+        return Err(invalid(
+            "The id of a share group may have at most 255 bytes.",
+        ));
+    }
     if image.feature_level(SHARE_VERSION) == 0 {
         return Err(Refusal {
             error: ErrorCode::UNSUPPORTED_VERSION,
@@ -47,7 +50,7 @@ pub(super) fn join_connection<E: Env>(
     call: &mut Call<'_, E>,
     member: &Member,
 ) -> Result<(), Refusal> {
-    if !(1..=MEMBER_ID_BYTES_MAX).contains(&member.member_id.len()) {
+    if !(1..=SHARE_MEMBER_ID_BYTES_MAX).contains(&member.member_id.len()) {
         return Err(invalid("The member id must have 1 to 36 bytes."));
     }
     let (shares, connection) = (&call.context.shares, call.peer.id);

@@ -11,10 +11,10 @@ use types::Mono;
 
 use crate::cleaner::Cleaner;
 use crate::config::BrokerConfig;
+use crate::errands::Errands;
 use crate::first_batches::FirstBatches;
 use crate::replication::Replication;
 use crate::shard::{Shard, ShardConfig, ShardMessage};
-use crate::transactions::Errands;
 
 /// The highest number of messages that wait for a shard.
 const QUEUE: usize = 1024;

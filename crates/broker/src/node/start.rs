@@ -21,6 +21,7 @@ use crate::api::fetch::forget_idle;
 use crate::config::{BrokerConfig, ListenerConfig, Roles};
 use crate::context::Context;
 use crate::disk_watch::DiskWatch;
+use crate::errands::{Errands, run_errands};
 use crate::fetch_session::Slots;
 use crate::forward::ControllerHandle;
 use crate::guard::Guard;
@@ -42,7 +43,6 @@ use crate::shard::{Tally, log_recovery};
 use crate::share::dead_letters::DeadLetterSender;
 use crate::share::state::StateLanes;
 use crate::surplus::SurplusReports;
-use crate::transactions::{Errands, run_errands};
 use crate::wait::{pause, within};
 
 /// Fetch sessions can use one eighth of the memory limit for clients, and so can reading ahead.

@@ -20,7 +20,8 @@ use super::recovery::Tally;
 use super::timers::{Alarm, Timer};
 use super::work::{Job, Work};
 use super::{DeleteRecords, ShardConfig};
-use crate::transactions::{Errand, Writer, markers};
+use crate::errands::Errand;
+use crate::transactions::{Writer, markers};
 use crate::wait::rare_pause;
 
 /// How much to read at once during a replay.

@@ -62,10 +62,10 @@ use timers::{Alarm, Timer};
 use work::{Job, JobFuture, Work};
 
 use crate::cleaner::Cleaner;
+use crate::errands::Errands;
 use crate::first_batches::FirstBatches;
 use crate::log_driver::next_job;
 use crate::replication::Replication;
-use crate::transactions::Errands;
 
 /// How many messages to accept before the next disk operations start.
 const MESSAGES_PER_TURN: usize = 256;

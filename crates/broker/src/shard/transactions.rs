@@ -13,7 +13,8 @@ use super::message::{Produce, Reply};
 use super::slots::Hosted;
 use super::waiting::Request;
 use super::work::Work;
-use crate::transactions::{Errand, Verification, Writer};
+use crate::errands::Errand;
+use crate::transactions::{Verification, Writer};
 
 pub(crate) struct WriteMarker {
     pub partition: TopicPartition,

@@ -45,7 +45,7 @@ pub(crate) async fn carry_out<E: Env>(
                 )
                 .await
             }
-            StateStep::Delete => state::ask(context, Delete { key }).await,
+            StateStep::Delete => state::ask(context, Delete { key, state_epoch }).await,
         };
         result.err().map(|error| (partition, error))
     });

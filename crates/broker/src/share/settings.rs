@@ -1,6 +1,7 @@
 //! Finds the settings of a share group in the metadata.
 
 use metadata::configs::Value;
+use metadata::configs::key::duration_ms;
 use metadata::features::SHARE_VERSION;
 use metadata::{Image, TopicConfig};
 use protocol::Str;
@@ -47,8 +48,8 @@ impl GroupSettings<'_> {
     /// Where the group starts in a partition that it has not read yet.
     pub(super) fn reset(&self, now: Wall) -> OffsetSpec {
         let text = self.text("share.auto.offset.reset");
-        match text.strip_prefix("by_duration:") {
-            Some(it) => OffsetSpec::At(TimestampMs(now.0.saturating_sub(duration_ms(it)).max(0))),
+        match text.strip_prefix("by_duration:").and_then(duration_ms) {
+            Some(ms) => OffsetSpec::At(TimestampMs(now.0.saturating_sub(ms).max(0))),
             None if text == "earliest" => OffsetSpec::Earliest,
             None => OffsetSpec::Latest,
         }
@@ -75,27 +76,5 @@ impl GroupSettings<'_> {
             Some(Value::Text(value)) => value,
             _ => String::new(),
         }
-    }
-}
-
-/// The length of a valid ISO 8601 duration such as `P1DT2H3M4.5S`.
-fn duration_ms(text: &str) -> i64 {
-    let parts = text.split_inclusive(|it: char| it.is_ascii_alphabetic());
-    let seconds = parts.filter_map(|part| {
-        let units = [('D', 86_400.0), ('H', 3_600.0), ('M', 60.0), ('S', 1.0)];
-        let (unit, seconds) = units.into_iter().find(|(unit, _)| part.ends_with(*unit))?;
-        Some(part.strip_suffix(unit)?.parse::<f64>().ok()? * seconds)
-    });
-    (seconds.sum::<f64>() * 1000.0) as i64
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_duration_is_the_sum_of_its_parts() {
-        let found = ["P1DT2H3M4.5S", "PT90M", "PT0S"].map(duration_ms);
-        assert_eq!(found, [93_784_500, 5_400_000, 0]);
     }
 }

@@ -76,7 +76,8 @@ pub(crate) async fn ask<E: Env, R: StateRequest>(
                 | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
             ) => {}
             // The coordinator has not heard of a new topic yet.
-            Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) if is_known(context, request.key()) => {}
+            Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+                if context.image().has_partition(request.key().partition) => {}
             answer => return answer,
         }
         if clock.mono() >= deadline {
@@ -85,12 +86,6 @@ pub(crate) async fn ask<E: Env, R: StateRequest>(
         pause(&context.env, backoff_ms).await;
         backoff_ms = (2 * backoff_ms).min(BACKOFF_MS_MAX);
     }
-}
-
-fn is_known<E: Env>(context: &Context<E>, key: &ShareKey) -> bool {
-    let image = context.image();
-    let topic = image.topic_by_id(key.partition.topic_id);
-    topic.is_some_and(|it| it.partition(key.partition.partition.0).is_some())
 }
 
 async fn ask_once<E: Env, R: StateRequest>(

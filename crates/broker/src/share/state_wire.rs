@@ -180,7 +180,8 @@ message! {
     DeleteShareGroupStateRequest,
     delete_share_group_state_request::DeleteStateData,
     delete_share_group_state_response::DeleteStateResult;
-    request |it| {} => |key, _| Delete { key };
+    request |it| { ottla_state_epoch: it.state_epoch }
+        => |key, it| Delete { key, state_epoch: it.ottla_state_epoch };
     answer |()| {} => |_| ();
 }
 

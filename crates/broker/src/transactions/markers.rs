@@ -43,7 +43,7 @@ impl Batched for WriteTxnMarkersRequest {
 }
 
 /// Sends the markers to the leaders, and tells the coordinator.
-pub(super) async fn deliver<E: Env>(
+pub(crate) async fn deliver<E: Env>(
     context: &Context<E>,
     lanes: &Lanes<E, WriteTxnMarkersRequest>,
     order: Order,

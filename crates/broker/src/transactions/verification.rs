@@ -112,7 +112,7 @@ impl Batched for AddPartitionsToTxnRequest {
 }
 
 /// Asks the coordinator of `writer`, and tells the shards.
-pub(super) async fn verify<E: Env>(
+pub(crate) async fn verify<E: Env>(
     context: &Context<E>,
     lanes: &Lanes<E, AddPartitionsToTxnRequest>,
     writer: Writer,

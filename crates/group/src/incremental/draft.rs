@@ -255,7 +255,7 @@ impl<P: Protocol> Draft<'_, P> {
         }
     }
 
-    pub fn finish_assignment(&mut self) {
+    pub(super) fn finish_assignment(&mut self) {
         self.write(Change::AssignmentEpoch(Some((
             self.group.epoch(),
             self.now.wall.into(),

@@ -29,9 +29,12 @@ impl Ask<GroupCoordinator> for ShareGroupHeartbeat {
         let answer = if job == Some(true) {
             self.refusal()(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
         } else {
-            match Draft::<Share>::decide(&mut with, group_id, |draft| draft.heartbeat(&self)) {
+            let epoch_min = job.is_none().then(|| Job::epoch_min(&with, group_id));
+            match Draft::<Share>::decide(&mut with, group_id, |draft| {
+                draft.heartbeat(&self, epoch_min)
+            }) {
                 Ok((response, work)) => {
-                    if job.is_none() {
+                    if let Some(work) = work {
                         Job::start(&mut with, work, Purpose::Assignment);
                     }
                     response

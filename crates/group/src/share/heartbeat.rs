@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use metadata::names::SHARE_MEMBER_ID_BYTES_MAX;
 use protocol::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use protocol::{ShareGroupHeartbeatResponse, Str};
-use types::{ErrorCode, Offset, TopicPartition, mutant};
+use types::ErrorCode;
 
-use super::{Member, Share, StateStep, StateWork, assignor};
+use super::{Member, Share, StateWork, assignor, check_group_id};
 use crate::consumer::topic_names;
 use crate::incremental::codec::runs;
 use crate::incremental::{
@@ -15,17 +16,14 @@ use crate::incremental::{
 };
 use crate::requests::ShareGroupHeartbeat;
 
-pub(super) const NO_START: Offset = Offset(-1);
-
-/// The length of a UUID. Each acquired record names its member.
-const MEMBER_ID_CHARS_MAX: usize = 36;
-
 impl Draft<'_, Share> {
-    /// Returns the answer, and the work for partitions that have no state yet.
+    /// Returns the answer, and the work for partitions that have no state yet. `epoch_min` is `None`
+    /// while the group has a job.
     pub fn heartbeat(
         &mut self,
         heartbeat: &ShareGroupHeartbeat,
-    ) -> Result<(ShareGroupHeartbeatResponse, StateWork), Refusal> {
+        epoch_min: Option<i32>,
+    ) -> Result<(ShareGroupHeartbeatResponse, Option<StateWork>), Refusal> {
         let request = &heartbeat.request;
         let (member_id, topics) = (&request.member_id, &request.subscribed_topic_names);
         let caller = Caller {
@@ -34,9 +32,10 @@ impl Draft<'_, Share> {
             epoch: request.member_epoch,
         };
         require(
-            (1..=MEMBER_ID_CHARS_MAX).contains(&member_id.chars().count()),
+            (1..=SHARE_MEMBER_ID_BYTES_MAX).contains(&member_id.len()),
             "Invalid member id in the request.",
         )?;
+        check_group_id(self.group_id)?;
         if caller.epoch < -1 {
             return refuse(ErrorCode::INVALID_REQUEST, "MemberEpoch is invalid.");
         }
@@ -53,7 +52,7 @@ impl Draft<'_, Share> {
         };
         if caller.epoch < JOIN_EPOCH {
             self.leave(caller)?;
-            return Ok((response, self.work(Vec::new())));
+            return Ok((response, None));
         }
         let old = self.admit(caller, Some(&Units::<Share>::new()))?;
         let new = Member {
@@ -83,19 +82,10 @@ impl Draft<'_, Share> {
                 .collect();
             response.assignment = Some(Assignment { topic_partitions });
         }
-        let work = self.work(self.initializations());
+        let steps = self.initializations();
         response.member_epoch = current.epoch;
-        response.heartbeat_interval_ms =
-            self.heartbeat_interval_ms(member_id, !work.steps.is_empty());
-        Ok((response, work))
-    }
-
-    pub(super) fn work(&self, steps: Vec<(TopicPartition, StateStep)>) -> StateWork {
-        StateWork {
-            group_id: self.group_id.clone(),
-            state_epoch: self.group.epoch(),
-            steps,
-        }
+        response.heartbeat_interval_ms = self.heartbeat_interval_ms(member_id, !steps.is_empty());
+        Ok((response, epoch_min.map(|it| self.work(steps, it))))
     }
 
     /// Notes the partitions that need state, and rebalances if others have state than before.
@@ -106,29 +96,12 @@ impl Draft<'_, Share> {
         let (mut topics, mut hash) = (self.group.state_topics(), Fingerprint::new());
         let subscribed = self.group.subscribed_topics().into_iter();
         for topic in subscribed.filter_map(|name| self.core.image.topic(name)) {
-            topics.want(topic.id, &topic.name, topic.partitions.keys().copied());
+            topics.want(topic);
             hash.add(&topic.id.0);
             hash.add_count(topics.initialized(topic.id).count());
         }
         self.write_topics(&topics);
         self.refresh(hash.finish());
-    }
-
-    fn initializations(&self) -> Vec<(TopicPartition, StateStep)> {
-        let mut steps = Vec::new();
-        if !self.group.is_initializing() {
-            return steps;
-        }
-        for (id, known) in self.group.state_topics().0 {
-            // All records of a partition that was added later are newer than the group's start.
-            // Kafka 4.3 skips them with `latest` (KAFKA-20742).
-            let is_added = !known.initialized.is_empty() && !mutant!("SHR-05");
-            let step = StateStep::Initialize(if is_added { Offset(0) } else { NO_START });
-            if let Some(topic) = self.core.image.topic_by_id(id) {
-                steps.extend(known.initializing.iter().map(|it| (topic.id_of(*it), step)));
-            }
-        }
-        steps
     }
 
     /// Moves a member to the assignment epoch. Returns whether its partitions have changed.

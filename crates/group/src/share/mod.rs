@@ -17,11 +17,12 @@ pub(crate) mod records;
 
 use std::collections::BTreeSet;
 
+use metadata::names::SHARE_GROUP_ID_BYTES_MAX;
 use protocol::offset_commit_request::OffsetCommitRequestTopic;
 use protocol::{ShareGroupMemberMetadataValue, ShareGroupStatePartitionMetadataValue, Str};
 use types::Uuid;
 
-use crate::incremental::{Change, Group, Protocol};
+use crate::incremental::{Change, Group, Protocol, Refusal, require};
 use crate::record::Record;
 use crate::stored::StoredGroup;
 
@@ -73,6 +74,13 @@ impl Protocol for Share {
     fn topics(group: &Group<Share>) -> Option<BTreeSet<&Str>> {
         Some(group.subscribed_topics())
     }
+}
+
+fn check_group_id(group_id: &str) -> Result<(), Refusal> {
+    require(
+        group_id.len() <= SHARE_GROUP_ID_BYTES_MAX,
+        "The id of a share group may have at most 255 bytes.",
+    )
 }
 
 impl Group<Share> {

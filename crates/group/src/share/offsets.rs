@@ -15,10 +15,10 @@ use protocol::{
 use state_machine::ReplyTo;
 use types::{ErrorCode, Offset, TopicPartition, Uuid};
 
-use super::heartbeat::NO_START;
+use super::topics::NO_START;
 use super::work::Errors;
-use super::{Job, Purpose, Share, StateStep, StateWork};
-use crate::incremental::{Draft, Refusal, refuse};
+use super::{Job, Purpose, Share, StateStep, StateWork, check_group_id};
+use crate::incremental::{Draft, Protocol, Refusal, refuse};
 use crate::requests::{DeleteGroup, With};
 
 impl Draft<'_, Share> {
@@ -30,11 +30,13 @@ impl Draft<'_, Share> {
         act: impl Fn(&mut Draft<'_, Share>) -> (Vec<(TopicPartition, StateStep)>, T),
     ) -> Result<(StateWork, T), Refusal> {
         let has_job = with.soft.share_jobs.contains_key(group_id);
+        let epoch_min = Job::epoch_min(with, group_id);
         let exists = with.core.find(with.soft, group_id).is_some();
         Draft::<Share>::decide(with, group_id, |draft| {
             if group_id.is_empty() {
                 return refuse_with(ErrorCode::INVALID_GROUP_ID);
             }
+            check_group_id(group_id)?;
             if !exists && !may_create {
                 let message = format!("Group {group_id} not found.");
                 return refuse(ErrorCode::GROUP_ID_NOT_FOUND, message);
@@ -47,7 +49,7 @@ impl Draft<'_, Share> {
                 return refuse_with(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
             }
             let (steps, answer) = act(draft);
-            Ok((draft.work(steps), answer))
+            Ok((draft.work(steps, epoch_min), answer))
         })
     }
 
@@ -58,17 +60,18 @@ impl Draft<'_, Share> {
         Vec<(TopicPartition, StateStep)>,
         AlterShareGroupOffsetsResponse,
     ) {
-        let (mut topics, mut starts) = (self.group.state_topics(), BTreeMap::new());
+        let mut topics = self.group.state_topics();
         let mut response = AlterShareGroupOffsetsResponse::default();
         for named in &request.topics {
             let topic = self.core.image.topic(&named.topic_name);
+            let mut starts = Vec::new();
             let partitions = named.partitions.iter().map(|it| {
                 let error =
                     match topic.filter(|topic| topic.partition(it.partition_index).is_some()) {
                         None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                         Some(_) if it.start_offset < NO_START.0 => ErrorCode::INVALID_REQUEST,
-                        Some(topic) => {
-                            starts.insert(topic.id_of(it.partition_index), Offset(it.start_offset));
+                        Some(_) => {
+                            starts.push((it.partition_index, Offset(it.start_offset)));
                             ErrorCode::NONE
                         }
                     };
@@ -85,27 +88,15 @@ impl Draft<'_, Share> {
                     topic_id: topic.map_or(Uuid::ZERO, |it| it.id),
                     partitions: partitions.collect(),
                 });
-        }
-        let named: Vec<TopicPartition> = starts.keys().copied().collect();
-        for ids in named.chunk_by(|a, b| a.topic_id == b.topic_id) {
-            let topic = (self.core.image.topic_by_id(ids[0].topic_id)).expect("it was found above");
-            if topics.initialized(topic.id).next().is_none() {
-                // The other partitions must not look as if they were added later.
-                for index in topic.partitions.keys() {
-                    starts.entry(topic.id_of(*index)).or_insert(NO_START);
+            if let Some(topic) = topic.filter(|_| !starts.is_empty()) {
+                let known = topics.want(topic);
+                for (partition, start) in starts {
+                    known.begin_reset(partition, start);
                 }
-                topics.want(topic.id, &topic.name, topic.partitions.keys().copied());
             }
-            topics.want(topic.id, &topic.name, ids.iter().map(|it| it.partition.0));
         }
         self.write_topics(&topics);
-        if !starts.is_empty() {
-            // The new state epoch fences leaders that still have the old state.
-            self.rebalance("its offsets are reset");
-            self.finish_assignment();
-        }
-        let steps = (starts.into_iter()).map(|(id, start)| (id, StateStep::Initialize(start)));
-        (steps.collect(), response)
+        (self.initializations(), response)
     }
 
     pub fn delete_offsets(
@@ -120,7 +111,7 @@ impl Draft<'_, Share> {
         let responses = request.topics.iter().map(|named| {
             let topic = self.core.image.topic(&named.topic_name);
             let (topic_id, error, error_message) =
-                match topic.map(|it| (it, topics.0.get_mut(&it.id))) {
+                match topic.map(|it| (it, topics.by_id.get_mut(&it.id))) {
                     None => (Uuid::ZERO, unknown, message_of(unknown)),
                     Some((_, None)) => {
                         let message = Str::from_static("There is no offset information to delete.");
@@ -153,9 +144,9 @@ impl Draft<'_, Share> {
 pub(crate) fn delete_group(with: &mut With<'_>, group_id: &Str, to: ReplyTo<DeleteGroup>) {
     let decided = Draft::administer(with, group_id, false, |draft| {
         let mut topics = draft.group.state_topics();
-        topics.0.values_mut().for_each(|it| it.begin_deletion());
+        topics.by_id.values_mut().for_each(|it| it.begin_deletion());
         draft.write_topics(&topics);
-        let existing = (topics.0.keys()).filter_map(|id| draft.core.image.topic_by_id(*id));
+        let existing = (topics.by_id.keys()).filter_map(|id| draft.core.image.topic_by_id(*id));
         (existing.flat_map(|it| deletions(it)).collect(), ())
     });
     match decided {
@@ -192,6 +183,8 @@ impl Purpose {
                 if let (None, Some(stored)) = (error, with.core.groups.get(group_id)) {
                     tracing::info!(%group_id, "a group is deleted");
                     with.out.records.extend(stored.deletion(group_id));
+                    let last = Share::of(stored).map_or(0, |it| it.state_topics().state_epoch);
+                    Job::note_deletion(with, group_id, last);
                 }
                 (with.out).answer(to, deleted(group_id, error.unwrap_or(ErrorCode::NONE)));
             }

@@ -1,19 +1,25 @@
 //! What a share group asks of the share coordinators.
 //!
 //! The core orders [`StateWork`]. The host carries it out and reports [`StateWorkDone`]. A group has
-//! one job at a time, and the state epoch of a job is the group epoch. So a request of an earlier job
-//! that arrives late is fenced, and cannot reset a partition that members already read.
+//! one job at a time, and each job has a higher state epoch than those before it. So a request that
+//! arrives late is fenced by the state of a later job.
+//!
+//! That must also hold for a group that is deleted and made again, of which the log knows nothing. So
+//! the epochs follow the clock.
 
 use std::collections::BTreeMap;
 
 use protocol::{AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse, Str};
 use state_machine::{Ask, ReplyTo};
-use types::{ErrorCode, Offset, TopicPartition, Uuid};
+use types::{ErrorCode, Now, Offset, TopicPartition, Uuid};
 
 use super::Share;
 use crate::coordinator::GroupCoordinator;
 use crate::incremental::Draft;
 use crate::requests::{AlterShareOffsets, DeleteGroup, DeleteShareOffsets, Response, With};
+
+/// State epochs count the seconds from the start of 2020 on.
+const EPOCHS_BEGIN_SECONDS: i64 = 1_577_836_800;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct StateWork {
@@ -55,6 +61,19 @@ pub(crate) enum Purpose {
 pub(super) type Errors = BTreeMap<Uuid, ErrorCode>;
 
 impl Job {
+    /// The lowest state epoch for the next job of a group.
+    pub fn epoch_min(with: &With<'_>, group_id: &Str) -> i32 {
+        let deleted = with.soft.deleted_share_groups.get(group_id);
+        clock_epoch(with.now).max(deleted.map_or(0, |it| it.saturating_add(1)))
+    }
+
+    /// With several jobs in a second, the epochs of a group are ahead of the clock for a while.
+    pub(super) fn note_deletion(with: &mut With<'_>, group_id: &Str, state_epoch: i32) {
+        let deleted = &mut with.soft.deleted_share_groups;
+        deleted.insert(group_id.clone(), state_epoch);
+        deleted.retain(|_, epoch| *epoch >= clock_epoch(with.now));
+    }
+
     pub fn start(with: &mut With<'_>, work: StateWork, purpose: Purpose) {
         if work.steps.is_empty() {
             return purpose.answer(with, &work.group_id, &Errors::new());
@@ -69,6 +88,10 @@ impl Job {
     }
 }
 
+fn clock_epoch(now: Now) -> i32 {
+    (now.wall.0 / 1000 - EPOCHS_BEGIN_SECONDS).clamp(1, i32::MAX.into()) as i32
+}
+
 impl Ask<GroupCoordinator> for StateWorkDone {
     type Answer = ();
 
@@ -80,10 +103,9 @@ impl Ask<GroupCoordinator> for StateWorkDone {
             return;
         }
         let job = jobs.remove(group_id).expect("it was found");
-        // A late request of a deleted group with this name has left state. Nobody has used it.
-        let is_fine = |error| error == ErrorCode::FENCED_STATE_EPOCH && !job.keeps_members_out();
-        let errors = self.errors.iter().filter(|(_, error)| !is_fine(*error));
-        let errors: Errors = errors.map(|(id, error)| (id.topic_id, *error)).collect();
+        let errors: Errors = (self.errors.iter())
+            .map(|(id, error)| (id.topic_id, *error))
+            .collect();
         if let Some(error) = errors.values().next() {
             tracing::warn!(%group_id, %error, "the state of a share group cannot be changed");
         }
@@ -95,18 +117,52 @@ impl Ask<GroupCoordinator> for StateWorkDone {
 }
 
 impl Draft<'_, Share> {
-    /// A topic advances only as a whole. So a partition without state, beside one with state, was
-    /// added to its topic later.
+    /// Makes a job of these steps, and logs its epoch.
+    pub(super) fn work(
+        &mut self,
+        steps: Vec<(TopicPartition, StateStep)>,
+        epoch_min: i32,
+    ) -> StateWork {
+        let mut state_epoch = 0;
+        if !steps.is_empty() {
+            let mut topics = self.group.state_topics();
+            state_epoch = epoch_min.max(topics.state_epoch.saturating_add(1));
+            topics.state_epoch = state_epoch;
+            self.write_topics(&topics);
+        }
+        let group_id = self.group_id.clone();
+        StateWork {
+            group_id,
+            state_epoch,
+            steps,
+        }
+    }
+
+    pub(super) fn initializations(&self) -> Vec<(TopicPartition, StateStep)> {
+        let mut steps = Vec::new();
+        if !self.group.is_initializing() {
+            return steps;
+        }
+        for (id, known) in self.group.state_topics().by_id {
+            if let Some(topic) = self.core.image.topic_by_id(id) {
+                let step = |(index, start)| (topic.id_of(index), StateStep::Initialize(start));
+                steps.extend(known.initializing.into_iter().map(step));
+            }
+        }
+        steps
+    }
+
+    /// If a step has failed, the next job repeats all steps of its topic.
     fn note_done(&mut self, work: &StateWork, errors: &Errors) {
         let mut topics = self.group.state_topics();
         for (id, step) in &work.steps {
-            match (topics.0.get_mut(&id.topic_id), step) {
+            match (topics.by_id.get_mut(&id.topic_id), step) {
                 _ if errors.contains_key(&id.topic_id) => {}
                 (Some(topic), StateStep::Initialize(_)) => {
                     topic.initializing.remove(&id.partition.0);
                     topic.initialized.insert(id.partition.0);
                 }
-                (Some(_), StateStep::Delete) => drop(topics.0.remove(&id.topic_id)),
+                (Some(_), StateStep::Delete) => drop(topics.by_id.remove(&id.topic_id)),
                 (None, _) => {}
             }
         }

@@ -22,7 +22,10 @@ use types::{ErrorCode, PartitionIndex, TopicPartition};
 
 use super::Command;
 use super::incremental::{named, units};
-use crate::world::{World, topic_id};
+use crate::world::{START_MS, World, topic_id};
+
+/// The state epoch at the start of a story. Transcripts count from it.
+const FIRST_EPOCH: i32 = (START_MS / 1000 - 1_577_836_800) as i32;
 
 pub(super) fn request(command: &Command<'_>, world: &World) -> Request {
     let (group_id, words) = (command.group(), &command.words);
@@ -106,7 +109,10 @@ pub(super) fn order((job, work): (usize, &StateWork)) -> String {
         }
     });
     let steps = steps.collect::<Vec<_>>().join(", ");
-    format!("orders job {job} in epoch {}: {steps}\n", work.state_epoch)
+    format!(
+        "orders job {job} in epoch {}: {steps}\n",
+        work.state_epoch - FIRST_EPOCH
+    )
 }
 
 pub(super) fn response(response: &Response) -> Option<String> {

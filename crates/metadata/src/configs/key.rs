@@ -317,20 +317,22 @@ fn are_throttled_replicas(list: &[String]) -> bool {
 
 fn is_offset_reset(text: &str) -> bool {
     matches!(text, "earliest" | "latest")
-        || text.strip_prefix("by_duration:").is_some_and(is_duration)
+        || text
+            .strip_prefix("by_duration:")
+            .and_then(duration_ms)
+            .is_some()
 }
 
-/// Whether the text is an ISO 8601 duration such as `P1DT2H3M4.5S`.
-fn is_duration(text: &str) -> bool {
-    let Some(mut rest) = text.strip_prefix('P') else {
-        return false;
-    };
+/// The length of an ISO 8601 duration such as `P1DT2H3M4.5S`. `None` if the text is not one.
+#[must_use]
+pub fn duration_ms(text: &str) -> Option<i64> {
+    let mut rest = text.strip_prefix('P')?;
     let mut units = "DTHMS";
-    let mut numbers = 0;
+    let mut seconds: Option<f64> = None;
     while !rest.is_empty() {
         if let Some(time) = rest.strip_prefix('T') {
             if !units.contains('T') || time.is_empty() {
-                return false;
+                return None;
             }
             units = "HMS";
             rest = time;
@@ -341,24 +343,26 @@ fn is_duration(text: &str) -> bool {
             .take_while(|b| b.is_ascii_digit() || *b == b'.')
             .count();
         let (number, unit) = rest.split_at(digits);
-        let Some(unit) = unit.chars().next() else {
-            return false;
-        };
-        let Some(place) = units.find(unit) else {
-            return false;
-        };
+        let unit = unit.chars().next()?;
+        let place = units.find(unit)?;
         let is_whole = number.bytes().all(|b| b.is_ascii_digit());
         if number.is_empty()
             || !(is_whole || unit == 'S' && number.parse::<f64>().is_ok())
             || (units.contains('T') && unit != 'D')
         {
-            return false;
+            return None;
         }
-        numbers += 1;
+        let unit_seconds = match unit {
+            'D' => 86_400.0,
+            'H' => 3_600.0,
+            'M' => 60.0,
+            _ => 1.0,
+        };
+        *seconds.get_or_insert(0.0) += number.parse::<f64>().ok()? * unit_seconds;
         units = &units[place + 1..];
         rest = &rest[digits + 1..];
     }
-    numbers > 0
+    seconds.map(|it| (it * 1000.0) as i64)
 }
 
 #[cfg(test)]
@@ -368,12 +372,13 @@ mod tests {
     #[test]
     fn durations() {
         for good in ["P1D", "PT1H", "PT0.5S", "P1DT2H3M4S", "PT36H"] {
-            assert!(is_duration(good), "{good}");
+            assert!(duration_ms(good).is_some(), "{good}");
         }
+        assert_eq!(duration_ms("P1DT2H3M4.5S"), Some(93_784_500));
         for bad in [
             "", "P", "PT", "1D", "P1H", "P1DT", "PT1D", "PTS", "PT1.5H", "PT1M1H", "P-1D",
         ] {
-            assert!(!is_duration(bad), "{bad}");
+            assert_eq!(duration_ms(bad), None, "{bad}");
         }
     }
 

@@ -70,22 +70,49 @@ impl DeleteStateData {
 }
 
 /// Part of [`DeleteShareGroupStateRequest`].
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionData {
     /// `int32`, in versions 0+.
     pub partition: i32,
+    /// `int32`, in versions 0+; tag 10000.
+    pub ottla_state_epoch: i32,
+}
+
+impl Default for PartitionData {
+    fn default() -> Self {
+        Self {
+            partition: 0,
+            ottla_state_epoch: -1,
+        }
+    }
 }
 
 impl PartitionData {
     fn decode(r: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
         let partition = r.i32()?;
-        r.skip_tags()?;
-        Ok(Self { partition })
+        let mut ottla_state_epoch = -1;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_state_epoch = r.i32()?,
+                _ => r.skip_tag(),
+            }
+        }
+        Ok(Self {
+            partition,
+            ottla_state_epoch,
+        })
     }
 
     fn encode(&self, w: &mut Writer, _version: i16) -> Result<(), EncodeError> {
         w.i32(self.partition);
-        w.uvarint(0);
+        let has_ottla_state_epoch = self.ottla_state_epoch != -1;
+        w.uvarint(u32::from(has_ottla_state_epoch));
+        if has_ottla_state_epoch {
+            let mark = w.begin_tag(10000);
+            w.i32(self.ottla_state_epoch);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

@@ -15,6 +15,8 @@ pub struct ShareGroupStatePartitionMetadataValue {
     pub initialized_topics: Vec<TopicPartitionsInfo>,
     /// `[]TopicInfo`, in versions 0+.
     pub deleting_topics: Vec<TopicInfo>,
+    /// `int32`, in versions 0+; tag 10000.
+    pub ottla_state_epoch: i32,
 }
 
 impl Message for ShareGroupStatePartitionMetadataValue {
@@ -27,11 +29,19 @@ impl Message for ShareGroupStatePartitionMetadataValue {
         let initializing_topics = r.structs(true, 19, version, TopicPartitionsInfo::decode)?;
         let initialized_topics = r.structs(true, 19, version, TopicPartitionsInfo::decode)?;
         let deleting_topics = r.structs(true, 18, version, TopicInfo::decode)?;
-        r.skip_tags()?;
+        let mut ottla_state_epoch = 0;
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_state_epoch = r.i32()?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             initializing_topics,
             initialized_topics,
             deleting_topics,
+            ottla_state_epoch,
         })
     }
 
@@ -50,7 +60,13 @@ impl Message for ShareGroupStatePartitionMetadataValue {
             TopicPartitionsInfo::encode,
         )?;
         w.structs(&self.deleting_topics, true, version, TopicInfo::encode)?;
-        w.uvarint(0);
+        let has_ottla_state_epoch = self.ottla_state_epoch != 0;
+        w.uvarint(u32::from(has_ottla_state_epoch));
+        if has_ottla_state_epoch {
+            let mark = w.begin_tag(10000);
+            w.i32(self.ottla_state_epoch);
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }
@@ -64,6 +80,8 @@ pub struct TopicPartitionsInfo {
     pub topic_name: Str,
     /// `[]int32`, in versions 0+.
     pub partitions: Vec<i32>,
+    /// `[]int64`, in versions 0+; tag 10000.
+    pub ottla_start_offsets: Vec<i64>,
 }
 
 impl TopicPartitionsInfo {
@@ -71,11 +89,19 @@ impl TopicPartitionsInfo {
         let topic_id = r.uuid()?;
         let topic_name = r.str(true)?;
         let partitions = r.numbers(true, Reader::i32)?;
-        r.skip_tags()?;
+        let mut ottla_start_offsets = Vec::new();
+        let mut tags = r.tags()?;
+        while let Some(tag) = tags.next(r)? {
+            match tag {
+                10000 => ottla_start_offsets = r.numbers(true, Reader::i64)?,
+                _ => r.skip_tag(),
+            }
+        }
         Ok(Self {
             topic_id,
             topic_name,
             partitions,
+            ottla_start_offsets,
         })
     }
 
@@ -83,7 +109,13 @@ impl TopicPartitionsInfo {
         w.uuid(self.topic_id);
         w.str(&self.topic_name, true, "TopicPartitionsInfo.topic_name")?;
         w.numbers(&self.partitions, true, Writer::i32)?;
-        w.uvarint(0);
+        let has_ottla_start_offsets = !self.ottla_start_offsets.is_empty();
+        w.uvarint(u32::from(has_ottla_start_offsets));
+        if has_ottla_start_offsets {
+            let mark = w.begin_tag(10000);
+            w.numbers(&self.ottla_start_offsets, true, Writer::i64)?;
+            w.end_tag(mark)?;
+        }
         Ok(())
     }
 }

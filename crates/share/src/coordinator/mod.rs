@@ -118,11 +118,6 @@ impl ShareCoordinator {
         self.partitions.get(key).map(|(snapshot, _)| snapshot)
     }
 
-    fn has_partition(&self, key: &ShareKey) -> bool {
-        let topic = self.image.topic_by_id(key.partition.topic_id);
-        topic.is_some_and(|it| it.partition(key.partition.partition.0).is_some())
-    }
-
     /// The records in the log beyond one snapshot for each share partition.
     fn surplus(&self, soft: &Soft) -> usize {
         (self.replayed - soft.pruned).saturating_sub(self.partitions.len())
@@ -164,7 +159,10 @@ impl StateMachine for ShareCoordinator {
     fn tick(&self, soft: &mut Soft, now: Now, out: &mut Out) {
         if soft.prune_at <= now.mono {
             soft.prune_at = now.mono.after_ms(self.prune_interval_ms);
-            let deleted = self.partitions.keys().filter(|it| !self.has_partition(it));
+            let deleted = self
+                .partitions
+                .keys()
+                .filter(|it| !self.image.has_partition(it.partition));
             (out.records).extend(deleted.map(|key| Record::Snapshot(key.clone(), None)));
         }
         // Pruning writes each snapshot, so it must remove more records than that.

@@ -1,5 +1,6 @@
 //! The requests to a share coordinator. Each concerns one share partition.
 
+use metadata::names::SHARE_GROUP_ID_BYTES_MAX;
 use state_machine::{Ask, ReplyTo, With};
 use types::{ErrorCode, LeaderEpoch, Now, Offset, mutant};
 
@@ -168,12 +169,17 @@ impl Write {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Delete {
     pub key: ShareKey,
+    /// State with a higher epoch is newer than this request, and stays. Kafka has no such field.
+    pub state_epoch: i32,
 }
 
 impl Delete {
     fn apply(self, core: &ShareCoordinator, _: Now, out: &mut Out) -> Result<(), ErrorCode> {
-        if core.stored(&self.key).is_none() {
+        let Some(stored) = core.stored(&self.key) else {
             return core.check_partition(&self.key);
+        };
+        if self.state_epoch != ANY_EPOCH && self.state_epoch < stored.state_epoch {
+            return Err(ErrorCode::FENCED_STATE_EPOCH);
         }
         out.record(Record::Snapshot(self.key, None));
         Ok(())
@@ -222,10 +228,10 @@ fn check_leader(stored: &Progress, leader_epoch: LeaderEpoch) -> Result<(), Erro
 
 impl ShareCoordinator {
     fn check_partition(&self, key: &ShareKey) -> Result<(), ErrorCode> {
-        let is_valid = (1..=i16::MAX as usize).contains(&key.group_id.len());
+        let is_valid = (1..=SHARE_GROUP_ID_BYTES_MAX).contains(&key.group_id.len());
         if !is_valid || key.partition.partition.0 < 0 {
             Err(ErrorCode::INVALID_REQUEST)
-        } else if self.has_partition(key) {
+        } else if self.image.has_partition(key.partition) {
             Ok(())
         } else {
             Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use client::group::admin::MemberDescription;
+use client::group::admin::{GroupDescription, MemberDescription};
 use client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use env::{Clock, Env as _};
 use env_tokio::TokioEnv;
@@ -76,19 +76,41 @@ impl Look {
         let ids: Vec<_> = listed.into_iter().flatten().map(|it| it.group_id).collect();
         for (id, described) in admin.describe_groups(&ids).await {
             if let Some(described) = self.note(&id, described)
-                && let Some(offsets) = self.note(&id, admin.group_offsets(&id, None).await)
+                && let Some(committed) = self.offsets(admin, &described).await
             {
-                let committed = offsets
-                    .into_iter()
-                    .filter_map(|(at, it)| Some((at, self.note(&id, it)?.offset.0)));
                 let group = Group {
                     state: described.state,
                     members: described.members,
-                    committed: committed.collect(),
+                    committed,
                 };
                 self.groups.insert(id, group);
             }
         }
+    }
+
+    /// A share group counts as being at its first unfinished records.
+    async fn offsets(
+        &mut self,
+        admin: &mut Admin<TokioEnv>,
+        group: &GroupDescription,
+    ) -> Option<Offsets> {
+        let id = &group.id;
+        if group.group_type == "share" {
+            let offsets = self.note(id, admin.share_offsets(id).await)?.into_iter();
+            return Some(
+                offsets
+                    .filter_map(|(at, it)| Some((at, it.start?.0)))
+                    .collect(),
+            );
+        }
+        let offsets = self
+            .note(id, admin.group_offsets(id, None).await)?
+            .into_iter();
+        Some(
+            offsets
+                .filter_map(|(at, it)| Some((at, self.note(id, it)?.offset.0)))
+                .collect(),
+        )
     }
 
     fn note<T>(&mut self, what: &str, result: client::Result<T>) -> Option<T> {
