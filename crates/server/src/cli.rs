@@ -11,8 +11,8 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    acl, backup, bench, check, cluster, compat, config, consume, doctor, explain, format, group, log, produce,
-    quota, serve, shell, top, topic, txn, user, version,
+    acl, backup, bench, check, cluster, compat, config, consume, doctor, explain, format, group,
+    log, produce, quota, serve, shell, top, topic, txn, user, version,
 };
 use crate::completion;
 use crate::exit::{self, Exit};

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 #[cfg(feature = "simulator")]
 use crate::commands::simulator;
 use crate::commands::{
-    acl, backup, bench, check, cluster, compat, config, doctor, explain, format, group, log, produce, quota,
-    serve, top, topic, txn, user, version,
+    acl, backup, bench, check, cluster, compat, config, doctor, explain, format, group, log,
+    produce, quota, serve, top, topic, txn, user, version,
 };
 use crate::formats::json::JsonRecord;
 use crate::output::Shape;

@@ -168,7 +168,7 @@ fn main<S: Script>(name: &'static str, args: &[OsString]) -> ExitCode {
         return ExitCode::SUCCESS;
     };
     let log = std::env::var("OTTLA_LOG");
-    let logs = logging::start(log.as_deref(), "warn", LogFormat::Text);
+    let logs = logging::start(log.as_deref().ok(), "warn", LogFormat::Text);
     let Err(error) = logs.and(script).and_then(S::run) else {
         return ExitCode::SUCCESS;
     };

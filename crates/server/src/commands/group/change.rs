@@ -166,7 +166,9 @@ pub(crate) async fn refuse_members(
     group: &Str,
     is_dry_run: bool,
 ) -> Result<()> {
-    let members = find_group(admin, group).await.map_or(0, |it| it.members.len());
+    let members = find_group(admin, group)
+        .await
+        .map_or(0, |it| it.members.len());
     if members == 0 {
         return Ok(());
     }

@@ -89,8 +89,15 @@ pub(super) async fn plan(call: Call<'_>) -> Answer {
     let target = change::target(&call.text("to")?).map_err(Problem::invalid)?;
     let selection: Option<String> = call.take("topic")?;
     let selection = selection.map(|it| it.parse::<Selection>()).transpose()?;
-    let rows =
-        change::plan_seek(call.admin, &group, false, target, selection.as_slice(), &mut tally).await?;
+    let rows = change::plan_seek(
+        call.admin,
+        &group,
+        false,
+        target,
+        selection.as_slice(),
+        &mut tally,
+    )
+    .await?;
     tally.result()?;
     Ok(json!(rows))
 }
