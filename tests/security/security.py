@@ -348,7 +348,11 @@ def settings(site):
 def controller(site):
     """A broker tells about a controller that is open to the network."""
     host = socket.gethostname()
-    common = "controller.quorum.voters=1@localhost:9091\ncontroller.listener.names=CONTROLLER"
+    try:
+        socket.gethostbyname(host)
+    except OSError:
+        raise Missing("the name of this machine has no address") from None
+    common = f"controller.quorum.voters=1@{host}:9091\ncontroller.listener.names=CONTROLLER"
     site.write(
         "node-1.properties",
         "node.id=1\nprocess.roles=controller\nlog.dirs=data-1\nlisteners=CONTROLLER://:9091",

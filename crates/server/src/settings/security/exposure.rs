@@ -95,10 +95,13 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
             findings.join("\n  ")
         );
     }
-    findings
-        .iter()
-        .flat_map(|finding| finding.lines())
-        .for_each(|line| tracing::warn!(event = "config_warning", "{line}"));
+    for line in findings.iter().flat_map(|finding| finding.lines()) {
+        // The indented lines are settings to copy, so no field follows them.
+        match line.starts_with(' ') {
+            true => tracing::warn!("{line}"),
+            false => tracing::warn!(event = "config_warning", "{line}"),
+        }
+    }
     if !open.is_empty() {
         config
             .static_configs
