@@ -352,14 +352,15 @@ def controller(site):
         socket.gethostbyname(host)
     except OSError:
         raise Missing("the name of this machine has no address") from None
-    common = f"controller.quorum.voters=1@{host}:9091\ncontroller.listener.names=CONTROLLER"
-    site.write(
-        "node-1.properties",
-        "node.id=1\nprocess.roles=controller\nlog.dirs=data-1\nlisteners=CONTROLLER://:9091",
-        f"advertised.listeners=CONTROLLER://{host}:9091\n{common}",
-    )
+    common = f"cluster.id=open\ncontroller.quorum.voters=1@{host}:9091,3@{host}:9093\ncontroller.listener.names=CONTROLLER"
+    for n in 1, 3:
+        site.write(
+            f"node-{n}.properties",
+            f"node.id={n}\nprocess.roles=controller\nlog.dirs=data-{n}\nlisteners=CONTROLLER://:909{n}",
+            f"advertised.listeners=CONTROLLER://{host}:909{n}\n{common}",
+        )
     site.write("node-2.properties", "node.id=2\nprocess.roles=broker\nlog.dirs=data-2\nlisteners=PLAINTEXT://localhost:9092", common)
-    site.serve(1, 2)
+    site.serve(1, 2, 3)
     site.eventually("ottla cluster health -b localhost:9092", site.ports(f"CONTROLLER://{host}:9091 of node 1"))
 
 
