@@ -5,7 +5,7 @@ use env::OpenMode;
 use types::BrokerId;
 use world::{Damage, Profile};
 
-use crate::faults::Fault;
+use crate::faults::{Fault, Planned, Target};
 use crate::history::Redundancy;
 use crate::scenario::{Cluster, Operation, Role, Scenario, node_id};
 
@@ -36,6 +36,19 @@ pub(crate) fn quorum_listener(cluster: &Cluster) -> (&'static str, u16) {
 /// Whether the disk will be full until records are deleted.
 pub(crate) fn has_full_disk(scenario: &Scenario) -> bool {
     scenario.plans(|fault| matches!(fault, Fault::DiskFullForGood { .. }))
+}
+
+/// Whether a full disk is the only fault, lasts to the end of the faults, and leaves enough replicas.
+pub(crate) fn has_one_full_disk(scenario: &Scenario) -> bool {
+    let (cluster, world) = (&scenario.cluster, &scenario.world);
+    let is_long = |ms| scenario.storm_ms >= 10_000 && ms >= scenario.storm_ms;
+    matches!(
+        scenario.faults[..],
+        [Planned { on: Target::Leader(_), fault: Fault::DiskFull { ms, .. }, .. }] if is_long(ms)
+    ) && cluster.replicas() > cluster.min_isr()
+        && scenario.warm_up_ms >= 10_000
+        && scenario.operator.is_none()
+        && !(world.network || world.disk_errors || world.disk_slow || world.damage)
 }
 
 pub(crate) fn redundancy(scenario: &Scenario) -> Redundancy {

@@ -153,7 +153,8 @@ impl Inner {
     /// The damage of the topic with committed offsets so far.
     pub fn harmed_groups(&mut self) -> Marks {
         self.damage.refresh();
-        if self.has_lost_compacted_records() {
+        // With its last write, the only voter can lose the creation of the topic.
+        if self.has_lost_compacted_records() || self.ledger.has_lost(&METADATA) {
             return Marks {
                 any: true,
                 hides: Hidden::Anything,

@@ -94,6 +94,13 @@ impl Inner {
         at != METADATA && !self.topics.contains_key(&at.topic_id)
     }
 
+    /// Whether the operator or the topic's settings allow an unclean election.
+    fn may_be_unclean(&self, at: TopicPartition) -> bool {
+        let topic = self.catalog.image.topic_by_id(at.topic_id);
+        self.unclean.contains(&at)
+            || topic.is_some_and(|it| it.config.unclean_leader_election_enable)
+    }
+
     /// Whether the last replica that could lead was destroyed, after a fault had disqualified another.
     fn has_double_fault(&self, at: TopicPartition) -> bool {
         self.nodes.values().any(|it| it.was_wiped) && self.depends_on_fragile(at)
@@ -163,6 +170,10 @@ impl Inner {
             harmed,
             is_shared: self.is_shared(at),
             has_gaps: self.is_shared(at) && self.may_hold_groups(at),
+            cut_batch: match (event.seen, self.registers.get(&at)) {
+                (Seen::Truncated { to, .. }, Some(it)) => it.batch_around(id, to.0).map(NextOffset),
+                _ => None,
+            },
         };
         // A replica cannot tell a log that it never made, or deleted in a move, from a lost one.
         let may_be_missing =
@@ -237,7 +248,7 @@ impl Inner {
             io_may_fail: node.io_may_fail,
             may_lose_unsynced,
             may_lose_committed: harmed.hides > Hidden::Nothing
-                || self.unclean.contains(&at)
+                || self.may_be_unclean(at)
                 || (!synced && unclean.count() >= min_isr && (may_lose_unsynced || is_gone())),
         }
     }

@@ -207,7 +207,10 @@ impl Catalog {
             // A synced replica that reports a sound log is eligible again.
             let is_back = step.topic.config.acks_all == Durability::Synced
                 && old.last_known_elr.contains(&new.leader);
-            let holds = old.elr.contains(&new.leader) || is_back || !old.elr.iter().any(is_awaited);
+            let holds = old.elr.contains(&new.leader)
+                || is_back
+                || step.topic.config.unclean_leader_election_enable
+                || !old.elr.iter().any(is_awaited);
             judge.check("R16", holds, || {
                 format!("an election passes over an eligible replica: {step}")
             });

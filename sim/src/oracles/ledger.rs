@@ -51,6 +51,10 @@ pub struct Ledger {
     /// Offsets of committed records that were allowed to disappear. They can be used again, and old
     /// acknowledgements can still arrive.
     lost: BTreeMap<TopicPartition, Vec<Range<i64>>>,
+    /// How many records each writer had tried to write at the last loss of a partition.
+    attempted_at_loss: BTreeMap<TopicPartition, Vec<u32>>,
+    /// Records that were first sent after the last loss, and committed at lost offsets.
+    reused: BTreeMap<TopicPartition, BTreeMap<i64, Stamp>>,
     /// Offsets of records that the broker reported as damaged. Their batches can be sent and
     /// appended again.
     damaged: BTreeMap<TopicPartition, Vec<Range<i64>>>,
@@ -65,6 +69,10 @@ impl Ledger {
 
     /// Records at these offsets have disappeared, which is allowed.
     pub fn lost(&mut self, at: TopicPartition, offsets: Range<i64>) {
+        let attempted = self.writers.iter().map(|it| it.attempted).collect();
+        self.attempted_at_loss.insert(at, attempted);
+        let reused = self.reused.entry(at).or_default();
+        reused.retain(|offset, _| !offsets.contains(offset));
         self.lost.entry(at).or_default().push(offsets);
     }
 
@@ -114,6 +122,10 @@ impl Ledger {
         if self.is_lost(&at, offset) {
             let there = self.acked.entry(at).or_default();
             there.insert(offset, Ack { stamp, promise });
+            let attempted = self.attempted_at_loss[&at].get(stamp.writer as usize);
+            if promise == Promise::Committed && attempted.is_none_or(|count| stamp.seq >= *count) {
+                self.reused.entry(at).or_default().insert(offset, stamp);
+            }
             return;
         }
         if self.writers[stamp.writer as usize].exactly_once {
@@ -267,6 +279,16 @@ impl Ledger {
                 )
             });
         }
+        let reused = self.reused.get(&at).into_iter();
+        for (offset, stamp) in reused.flat_map(|it| it.range(log_start..)) {
+            let found = records.get(offset);
+            judge.check("R10", found == Some(stamp) || reported(*offset), || {
+                format!(
+                    "{} offset {offset} was acknowledged for {stamp} after a loss, and holds {found:?}",
+                    show(at)
+                )
+            });
+        }
         for stamp in &self.broken {
             let found = records.iter().find(|(_, other)| *other == stamp);
             judge.check("L13", found.is_none(), || {
@@ -373,6 +395,23 @@ mod tests {
         assert_eq!(judge.violation, None);
         ledger.opened(AT, NextOffset(0), &mut judge);
         assert_eq!(judge.violation.map(|v| v.invariant), Some("R10"));
+    }
+
+    #[test]
+    fn a_new_record_at_a_lost_offset_is_demanded() {
+        let (mut ledger, stamps, mut judge) = ledger(Promise::Committed);
+        ledger.lost(AT, 1..2);
+        let new = ledger.attempt(stamps[0].writer);
+        ledger.acked(AT, 1, new, Promise::Committed, &mut judge);
+        let verdict = |ledger: &Ledger, second| {
+            let (records, mut judge) = ([(0, stamps[0]), (1, second)].into(), Judge::default());
+            ledger.finish(AT, 0, &records, |_| false, &mut judge);
+            judge.violation.map(|violation| violation.invariant)
+        };
+        assert_eq!(verdict(&ledger, new), None);
+        assert_eq!(verdict(&ledger, stamps[1]), Some("R10"));
+        ledger.lost(AT, 1..2);
+        assert_eq!(verdict(&ledger, stamps[1]), None);
     }
 
     #[test]

@@ -52,6 +52,8 @@ pub struct Expected {
     pub is_shared: bool,
     /// Whether it may be copied from a compacted log, which has gaps.
     pub has_gaps: bool,
+    /// If the event is a cut inside a batch, the start of that batch.
+    pub cut_batch: Option<NextOffset>,
 }
 
 /// All logs of one node.
@@ -353,7 +355,7 @@ impl LogOracle {
                 let kept = if expected.harmed.any || may_be_in_gap {
                     NextOffset(0)
                 } else {
-                    to
+                    expected.cut_batch.unwrap_or(to)
                 };
                 (log.synced, log.confirmed) = (log.synced.min(kept), log.confirmed.min(kept));
                 (log.end, log.cut_to, log.faulty_from) = (Some(to), Some(to), 0);
@@ -418,6 +420,7 @@ mod tests {
             deleted_before: 3,
             is_shared: false,
             has_gaps: false,
+            cut_batch: None,
             harmed: Marks {
                 any: hides > Hidden::Nothing,
                 hides,

@@ -9,6 +9,7 @@ mod cluster;
 mod faults;
 mod pipeline;
 mod queue;
+mod stories;
 mod tenants;
 
 use world::seed::{ChaCha8Rng, Draw, Mixer};
@@ -44,6 +45,9 @@ pub struct Given {
     /// Let a disk misdirect writes in every seed that allows it.
     #[arg(long)]
     pub misdirect: bool,
+    /// Allow unclean elections, or fill one disk for long, in every seed that allows it.
+    #[arg(long)]
+    pub stories: bool,
     /// Run with logins, ACLs and quotas in every seed that allows it.
     #[arg(long)]
     pub secure: bool,
@@ -157,6 +161,9 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
         .any(|it| it.role == Role::Broker);
     if has_plain_brokers && !damage && rng.chance(200_000) {
         scenario.ending = Ending::AllDisksButOne;
+    }
+    if !damage && !has_pipeline && !has_queue && (given.stories || seed % 11 == 10) {
+        stories::add(&mut stream("stories"), &mut scenario);
     }
     // A prime, so that some of these seeds have transactions.
     if given.secure || seed % 19 == 18 {

@@ -16,6 +16,10 @@ pub(super) type Batches = BTreeMap<i64, Batch>;
 pub(super) struct LogCopy {
     pub batches: Batches,
     pub start: i64,
+    /// The newest leader epoch when the start moved.
+    pub start_epoch: i32,
+    /// The newest leader epoch when the process ended, until the log is opened again.
+    pub closed_in: Option<i32>,
     pub end: i64,
     pub durable: i64,
     /// The high watermark since the log was opened.
@@ -28,13 +32,27 @@ pub(super) struct LogCopy {
 
 impl LogCopy {
     /// Batches are dropped only here, because a crash can undo a truncation that has begun.
-    pub fn opened(&mut self, start: i64, end: i64) {
+    pub fn opened(&mut self, start: i64, end: i64, epoch: i32) {
         self.batches.retain(|_, batch| batch.next <= end);
         if start > self.end {
             self.batches.clear();
         }
-        (self.start, self.end, self.durable) = (start, end, end);
+        // A process can end after it has moved the start, and before it has reported that.
+        let epoch = self.closed_in.take().unwrap_or(epoch);
+        self.starts_at(start, epoch);
+        (self.end, self.durable) = (end, end);
         (self.high_watermark, self.leads) = (0, None);
+    }
+
+    pub fn starts_at(&mut self, start: i64, epoch: i32) {
+        if start != self.start {
+            (self.start, self.start_epoch) = (start, epoch);
+        }
+    }
+
+    /// Whether the batch was written later, at offsets that this log had deleted before.
+    pub fn skips(&self, batch: Batch) -> bool {
+        batch.next <= self.start && batch.epoch > self.start_epoch
     }
 
     /// Whether it has the batch, or had it until retention or compaction removed it.

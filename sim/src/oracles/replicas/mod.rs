@@ -60,6 +60,7 @@ struct Original {
 #[derive(Clone, Copy, Debug)]
 struct Members {
     partition_epoch: i32,
+    leader: BrokerId,
     /// Without those that a reassignment is adding.
     replicas: usize,
     isr: BrokerSet,
@@ -127,6 +128,18 @@ impl Register {
                 .committed
                 .get(&copy.end)
                 .is_some_and(|it| other.has(copy.end, *it))
+    }
+
+    /// The first offset of the node's batch that has records before `offset`, and from it on.
+    #[must_use]
+    pub fn batch_around(&self, node: BrokerId, offset: i64) -> Option<i64> {
+        let (base, batch) = self
+            .copies
+            .get(&node)?
+            .batches
+            .range(..offset)
+            .next_back()?;
+        (offset < batch.next).then_some(*base)
     }
 
     /// The highest log start offset of the replicas.
@@ -206,7 +219,9 @@ impl Register {
 
     /// The process of a node has ended.
     pub fn stopped(&mut self, node: BrokerId) {
+        let epoch = self.epoch();
         if let Some(copy) = self.copies.get_mut(&node) {
+            copy.closed_in.get_or_insert(epoch);
             (copy.leads, copy.high_watermark) = (None, 0);
         }
     }
@@ -239,6 +254,7 @@ impl Register {
                 .leads((node, process), leader_epoch.0, terms, judge)
                 .lost;
         }
+        let epoch = self.epoch();
         let copy = self.copies.entry(node).or_default();
         match *seen {
             Seen::LogOpened {
@@ -246,10 +262,10 @@ impl Register {
             } => {
                 let may_shrink = terms.is_damaged || (terms.may_lose_unsynced && !terms.synced);
                 copy.is_suspect |= may_shrink && log_end.0 < copy.end;
-                copy.opened(log_start.0, log_end.0);
+                copy.opened(log_start.0, log_end.0, epoch);
             }
             Seen::Synced { upto, .. } => copy.durable = upto.0,
-            Seen::LogStart { log_start, .. } => copy.start = log_start.0,
+            Seen::LogStart { log_start, .. } => copy.starts_at(log_start.0, epoch),
             Seen::Truncated { to, .. } => self.truncates(node, to.0, terms, judge),
             Seen::HighWatermark { high_watermark, .. } => {
                 self.advances(node, high_watermark.0, terms, judge)
@@ -266,6 +282,7 @@ impl Register {
                 self.assigned(
                     Members {
                         partition_epoch,
+                        leader,
                         replicas,
                         isr,
                         elr,
@@ -315,6 +332,18 @@ impl Register {
                         self.on(node)
                     )
                 });
+            }
+            // A leader from before the loss has answered, and its records are lost, too.
+            Seen::Acked {
+                base_offset,
+                next_offset,
+                acks: -1,
+                ..
+            } => {
+                return Consequences {
+                    lost: Some(base_offset.0..next_offset.0),
+                    ..Consequences::default()
+                };
             }
             Seen::BecameLeader { leader_epoch, .. } => {
                 return self.leads((node, process), leader_epoch.0, terms, judge);
@@ -500,10 +529,28 @@ impl Register {
         let was_out =
             |node: &BrokerId| before.is_some_and(|before| before.isr.iter().all(|it| it != *node));
         for node in members.isr.iter().filter(was_out) {
+            self.joins(node, members.leader, judge);
             self.copies
                 .entry(node)
                 .and_modify(|copy| copy.is_suspect &= copy.high_watermark < end.max(1));
         }
+    }
+
+    /// As a leader, a member of the ISR would delete on all replicas what lies before its log start.
+    fn joins(&self, node: BrokerId, leader: BrokerId, judge: &mut Judge) {
+        let copies = self.copies.get(&node).zip(self.copies.get(&leader));
+        let Some((copy, leader)) = copies.filter(|_| self.leader() == Some(leader)) else {
+            return;
+        };
+        let mut kept = self.committed.range(leader.start..);
+        let skipped = kept.find(|(_, batch)| copy.skips(**batch));
+        judge.check("X10", skipped.is_none(), || {
+            format!(
+                "{} joins the ISR with log start {}, which is older than the committed {skipped:?}",
+                self.on(node),
+                copy.start
+            )
+        });
     }
 
     fn truncates(&self, node: BrokerId, to: i64, terms: Terms, judge: &mut Judge) {
@@ -528,7 +575,9 @@ impl Register {
             led_from: Some(copy.end),
             ..Consequences::default()
         };
-        let missing = (self.committed.iter()).find(|(base, batch)| !copy.has(**base, **batch));
+        let missing = self.committed.iter().find(|(base, batch)| {
+            !copy.has(**base, **batch) || (terms.may_lose_committed && copy.skips(**batch))
+        });
         judge.check(
             self.id("R2", "K5"),
             missing.is_none() || terms.may_lose_committed,

@@ -168,3 +168,19 @@ fn a_loss_excuses_candidates_only_at_the_lost_offsets() {
         assert_eq!(run.isr(2, &[2, 3]).verdict(), verdict);
     }
 }
+
+#[test]
+fn a_log_start_from_before_newer_records_keeps_a_replica_out_of_the_isr() {
+    let starts_at = |offset| Seen::LogStart {
+        partition: AT,
+        log_start: Offset(offset),
+        by_request: true,
+    };
+    for (start, verdict) in [(2, None), (3, Some("X10"))] {
+        let mut run = Run::new();
+        run.terms.copies_min = 1;
+        run.tell(3, starts_at(start)).isr(1, &[1]).leads(1, 1);
+        run.stores(1, 2, 1).commits(1, 3).stores(3, 2, 1);
+        assert_eq!(run.isr(2, &[1, 3]).verdict(), verdict);
+    }
+}

@@ -44,6 +44,14 @@ pub(crate) fn pages_of(offset: u64, len: u64) -> std::ops::Range<u64> {
 }
 
 impl FileNode {
+    /// Whether a write to some of these bytes is not durable yet.
+    pub(crate) fn awaits_sync(&self, at: u64, len: u64) -> bool {
+        self.pending.iter().any(|it| match &it.change {
+            Change::Write { offset, data } => *offset < at + len && at < offset + data.len() as u64,
+            Change::SetLen(_) => false,
+        })
+    }
+
     fn record(&mut self, change: Change) -> u64 {
         self.sequence += 1;
         self.pending.push(Pending {

@@ -60,7 +60,10 @@ impl MisdirectedWrite {
         let (other, room) = others[rng.index(others.len())];
         let sectors = (room - len) / SECTOR + 1;
         let at = rng.below(sectors) * SECTOR + offset % SECTOR;
-        if (other == ino && at == offset) || at + len > room {
+        // Records that wait for their sync have no proof, so no broker can tell a foreign batch from
+        // one of them (`docs/decisions/0027-batches-need-a-proof.md`).
+        let is_unsynced = tree.file(other).is_some_and(|it| it.awaits_sync(at, len));
+        if (other == ino && at == offset) || at + len > room || is_unsynced {
             return None;
         }
         for (ino, offset, kind) in [
