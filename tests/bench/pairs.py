@@ -27,6 +27,7 @@ def options():
     add("--pairs", type=int, default=5, help="turns (default: 5)")
     add("--seconds", type=float, default=10, help="measured time of a run (default: 10)")
     add("--warm-up", type=float, default=2, help="seconds before that (default: 2)")
+    add("--prime", type=float, default=60, help="seconds of load for Kafka's JIT compiler first (default: 60)")
     add("--rest", type=float, default=10, help="seconds in which idle nodes are measured first (default: 10)")
     add("--data", type=Path, help="a folder on the disk that you want to measure")
     add("--port", type=int, default=19000, help="the lowest port to use")
@@ -90,6 +91,11 @@ def compare(args, rows, stack):
     elif args.against != "nothing":
         sides.append(Ottla("Other", folder, args.nodes, args.port).start(stack, args.against))
     rests = [side.rest(args.rest) for side in sides]
+    for side in sides:
+        if side.is_kafka and args.prime:
+            priming = argparse.Namespace(**{**vars(args), "seconds": args.prime / len(rows), "warm_up": 0})
+            for row in rows:
+                measure(priming, row, side)
     results = {}
     for turn in range(args.pairs):
         for row in rows:
