@@ -2,7 +2,6 @@
 """Tests TLS, SASL and ACLs of the built program. README.md describes the parts."""
 
 import argparse
-import base64
 import contextlib
 import functools
 import http.server
@@ -20,6 +19,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "clients"))
 from run import CLIENTS, Member, Missing, java  # noqa: E402
+from provider import key_set, token  # noqa: E402
 from sandbox import GUIDE, Site, until  # noqa: E402
 from siege import SECRET, ask, besiege, request, sized, trusting  # noqa: E402
 from support.broker import Results  # noqa: E402
@@ -205,16 +205,10 @@ def certificates(site):
     site.eventually(shown, "node-3")
 
 
-def encoded(data):
-    return base64.urlsafe_b64encode(data).decode().rstrip("=")
-
-
 def start_with_all_mechanisms(site, *settings):
     """Returns the process id of the node. It gets the keys for tokens by HTTP."""
     site.run(f"{GUIDE[0]} openssl genrsa -out idp.key 2048")
-    modulus = site.run("openssl rsa -in idp.key -noout -modulus").partition("=")[2]
-    key = {"kty": "RSA", "kid": "old", "e": "AQAB", "n": encoded(bytes.fromhex(modulus))}
-    site.write("jwks", json.dumps({"keys": [key]}))
+    site.write("jwks", json.dumps(key_set(site.folder / "idp.key", "old")))
     quiet = type("Quiet", (http.server.SimpleHTTPRequestHandler,), {"log_message": lambda *_: None})
     provider = http.server.HTTPServer(("127.0.0.1", 0), functools.partial(quiet, directory=site.folder))
     threading.Thread(target=provider.serve_forever, daemon=True).start()
@@ -249,10 +243,7 @@ def tokens(site):
     site.write("oauth", oauth, f"sasl.oauthbearer.token.endpoint.url={url}")
 
     def sign(key_id, audience):
-        claims = {"iss": "idp", "aud": audience, "sub": "dora", "exp": int(time.time()) + 3600}
-        signed = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": key_id}, claims))
-        signature = site.run(f"printf {signed} | openssl dgst -sha256 -sign idp.key -hex").split()[-1]
-        (site.folder / "token").write_text(f"{signed}.{encoded(bytes.fromhex(signature))}")
+        (site.folder / "token").write_text(token(site.folder / "idp.key", key_id, 3600, audience))
 
     listing = "ottla topic list --command-config oauth"
     for key_id, audience, code in ("old", "ottla", 0), ("old", "other", 5), ("new", "ottla", 5):
@@ -346,21 +337,20 @@ def settings(site):
 
 
 def controller(site):
-    """A broker tells about a controller that is open to the network."""
+    """A broker tells about a controller that is open to the network, also if that is the only voter."""
     host = socket.gethostname()
     try:
         socket.gethostbyname(host)
     except OSError:
         raise Missing("the name of this machine has no address") from None
-    common = f"cluster.id=open\ncontroller.quorum.voters=1@{host}:9091,3@{host}:9093\ncontroller.listener.names=CONTROLLER"
-    for n in 1, 3:
-        site.write(
-            f"node-{n}.properties",
-            f"node.id={n}\nprocess.roles=controller\nlog.dirs=data-{n}\nlisteners=CONTROLLER://:909{n}",
-            f"advertised.listeners=CONTROLLER://{host}:909{n}\n{common}",
-        )
+    common = f"cluster.id=open\ncontroller.quorum.voters=1@{host}:9091\ncontroller.listener.names=CONTROLLER"
+    site.write(
+        "node-1.properties",
+        "node.id=1\nprocess.roles=controller\nlog.dirs=data-1\nlisteners=CONTROLLER://:9091",
+        f"advertised.listeners=CONTROLLER://{host}:9091\n{common}",
+    )
     site.write("node-2.properties", "node.id=2\nprocess.roles=broker\nlog.dirs=data-2\nlisteners=PLAINTEXT://localhost:9092", common)
-    site.serve(1, 2, 3)
+    site.serve(1, 2)
     site.eventually("ottla cluster health -b localhost:9092", site.ports(f"CONTROLLER://{host}:9091 of node 1"))
 
 

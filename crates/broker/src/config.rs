@@ -194,7 +194,23 @@ pub fn is_local_host(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
 }
 
+/// `HOST:PORT`, as people and clients write it.
+#[must_use]
+pub fn address(host: &str, port: u16) -> String {
+    match host {
+        "" => format!("0.0.0.0:{port}"),
+        host if host.contains(':') => format!("[{host}]:{port}"),
+        host => format!("{host}:{port}"),
+    }
+}
+
 impl BrokerConfig {
+    /// Whether the network gets in at `listener` without a login.
+    #[must_use]
+    pub fn is_open(&self, listener: &ListenerConfig) -> bool {
+        !is_local_host(&listener.host) && !self.security.listener(&listener.name).authenticates()
+    }
+
     /// The name of the listener that brokers use to reach each other.
     #[must_use]
     pub fn inter_broker_listener(&self) -> &str {

@@ -4,16 +4,17 @@
 //! by name. Its value is a list with commas.
 
 use env::Env;
-use metadata::{Image, SecurityProtocol};
+use metadata::SecurityProtocol;
 use protocol::Str;
 use protocol::describe_configs_response::DescribeConfigsResourceResult;
+use types::BrokerId;
 
-use crate::config::is_local_host;
+use crate::config::{address, is_local_host};
 use crate::context::Context;
 
-/// The nodes that are only controllers, and that the network reaches without TLS or a login. Clients
-/// cannot ask them. An item is `ID=LISTENER://HOST:PORT`.
-pub const OPEN_CONTROLLERS: &str = "ottla.security.open.controllers";
+/// The listeners that let the network in without a login: those of this node, and the PLAINTEXT ones of
+/// nodes that are only controllers, which clients cannot ask. An item is `ID=LISTENER://HOST:PORT`.
+pub const OPEN_LISTENERS: &str = "ottla.security.open.listeners";
 /// The log directories that refuse records for lack of space.
 pub const FULL_LOG_DIRS: &str = "ottla.log.dirs.full";
 
@@ -29,8 +30,8 @@ pub(crate) fn describe<'a, E: Env>(
         ..Default::default()
     };
     let mut entries = Vec::new();
-    if is_asked(OPEN_CONTROLLERS) {
-        entries.push(entry(OPEN_CONTROLLERS, open_controllers(&context.image())));
+    if is_asked(OPEN_LISTENERS) {
+        entries.push(entry(OPEN_LISTENERS, open_listeners(context)));
     }
     if is_asked(FULL_LOG_DIRS) {
         let full = context.logs.placement().online().filter(|it| it.is_full());
@@ -40,18 +41,23 @@ pub(crate) fn describe<'a, E: Env>(
     entries
 }
 
-fn open_controllers(image: &Image) -> Vec<String> {
-    let mut open = Vec::new();
+fn open_listeners<E: Env>(context: &Context<E>) -> Vec<String> {
+    let (config, image) = (&context.config, context.image());
+    let item = |node: BrokerId, name: &str, host: &str, port| {
+        format!("{node}={name}://{}", address(host, port))
+    };
+    let own = config.listeners.iter().zip(&context.bound_ports);
+    let mut open: Vec<_> = own
+        .filter(|(it, _)| config.is_open(it))
+        .map(|(it, port)| item(config.node_id, &it.name, &it.host, *port))
+        .collect();
     for node in image
         .controllers()
         .filter(|it| image.broker(it.id).is_none())
     {
         for it in &node.endpoints {
             if it.security_protocol == SecurityProtocol::Plaintext && !is_local_host(&it.host) {
-                open.push(format!(
-                    "{}={}://{}:{}",
-                    node.id.0, it.name, it.host, it.port
-                ));
+                open.push(item(node.id, &it.name, &it.host, it.port));
             }
         }
     }

@@ -39,7 +39,6 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.http.listener",
     "ottla.log.level",
     "ottla.security.strict",
-    "ottla.security.open.listeners",
     "ottla.share.backoff.max.ms",
     "ottla.share.backoff.ms",
     "ottla.share.delay.ms",

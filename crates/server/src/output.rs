@@ -327,6 +327,15 @@ pub(crate) fn outcome<R: Row>(output: Output, rows: &[R]) -> Result<()> {
     }
 }
 
+/// Names up to three of `all`.
+pub(crate) fn some(all: &[String]) -> String {
+    let named = all[..all.len().min(3)].join(", ");
+    match all.len() {
+        0..=3 => named,
+        more => format!("{named} and {} more", more - 3),
+    }
+}
+
 /// `1 record`, `2 records`.
 pub(crate) fn counted(count: impl TryInto<u64> + Copy + fmt::Display, thing: &str) -> String {
     let s = match count.try_into() {

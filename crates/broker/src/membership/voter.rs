@@ -18,6 +18,7 @@ use protocol::{
 use raft::{Endpoint, ReplicaKey};
 use types::{ErrorCode, Uuid};
 
+use crate::config::Roles;
 use crate::context::Context;
 use crate::forward::{ToController, describe_request, partition_of};
 use crate::quorum::wire::check;
@@ -104,14 +105,16 @@ impl<E: Env> Applicant<E> {
 
     async fn register(&self) -> Result<(), QuorumError> {
         let context = &self.context;
-        // The only controller knows its own features.
-        let has_company = |status: &Status| !status.voters.is_only(self.me);
+        // The only controller knows its own features. If it is no broker, the brokers must still learn
+        // whether its listener is open.
+        let is_dedicated = context.config.cluster.roles == Roles::Controller;
+        let must_register = |status: &Status| is_dedicated || !status.voters.is_only(self.me);
         let _ = context
             .controller
             .quorum
             .status
             .clone()
-            .wait_for(has_company)
+            .wait_for(must_register)
             .await;
         let response = context.controller.insist(&self.registration()).await;
         check(response.error_code).map_err(QuorumError::Registration)

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use broker::BrokerConfig;
+use broker::config::address;
 use clap::Args;
 use env::{Entropy, Env};
 use env_tokio::TokioEnv;
@@ -19,7 +20,7 @@ use super::user::{read_password, user_name};
 use crate::connect;
 use crate::exit::{self, Exit, Failure};
 use crate::output::{self, Output, rows};
-use crate::settings::cluster::{VOTERS, address, is_wildcard};
+use crate::settings::cluster::{VOTERS, is_wildcard};
 use crate::settings::machine::Machine;
 use crate::settings::security::{first_users, keep_new_files_private};
 use crate::settings::{FORMATTED_FILE, Sources, node};

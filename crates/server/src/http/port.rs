@@ -2,13 +2,14 @@
 
 use anyhow::{Context as _, Result};
 use broker::BrokerConfig;
+use broker::config::address;
 use env::{Env as _, Listener as _, Network as _};
 use env_tokio::TokioEnv;
 use env_tokio::net::TokioListener;
 
 use crate::exit::{Exit, Failure};
 use crate::settings::Settings;
-use crate::settings::cluster::{address, parse_address};
+use crate::settings::cluster::parse_address;
 
 const KEY: &str = "ottla.http.listener";
 /// Strimzi's Kafka has its metrics on the first of them.

@@ -1,6 +1,7 @@
 //! `kafka-metadata-quorum.sh`
 
 use anyhow::{Context as _, Result};
+use broker::config::address;
 use clap::{ArgGroup, Parser, Subcommand};
 use client::admin::QuorumReplica;
 use client::{Admin, Error, Str, Uuid};
@@ -12,7 +13,6 @@ use protocol::{DescribeQuorumRequest, DescribeQuorumResponse};
 use super::client::{Nodes, call};
 use super::java::{joined, print_tabbed};
 use super::{Script, say};
-use crate::settings::cluster::address;
 
 /// Describe the quorum of the controllers, and remove voters.
 #[derive(Debug, Parser)]

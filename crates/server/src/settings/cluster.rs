@@ -150,15 +150,6 @@ pub(crate) fn parse_address(text: &str) -> Option<(String, u16)> {
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
 }
 
-/// The reverse of [`parse_address`].
-pub(crate) fn address(host: &str, port: u16) -> String {
-    match host {
-        "" => format!("0.0.0.0:{port}"),
-        host if host.contains(':') => format!("[{host}]:{port}"),
-        host => format!("{host}:{port}"),
-    }
-}
-
 /// Whether `host` means every address of a machine. Nobody can connect to that.
 pub(crate) fn is_wildcard(host: &str) -> bool {
     matches!(host, "" | "0.0.0.0" | "::")

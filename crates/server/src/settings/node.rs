@@ -187,7 +187,7 @@ fn default_listeners(settings: &Settings) -> String {
     let voters = cluster::voters(settings).unwrap_or_default();
     let own = node_id(settings).ok().and_then(|id| voters.get(&id));
     match own {
-        Some((host, port)) => format!("PLAINTEXT://{}", cluster::address(host, *port)),
+        Some((host, port)) => format!("PLAINTEXT://{}", broker::config::address(host, *port)),
         None => DEFAULT_LISTENERS.to_owned(),
     }
 }

@@ -11,8 +11,6 @@ keys! {
         "Whether everybody may use a resource that has no ACL." Implemented;
     hidden "ottla.security.strict" Boolean "false" [Any] High ReadOnly
         "Whether the node refuses to start if a listener on the network lacks authentication, TLS or ACLs, or if everybody can read its secrets." Implemented;
-    hidden "ottla.security.open.listeners" List "" [Any] Low ReadOnly
-        "The listeners that let the network in without a login." Refused("The node computes it.");
     "principal.builder.class" Class "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder" [Any] Medium PerBroker
         "The Java class that says who a connection belongs to." Refused(JVM);
     "security.providers" String null [Any] Low ReadOnly

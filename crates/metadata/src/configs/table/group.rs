@@ -10,7 +10,7 @@ keys! {
     "consumer.session.timeout.ms" Int "45000" [AtLeast(1)] Medium ClusterWide
         "After how long without a heartbeat a member is removed." Implemented;
     hidden "errors.deadletterqueue.copy.record.enable" Boolean "false" [Any] Medium ClusterWide
-        "Whether a dead letter contains the key and the value of the record, and not only its place." Implemented;
+        "Whether a dead letter contains the key, the value and the headers of the record, and not only its place." Implemented;
     hidden "errors.deadletterqueue.topic.name" String "" [Any] Medium ClusterWide
         "The topic that gets the records which the share group has rejected or was delivered too often." Implemented;
     hidden "ottla.share.backoff.max.ms" Int "60000" [AtLeast(0)] Medium ClusterWide

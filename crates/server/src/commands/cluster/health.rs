@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
-use broker::findings::{FULL_LOG_DIRS, OPEN_CONTROLLERS};
+use broker::findings::{FULL_LOG_DIRS, OPEN_LISTENERS};
 use clap::Args;
 use client::admin::{ClusterDescription, Quorum, Resource};
 use client::{Admin, Topic};
@@ -15,8 +15,8 @@ use protocol::Str;
 use super::{MIN_ISR, STALE, START_VOTERS, Waiting, if_answered, nodes};
 use crate::connect::{self, Connect};
 use crate::exit::{Exit, Failure};
-use crate::output::{self, Output, counted, rows, tell};
-use crate::settings::security::{OPEN_LISTENERS, login_lines};
+use crate::output::{self, Output, counted, rows, some, tell};
+use crate::settings::security::login_lines;
 
 /// How often `--watch` looks.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -177,7 +177,7 @@ async fn ask_brokers(
 ) -> Vec<(Str, Str, String)> {
     let running = cluster.brokers.iter().filter(|(_, is_fenced)| !is_fenced);
     let brokers: Vec<_> = running.map(|(node, _)| Resource::broker(node.id)).collect();
-    let keys = [OPEN_LISTENERS, OPEN_CONTROLLERS, FULL_LOG_DIRS].map(Str::from_static);
+    let keys = [OPEN_LISTENERS, FULL_LOG_DIRS].map(Str::from_static);
     let described = if_answered(admin, async |admin| {
         admin
             .describe_configs(&brokers, Some(&keys), false, false)
@@ -216,10 +216,10 @@ fn full_disks(told: &[(Str, Str, String)]) -> Option<Finding> {
 
 fn open_listeners(told: &[(Str, Str, String)]) -> Option<Finding> {
     let (mut open, mut map) = (BTreeSet::new(), BTreeSet::new());
-    for (broker, _, item) in told.iter().filter(|(_, key, _)| key != FULL_LOG_DIRS) {
-        // Only controllers come with their id.
-        let (node, listener) = item.split_once('=').unwrap_or((broker, item));
-        if let Some((name, _)) = listener.split_once("://") {
+    for (_, _, item) in told.iter().filter(|(_, key, _)| key == OPEN_LISTENERS) {
+        if let Some((node, listener)) = item.split_once('=')
+            && let Some((name, _)) = listener.split_once("://")
+        {
             map.insert(format!("{name}:SASL_SSL"));
             open.insert(format!("{listener} of node {node}"));
         }
@@ -232,15 +232,6 @@ fn open_listeners(told: &[(Str, Str, String)]) -> Option<Finding> {
             "follow docs/operating/security.md; these lines require a login:\n    {lines}"
         ),
     })
-}
-
-/// Names up to three of `all`.
-fn some(all: &[String]) -> String {
-    let named = all[..all.len().min(3)].join(", ");
-    match all.len() {
-        0..=3 => named,
-        more => format!("{named} and {} more", more - 3),
-    }
 }
 
 pub(crate) fn judge(

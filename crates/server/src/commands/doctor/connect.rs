@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, ToSocketAddrs};
 
 use anyhow::Result;
+use broker::config::address;
 use clap::Args;
 use client::{ClientOptions, Connection, Error};
 use env::{Clock, Either, Env as _, Network as _, race};
@@ -15,7 +16,7 @@ use super::Checks;
 use crate::connect::Connect;
 use crate::exit::Failure;
 use crate::output::counted;
-use crate::settings::cluster::{address, is_loopback};
+use crate::settings::cluster::is_loopback;
 
 /// Connect as a client does, and say at which step it fails.
 ///

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use broker::Node;
+use broker::config::address;
 use env::{Either, Either3, Env as _, race, race3};
 use env_tokio::{Runtime, RuntimeOptions, Signals, Workers};
 
@@ -20,7 +21,6 @@ use crate::http::{self, Http};
 use crate::logging;
 use crate::output::{self, Output, rows};
 use crate::progress::bytes;
-use crate::settings::cluster::address;
 use crate::settings::machine::Machine;
 use crate::settings::security;
 

@@ -1,12 +1,13 @@
 //! `ottla.console.*`, and the listener that the console uses.
 
 use anyhow::{Result, ensure};
+use broker::config::address;
 use broker::{BrokerConfig, ListenerConfig, ListenerSecurity};
 use pki::Properties;
 use security::sasl::Mechanism;
 
 use crate::settings::Settings;
-use crate::settings::cluster::{address, is_wildcard};
+use crate::settings::cluster::is_wildcard;
 
 const MODE: &str = "ottla.console.mode";
 const HOSTS: &str = "ottla.console.hosts";

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use broker::config::address;
 use client::ClientOptions;
 use env::{Either, race};
 use env_tokio::{Runtime, RuntimeOptions, TokioEnv, Workers};
@@ -26,8 +27,7 @@ use super::sessions::{self, Session, Sessions};
 use super::{API, Console, ConsoleConfig, search};
 use crate::http::message::{Request, Response, Status};
 use crate::http::{Http, Monitor};
-use crate::settings::cluster::address;
-use crate::settings::security::{is_open, securing_lines};
+use crate::settings::security::securing_lines;
 
 const NICENESS: i32 = 5;
 const CLIENT_ID: &str = "ottla-console";
@@ -210,7 +210,7 @@ impl Worker {
         let open = config
             .listeners
             .iter()
-            .filter(|it| reach == Reach::Local && is_open(config, it));
+            .filter(|it| reach == Reach::Local && config.is_open(it));
         let open: Vec<_> = open
             .map(|it| json!({ "name": it.name, "address": address(&it.host, it.port) }))
             .collect();

@@ -4,7 +4,6 @@ use broker::BrokerConfig;
 use broker::monitor::{DirSample, Latencies, ListenerCounts, Sample};
 
 use super::text::{Labels, Text};
-use crate::settings::security::is_open;
 
 pub(super) fn write(text: &mut Text, config: &BrokerConfig, sample: &Sample) {
     let identity = Labels::of("cluster_id", &sample.image.cluster_id().to_string())
@@ -56,7 +55,7 @@ fn write_listeners(text: &mut Text, config: &BrokerConfig, counts: &[ListenerCou
         "ottla_listener_open_without_authentication",
         "1 if the network gets in without a login.",
     )
-    .of(&rows, |(it, _)| u8::from(is_open(config, it)));
+    .of(&rows, |(it, _)| u8::from(config.is_open(it)));
     text.gauge(
         "ottla_tls_cert_expiry_timestamp_seconds",
         "When the first certificate of the listener's chain expires.",

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use broker::config::address;
 use broker::monitor::{QuorumCounts, QuorumSample};
 use metadata::Image;
 
 use super::text::{Labels, Text};
 use crate::http::overview;
-use crate::settings::cluster::address;
 
 /// `before` has the counts of `span` ago.
 pub(super) fn write_replica(

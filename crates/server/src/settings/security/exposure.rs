@@ -6,25 +6,21 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use broker::config::is_local_host;
-use broker::{BrokerConfig, ListenerConfig};
+use broker::BrokerConfig;
+use broker::config::{address, is_local_host};
 use metadata::SecurityProtocol;
 use metadata::configs::validate::base_name;
 use security::Principal;
 
-use crate::settings::cluster::address;
 use crate::settings::{Origin, Settings};
-
-/// The key under which a node tells `ottla cluster health` about its open listeners.
-pub(crate) const OPEN_LISTENERS: &str = "ottla.security.open.listeners";
 
 /// Only the owner can use the files and directories that this process creates from now on.
 pub(crate) fn keep_new_files_private() {
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
 }
 
-pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: bool) -> Result<()> {
-    let (mut findings, mut open) = (Vec::new(), Vec::new());
+pub(super) fn check(settings: &Settings, config: &BrokerConfig, is_strict: bool) -> Result<()> {
+    let mut findings = Vec::new();
     for listener in config
         .listeners
         .iter()
@@ -32,7 +28,7 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
     {
         let (name, at) = (&listener.name, address(&listener.host, listener.port));
         let security = config.security.listener(name);
-        if is_open(config, listener) {
+        if config.is_open(listener) {
             let mut lines = securing_lines(config).join("\n    ");
             // A strict node does not start, so it cannot create a user, and it needs ACLs, too.
             let first_user = match is_strict {
@@ -42,7 +38,6 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
                 }
                 false => "first run `ottla user create NAME`",
             };
-            open.push(format!("{name}://{at}"));
             findings.push(format!(
                 "OPEN TO THE NETWORK: whoever can reach {at} gets in without a login. To require one, set\n    \
                  {lines}\n  {first_user}; docs/operating/security.md has the rest"
@@ -102,11 +97,6 @@ pub(super) fn check(settings: &Settings, config: &mut BrokerConfig, is_strict: b
             false => tracing::warn!(event = "config_warning", "{line}"),
         }
     }
-    if !open.is_empty() {
-        config
-            .static_configs
-            .insert(OPEN_LISTENERS.to_owned(), open.join(","));
-    }
     Ok(())
 }
 
@@ -118,16 +108,11 @@ fn acl_lines() -> String {
     )
 }
 
-/// Whether the network gets in without a login.
-pub(crate) fn is_open(config: &BrokerConfig, listener: &ListenerConfig) -> bool {
-    !is_local_host(&listener.host) && !config.security.listener(&listener.name).authenticates()
-}
-
 /// The settings that make the open listeners require a login. The map replaces the old one, so it has all listeners.
 pub(crate) fn securing_lines(config: &BrokerConfig) -> [String; 3] {
     let map = config.listeners.iter().map(|it| {
         let protocol = match (
-            is_open(config, it),
+            config.is_open(it),
             config.security.listener(&it.name).protocol(),
         ) {
             (true, _) | (_, SecurityProtocol::SaslSsl) => "SASL_SSL",
