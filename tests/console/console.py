@@ -12,7 +12,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "clients"))
-from run import Missing, cached, program, run  # noqa: E402
+from run import Missing, cached, program, python, run  # noqa: E402
 from support.broker import WORK, Results, binary  # noqa: E402
 
 SOURCES = [HERE / "package.json", HERE / "package-lock.json"]
@@ -31,6 +31,7 @@ try:
         "OTTLA_BIN": binary(),
         "CHROMIUM": program("chromium", "chromium"),
         "CONSOLE_MODULES": cached("console-modules", SOURCES, install) / "node_modules",
+        "CONSOLE_PYTHON": python()[0][0],
         "CONSOLE_WORK": WORK / "console",
     }
 except Missing as reason:

@@ -181,6 +181,22 @@ export async function rights(site) {
       assert.match(text, /^\{"status":403.*TOPIC_AUTHORIZATION_FAILED/);
     },
 
+    async "a share group needs Describe to be seen, and Read to be changed"() {
+      await site.ottla("group share seek packers --to start --topic orders --yes");
+      const [alice, group] = [await session("alice", "wonderland"), "packers"];
+      const statuses = async () => [
+        await api(`group?group=${group}`, alice),
+        await api("group/release", alice, { group, topic: "orders", partition: 0 }),
+        await api("group/seek", alice, { group, offsets: [{ topic: "orders", partition: 0, offset: 1 }] }),
+      ].map((it) => it.status);
+      assert.deepEqual(await statuses(), [403, 403, 403]);
+      await site.ottla("acl create alice describe group:packers");
+      assert.deepEqual(await statuses(), [200, 403, 403]);
+      await site.ottla("acl create alice read group:packers");
+      assert.deepEqual(await statuses(), [200, 200, 200]);
+      assert.equal((await api("group/release", alice, { group, topic: "salaries", partition: 0 })).status, 403);
+    },
+
     async "a lost right stops a live tail, and a new password ends the session"() {
       await site.click("Live");
       await site.page.getByRole("img", { name: "Listening" }).waitFor();

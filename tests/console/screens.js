@@ -3,12 +3,13 @@
 import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { lines, OPENED_MS, openShop, order, ORDERS } from "./shop.js";
-import { request, until } from "./site.js";
+import { PYTHON, request, until } from "./site.js";
 
 const range = (from, count, step = 1) => Array.from({ length: count }, (_, at) => from + at * step);
 
 export async function screens(site) {
-  const cluster = await site.serve("--nodes=3 --listen=localhost:0 -Xtransaction.partition.verification.enable=false");
+  const settings = "-Xtransaction.partition.verification.enable=false -Xgroup.share.max.record.lock.duration.ms=3600000";
+  const cluster = await site.serve(`--nodes=3 --listen=localhost:0 ${settings}`);
   await site.open(`http://${cluster.nodes[0].http}`);
   const { page } = site;
   /** Waits until the record browser shows these orders. */
@@ -225,6 +226,49 @@ export async function screens(site) {
 
       await site.visit("groups");
       await site.click("audit/eu#1", "link");
+      await site.click("Delete");
+      await site.confirm("Delete group");
+      await site.shows("Groups", [0], ["billing"]);
+    },
+
+    async "a share group shows what is in flight, and is released and reset"() {
+      await site.ottla("topic create mails");
+      await site.ottla("config set --group mails share.record.lock.duration.ms=1h ottla.share.not.before.header=due errors.deadletterqueue.topic.name=dlq.mails");
+      await site.ottla("group share seek mails --to start --topic mails --yes");
+      const values = ["slow", "slow", "good", "bad", "later"];
+      await site.ottla("produce mails -f json", lines(5, (n) => ({ value: values[n], headers: [{ key: "due", value: `${n === 4 ? Date.now() + 86_400_000 : 0}` }] })));
+      const worker = site.spawn(PYTHON, [fileURLToPath(new URL("hold.py", import.meta.url)), site.env.OTTLA_BOOTSTRAP, "mails"]);
+      await site.visit("groups");
+      await site.shows("Groups", [0, 2, 4], ["billing Classic 0", "mails Share 4"]);
+      // One node coordinates the group, and the others ask it.
+      await until(async () => {
+        const ask = (path) => Promise.all(cluster.nodes.map((it) => request(`http://${it.http}/${path}`, { headers: { "X-Ottla-Token": "none" } })));
+        assert.deepEqual((await ask("api/v1/groups")).map((it) => it.json()[1].lags.mails), [4, 4, 4]);
+        const series = (await ask("metrics")).flatMap((it) => it.text.match(/^kafka_consumergroup_lag\{consumergroup="mails".*/gm) ?? []);
+        assert.deepEqual(series, ['kafka_consumergroup_lag{consumergroup="mails",topic="mails",partition="0"} 4']);
+      });
+      await site.click("mails", "link");
+      const inFlight = (...rows) => site.shows("In flight", [2, 3, 4, 7], rows);
+      await inFlight("0–1 Acquired sleeper 1", "3 Dead – 1", "4 Delayed – 0");
+      await site.table("In flight", (rows) => assert.match(`${rows[0][5]}, ${rows[2][6]}`, /^\d+ \w+, 24 hours$/));
+      await site.sees("topic dlq.mails does not exist");
+      await site.look("share-group");
+
+      for (const state of ["Delayed", "Acquired"]) {
+        await page.getByRole("row", { name: state }).getByRole("button", { name: "Release" }).click();
+        if (state === "Acquired") await site.look("share-release");
+        await site.confirm("Release records");
+      }
+      await inFlight("0–1 Available – 1", "3 Dead – 1", "4 Available – 1");
+      worker.stdin.end();
+      await site.sees("No consumer is running");
+      await site.click("Reset offsets");
+      await site.fill({ "Move to": "offset", Offset: "4" });
+      await site.shows("Preview", [2, 3], ["0 4"]);
+      await site.confirm("Set offsets");
+      const [{ partitions }] = await site.ottla("group share describe mails");
+      assert.deepEqual([partitions[0].start, partitions[0].lag], [4, 1]);
+      await site.sees("No record is in flight");
       await site.click("Delete");
       await site.confirm("Delete group");
       await site.shows("Groups", [0], ["billing"]);

@@ -9,7 +9,7 @@ import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
-export const { CONSOLE_MODULES: MODULES, CONSOLE_WORK: WORK, OTTLA_BIN, CHROMIUM } = process.env;
+export const { CONSOLE_MODULES: MODULES, CONSOLE_PYTHON: PYTHON, CONSOLE_WORK: WORK, OTTLA_BIN, CHROMIUM } = process.env;
 const { chromium } = createRequire(`${MODULES}/`)("playwright-core");
 /** For anything. */
 const LIMIT_MS = Number(process.env.CONSOLE_LIMIT_MS ?? 120_000);
@@ -61,9 +61,11 @@ export class Site {
   }
 
   /** Starts a command of `ottla` that runs until the site is closed. */
-  start(words, stdout = "ignore") {
+  start = (words, stdout) => this.spawn(OTTLA_BIN, words.split(" "), stdout);
+
+  spawn(program, args, stdout = "ignore") {
     const stdio = ["pipe", stdout, openSync(`${this.folder}/log`, "a")];
-    const child = spawn(OTTLA_BIN, words.split(" "), { cwd: this.folder, env: this.env, stdio });
+    const child = spawn(program, args, { cwd: this.folder, env: this.env, stdio });
     child.stdin.on("error", () => {});
     this.processes.push(child);
     return child;
@@ -72,7 +74,8 @@ export class Site {
   /** Returns the `ready` event, and the process. */
   async serve(words) {
     const common = "serve --output=json --data=data -Xottla.http.listener=127.0.0.1:0 -Xottla.disk.reserve.bytes=0";
-    const child = this.start(`${common} -Xoffsets.topic.num.partitions=3 -Xtransaction.state.log.num.partitions=1 ${words}`, "pipe");
+    const small = "-Xoffsets.topic.num.partitions=3 -Xtransaction.state.log.num.partitions=1 -Xshare.coordinator.state.topic.num.partitions=1";
+    const child = this.start(`${common} ${small} ${words}`, "pipe");
     for await (const line of createInterface(child.stdout)) {
       const ready = JSON.parse(line);
       this.env.OTTLA_BOOTSTRAP = ready.bootstrap ?? ready.listeners[0];

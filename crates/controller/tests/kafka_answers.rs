@@ -270,7 +270,10 @@ fn describe_configs(json: &Value) -> DescribeConfigsRequest {
 fn result(error_code: i16, message: &Option<Str>, version_has_message: bool) -> Value {
     let mut out = json!({ "errorCode": error_code });
     if version_has_message && let Some(message) = message {
-        out["errorMessage"] = json!(message.as_str());
+        // Kafka names the limit of a group's setting. Ottla adds its value.
+        let limit = message.rsplit_once(", which is ");
+        let limit = limit.filter(|(_, value)| value.parse::<i64>().is_ok());
+        out["errorMessage"] = json!(limit.map_or(message.as_str(), |(kafkas, _)| kafkas));
     }
     out
 }

@@ -532,6 +532,30 @@ fn an_operator_sees_and_releases_what_a_member_holds() {
 }
 
 #[test]
+fn a_delay_ends_for_good_if_an_operator_names_the_record() {
+    let mut q = queue_of(3, |it| it.rules.delay_ms = 9_000);
+    assert_eq!(q.take("a", 9), "");
+    let mut named = Acknowledgements::default();
+    named.add((1, 1), &[GAP], false).unwrap();
+    for (member, offsets, expected) in [
+        (None, Acknowledgements::default(), 0),
+        (Some(Str::from_static("a")), named.clone(), 0),
+        (None, named, 1),
+    ] {
+        let selection = &Selection::new(member, offsets);
+        assert_eq!(q.core.selected(q.now().mono, selection).len(), expected);
+        q.step(Input::Release {
+            token: 0,
+            selection,
+        });
+    }
+    let (start, batches) = &q.stored;
+    q.core = SharePartition::load(q.now(), q.core.settings().clone(), *start, batches);
+    q.step(Input::Timer);
+    assert_eq!(q.take("a", 9), "1-1#2");
+}
+
+#[test]
 fn batches_are_found_wherever_the_chunks_end() {
     let batches = [batch(0..2), batch(2..3), batch(3..9)];
     let all = Bytes::from(batches.concat());

@@ -1,8 +1,10 @@
 //! ShareAcknowledge (key 79): accepts, releases, rejects or renews records. ShareFetch can do that, too.
 //!
 //! With the tagged field `OttlaAction`, an operator sees or releases what is in flight, without a session.
+//! Then the message of a partition without an error has warnings.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use env::Env;
 use metadata::Image;
@@ -11,6 +13,8 @@ use protocol::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, OttlaInFlight, PartitionData, ShareAcknowledgeTopicResponse,
 };
 use protocol::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, Str};
+use share::ShareKey;
+use share::coordinator::Summarize;
 use share::partition::{Acknowledgements, InFlight, Refusal, Selection};
 use share::session::{FINAL_EPOCH, Member};
 use types::{ErrorCode, PartitionIndex, TopicPartition};
@@ -19,8 +23,11 @@ use super::Call;
 use super::leader_hints::LeaderHints;
 use super::share_session::{ask, invalid, join_connection, lock_ms, member};
 use crate::answer::Reply;
+use crate::context::Context;
 use crate::guard::{Describe, Operation, Read, needs};
-use crate::share::delivery::{self, Message};
+use crate::share::delivery::{self, Message, Report};
+use crate::share::state;
+use crate::wait::within;
 
 needs!(ShareAcknowledgeRequest: Read on Group, Read on Topic, Describe on Group, Describe on Topic);
 
@@ -28,6 +35,9 @@ needs!(ShareAcknowledgeRequest: Read on Group, Read on Topic, Describe on Group,
 const ACKNOWLEDGE: i8 = 0;
 const DESCRIBE: i8 = 1;
 const RELEASE: i8 = 2;
+
+/// If the share coordinator needs longer, a description is not checked against it.
+const SUMMARY_MS: i64 = 2_000;
 
 pub(crate) async fn handle<E: Env>(
     mut call: Call<'_, E>,
@@ -76,7 +86,14 @@ pub(crate) async fn handle<E: Env>(
         for (topic_id, answers) in asked {
             let mut partitions = Vec::with_capacity(answers.len());
             for (partition, answer) in answers {
-                partitions.push(partition_data(partition, answer.get().await, &mut hints));
+                let mut result = answer.get().await;
+                if let Ok(report) = &mut result
+                    && let Some(epoch) = report.state_epoch.filter(|_| !report.rows.is_empty())
+                    && Box::pin(was_reset(&context, &member, partition, epoch)).await
+                {
+                    *report = Report::default();
+                }
+                partitions.push(partition_data(partition, result, &mut hints));
             }
             response.responses.push(ShareAcknowledgeTopicResponse {
                 topic_id,
@@ -92,6 +109,27 @@ pub(crate) async fn handle<E: Env>(
         response.node_endpoints = nodes.collect();
         response
     })
+}
+
+/// A share partition notices a reset of its offsets only with its next session or write.
+async fn was_reset<E: Env>(
+    context: &Arc<Context<E>>,
+    member: &Member,
+    partition: TopicPartition,
+    state_epoch: i32,
+) -> bool {
+    let group_id = member.group_id.clone();
+    let key = ShareKey {
+        group_id,
+        partition,
+    };
+    let summary = within(
+        &context.env,
+        SUMMARY_MS,
+        state::ask(context, Summarize { key }),
+    )
+    .await;
+    matches!(summary, Some(Ok(it)) if it.state_epoch != state_epoch)
 }
 
 /// Checks the request as a whole, and advances its session.
@@ -148,7 +186,7 @@ fn message(
 
 fn partition_data<E: Env>(
     partition: TopicPartition,
-    result: Result<Vec<InFlight>, Refusal>,
+    result: Result<Report, Refusal>,
     hints: &mut LeaderHints<'_, E>,
 ) -> PartitionData {
     let mut data = PartitionData {
@@ -156,7 +194,10 @@ fn partition_data<E: Env>(
         ..Default::default()
     };
     match result {
-        Ok(rows) => data.ottla_in_flight = rows.into_iter().map(row).collect(),
+        Ok(Report { rows, warnings, .. }) => {
+            data.ottla_in_flight = rows.into_iter().map(row).collect();
+            data.error_message = (!warnings.is_empty()).then(|| warnings.join("\n").into());
+        }
         Err(Refusal { error, message }) => {
             (data.error_code, data.error_message) = (error.0, Some(Str::from_static(message)));
             if let Some((id, epoch)) = hints.after(error, partition) {

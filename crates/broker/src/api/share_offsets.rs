@@ -64,6 +64,7 @@ pub(crate) async fn describe<E: Env>(
     let (context, access) = (call.context.clone(), call.access.clone());
     call.to.later(async move {
         let mut response = DescribeShareGroupOffsetsResponse::default();
+        let leaders = Leaders::new(&context);
         for (group, allowed, listed) in asked {
             let topics = match listed {
                 Some(listed) => listed.await.map(|it| visible(&context, &access, it)),
@@ -75,7 +76,8 @@ pub(crate) async fn describe<E: Env>(
             };
             match topics {
                 Ok(topics) => {
-                    described.topics = offsets(&context, &access, &described.group_id, topics).await
+                    described.topics =
+                        offsets(&context, &leaders, &access, &described.group_id, topics).await
                 }
                 Err(error) => described.error_code = error.0,
             }
@@ -105,6 +107,7 @@ fn visible<E: Env>(
 /// Asks the share coordinators for the start offsets, and the leaders for the ends of the logs.
 async fn offsets<E: Env>(
     context: &Arc<Context<E>>,
+    leaders: &Leaders<E>,
     access: &Access,
     group_id: &Str,
     topics: Vec<NamedTopic>,
@@ -140,7 +143,7 @@ async fn offsets<E: Env>(
     let started =
         (summaries.iter()).filter(|(_, it)| it.is_ok_and(|it| it.start_offset != NO_START));
     let started = started.map(|(id, _)| *id).collect();
-    let ends = Leaders::new(context).ends(&image, started).await;
+    let ends = leaders.ends(&image, started).await;
     let described = topics.iter().zip(found).map(|(named, topic)| {
         let partitions = named.partitions.iter().map(|&index| match topic {
             Ok(topic) => {

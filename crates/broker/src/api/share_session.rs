@@ -8,14 +8,14 @@ use metadata::names::{SHARE_GROUP_ID_BYTES_MAX, SHARE_MEMBER_ID_BYTES_MAX};
 use metadata::{Image, TopicImage};
 use protocol::Str;
 use share::ShareKey;
-use share::partition::{InFlight, Refusal};
+use share::partition::Refusal;
 use share::session::Member;
 use tokio::sync::oneshot;
 use types::{ErrorCode, TopicPartition};
 
 use super::Call;
 use crate::guard::{Group, Operation};
-use crate::share::delivery::{self, Message};
+use crate::share::delivery::{self, Message, Report};
 use crate::share::registry::SessionsOfConnection;
 use crate::share::settings::GroupSettings;
 
@@ -62,10 +62,10 @@ pub(super) fn join_connection<E: Env>(
 }
 
 /// The answer of a share partition.
-pub(super) struct Answer(Result<oneshot::Receiver<Result<Vec<InFlight>, Refusal>>, Refusal>);
+pub(super) struct Answer(Result<oneshot::Receiver<Result<Report, Refusal>>, Refusal>);
 
 impl Answer {
-    pub async fn get(self) -> Result<Vec<InFlight>, Refusal> {
+    pub async fn get(self) -> Result<Report, Refusal> {
         (self.0?.await).unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into()))
     }
 }

@@ -12,6 +12,7 @@ use protocol::Str;
 use types::{NextOffset, Offset, TimestampMs, TopicPartition};
 
 use super::leaders::Leaders;
+use super::shares::Shares;
 use super::timeline::Timeline;
 
 /// After this time, a sample starts no further read. The next sample goes on from there.
@@ -27,6 +28,7 @@ pub struct GroupLag {
 
 pub struct PartitionLag {
     pub index: i32,
+    /// In a share group: the offset of the first unfinished record.
     pub committed: Offset,
     /// `None` if no leader answers.
     pub records: Option<i64>,
@@ -49,7 +51,12 @@ impl<E: Env> Lags<E> {
         }
     }
 
-    pub async fn measure(&mut self, image: &Image, groups: Vec<GroupSample>) -> Vec<GroupLag> {
+    pub async fn measure(
+        &mut self,
+        image: &Image,
+        groups: Vec<GroupSample>,
+        shares: &Shares,
+    ) -> Vec<GroupLag> {
         let committed = by_partition(image, &groups);
         let ends = self
             .leaders
@@ -70,7 +77,7 @@ impl<E: Env> Lags<E> {
         self.read_some(image, now, unknown).await;
         groups
             .into_iter()
-            .map(|group| self.of_group(image, now, &ends, group))
+            .map(|group| self.of_group(image, now, &ends, shares, group))
             .collect()
     }
 
@@ -108,6 +115,7 @@ impl<E: Env> Lags<E> {
         image: &Image,
         now: TimestampMs,
         ends: &BTreeMap<TopicPartition, NextOffset>,
+        shares: &Shares,
         group: GroupSample,
     ) -> GroupLag {
         let topics = group.offsets.into_iter().filter_map(|(name, offsets)| {
@@ -115,17 +123,19 @@ impl<E: Env> Lags<E> {
             let lags = offsets.into_iter().map(|(index, committed)| {
                 let id = topic.id_of(index);
                 let end = ends.get(&id);
+                let finished = shares.finished.get(&(group.group_id.clone(), id));
+                let done = committed.0.saturating_add(*finished.unwrap_or(&0));
                 PartitionLag {
                     index,
                     committed,
-                    records: end.map(|end| (end.0 - committed.0).max(0)),
+                    records: end.map(|end| (end.0 - done).max(0)),
                     age_ms: end.and_then(|_| self.timelines.get(&id)?.age_ms(now, committed)),
                 }
             });
             Some((name, lags.collect()))
         });
         GroupLag {
-            group_id: group.group_id,
+            group_id: group.group_id.clone(),
             members: group.members,
             topics: topics.collect(),
         }

@@ -9,6 +9,7 @@
 //! | `lag` | how far groups are behind |
 //! | `leaders` | asks the leaders of partitions for offsets and timestamps |
 //! | `pushes` | the metrics that clients have sent |
+//! | `shares` | how far share groups are |
 //! | `survey` | the ends of all partitions and the lag of all groups of the cluster |
 //! | `timeline` | when the records of a partition arrived |
 
@@ -16,6 +17,7 @@ mod counters;
 mod lag;
 mod leaders;
 mod pushes;
+mod shares;
 mod survey;
 mod timeline;
 
@@ -135,9 +137,15 @@ impl<E: Env> Monitor<E> {
         let (image, quorum) = (context.image(), quorum.and_then(Result::ok));
         let is_complete =
             replicas.is_some() && quorum.is_some() && groups.iter().all(Option::is_some);
-        let groups = groups.into_iter().flatten().flatten().collect();
+        let mut groups: Vec<_> = groups.into_iter().flatten().flatten().collect();
+        let shares = shares::add_offsets(context, &mut groups).await;
         Sample {
-            groups: self.lags.lock().await.measure(&image, groups).await,
+            groups: self
+                .lags
+                .lock()
+                .await
+                .measure(&image, groups, &shares)
+                .await,
             replicas: replicas.unwrap_or_default(),
             quorum,
             dirs,
@@ -146,7 +154,7 @@ impl<E: Env> Monitor<E> {
             rejections: context.rejections.all().collect(),
             throttled: context.guard.quotas.muted(),
             image,
-            is_complete,
+            is_complete: is_complete && shares.is_complete,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The ends of all partitions and the lag of all groups of the cluster, for the charts of the console.
 //!
 //! Unlike a [`super::Sample`], a survey includes what other nodes lead and coordinate. Each broker gets four
-//! requests.
+//! requests, and a fifth if it coordinates share groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,12 +9,13 @@ use std::sync::Arc;
 use env::Env;
 use futures_util::future::{join, join_all};
 use metadata::Image;
+use protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::offset_fetch_request::OffsetFetchRequestGroup;
-use protocol::{ListGroupsRequest, OffsetFetchRequest, Str};
+use protocol::{DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest, Str};
 use types::{BrokerId, TopicPartition, Uuid};
 
-use super::Monitor;
 use super::leaders::Edge;
+use super::{Monitor, shares};
 
 /// What did not answer in time is missing.
 pub struct Survey {
@@ -26,8 +27,17 @@ pub struct Survey {
     pub size: usize,
 }
 
-/// A group, a partition, and the committed offset.
-type Commit = (Str, TopicPartition, i64);
+/// A group, a partition, and how far the group is there.
+type Commit = (Str, TopicPartition, Progress);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    Committed(i64),
+    /// The start offset of a share group, plus the finished records after it.
+    Finished(i64),
+    /// The lag of a share group that another node coordinates, if that knows it.
+    Lag(Option<i64>),
+}
 
 impl<E: Env> Monitor<E> {
     pub async fn survey(&self) -> Survey {
@@ -45,9 +55,13 @@ impl<E: Env> Monitor<E> {
         let starts = self.leaders.edges(&image, read, Edge::Start).await;
         let ends = self.leaders.edges(&image, all, Edge::End).await;
         let mut lags: BTreeMap<_, Option<i64>> = BTreeMap::new();
-        for (group, id, committed) in commits {
-            let edges = starts.get(&id).zip(ends.get(&id));
-            let lag = edges.map(|(start, end)| (end - committed.max(*start)).max(0));
+        for (group, id, progress) in commits {
+            let lag_from = |offset: i64| Some((ends.get(&id)? - offset).max(0));
+            let lag = match progress {
+                Progress::Committed(at) => starts.get(&id).and_then(|it| lag_from(at.max(*it))),
+                Progress::Finished(at) => lag_from(at),
+                Progress::Lag(lag) => lag,
+            };
             // A sum without some partitions would look as if the group had caught up.
             let sum = lags.entry((group, id.topic_id)).or_insert(Some(0));
             *sum = sum.zip(lag).map(|(sum, lag)| sum.saturating_add(lag));
@@ -70,11 +84,18 @@ impl<E: Env> Monitor<E> {
         }
         let (here, there) = join(self.groups(), join_all(asked)).await;
         let mut commits: Vec<Commit> = there.into_iter().flatten().flatten().collect();
-        for group in here.into_iter().flatten().flatten() {
+        let mut here: Vec<_> = here.into_iter().flatten().flatten().collect();
+        let shares = shares::add_offsets(&self.context, &mut here).await;
+        for group in here {
             for (name, offsets) in &group.offsets {
                 if let Some(topic) = image.topic(name) {
                     commits.extend(offsets.iter().map(|(index, offset)| {
-                        (group.group_id.clone(), topic.id_of(*index), offset.0)
+                        let key = (group.group_id.clone(), topic.id_of(*index));
+                        let progress = match shares.finished.get(&key) {
+                            Some(count) => Progress::Finished(offset.0.saturating_add(*count)),
+                            None => Progress::Committed(offset.0),
+                        };
+                        (key.0, key.1, progress)
                     }));
                 }
             }
@@ -88,15 +109,18 @@ impl<E: Env> Monitor<E> {
     async fn commits_at(&self, image: &Image, broker: BrokerId) -> Option<Vec<Commit>> {
         let request = ListGroupsRequest::default();
         let listed = self.leaders.call(image, broker, &request).await?;
+        let (shared, others): (Vec<_>, _) =
+            (listed.groups.into_iter()).partition(|it| it.group_type == "share");
+        let ids = shared.into_iter().map(|it| it.group_id).collect();
+        let mut commits = (self.share_lags_at(image, broker, ids).await).unwrap_or_default();
         let mut request = OffsetFetchRequest::default();
-        for group in listed.groups {
+        for group in others {
             request.groups.push(OffsetFetchRequestGroup {
                 group_id: group.group_id,
                 topics: None,
                 ..Default::default()
             });
         }
-        let mut commits = Vec::new();
         if request.groups.is_empty() {
             return Some(commits);
         }
@@ -110,7 +134,44 @@ impl<E: Env> Monitor<E> {
                 for it in &answer.partitions {
                     if it.error_code == 0 && it.committed_offset >= 0 {
                         let id = topic.id_of(it.partition_index);
-                        commits.push((group_id.clone(), id, it.committed_offset));
+                        commits.push((
+                            group_id.clone(),
+                            id,
+                            Progress::Committed(it.committed_offset),
+                        ));
+                    }
+                }
+            }
+        }
+        Some(commits)
+    }
+
+    async fn share_lags_at(
+        &self,
+        image: &Image,
+        broker: BrokerId,
+        ids: Vec<Str>,
+    ) -> Option<Vec<Commit>> {
+        if ids.is_empty() {
+            return None;
+        }
+        let all_of = |group_id| DescribeShareGroupOffsetsRequestGroup {
+            group_id,
+            topics: None,
+        };
+        let groups = ids.into_iter().map(all_of).collect();
+        let request = DescribeShareGroupOffsetsRequest { groups };
+        let mut commits = Vec::new();
+        for group in self.leaders.call(image, broker, &request).await?.groups {
+            let group_id = group.group_id.detached();
+            for answer in &group.topics {
+                let Some(topic) = image.topic_by_id(answer.topic_id) else {
+                    continue;
+                };
+                for it in &answer.partitions {
+                    if it.error_code != 0 || it.start_offset >= 0 {
+                        let lag = Progress::Lag((it.lag >= 0).then_some(it.lag));
+                        commits.push((group_id.clone(), topic.id_of(it.partition_index), lag));
                     }
                 }
             }

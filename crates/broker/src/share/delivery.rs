@@ -14,11 +14,11 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use metadata::Image;
 use protocol::Str;
-use share::ShareKey;
 use share::coordinator::{NO_START, Read, State, Write};
 use share::partition::{
     Acknowledgements, Effect, InFlight, Input, Refusal, Selection, Settings, SharePartition,
 };
+use share::{DeliveryState, ShareKey};
 use tokio::sync::{mpsc, oneshot};
 use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now};
 
@@ -41,8 +41,18 @@ const RELOAD_MS: i64 = 50;
 /// The pause after dead letters could not be written.
 const DEAD_LETTERS_RETRY_MS: i64 = 1_000;
 
-/// Gets the rows that an operator has asked for. If it is dropped, this node no longer leads.
-pub(crate) type Reply = oneshot::Sender<Result<Vec<InFlight>, Refusal>>;
+/// If it is dropped, this node no longer leads.
+pub(crate) type Reply = oneshot::Sender<Result<Report, Refusal>>;
+
+/// What an operator has asked for. Members get an empty one.
+#[derive(Default)]
+pub(crate) struct Report {
+    pub rows: Vec<InFlight>,
+    /// Why records cannot go on, one line each.
+    pub warnings: Vec<String>,
+    /// In a description: the epoch of the state that it is about.
+    pub state_epoch: Option<i32>,
+}
 
 pub(crate) enum Message {
     Fetch {
@@ -62,7 +72,9 @@ impl Message {
     pub fn answer_without_state(self) {
         let _ = match self {
             Message::Acknowledge(.., reply) => reply.send(Err(Refusal::NOT_ACQUIRED)),
-            Message::Describe(reply) | Message::Release(_, reply) => reply.send(Ok(Vec::new())),
+            Message::Describe(reply) | Message::Release(_, reply) => {
+                reply.send(Ok(Report::default()))
+            }
             Message::Fetch { .. } | Message::Left(_) => Ok(()),
         };
     }
@@ -202,7 +214,9 @@ impl<E: Env> Task<E> {
                     acknowledgements: &acknowledgements,
                 });
             }
-            (Message::Describe(reply), Some(core)) => drop(reply.send(Ok(core.in_flight(now)))),
+            (Message::Describe(reply), Some(core)) => {
+                drop(reply.send(Ok(self.describe(core, now))))
+            }
             (Message::Release(selection, reply), Some(core)) => {
                 let token = self.token(reply, core.selected(now, &selection));
                 let selection = &selection;
@@ -270,7 +284,10 @@ impl<E: Env> Task<E> {
         match effect {
             Effect::Answer(token, result) => {
                 let (reply, rows) = self.replies.remove(&token).expect("one answer each");
-                let _ = reply.send(result.map(|()| rows));
+                let _ = reply.send(result.map(|()| Report {
+                    rows,
+                    ..Report::default()
+                }));
             }
             Effect::Write(write) => {
                 let write = Write {
@@ -346,6 +363,27 @@ impl<E: Env> Task<E> {
             registry.remove(&self.key);
         }
         is_idle
+    }
+
+    fn describe(&self, core: &SharePartition, now: Mono) -> Report {
+        let (rows, mut warnings) = (core.in_flight(now), Vec::new());
+        if !core.has_room() {
+            let limit = self.settings.unfinished_max;
+            warnings.push(format!(
+                "the limit of {limit} records in flight is reached (share.partition.max.record.locks), so later records wait"
+            ));
+        }
+        if let Some(why) = &self.dead_letter_failure
+            && rows.iter().any(|it| it.state == DeliveryState::Archiving)
+        {
+            warnings.push(format!("dead letters cannot be written: {why}"));
+        }
+        let state_epoch = Some(self.state_epoch);
+        Report {
+            rows,
+            warnings,
+            state_epoch,
+        }
     }
 
     fn report(&mut self, failure: Option<Failure>) {

@@ -39,6 +39,15 @@ pub struct ShareOffset {
     pub lag: Option<i64>,
 }
 
+/// What a share group has begun but not finished in a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Unfinished {
+    /// The records.
+    pub records: Vec<InFlight>,
+    /// Why records cannot go on, in words.
+    pub warnings: Vec<String>,
+}
+
 /// Consecutive records that a share group has begun but not finished.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InFlight {
@@ -68,12 +77,12 @@ pub enum InFlightState {
     Archiving,
 }
 
-/// Which acquired records to release. The default is all.
+/// Which records to release. The default is all that are acquired.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReleaseFilter {
     /// Only those of this member.
     pub member: Option<Str>,
-    /// Only these offsets.
+    /// Only these offsets. Without a member, their delay or back-off ends, too.
     pub offsets: Option<RangeInclusive<i64>>,
 }
 
@@ -230,7 +239,7 @@ impl<E: Env> Admin<E> {
         &mut self,
         group: &Str,
         partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, Result<Vec<InFlight>>>> {
+    ) -> Result<BTreeMap<TopicPartition, Result<Unfinished>>> {
         self.ask_leaders(DESCRIBE, group, partitions, &ReleaseFilter::default())
             .await
     }
@@ -245,7 +254,7 @@ impl<E: Env> Admin<E> {
         group: &Str,
         partitions: &[TopicPartition],
         filter: &ReleaseFilter,
-    ) -> Result<BTreeMap<TopicPartition, Result<Vec<InFlight>>>> {
+    ) -> Result<BTreeMap<TopicPartition, Result<Unfinished>>> {
         self.ask_leaders(RELEASE, group, partitions, filter).await
     }
 
@@ -255,7 +264,7 @@ impl<E: Env> Admin<E> {
         group: &Str,
         partitions: &[TopicPartition],
         filter: &ReleaseFilter,
-    ) -> Result<BTreeMap<TopicPartition, Result<Vec<InFlight>>>> {
+    ) -> Result<BTreeMap<TopicPartition, Result<Unfinished>>> {
         let mut names: Vec<Str> = partitions.iter().map(|it| it.topic.clone()).collect();
         names.sort();
         names.dedup();
@@ -310,7 +319,7 @@ impl<E: Env> Admin<E> {
     }
 }
 
-fn in_flight_of(response: ShareAcknowledgeResponse) -> Result<Vec<InFlight>> {
+fn in_flight_of(response: ShareAcknowledgeResponse) -> Result<Unfinished> {
     // Kafka ignores Ottla's field, and misses a member and a session.
     if let ErrorCode::INVALID_SHARE_SESSION_EPOCH | ErrorCode::INVALID_REQUEST =
         ErrorCode(response.error_code)
@@ -322,10 +331,13 @@ fn in_flight_of(response: ShareAcknowledgeResponse) -> Result<Vec<InFlight>> {
         ));
     }
     Error::check(response.error_code, response.error_message.as_deref())?;
-    let mut all = Vec::new();
+    let mut all = Unfinished::default();
     for partition in response.responses.into_iter().flat_map(|it| it.partitions) {
         Error::check(partition.error_code, partition.error_message.as_deref())?;
-        all.extend(partition.ottla_in_flight.into_iter().map(InFlight::of));
+        let warnings = partition.error_message.iter().flat_map(|it| it.lines());
+        all.warnings.extend(warnings.map(str::to_owned));
+        all.records
+            .extend(partition.ottla_in_flight.into_iter().map(InFlight::of));
     }
     Ok(all)
 }

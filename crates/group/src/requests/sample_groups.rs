@@ -2,8 +2,9 @@
 
 use protocol::Str;
 use state_machine::{Ask, ReplyTo};
-use types::{ErrorCode, Offset};
+use types::{ErrorCode, Offset, Uuid};
 
+use super::share_offsets::partitions_with_state;
 use super::{GroupRequest, With};
 use crate::coordinator::{Found, GroupCoordinator};
 
@@ -16,6 +17,8 @@ pub struct GroupSample {
     pub members: usize,
     /// By topic and partition.
     pub offsets: Vec<(Str, Vec<(i32, Offset)>)>,
+    /// The partitions of a share group. The share coordinators have their offsets.
+    pub share_partitions: Vec<(Uuid, Vec<i32>)>,
 }
 
 impl Ask<GroupCoordinator> for SampleGroups {
@@ -38,6 +41,7 @@ impl Ask<GroupCoordinator> for SampleGroups {
                     Found::Incremental(group) => group.size(),
                 }),
                 offsets: offsets.collect(),
+                share_partitions: partitions_with_state(stored.share.as_deref()),
             }
         });
         out.answer(to, Ok(samples.collect()));

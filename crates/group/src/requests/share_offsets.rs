@@ -10,7 +10,7 @@ use types::{ErrorCode, Uuid};
 use super::describe_group::find;
 use super::{GroupRequest, With};
 use crate::coordinator::GroupCoordinator;
-use crate::incremental::Draft;
+use crate::incremental::{Draft, Group};
 use crate::share::{Job, Purpose, Share};
 
 /// The partitions that have state. An unknown group has none.
@@ -24,13 +24,16 @@ impl Ask<GroupCoordinator> for ListSharePartitions {
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
         let group = find::<Share>(&with, &self.group_id);
-        let topics = group.iter().flat_map(|it| it.shared.values());
-        let topics = topics.flat_map(|it| &it.initialized_topics);
-        let answer = topics
-            .map(|it| (it.topic_id, it.partitions.clone()))
-            .collect();
-        with.out.answer(to, Ok(answer));
+        with.out.answer(to, Ok(partitions_with_state(group.ok())));
     }
+}
+
+pub(super) fn partitions_with_state(group: Option<&Group<Share>>) -> Vec<(Uuid, Vec<i32>)> {
+    let topics = group.iter().flat_map(|it| it.shared.values());
+    let topics = topics.flat_map(|it| &it.initialized_topics);
+    topics
+        .map(|it| (it.topic_id, it.partitions.clone()))
+        .collect()
 }
 
 impl GroupRequest for ListSharePartitions {

@@ -116,14 +116,14 @@ impl Image {
             Some(ResourceType::ClientMetrics) => self.describe_own(
                 Scope::ClientMetrics,
                 ResourceType::ClientMetrics,
-                name,
+                resource,
                 wanted,
             ),
             Some(ResourceType::Group) if name.is_empty() => {
                 return refused("Group name must not be empty".into());
             }
             Some(ResourceType::Group) => {
-                self.describe_own(Scope::Group, ResourceType::Group, name, wanted)
+                self.describe_own(Scope::Group, ResourceType::Group, resource, wanted)
             }
             None => return refused(ErrorCode::INVALID_REQUEST.message().to_owned()),
         };
@@ -232,22 +232,25 @@ impl Image {
             .collect()
     }
 
-    /// All keys of a group or a client metrics subscription.
+    /// The keys of a group or a client metrics subscription. Those that Kafka does not list must be
+    /// set, or asked for by name.
     fn describe_own(
         &self,
         scope: Scope,
         resource_type: ResourceType,
-        name: &Str,
+        resource: &DescribeConfigsResource,
         wanted: Wanted,
     ) -> Vec<DescribeConfigsResourceResult> {
-        let layers = self.layers();
+        let (layers, name) = (self.layers(), &resource.resource_name);
+        let named = resource.configuration_keys.iter().flatten();
+        let is_named = |key: &str| named.clone().any(|it| it == key);
         let own = self.configs(&ConfigResource::new(resource_type, name.clone()));
         let source = match resource_type {
             ResourceType::Group => Source::Group,
             _ => Source::ClientMetrics,
         };
         (keys(scope).iter())
-            .filter(|key| key.is_listed || own.contains_key(key.name))
+            .filter(|key| key.is_listed || own.contains_key(key.name) || is_named(key.name))
             .map(|key| {
                 let mut synonyms = Vec::new();
                 if let Some(value) = own.get(key.name) {

@@ -243,7 +243,7 @@ pub fn base_name(name: &str) -> &str {
 
 /// Limits of group keys: the group key, the broker key with the limit, and whether it is a lower
 /// limit.
-const GROUP_BOUNDS: &[(&str, &str, bool)] = &[
+pub const GROUP_BOUNDS: &[(&str, &str, bool)] = &[
     (
         "consumer.heartbeat.interval.ms",
         "group.consumer.min.heartbeat.interval.ms",
@@ -389,11 +389,11 @@ pub fn group(layers: &Layers<'_>, name: &str, configs: &Configs) -> Result<(), C
         };
         let limit = layers.integer(bound);
         if *is_lower && n < limit {
-            let why = format!("{key} must be greater than or equal to {bound}");
+            let why = format!("{key} must be greater than or equal to {bound}, which is {limit}");
             return Err(ConfigError::config(why));
         }
         if !*is_lower && n > limit {
-            let why = format!("{key} must be less than or equal to {bound}");
+            let why = format!("{key} must be less than or equal to {bound}, which is {limit}");
             return Err(ConfigError::config(why));
         }
     }
@@ -406,6 +406,12 @@ pub fn group(layers: &Layers<'_>, name: &str, configs: &Configs) -> Result<(), C
             return invalid("names that begin with __ are for internal topics".to_owned());
         }
         names::check(topic).or_else(|why| invalid(why.to_string()))?;
+        let key = "errors.deadletterqueue.topic.name.prefix";
+        if let Some(prefix) = layers.text(key).filter(|it| !topic.starts_with(it)) {
+            return invalid(format!(
+                "the name must begin with {prefix:?}, as {key} says"
+            ));
+        }
     }
     for kind in ["consumer", "share", "streams"] {
         let value = |what: &str| {

@@ -1,4 +1,4 @@
-// One group: its lag, partitions and members, and the reset of its offsets.
+// One group: its lag, partitions and members, and the reset of its offsets. A share group also has records in flight.
 
 import { post, useQuery } from "../api.js";
 import { capital, counted, number, sum } from "../format.js";
@@ -8,6 +8,7 @@ import { Confirm, FormDialog, Opens } from "../parts/dialog.js";
 import { numbers, Table } from "../parts/table.js";
 import { go, link } from "../router.js";
 import { lagColumn, stateBadge } from "./groups.js";
+import { InFlight, records, Warnings } from "./queue.js";
 
 const LINES_MAX = 6;
 const id = (it) => `${it.topic} ${it.partition}`;
@@ -23,6 +24,7 @@ const MEMBERS = [
 export function Group({ name }) {
   const query = useQuery("group", { group: name }, { every: 2000 });
   const group = query.data;
+  const isShare = group?.group_type === "share";
   const remove = async () => {
     await post("group/delete", { group: name });
     go(["groups"]);
@@ -33,14 +35,17 @@ export function Group({ name }) {
       ${group && html`<${Opens} dialog=${Confirm} of=${deletion} kind="danger">Delete<//><${Opens} dialog=${Reset} of=${{ group }}>Reset offsets<//>`}
     <//>
     <${Loaded} query=${query}>${() => html`
+      ${isShare && html`<${Warnings} ...${group} />`}
       <${Figures} of=${[
         ["Lag", number(group.lag), { note: "records" }],
+        ...(isShare ? [["In flight", number(records(group.in_flight)), { note: "records" }]] : []),
         ["Members", number(group.members.length)],
         ["Type", capital(group.group_type), { note: group.assignor }],
         ["Coordinator", group.coordinator == null ? "–" : `Node ${group.coordinator}`],
       ]} />
+      ${isShare && html`<${InFlight} ...${group} />`}
       <${ChartCard} title="Lag over time" format=${number} series=${lines(group.history)} empty="The chart begins a few seconds after the first commit" />
-      <${Partitions} ...${group} />
+      <${Partitions} ...${group} isShare=${isShare} />
       <${Card} title="Members">
         <${Table} label="Members" columns=${MEMBERS} rows=${group.members} id=${(it) => it.id}
           empty=${html`<${Empty} icon="groups" title="No consumer is running" />`} />
@@ -54,13 +59,13 @@ function lines(history) {
   return all.filter((it) => worst.includes(it));
 }
 
-function Partitions({ partitions, members }) {
+function Partitions({ partitions, members, isShare }) {
   const clients = new Map(members.map((it) => [it.id, it.client]));
   const columns = [
     { title: "Topic", kind: "name clipped", value: (it) => it.topic },
     { title: "Partition", value: (it) => it.partition },
-    { title: "Read by", kind: "clipped minor", value: (it) => clients.get(it.member) },
-    numbers("Committed", (it) => it.committed, number, "minor"),
+    ...(isShare ? [] : [{ title: "Read by", kind: "clipped minor", value: (it) => clients.get(it.member) }]),
+    numbers(isShare ? "First unfinished" : "Committed", (it) => it.committed, number, "minor"),
     numbers("End", (it) => it.end, number, "minor"),
     lagColumn(partitions, (it) => it.lag),
   ];
@@ -116,6 +121,7 @@ function Reset({ group, close }) {
     ${form.to === "shift" && html`<${Field} label="Records" hint="In each partition. A negative number goes back."><input required type="number" ...${bind("shift")} /><//>`}
     ${to && html`<${Loaded} query=${plan}>${(rows) => html`
       <${Card}><${Table} label="Preview" columns=${PLAN} rows=${rows} id=${id} pageSize=${6} /><//>
-      <p>The group will read <strong>${counted(moved(-1), "record")}</strong> again and skip <strong>${number(moved(1))}</strong>.</p>`}<//>`}
+      <p>The group will read <strong>${counted(moved(-1), "record")}</strong> again and skip <strong>${number(moved(1))}</strong>.
+        ${group.group_type === "share" && " It also forgets which later records it has finished."}</p>`}<//>`}
   <//>`;
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use protocol::Str;
 use types::{ErrorCode, Mono, mutant};
 
-use super::window::{Lock, State};
+use super::window::{Run, State};
 use super::{Cause, SharePartition};
 use crate::DeliveryState;
 
@@ -44,6 +44,8 @@ pub struct Selection {
     /// `None` for all members.
     member: Option<Str>,
     pub(super) offsets: Vec<Range<i64>>,
+    /// Whether it includes records that wait for a delay or a back-off.
+    has_delayed: bool,
 }
 
 impl Acknowledgements {
@@ -196,7 +198,9 @@ impl SharePartition {
         let mut has_changed = false;
         for offsets in &selection.offsets {
             self.window.update(offsets.clone(), |run| {
-                if matches!(&run.state, State::Acquired(lock) if selection.has(lock)) {
+                if selection.has(run) {
+                    // Only a first delivery is delayed, so the stored count ends the delay for good.
+                    run.count = run.count.max(1);
                     run.give_back(&self.settings, None);
                     has_changed = true;
                 }
@@ -207,17 +211,26 @@ impl SharePartition {
 }
 
 impl Selection {
-    /// The offsets of `named`, or all if it has none.
+    /// The offsets of `named`, or all if it has none. Delayed records must be named.
     #[must_use]
     pub fn new(member: Option<Str>, named: Acknowledgements) -> Selection {
         let mut offsets: Vec<_> = named.0.into_iter().map(|(offsets, _)| offsets).collect();
+        let has_delayed = member.is_none() && !offsets.is_empty();
         if offsets.is_empty() {
             offsets.push(0..i64::MAX);
         }
-        Selection { member, offsets }
+        Selection {
+            member,
+            offsets,
+            has_delayed,
+        }
     }
 
-    pub(super) fn has(&self, lock: &Lock) -> bool {
-        self.member.as_ref().is_none_or(|it| *it == lock.member)
+    pub(super) fn has(&self, run: &Run) -> bool {
+        match &run.state {
+            State::Acquired(lock) => self.member.as_ref().is_none_or(|it| *it == lock.member),
+            State::Available(Some(_)) => self.has_delayed,
+            _ => false,
+        }
     }
 }

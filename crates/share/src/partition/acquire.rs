@@ -234,7 +234,9 @@ impl SharePartition {
         });
     }
 
-    fn has_room(&self) -> bool {
+    /// Whether further records can be begun.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
         self.window.unfinished() < self.settings.unfinished_max
     }
 

@@ -29,12 +29,12 @@ impl SharePartition {
         rows(now, unfinished.map(|run| (run, run.first..run.end)))
     }
 
-    /// The records that a release of `selection` would take from their members.
+    /// The records that a release of `selection` would make available.
     #[must_use]
     pub fn selected(&self, now: Mono, selection: &Selection) -> Vec<InFlight> {
         let parts = selection.offsets.iter().flat_map(|offsets| {
             let runs = self.window.overlapping(offsets.clone()).iter();
-            runs.filter(|run| matches!(&run.state, State::Acquired(lock) if selection.has(lock)))
+            runs.filter(|run| selection.has(run))
                 .map(|run| (run, run.first.max(offsets.start)..run.end.min(offsets.end)))
         });
         rows(now, parts)

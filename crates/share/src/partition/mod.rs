@@ -65,7 +65,7 @@ pub enum Input<'a> {
         member: &'a Str,
         acknowledgements: &'a Acknowledgements,
     },
-    /// An operator takes records from their members. They are available without a back-off.
+    /// An operator takes records from their members, or ends their delay. They are available at once.
     Release {
         token: u64,
         selection: &'a Selection,

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use metadata::configs::resolve::{broker_key_of_topic_key, family};
+use metadata::configs::validate::GROUP_BOUNDS;
 use metadata::configs::{self, ConfigKey, Importance, Scope, Status, Update};
 
 use crate::completion;
@@ -164,7 +165,13 @@ fn explained(scope: Scope, scope_text: &str, key: &ConfigKey, settings: &Setting
         Status::NoEffect(why) => ("no-effect", Some(why.to_owned())),
         Status::Refused(why) => ("refused", Some(why.to_owned())),
     };
-    let valid = key.valid.to_string();
+    let mut valid = key.valid.to_string();
+    for (_, bound, is_lower) in GROUP_BOUNDS.iter().filter(|it| it.0 == key.name) {
+        let side = if *is_lower { "least" } else { "most" };
+        if let Some(limit) = winner(&self::layers(&[bound], None, false, settings)) {
+            valid.push_str(&format!(", at {side} {limit} ({bound})"));
+        }
+    }
     KeyExplained {
         key: key.name.to_owned(),
         scope: scope_text.to_owned(),

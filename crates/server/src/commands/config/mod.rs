@@ -232,6 +232,17 @@ async fn get(admin: &mut Admin<TokioEnv>, args: &Get) -> Result<Vec<Setting>> {
         &args.owner.to_string(),
     )
     .await?;
+    if args.owner.group.is_some() && wanted.is_none() {
+        // Brokers list the keys that Kafka 4.3 lacks only if they are set or named.
+        let all = configs::keys(Scope::Group).iter().map(|key| key.name);
+        let missing = all.filter(|name| settings.iter().all(|it| it.key != *name));
+        let missing: Vec<Str> = missing.map(Str::from_static).collect();
+        if !missing.is_empty() {
+            let (resource, what) = (args.owner.resource(), args.owner.to_string());
+            settings.extend(entries(admin, resource, Some(&missing), &what).await?);
+            settings.sort_by(|a, b| a.key.cmp(&b.key));
+        }
+    }
     if args.set_only {
         settings.retain(|setting| setting.source != "default");
     }

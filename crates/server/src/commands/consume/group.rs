@@ -11,9 +11,10 @@ use client::{
 use env::{Clock, Either, Either3, Env, race, race3};
 use env_tokio::{Signals, TokioEnv};
 use protocol::Str;
-use types::Mono;
+use types::{ErrorCode, Mono};
 
 use super::{Consume, POLL, Sink, StallTimer, partitions, stdout_closed, topics};
+use crate::commands::group::change::is_share;
 use crate::exit::{Exit, Failure};
 use crate::output::tell;
 use crate::range::{self, Ends, Point, Range};
@@ -69,7 +70,8 @@ pub(super) async fn read(
         },
         Either::Second(_) => return Err(interrupted()),
     };
-    drop(admin);
+    // This closes its connections.
+    admin = Admin::new(&env, options.clone());
     let failed = |error: client::Error| failed(name, &error);
     let group = GroupOptions {
         auto_commit: None,
@@ -83,7 +85,7 @@ pub(super) async fn read(
     let mut printed = Printed::default();
     let end = print(
         args,
-        &env,
+        &mut admin,
         ends.as_ref(),
         &mut signals,
         &mut member,
@@ -124,7 +126,7 @@ pub(super) async fn read(
 /// Prints records and commits their offsets.
 async fn print(
     args: &Consume,
-    env: &TokioEnv,
+    admin: &mut Admin<TokioEnv>,
     ends: Option<&BTreeMap<TopicPartition, Ends>>,
     signals: &mut Signals,
     member: &mut GroupConsumer<TokioEnv>,
@@ -132,6 +134,7 @@ async fn print(
     sink: &mut Sink,
 ) -> Result<Exit> {
     let name = args.group.as_deref().unwrap_or_default();
+    let env = &admin.cluster().env().clone();
     let failed = |error: client::Error| failed(name, &error);
     let mut stall = StallTimer::new(env, args.connect.timeout);
     let mut empty_polls = 0;
@@ -140,7 +143,8 @@ async fn print(
     loop {
         // A signal ends this loop, so that the member can commit and leave.
         let polled = match race3(member.poll(POLL), signals.next(), &mut closed).await {
-            Either3::First(polled) => polled.map_err(failed)?,
+            Either3::First(Ok(polled)) => polled,
+            Either3::First(Err(error)) => return Err(refused(admin, name, &error).await.into()),
             Either3::Second(_) => return Ok(Exit::Interrupted),
             Either3::Third(()) => return Ok(Exit::Ok),
         };
@@ -210,6 +214,19 @@ async fn print(
 
 fn interrupted() -> anyhow::Error {
     Failure::new(Exit::Interrupted, "interrupted").into()
+}
+
+/// A share group refuses with the same code as a group whose members have other assignors.
+async fn refused(admin: &mut Admin<TokioEnv>, group: &str, error: &client::Error) -> Failure {
+    if error.code() != Some(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)
+        || !is_share(admin, &Str::from(group)).await
+    {
+        return failed(group, error);
+    }
+    let text = format!("group {group} is a share group, which only share consumers can join");
+    Failure::new(Exit::Precondition, text).next(format!(
+        "leave out --group to look at the records; `ottla group share describe {group}` shows those in flight"
+    ))
 }
 
 fn failed(group: &str, error: &client::Error) -> Failure {

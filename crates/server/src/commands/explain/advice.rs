@@ -81,7 +81,8 @@ const ADVICE: &[Advice] = advice! {
         "The member joins again. If this happens often, it polls too rarely: see `max.poll.interval.ms`.";
     INCONSISTENT_GROUP_PROTOCOL:
         "The members of the group have no assignor in common, or use different protocols.",
-        "Give all members at least one common `partition.assignment.strategy`.";
+        "Give all members at least one common `partition.assignment.strategy`. If `ottla group list` shows a share or \
+         streams group of that name, choose another `group.id`.";
     INVALID_GROUP_ID:
         "The group id is missing or invalid.",
         "Set `group.id`.";
@@ -154,7 +155,8 @@ const ADVICE: &[Advice] = advice! {
         "The group has members.",
         "Stop its consumers and try again. `ottla group describe GROUP` shows them.";
     GROUP_ID_NOT_FOUND:
-        "The group does not exist: it never committed an offset, or its offsets have expired.",
+        "The group does not exist: it never committed an offset, or its offsets have expired. A share consumer also gets \
+         this error if a group of another type has the name.",
         "`ottla group list` shows the groups.";
     TOPIC_DELETION_DISABLED:
         "The brokers do not allow topics to be deleted.",

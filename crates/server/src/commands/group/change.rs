@@ -160,6 +160,10 @@ async fn find_group(admin: &mut Admin<TokioEnv>, group: &Str) -> Option<GroupDes
     described.pop()?.1.ok()
 }
 
+pub(crate) async fn is_share(admin: &mut Admin<TokioEnv>, group: &Str) -> bool {
+    (find_group(admin, group).await).is_some_and(|it| it.group_type == SHARE)
+}
+
 /// Fails if the group has members: they would overwrite the new offsets. A dry run only warns.
 pub(crate) async fn refuse_members(
     admin: &mut Admin<TokioEnv>,
@@ -218,20 +222,29 @@ pub(super) async fn seek(
         let at = TopicPartition::new(row.topic.as_str(), row.partition);
         (at, Offset(row.offset))
     });
-    let results = if is_share {
-        admin.alter_share_offsets(&group, &offsets.collect()).await
-    } else {
-        let offsets = offsets.map(|(at, offset)| (at, CommittedOffset::new(offset, None)));
-        admin.alter_group_offsets(&group, &offsets.collect()).await
-    };
-    let results = results.map_err(|error| {
-        Failure::client(&format!("setting the offsets of group {group}"), &error)
-    })?;
+    let results = set_offsets(admin, &group, is_share, offsets.collect()).await?;
     let rows = succeeded(results, rows, &mut tally, "setting the offset of", |row| {
         (row.topic.as_str(), row.partition)
     });
     args.consent.report(output, &rows, &tally)?;
     Ok(tally.exit())
+}
+
+pub(crate) async fn set_offsets(
+    admin: &mut Admin<TokioEnv>,
+    group: &Str,
+    is_share: bool,
+    offsets: BTreeMap<TopicPartition, Offset>,
+) -> Result<BTreeMap<TopicPartition, client::Result<()>>, Failure> {
+    let results = if is_share {
+        admin.alter_share_offsets(group, &offsets).await
+    } else {
+        let offsets = offsets.into_iter();
+        let offsets = offsets.map(|(at, offset)| (at, CommittedOffset::new(offset, None)));
+        admin.alter_group_offsets(group, &offsets.collect()).await
+    };
+    results
+        .map_err(|error| Failure::client(&format!("setting the offsets of group {group}"), &error))
 }
 
 /// The offsets that a seek would set. There are none if `tally` gets a failure.
@@ -313,9 +326,11 @@ fn succeeded<R>(
     rows
 }
 
+/// With `wants_share`, groups of other types are refused.
 pub(super) async fn delete(
     admin: &mut Admin<TokioEnv>,
     args: &Delete,
+    wants_share: bool,
     output: Output,
     deadline: &Deadline,
 ) -> Result<Exit> {
@@ -326,6 +341,10 @@ pub(super) async fn delete(
     for (id, result) in admin.describe_groups(&ids).await {
         match result {
             Ok(group) => {
+                if wants_share && let Err(failure) = super::share::require_share(&group) {
+                    tally.failed(&failure);
+                    continue;
+                }
                 plan.push_str(&format!(
                     "  {id}: {}, {}\n",
                     group.state,
@@ -372,7 +391,7 @@ pub(super) async fn delete_offsets(
     deadline: &Deadline,
 ) -> Result<Exit> {
     let group = Str::from(&args.group);
-    let is_share = (find_group(admin, &group).await).is_some_and(|it| it.group_type == SHARE);
+    let is_share = is_share(admin, &group).await;
     if is_share && args.topic.iter().any(|it| !it.partitions.is_empty()) {
         let text = format!("group {group} is a share group, which can only forget whole topics");
         return Err(Failure::usage(text)

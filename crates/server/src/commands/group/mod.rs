@@ -1,7 +1,7 @@
 //! `ottla group`
 
 pub(crate) mod change;
-mod share;
+pub(crate) mod share;
 pub(crate) mod show;
 
 use anyhow::Result;
@@ -41,7 +41,7 @@ pub(crate) fn run(args: &GroupArgs, output: Output) -> Result<Exit> {
             Command::List(list) => show::list(admin, list, output).await,
             Command::Describe(describe) => show::describe(admin, describe, output).await,
             Command::Seek(seek) => change::seek(admin, seek, false, output, deadline).await,
-            Command::Delete(delete) => change::delete(admin, delete, output, deadline).await,
+            Command::Delete(delete) => change::delete(admin, delete, false, output, deadline).await,
             Command::Share(command) => share::run(admin, command, output, deadline).await,
             Command::DeleteOffsets(delete) => {
                 change::delete_offsets(admin, delete, output, deadline).await

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use client::group::admin::GroupDescription;
-use client::group::share_admin::{InFlight, InFlightState, ReleaseFilter};
+use client::group::share_admin::{InFlightState, ReleaseFilter, Unfinished};
 use client::{Admin, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::Str;
@@ -22,15 +22,23 @@ use crate::exit::{Exit, Failure, Tally};
 use crate::output::{self, Output, rows, table, tell};
 
 /// The type of these groups.
-pub(super) const SHARE: &str = "share";
+pub(crate) const SHARE: &str = "share";
+const DELAYED: &str = "delayed";
 
 /// Show what the workers of a share group hold, take it away from them, or set where the group starts.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
+    /// List share groups.
+    #[command(after_help = "\
+Examples:
+  ottla group share list
+
+Replaces: kafka-share-groups.sh --list")]
+    List,
     Describe(Describe),
     Release(Release),
     /// Set where a share group starts, and forget what it has finished from there on. The group must have no members.
-    /// It is created if it does not exist.
+    /// With --topic, it is created if it does not exist.
     #[command(after_help = "\
 Offsets (--to):
   start  end  100  +10  -10  @2026-01-31  @-1h     as in `ottla consume -o`
@@ -42,11 +50,24 @@ Examples:
 
 Replaces: kafka-share-groups.sh --reset-offsets")]
     Seek(change::Seek),
+    /// Delete share groups, and forget what they have finished. The groups must have no members.
+    #[command(after_help = "\
+Examples:
+  ottla group share delete workers --dry-run
+
+Replaces: kafka-share-groups.sh --delete")]
+    Delete(change::Delete),
 }
 
 /// Show share groups: their lag, and which records are in flight, with whom, since when, and how often they were delivered.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+START is the offset of the first unfinished record. The records from FIRST to LAST have a STATE:
+  acquired    MEMBER holds them, and its lock ends in REMAINING-S seconds
+  available   they wait for a worker
+  delayed     they are due in REMAINING-S seconds
+  dead        they are given up, and wait to be written to the dead-letter topic
+
 Examples:
   ottla group share describe
   ottla group share describe workers --output json | jq '.[].in_flight[] | select(.deliveries > 2)'
@@ -58,7 +79,9 @@ pub(super) struct Describe {
     groups: Vec<String>,
 }
 
-/// Take records away from the members that hold them, so that others get them now. This counts as a failed delivery.
+/// Take records away from the members that hold them, or end their delay, so that workers get them now.
+///
+/// Each record loses one of its deliveries, unless it only waits for a back-off.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -74,7 +97,7 @@ pub(super) struct Release {
     /// Only the records of the member with this id.
     #[arg(long, value_name = "ID", allow_hyphen_values = true, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     member: Option<String>,
-    /// Only this offset, or these offsets.
+    /// Only this offset, or these offsets. Delayed records are released only if they are named here.
     #[arg(long, value_name = "FIRST[-LAST]", value_parser = offsets)]
     offsets: Option<RangeInclusive<i64>>,
     #[command(flatten)]
@@ -96,6 +119,8 @@ rows! {
         partitions: Vec<SharePartition>,
         /// The records that the group has begun but not finished. Apache Kafka does not tell them.
         in_flight: Vec<RecordsInFlight>,
+        /// Why records cannot go on: the limit of locks is reached, or dead letters cannot be written.
+        warnings: Vec<String>,
     }
     /// A partition of a share group.
     struct SharePartition {
@@ -148,6 +173,14 @@ pub(super) async fn run(
     deadline: &Deadline,
 ) -> Result<Exit> {
     match command {
+        Command::List => {
+            output::list(
+                output,
+                &show::groups(admin, &[], &[SHARE.to_owned()]).await?,
+            )?;
+            Ok(Exit::Ok)
+        }
+        Command::Delete(args) => change::delete(admin, args, true, output, deadline).await,
         Command::Describe(args) => describe(admin, args, output).await,
         Command::Release(args) => release(admin, args, output, deadline).await,
         Command::Seek(args) => change::seek(admin, args, true, output, deadline).await,
@@ -198,9 +231,7 @@ async fn describe_one(
 ) -> Result<DescribedShareGroup> {
     let offsets = show::share_offsets(admin, &group.id).await?;
     let all: Vec<TopicPartition> = offsets.keys().cloned().collect();
-    let mut in_flight = (admin.share_in_flight(&group.id, &all).await).map_err(unread)?;
-    let is_kafka = |error: &client::Error| error.code() == Some(ErrorCode::UNSUPPORTED_VERSION);
-    in_flight.retain(|_, it| !it.as_ref().is_err_and(is_kafka));
+    let (in_flight, warnings) = in_flight(admin, &group.id, &all, tally).await?;
     let mut readers = BTreeMap::<_, usize>::new();
     for at in group.members.iter().flat_map(|it| &it.assignment) {
         *readers.entry(at).or_default() += 1;
@@ -218,25 +249,50 @@ async fn describe_one(
         lag: offsets.values().filter_map(|it| it.lag).sum(),
         members: group.members.iter().map(show::member).collect(),
         partitions: partitions.collect(),
-        in_flight: rows_of(in_flight, tally),
+        in_flight,
+        warnings,
     })
+}
+
+/// The records in flight, and the warnings of their partitions.
+pub(crate) async fn in_flight(
+    admin: &mut Admin<TokioEnv>,
+    group: &Str,
+    partitions: &[TopicPartition],
+    tally: &mut Tally,
+) -> Result<(Vec<RecordsInFlight>, Vec<String>), Failure> {
+    let mut found = (admin.share_in_flight(group, partitions).await).map_err(unread)?;
+    let is_kafka = |error: &client::Error| error.code() == Some(ErrorCode::UNSUPPORTED_VERSION);
+    found.retain(|_, it| !it.as_ref().is_err_and(is_kafka));
+    // Partitions often have the same warning.
+    let mut places = BTreeMap::<_, Vec<_>>::new();
+    for (at, result) in &found {
+        for warning in result.iter().flat_map(|it| &it.warnings) {
+            places.entry(warning).or_default().push(at.to_string());
+        }
+    }
+    let warnings = places
+        .iter()
+        .map(|(what, at)| format!("in {}, {what}", output::some(at)));
+    let warnings = warnings.collect();
+    Ok((rows_of(found, tally), warnings))
 }
 
 fn unread(error: client::Error) -> Failure {
     Failure::client("asking for the records in flight", &error)
 }
 
-fn rows_of(
-    results: BTreeMap<TopicPartition, client::Result<Vec<InFlight>>>,
+pub(crate) fn rows_of(
+    results: BTreeMap<TopicPartition, client::Result<Unfinished>>,
     tally: &mut Tally,
 ) -> Vec<RecordsInFlight> {
     let mut rows = Vec::new();
     for (at, result) in results {
         let found = tally.take(&format!("the records in flight of {at}"), result);
-        rows.extend(found.into_iter().flatten().map(|it| {
+        rows.extend(found.into_iter().flat_map(|it| it.records).map(|it| {
             let (state, member, held, remaining) = match it.state {
                 InFlightState::Available(Duration::ZERO) => ("available", None, None, None),
-                InFlightState::Available(delay) => ("delayed", None, None, Some(delay)),
+                InFlightState::Available(delay) => (DELAYED, None, None, Some(delay)),
                 InFlightState::Acquired {
                     member,
                     held,
@@ -273,12 +329,17 @@ fn text(group: &DescribedShareGroup, output: Output) -> String {
         group.members.len(),
         group.lag
     );
+    for warning in &group.warnings {
+        text.push_str(&format!("warning:  {}\n", output::printable(warning)));
+    }
     let tables = [
-        (!group.partitions.is_empty()).then(|| table(output, &group.partitions)),
-        (!group.in_flight.is_empty()).then(|| table(output, &group.in_flight)),
-        (!group.members.is_empty()).then(|| table(output, &group.members)),
+        (!group.partitions.is_empty()).then(|| ("Partitions", table(output, &group.partitions))),
+        (!group.in_flight.is_empty()).then(|| ("In flight", table(output, &group.in_flight))),
+        (!group.members.is_empty()).then(|| ("Members", table(output, &group.members))),
     ];
-    text.extend(tables.iter().flatten().flat_map(|it| ["\n", it]));
+    for (title, table) in tables.iter().flatten() {
+        text.push_str(&format!("\n{title}:\n{table}"));
+    }
     text
 }
 
@@ -315,11 +376,14 @@ async fn release(
             );
         }
         row.first <= row.last
-            && row.member.is_some()
+            && (row.member.is_some() || (row.state == DELAYED && args.offsets.is_some()))
             && (args.member.is_none() || args.member == row.member)
     });
     if rows.is_empty() {
-        tell!("no member holds such records: nothing was changed");
+        match (&args.offsets, &args.member) {
+            (Some(_), None) => tell!("no such record is held or delayed: nothing was changed"),
+            _ => tell!("no member holds such records: nothing was changed"),
+        }
         output::outcome(output, &rows)?;
         return Ok(tally.exit());
     }

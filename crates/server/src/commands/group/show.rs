@@ -14,7 +14,7 @@ use types::ErrorCode;
 use super::share::SHARE;
 use crate::completion;
 use crate::exit::{Exit, Failure, Tally};
-use crate::output::{self, Output, rows, table};
+use crate::output::{self, Output, rows, table, tell};
 use crate::range;
 
 /// List groups.
@@ -166,6 +166,11 @@ pub(super) async fn describe(
     }
     let text: Vec<String> = described.iter().map(|group| text(group, output)).collect();
     output::list_as(output, &described, &text.join("\n"))?;
+    if output.is_text() && described.iter().any(|it| it.group_type == SHARE) {
+        tell!(
+            "in a share group, records after COMMITTED can be finished; `ottla group share describe` shows the others"
+        );
+    }
     Ok(tally.exit())
 }
 

@@ -16,8 +16,8 @@ const FILES: &[(&str, &[u8])] = files! {
     "parts/basics.js" "parts/chart.js" "parts/dialog.js" "parts/icons.js" "parts/palette.js" "parts/settings.js"
     "parts/table.js"
     "screens/access.js" "screens/group.js" "screens/groups.js" "screens/login.js" "screens/nodes.js"
-    "screens/overview.js" "screens/produce.js" "screens/record.js" "screens/records.js" "screens/timeline.js"
-    "screens/topic.js" "screens/topics.js" "screens/transactions.js"
+    "screens/overview.js" "screens/produce.js" "screens/queue.js" "screens/record.js" "screens/records.js"
+    "screens/timeline.js" "screens/topic.js" "screens/topics.js" "screens/transactions.js"
     "vendor/hooks.js" "vendor/htm.js" "vendor/preact.js"
 };
 

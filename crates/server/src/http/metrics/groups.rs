@@ -36,12 +36,12 @@ pub(super) fn write(text: &mut Text, all: &[GroupLag]) {
         .of(&groups, |it| it.members);
     text.gauge(
         "kafka_consumergroup_current_offset",
-        "The committed offset.",
+        "The committed offset, or the first that a share group has not finished.",
     )
     .of(&partitions, |it| it.committed.0);
     text.gauge(
         "kafka_consumergroup_lag",
-        "The high watermark minus the committed offset.",
+        "The high watermark minus the committed offset, or the records that a share group has not finished.",
     )
     .of_known(&partitions, |it| it.records);
     text.gauge(

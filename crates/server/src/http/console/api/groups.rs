@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Admin, CommittedOffset, Repeat, TopicPartition};
+use client::group::share_admin::ReleaseFilter;
+use client::{Admin, Repeat, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::{FindCoordinatorRequest, Str};
 use serde::Deserialize;
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 use types::{ErrorCode, Offset, Uuid};
 
 use super::{Answer, Call};
-use crate::commands::group::{ListedGroup, Selection, change, show};
+use crate::commands::group::{ListedGroup, Selection, change, share, show};
 use crate::commands::topic;
 use crate::exit::Tally;
 use crate::http::console::problem::{Attempt as _, Problem};
@@ -69,6 +70,17 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
     let description = description.when(&format!("group {id}"))?;
     // A partition that does not answer has no lag in its row.
     let group = show::describe_one(call.admin, &description, &mut Tally::quiet()).await?;
+    let mut answer = json!(group);
+    if group.group_type == share::SHARE {
+        let begun = group.partitions.iter().filter(|it| it.committed.is_some());
+        let begun: Vec<_> = begun
+            .map(|it| TopicPartition::new(it.topic.as_str(), it.partition))
+            .collect();
+        let mut tally = Tally::quiet();
+        let (rows, mut warnings) = share::in_flight(call.admin, &id, &begun, &mut tally).await?;
+        warnings.extend(tally.result().err().map(|it| it.message));
+        (answer["in_flight"], answer["warnings"]) = (json!(rows), json!(warnings));
+    }
     let (image, history) = (call.node.monitor.image(), call.node.history.read().await);
     // An assignment can name topics that the user may not describe. Those have no committed offset here.
     let committed = group.partitions.iter().filter(|it| it.committed.is_some());
@@ -78,7 +90,6 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
             .get(&(id.clone(), image.topic(&it.topic)?.id))?;
         Some((it.topic.as_str(), series))
     });
-    let mut answer = json!(group);
     answer["history"] = json!(series.collect::<BTreeMap<_, _>>());
     Ok(answer)
 }
@@ -89,10 +100,11 @@ pub(super) async fn plan(call: Call<'_>) -> Answer {
     let target = change::target(&call.text("to")?).map_err(Problem::invalid)?;
     let selection: Option<String> = call.take("topic")?;
     let selection = selection.map(|it| it.parse::<Selection>()).transpose()?;
+    let is_share = change::is_share(call.admin, &group).await;
     let rows = change::plan_seek(
         call.admin,
         &group,
-        false,
+        is_share,
         target,
         selection.as_slice(),
         &mut tally,
@@ -114,13 +126,10 @@ pub(super) async fn seek(call: Call<'_>) -> Answer {
     change::refuse_members(call.admin, &group, false).await?;
     let offsets = rows.iter().map(|it| {
         let at = TopicPartition::new(it.topic.as_str(), it.partition);
-        (at, CommittedOffset::new(Offset(it.offset), None))
+        (at, Offset(it.offset))
     });
-    let results = call
-        .admin
-        .alter_group_offsets(&group, &offsets.collect())
-        .await;
-    let results = results.when(&format!("setting the offsets of group {group}"))?;
+    let is_share = change::is_share(call.admin, &group).await;
+    let results = change::set_offsets(call.admin, &group, is_share, offsets.collect()).await?;
     let set = results.values().filter(|it| it.is_ok()).count();
     for (at, result) in results {
         result.when(&format!(
@@ -129,6 +138,26 @@ pub(super) async fn seek(call: Call<'_>) -> Answer {
         ))?;
     }
     Ok(json!({}))
+}
+
+/// Releases records of one partition: those of `member`, those from the first to the last of `offsets`, or both.
+pub(super) async fn release(call: Call<'_>) -> Answer {
+    let group = Str::from(call.text("group")?);
+    let at = TopicPartition::new(call.text("topic")?.as_str(), call.take("partition")?);
+    let member: Option<String> = call.take("member")?;
+    let offsets: Option<(i64, i64)> = call.take("offsets")?;
+    let filter = ReleaseFilter {
+        member: member.map(Str::from),
+        offsets: offsets.map(|(first, last)| first..=last),
+    };
+    let released = call
+        .admin
+        .release_share_records(&group, &[at], &filter)
+        .await;
+    let mut tally = Tally::quiet();
+    let rows = share::rows_of(released.when("releasing records")?, &mut tally);
+    tally.result()?;
+    Ok(json!(rows))
 }
 
 pub(super) async fn delete(call: Call<'_>) -> Answer {

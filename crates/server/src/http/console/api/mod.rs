@@ -66,6 +66,7 @@ pub(super) async fn change(name: &str, call: Call<'_>) -> Answer {
         "topic/delete" => topics::delete(call).await,
         "produce" => records::produce(call).await,
         "group/seek" => groups::seek(call).await,
+        "group/release" => groups::release(call).await,
         "group/delete" => groups::delete(call).await,
         "transactions/abort" => transactions::abort(call).await,
         "transactions/abort-hanging" => transactions::abort_hanging(call).await,

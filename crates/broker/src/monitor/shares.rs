@@ -1,0 +1,76 @@
+//! How far share groups are. Their coordinator knows their partitions, and the share coordinators the rest.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use env::Env;
+use futures_util::future::join_all;
+use group::GroupSample;
+use protocol::Str;
+use share::ShareKey;
+use share::coordinator::{NO_START, Summarize};
+use types::TopicPartition;
+
+use super::ANSWER_MS;
+use crate::context::Context;
+use crate::share::state;
+use crate::wait::within;
+
+/// What is missing in the samples of share groups.
+pub(super) struct Shares {
+    /// By group and partition: how many records after the start offset are finished.
+    pub finished: BTreeMap<(Str, TopicPartition), i64>,
+    /// Whether all share coordinators have answered.
+    pub is_complete: bool,
+}
+
+/// Gives each share group its start offsets as committed offsets. A topic gets all of them, or none.
+pub(super) async fn add_offsets<E: Env>(
+    context: &Arc<Context<E>>,
+    groups: &mut [GroupSample],
+) -> Shares {
+    let (image, mut asked) = (context.image(), Vec::new());
+    for (place, group) in groups.iter().enumerate() {
+        for (id, indexes) in &group.share_partitions {
+            let Some(topic) = image.topic_by_id(*id) else {
+                continue;
+            };
+            let ask = |index: &i32| {
+                let (group_id, partition) = (group.group_id.clone(), topic.id_of(*index));
+                let key = ShareKey {
+                    group_id,
+                    partition,
+                };
+                async move {
+                    let summary = Box::pin(state::ask(context, Summarize { key }));
+                    Some((
+                        partition,
+                        within(&context.env, ANSWER_MS, summary).await?.ok()?,
+                    ))
+                }
+            };
+            let (name, summaries) = (topic.name.clone(), join_all(indexes.iter().map(ask)));
+            asked.push(async move { (place, name, summaries.await) });
+        }
+    }
+    let (mut finished, mut is_complete) = (BTreeMap::new(), true);
+    for (place, topic, summaries) in join_all(asked).await {
+        if summaries.iter().any(Option::is_none) {
+            is_complete = false;
+            continue;
+        }
+        let (group, mut offsets) = (&mut groups[place], Vec::new());
+        for (id, summary) in summaries.into_iter().flatten() {
+            if summary.start_offset != NO_START {
+                let count = summary.delivery_complete_count.max(0);
+                finished.insert((group.group_id.clone(), id), count.into());
+                offsets.push((id.partition.0, summary.start_offset));
+            }
+        }
+        group.offsets.push((topic, offsets));
+    }
+    Shares {
+        finished,
+        is_complete,
+    }
+}
