@@ -1,6 +1,6 @@
 // Members of a share group, one thread each. Usage: Workers BOOTSTRAP GROUP TOPIC COUNT MODE RECORDS_PER_POLL
 //
-// MODE is `work`, `stuck` (takes records once and keeps them) or `count` (prints only when and how many it got).
+// MODE is `work`, or `stuck`: it takes records once and keeps them.
 // In mode `work` the value of a record says what to do with it: `release`, `reject`, `renew` (once), `late` (wait until
 // the next delivery), or anything else to accept it.
 // Prints `got PARTITION OFFSET DELIVERY_COUNT`, and `done PARTITION OFFSET` when the broker has confirmed an acceptance.
@@ -23,7 +23,7 @@ public class Workers {
                 "bootstrap.servers", args[0],
                 "group.id", args[1],
                 "max.poll.records", args[5],
-                "share.acknowledgement.mode", args[4].equals("count") ? "implicit" : "explicit",
+                "share.acknowledgement.mode", "explicit",
                 "share.acquire.mode", "record_limit",
                 "max.poll.interval.ms", Integer.MAX_VALUE,
                 "enable.metrics.push", false,
@@ -46,10 +46,6 @@ public class Workers {
         while (true) {
             var records = consumer.poll(Duration.ofSeconds(5));
             if (records.isEmpty()) continue;
-            if (mode.equals("count")) {
-                System.out.println("count " + System.currentTimeMillis() + " " + records.count());
-                continue;
-            }
             for (var record : records) {
                 System.out.println("got " + record.partition() + " " + record.offset() + " " + record.deliveryCount().get());
             }

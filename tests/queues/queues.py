@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Share groups with Java's and Python's clients and Kafka's tools. README.md describes the stories.
 
-  queues.py [--kafka] [STORY ...]      without a story: those that CI runs
+  queues.py [--kafka] [STORY ...]      without a story: all, as in CI
+  queues.py --compare [BROKER ...]     a hundred workers with ottla, kafka and rabbitmq; --records N
 """
 
 import argparse
@@ -16,6 +17,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / name) for name in ("clients", "tools", "cluster")]
 import run as clients  # noqa: E402
+from compare import compare  # noqa: E402
 from nodes import LIMIT, Cluster, KafkaNode, Node, expect, until  # noqa: E402
 from support.broker import ROOT, Results, binary  # noqa: E402
 from tools import Wrong, lack, tool, want  # noqa: E402
@@ -81,11 +83,9 @@ class Queue:
         self.programs.append(program)
         return program
 
-    def workers(self, count, mode="work", records_per_poll=10, group=None):
+    def workers(self, count, mode="work", records_per_poll=10):
         command = clients.java(HERE / "Workers.java")[0]
-        if mode == "count":
-            command.remove("-XX:TieredStopAtLevel=1")
-        arguments = (self.cluster.bootstrap, group or self.name, self.name, count, mode, records_per_poll)
+        arguments = (self.cluster.bootstrap, self.name, self.name, count, mode, records_per_poll)
         return self.start([*command, *map(str, arguments)])
 
     def kill(self, program):
@@ -205,6 +205,7 @@ def deleted_while_waiting(queue):
 
     until("the group exists", lambda: queue.name in queue.cluster.run("group", "list"))
     until("delayed records fill the window", lambda: has_started_at(0))
+    until("a warning", lambda: "the limit of 100 records in flight" in queue.cluster.run("group", "share", "describe", queue.name))
     queue.cluster.run("topic", "trim", queue.name, "--before", 120, "--yes")
     until("the group has passed the deleted records", lambda: has_started_at(120))
     expect("deliveries", queue.events("got"), [])
@@ -259,6 +260,32 @@ def example(queue):
     expect("output", sorted(worker.file.read_text().splitlines()), ["sent to ann@example.org", *tries])
     delayed = queue.cluster.ask("group share describe mailers")[0]["in_flight"]
     expect("the mail for tomorrow", [it["state"] for it in delayed if it["first"] == 0], ["delayed"])
+    expect("released without an offset", [it for it in queue.cluster.ask("group share release mailers --dry-run") if it["first"] == 0], [])
+    queue.cluster.run("group", "share", "release", "mailers", "--offsets", 0, "--yes")
+    until("the mail for tomorrow is sent", lambda: "sent to later@example.org" in worker.file.read_text())
+
+
+def mistakes(queue):
+    run, name = queue.cluster.run, queue.name
+    queue.create(1, "errors.deadletterqueue.topic.name=dlq.late")
+    change = ("config", "set", "--group", name)
+    want(run(*change, "share.delivery.count.limit=20", code=1), r"group.share.max.delivery.count.limit, which is 10")
+    want(run("config", "explain", "share.delivery.count.limit"), r"at most 10 \(group.share.max")
+    want(run(*change, "errors.deadletterqueue.topic.name=failed", code=1), r'must begin with "dlq."')
+    want(run("config", "get", "--group", name), r"^ottla.share.order +none +default")
+    queue.produce(["reject"])
+    worker = queue.workers(1)
+    until("the group exists", lambda: name in run("group", "share", "list"))
+    until("describe says why the letter waits", lambda: "topic dlq.late does not exist" in run("group", "share", "describe", name))
+    run("topic", "create", "dlq.late", "-c", "errors.deadletterqueue.group.enable=true")
+    queue.await_lag(0)
+    expect("warnings", queue.describe()["warnings"], [])
+    want(run("consume", name, "--group", name, code=7), r"is a share group", r"leave out --group")
+    queue.kill(worker)
+    run("group", "seek", "readers", "--to", "start", "--topic", name, "--yes")
+    run("group", "share", "seek", "idle", "--to", "start", "--topic", name, "--yes")
+    want(run("group", "share", "delete", "idle", "readers", "--yes", code=3), r"readers is a classic group")
+    expect("share groups", [it["group"] for it in queue.cluster.ask("group share list")], [name])
 
 
 def failover(queue):
@@ -281,37 +308,23 @@ def failover(queue):
     return queue.audit([(partition, offset) for partition in range(3) for offset in range(rounds * count)])
 
 
-def rate(queue):
-    count, figures = 2_000_000, []
-    queue.create()
-    for _ in range(10):
-        queue.produce(["x" * 100] * (count // 10))
-    for workers, records_per_poll in ((10, 200), (100, 10)):
-        group = f"rate-{workers}"
-        queue.cluster.run("config", "set", "--group", group, "share.auto.offset.reset=earliest")
-        program = queue.workers(workers, "count", records_per_poll, group)
-        # The first fifth warms the JVMs up.
-        until("half of the records", lambda: sum(it[1] for it in queue.events("count", program)) >= count // 2)
-        queue.kill(program)
-        polls = queue.events("count", program)
-        polls = polls[len(polls) // 5 :]
-        per_second = sum(it[1] for it in polls[1:]) * 1000 // (polls[-1][0] - polls[0][0])
-        figures.append(f"{per_second} records/s with {workers} workers that take {records_per_poll} at a time")
-    return "; ".join(figures)
-
-
-USUAL = (acknowledgements, lock, kafka_tools, added_partition, deleted_while_waiting, hundred, example, failover)
-STORIES = {story.__name__: story for story in (*USUAL, rate)}
+USUAL = (acknowledgements, lock, kafka_tools, added_partition, deleted_while_waiting, hundred, example, mistakes, failover)
+STORIES = {story.__name__: story for story in USUAL}
 
 
 def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--kafka", action="store_true", help="run Apache Kafka instead of Ottla")
+    parser.add_argument("--compare", nargs="*", choices=("ottla", "kafka", "rabbitmq"), help="measure these, or all three")
+    parser.add_argument("--records", type=int, default=600_000, help="for --compare")
     parser.add_argument("stories", nargs="*")
     options = parser.parse_args()
     if unknown := set(options.stories) - set(STORIES):
         parser.error(f"there is no story {min(unknown)}")
     results = Results("queues")
+    if options.compare is not None:
+        compare(results, lambda kind: configured(kind, ALONE), options.records, options.compare)
+        return results.close()
     for story in [STORIES[name] for name in options.stories] or USUAL:
         name, size = story.__name__, 3 if story is failover else 1
         kind = configured(KafkaNode if options.kafka else Node, SETTINGS + (ALONE if size == 1 else ""))
