@@ -19,7 +19,11 @@ pub struct Mutant {
 }
 
 /// The families of bugs of which the swarm must find most.
-pub const GOALS: [&[&str]; 2] = [&["REP", "CON", "CTL", "OTT"], &["TXN", "GRP", "CMP"]];
+pub const GOALS: [&[&str]; 3] = [
+    &["REP", "CON", "CTL", "OTT"],
+    &["TXN", "GRP", "CMP"],
+    &["SHR"],
+];
 
 impl Mutant {
     /// Whether it belongs to one of these families, and a run of whole nodes could show it.
@@ -436,10 +440,12 @@ pub const MUTANTS: &[Mutant] = &[
         "a leader counts what followers had in an older epoch"),
     bug("REP-45", "partition", &["R3"], "specs",
         "a follower below the high watermark joins the ISR"),
-    bug("SHR-01", "share", &["SH3", "SH4"], "specs",
+    bug("SHR-01", "share", &["SH2", "SH3", "SH4"], "specs",
         "a read of share state does not fence earlier leaders"),
     bug("SHR-02", "share", &["SH2", "V1"], "specs",
         "a write of share state raises the state epoch"),
+    bug("SHR-05", "group", &["SH6"], "group",
+        "a partition that is added later starts at `latest`"),
     bug("SHR-06", "share", &["SH3", "SH4"], "specs",
         "a repeated initialisation resets a share partition"),
     bug("SHR-07", "share", &["SH3", "SH4"], "specs",
@@ -450,14 +456,40 @@ pub const MUTANTS: &[Mutant] = &[
         "a member whose lock has ended can acknowledge the record of the next one"),
     bug("SHR-10", "share", &["V1"], "specs",
         "the records of a session that has ended stay acquired for ever"),
+    bug("SHR-aborted", "broker", &["SH13"], "",
+        "a share partition does not learn which transactions were aborted"),
+    bug("SHR-backoff", "share", &["SH12"], "specs",
+        "a record comes back without its back-off"),
+    bug("SHR-basket", "broker", &["SH3", "SH6"], "",
+        "the records of one partition push those of another out of the response"),
+    bug("SHR-copy", "broker", &["SH13"], "",
+        "a dead letter has the copy of a neighbour in the batch"),
     bug("SHR-count", "share", &["SH3"], "specs",
         "a new leader forgets the delivery counts"),
+    bug("SHR-delay", "share", &["SH12"], "specs",
+        "a record is delivered before its time"),
+    bug("SHR-epoch", "broker", &["SH2", "SH3", "SH4"], "",
+        "a leader keeps its share partition although another node has led in between"),
+    bug("SHR-expiry", "share", &["SH6", "SH10"], "specs",
+        "the end of a lock archives the record"),
+    bug("SHR-isolation", "broker", &["SH13"], "",
+        "a share group with `read_committed` reads past the last stable offset"),
+    bug("SHR-jobs", "broker", &["A0", "SH4", "SH6", "SH10"], "",
+        "reads and writes of a share partition outlive its state"),
     bug("SHR-key", "share", &["SH11"], "specs",
         "the next record of a key is delivered before the end of the last one is stored"),
     bug("SHR-letter", "share", &["SH10"], "specs",
         "a new leader archives records without their dead letters"),
+    bug("SHR-renew", "share", &["SH2"], "specs",
+        "a renewal does not prolong the lock"),
+    bug("SHR-reset", "broker", &["SH2", "SH3", "SH4"], "",
+        "a leader keeps its share partition after a reset of the group"),
+    bug("SHR-skip", "share", &["SH6", "SH10"], "specs",
+        "a new leader archives the records that were released"),
     bug("SHR-start", "share", &["SH6"], "specs",
         "the first start offset is not stored, so the next leader chooses a later one"),
+    bug("SHR-stuck", "broker", &["V1"], "",
+        "no dead letter is written after one write has failed"),
     bug("STO-01", "storage", &["L11", "L6", "R10"], "storage",
         "recovery does not check the checksum of the last batch"),
     bug("STO-01/b", "storage", &["L11", "L6", "R10"], "storage",
@@ -653,7 +685,7 @@ mod tests {
     use super::*;
     use std::path::Path;
 
-    /// Every name in the list is planted somewhere.
+    /// Every name in the list is planted somewhere, and every planted name is in the list.
     #[test]
     fn the_list_is_true() {
         let mut text = String::new();
@@ -667,6 +699,10 @@ mod tests {
             for id in mutant.expected {
                 assert_ne!(crate::oracles::name_of(id), "unknown", "{}", mutant.name);
             }
+        }
+        for rest in text.split("mutant!(\"").skip(1) {
+            let (name, _) = rest.split_once('"').unwrap();
+            assert!(MUTANTS.iter().any(|it| it.name == name), "{name}");
         }
     }
 

@@ -48,7 +48,7 @@ const MUTANTS: [(&str, fn()); 12] = [
 ];
 
 /// The bugs that must change a transcript.
-const IN_TRANSCRIPTS: [(&str, &[&str]); 4] = [
+const IN_TRANSCRIPTS: [(&str, &[&str]); 5] = [
     (
         include_str!("transcripts/transactions.txt"),
         &["GRP-07", "GRP-15", "GRP-16", "GRP-17", "TXN-41"],
@@ -65,6 +65,7 @@ const IN_TRANSCRIPTS: [(&str, &[&str]); 4] = [
         include_str!("transcripts/consumer_migration.txt"),
         &["GRP-24/c"],
     ),
+    (include_str!("transcripts/share_members.txt"), &["SHR-05"]),
 ];
 
 #[test]

@@ -360,6 +360,7 @@ impl History {
     pub fn stopped(&self, node: BrokerId, is_clean: bool) {
         let mut inner = self.lock();
         inner.catalog.policies.stopped(node);
+        inner.queue.stopped(node.0);
         let is_healed = inner.draining;
         let known = inner.nodes.entry(node).or_default();
         known.has_crashed |= !is_clean;

@@ -41,7 +41,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, focus: Focus) {
     };
     scenario.world.buggify |= by_hand;
     make_room(scenario);
-    aim_faults(rng, scenario);
+    aim_faults(rng, scenario, &TARGETS);
     configure(rng, scenario, &pipeline);
     if scenario.cluster.nodes.len() > 1 {
         let apis = [ApiKey::WRITE_TXN_MARKERS, ApiKey::ADD_PARTITIONS_TO_TXN];
@@ -86,12 +86,12 @@ pub(super) fn make_room(scenario: &mut Scenario) {
     scenario.cluster.begins_old = false;
 }
 
-fn aim_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+pub(super) fn aim_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario, targets: &[&str]) {
     for planned in &mut scenario.faults {
         if let Fault::NoSpaceIn { topic } = &mut planned.fault
             && topic == "load"
         {
-            *topic = text(TARGETS[rng.index(TARGETS.len())]);
+            *topic = text(targets[rng.index(targets.len())]);
         }
     }
 }

@@ -3,30 +3,55 @@
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
-use super::pipeline::{disturb_coordinators, lose_a_moment, make_room};
+use super::pipeline::{aim_faults, disturb_coordinators, lose_a_moment, make_room};
 use super::text;
 use crate::scenario::Scenario;
-use crate::workloads::queue::Queue;
+use crate::workloads::queue::{Queue, Reset, TARGETS};
 
 pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    scenario.queue = Some(Queue {
-        partitions: 1 + rng.below(2) as i32,
+    let resets = [
+        Reset::Seek,
+        Reset::Seek,
+        Reset::DeleteOffsets,
+        Reset::DeleteGroup,
+    ];
+    let queue = Queue {
+        partitions: [1, 1, 2, 2, 3][rng.index(5)],
         workers: 2 + rng.below(2) as u32,
+        greedy: rng.coin(),
         delivery_limit: rng.between(2, 6) as i16,
         lock_ms: rng.between(1_000, 1_500),
-        backoff_ms: [0, 0, 50][rng.index(3)],
+        backoff_ms: [0, 0, 0, 50, 300][rng.index(5)],
+        delay_ms: [0, 0, 0, 0, 300][rng.index(5)],
+        latest: rng.chance(350_000),
         by_key: rng.chance(400_000),
         dead_letters: rng.chance(700_000),
         letters_wait: rng.chance(200_000),
+        transactions: rng.chance(250_000),
+        compacts: rng.chance(150_000),
         deletes: rng.chance(300_000),
+        releases: rng.chance(200_000),
+        grows: rng.chance(300_000),
+        reset: rng.chance(300_000).then(|| resets[rng.index(resets.len())]),
         pause_ms_max: rng.magnitude(100, 700),
         mischief_ppm: rng.magnitude(150_000, 600_000) as u32,
-    });
+    };
     make_room(scenario);
+    aim_faults(rng, scenario, &TARGETS);
+    if queue.delay_ms > 0 {
+        scenario.world.clocks = false;
+        (scenario.faults).retain(|planned| !Queue::skews_clocks(&planned.fault));
+    }
     let cluster = &mut scenario.cluster;
     let (replicas, min_isr) = (cluster.replicas() as u64, cluster.min_isr() as u64);
     let mut set = |key: &str, value: u64| cluster.configs.insert(key.to_owned(), text(value));
     set("group.share.min.record.lock.duration.ms", 1_000);
+    // The partitions of a killed worker wait until its session ends.
+    set("group.share.min.session.timeout.ms", 8_000);
+    set("group.share.session.timeout.ms", 8_000);
+    if queue.compacts {
+        set("log.cleaner.backoff.ms", rng.magnitude(100, 500));
+    }
     set("group.share.assignment.interval.ms", [0, 200][rng.index(2)]);
     for (key, value) in [
         ("state.topic.num.partitions", 1 + rng.below(2)),
@@ -47,4 +72,5 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     for _ in 0..rng.below(3) {
         lose_a_moment(rng, scenario);
     }
+    scenario.queue = Some(queue);
 }

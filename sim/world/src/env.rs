@@ -59,6 +59,12 @@ impl SimEnv {
             .clone()
     }
 
+    /// The simulated time. It is for checks: no node has a clock that is so true.
+    #[must_use]
+    pub fn now_ns(&self) -> u64 {
+        self.0.handle.lock().now
+    }
+
     /// The number of earlier processes on this node.
     #[must_use]
     pub fn earlier_processes(&self) -> u32 {

@@ -25,6 +25,7 @@ const FENCED: &str = "SH7: only the newest leader of the newest state writes";
 const BOUNDED: &str = "SH8: no more records are unfinished than the window allows";
 const LETTER: &str = "SH10: a record that was given up is archived after its dead letter";
 const ORDERED: &str = "SH11: a record is delivered after the earlier ones with its key are over";
+const WAITS: &str = "SH12: a record is delivered after its time, and again after its back-off";
 const DRAINS: &str = "V12: a member that accepts everything empties the queue";
 
 const DELIVERY_LIMIT: i16 = 2;
@@ -37,6 +38,8 @@ pub(crate) struct Shares {
     /// Whether the log begins empty, and the group at `latest`.
     starts_late: bool,
     has_dead_letters: bool,
+    /// Whether the first record has a time, and the group a back-off.
+    waits: bool,
     bounds: Bounds<Event>,
 }
 
@@ -47,6 +50,7 @@ impl fmt::Display for Shares {
             (self.is_ordered(), " ordered by key"),
             (self.starts_late, " after `latest`"),
             (self.has_dead_letters, " with dead letters"),
+            (self.waits, " with a delay and a back-off"),
         ] {
             f.write_str(if is_set { text } else { "" })?;
         }
@@ -65,7 +69,9 @@ pub(crate) enum Event {
     Release,
     Reject,
     Renew,
-    /// The first locks of a leader end.
+    /// Half the time of a lock passes.
+    Tick,
+    /// Time passes until the next lock, back-off or delay of a leader ends.
     Expire,
     /// The session of a member ends.
     Leave,
@@ -119,7 +125,7 @@ impl Model for Shares {
                 Event::Release | Event::Reject | Event::Renew => {
                     actions.extend(grants().map(|grant| Action::Say(grant, event)));
                 }
-                Event::Expire | Event::Leave | Event::LateWrite => {
+                Event::Tick | Event::Expire | Event::Leave | Event::LateWrite => {
                     actions.extend(leaders.clone().map(|it| Action::HappenAt(it, event)));
                 }
                 _ => actions.push(Action::Happen(event)),
@@ -148,6 +154,7 @@ impl Model for Shares {
             BOUNDED,
             LETTER,
             ORDERED,
+            WAITS,
             CORE_CHECKS
         ];
         all.push(Property::<Self>::always(DRAINS, |model, it| {

@@ -7,8 +7,8 @@ use crate::parts::Bounds;
 
 #[rustfmt::skip]
 const EVERYTHING: Bounds<Event> = &[
-    (3, Release), (2, Reject), (1, Renew), (2, Expire), (1, Leave), (2, LateWrite), (2, FailOver),
-    (1, Delete), (1, Initialize), (1, Reset),
+    (3, Release), (2, Reject), (1, Renew), (1, Tick), (2, Expire), (1, Leave), (2, LateWrite),
+    (2, FailOver), (1, Delete), (1, Initialize), (1, Reset),
 ];
 
 fn model(keys: &'static str, bounds: Bounds<Event>) -> Shares {
@@ -16,6 +16,7 @@ fn model(keys: &'static str, bounds: Bounds<Event>) -> Shares {
         keys,
         starts_late: false,
         has_dead_letters: false,
+        waits: false,
         bounds,
     }
 }
@@ -34,15 +35,26 @@ fn with_letters(model: Shares) -> Shares {
     }
 }
 
+fn with_waits(model: Shares) -> Shares {
+    Shares {
+        waits: true,
+        ..model
+    }
+}
+
 #[rustfmt::skip]
 pub(crate) fn all() -> Vec<Scenario> {
     vec![
-        Scenario::new("m10-locks", model("xxx", &[(1, Expire), (1, Renew), (1, Leave)]))
-            .kills(&["SHR-02", "SHR-07", "SHR-09", "SHR-10"]),
+        Scenario::new("m10-locks", model("xxx", &[(1, Expire), (1, Leave)]))
+            .kills(&["SHR-02", "SHR-07", "SHR-09", "SHR-10", "SHR-expiry"]),
+        Scenario::new("m10-renew", model("xx", &[(1, Tick), (1, Renew), (2, Expire)]))
+            .kills(&["SHR-renew"]),
+        Scenario::new("m10-waits", with_waits(model("xx", &[(1, Release), (2, Expire), (1, FailOver)])))
+            .kills(&["SHR-backoff", "SHR-delay"]),
         Scenario::new("m10-window", model("xxxx", &[(1, Release), (1, Delete)]))
             .kills(&["SHR-08"]),
         Scenario::new("m10-fail-over", model("xx", &[(1, Release), (1, FailOver), (1, LateWrite)]))
-            .kills(&["SHR-01", "SHR-count"]),
+            .kills(&["SHR-01", "SHR-count", "SHR-skip"]),
         Scenario::new("m10-start", at_latest(model("xx", &[(1, FailOver), (1, Initialize), (1, Reset)])))
             .kills(&["SHR-06", "SHR-start"]),
         Scenario::new("m10-letters", with_letters(model("xx", &[(1, Reject), (1, FailOver)])))

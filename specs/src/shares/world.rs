@@ -15,12 +15,15 @@ use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, Offset, Wall};
 use super::coordinator::{Coordinator, KEY};
 use super::{
     Action, BOUNDED, COUNTED, DELIVERY_LIMIT, DURABLE, Event, FENCED, FINAL, LETTER, NONE_SKIPPED,
-    ONE_HOLDER, ORDERED, Shares, UNFINISHED_MAX,
+    ONE_HOLDER, ORDERED, Shares, UNFINISHED_MAX, WAITS,
 };
 use crate::parts::{Broken, Shared, Spent};
 
 const MEMBERS: [Str; 2] = [Str::from_static("a"), Str::from_static("b")];
-const LOCK_MS: i64 = 1;
+/// A tick takes 1 ms, so a renewal can move the end of a lock.
+const LOCK_MS: i64 = 2;
+/// The back-off, and the time of the first record on the clock of each leader.
+const WAIT_MS: i64 = 2;
 const RECORDS_MAX: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Hash)]
@@ -70,8 +73,27 @@ pub(crate) struct Leader {
     letters: Vec<DeadLetter>,
     /// For each record: who holds it, until when, and in which delivery.
     locks: [Option<(usize, Mono, i16)>; RECORDS_MAX],
+    /// For each record: when its back-off ends, if the group has one.
+    due: Option<[Mono; RECORDS_MAX]>,
     /// For each record: the acknowledgement that waits for its answer, and its delivery.
     unanswered: [Option<(i8, i16)>; RECORDS_MAX],
+}
+
+impl Leader {
+    /// Ends the locks of which `has_ended` says so.
+    fn end_locks(&mut self, has_ended: impl Fn(usize, Mono) -> bool) {
+        for place in 0..RECORDS_MAX {
+            if (self.locks[place].take_if(|lock| has_ended(lock.0, lock.1))).is_some() {
+                self.back_off(place);
+            }
+        }
+    }
+
+    fn back_off(&mut self, place: usize) {
+        if let Some(due) = &mut self.due {
+            due[place] = self.now.after_ms(WAIT_MS);
+        }
+    }
 }
 
 /// Acknowledge types.
@@ -122,6 +144,9 @@ impl World {
                 let _ = self.apply(write);
             }
             Action::WriteLetters(leader) => self.write_letters(leader)?,
+            Action::HappenAt(leader, Event::Tick) => {
+                self.advance(leader, self.leaders[leader].now.after_ms(1))?;
+            }
             Action::HappenAt(leader, Event::Expire) => self.expire(leader)?,
             Action::HappenAt(leader, Event::Leave) => self.leave(leader)?,
             Action::HappenAt(leader, _) => {
@@ -201,7 +226,9 @@ impl World {
             delivery_limit: DELIVERY_LIMIT,
             unfinished_max: UNFINISHED_MAX,
             has_dead_letters: model.has_dead_letters,
+            backoff_ms: if model.waits { WAIT_MS } else { 0 },
             rules: Rules {
+                delay_ms: model.waits.into(),
                 is_ordered_by_key: model.is_ordered(),
                 ..Rules::default()
             },
@@ -215,6 +242,7 @@ impl World {
         *self.leaders[leader] = Leader {
             core: Some(core),
             state_epoch: state.state_epoch,
+            due: model.waits.then(Default::default),
             ..Leader::default()
         };
         self.step(leader, Input::Timer).map(drop)
@@ -231,11 +259,16 @@ impl World {
         let batch = |offset: i64| LogBatch {
             offsets: offset..offset + 1,
             bytes: Bytes::new(),
-            content: match model.is_ordered() {
+            content: match model.is_ordered() || model.waits {
                 true => Content::Records(vec![RecordFacts {
                     offset,
-                    key: Some(model.keys.as_bytes()[offset as usize].into()),
-                    not_before: Wall(0),
+                    key: (model.is_ordered())
+                        .then(|| model.keys.as_bytes()[offset as usize].into()),
+                    not_before: Wall(if model.waits && offset == 0 {
+                        WAIT_MS
+                    } else {
+                        0
+                    }),
                 }]),
                 false => Content::Unread,
             },
@@ -277,6 +310,11 @@ impl World {
         let was_free = leader.locks[place].replace(lock).is_none();
         self.broken.unless(was_free, ONE_HOLDER);
         self.broken.unless(count <= DELIVERY_LIMIT, COUNTED);
+        if let Some(due) = leader.due {
+            let is_early = (offset, count) == (0, 1) && leader.now < Mono(0).after_ms(WAIT_MS);
+            self.broken
+                .unless(!is_early && leader.now >= due[place], WAITS);
+        }
         self.grants.insert(grant);
         if leader.state_epoch != self.state_epoch {
             return;
@@ -317,6 +355,9 @@ impl World {
             it.locks[place] =
                 (verdict == RENEW).then_some((member, it.now.after_ms(LOCK_MS), count));
             it.unanswered[place] = Some((verdict, count));
+            if verdict == RELEASE {
+                it.back_off(place);
+            }
             if it.state_epoch == self.state_epoch {
                 self.records[place].is_accepted |= verdict == ACCEPT;
                 self.records[place].may_be_given_up |= verdict == REJECT;
@@ -352,20 +393,20 @@ impl World {
     }
 
     fn expire(&mut self, leader: usize) -> Option<()> {
-        let it = &mut *self.leaders[leader];
+        let deadline = self.leaders[leader].core.as_ref()?.deadline();
         // No run takes so long.
-        it.now = (it.core.as_ref()?.deadline()).filter(|at| *at < Mono(u64::MAX))?;
-        for lock in &mut it.locks {
-            lock.take_if(|lock| lock.1 <= it.now);
-        }
+        self.advance(leader, deadline.filter(|at| *at < Mono(u64::MAX))?)
+    }
+
+    fn advance(&mut self, leader: usize, now: Mono) -> Option<()> {
+        self.leaders[leader].now = now;
+        self.leaders[leader].end_locks(|_, until| until <= now);
         self.step(leader, Input::Timer).map(drop)
     }
 
     /// The members are alike, so it is always the first that leaves.
     fn leave(&mut self, leader: usize) -> Option<()> {
-        for lock in &mut self.leaders[leader].locks {
-            lock.take_if(|lock| lock.0 == 0);
-        }
+        self.leaders[leader].end_locks(|member, _| member == 0);
         (self.grants).retain(|it| (it.leader, it.member) != (leader, 0));
         self.step(leader, Input::Left(&MEMBERS[0])).map(drop)
     }
@@ -408,7 +449,8 @@ impl World {
         step: impl FnOnce(&mut SharePartition, Now, &mut Vec<Effect>),
     ) -> Option<Vec<Effect>> {
         let (it, mut effects) = (&mut *self.leaders[leader], Vec::new());
-        let (core, mono, wall) = (it.core.as_mut()?, it.now, Wall(0));
+        let (core, mono) = (it.core.as_mut()?, it.now);
+        let wall = Wall(mono.since(Mono(0)).as_millis() as i64);
         step(core, Now { mono, wall }, &mut effects);
         let unfinished = core.in_flight(mono).into_iter().flat_map(|it| it.offsets);
         (self.broken).unless(unfinished.count() as i64 <= UNFINISHED_MAX, BOUNDED);

@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard};
 use protocol::{Records, Str};
 use share::partition::{Acquired, Delivery, Demand, LogRead, Refusal};
 use tokio::sync::Notify;
-use types::{Mono, Offset, TopicPartition};
+use types::{Mono, Offset, TopicPartition, mutant};
 
 use crate::memory::Held;
 
@@ -160,6 +160,9 @@ impl Content {
     }
 
     fn add(&mut self, partition: TopicPartition, read: &LogRead, acquired: Acquired) {
+        if mutant!("SHR-basket") {
+            self.parts.retain(|it, _| *it == partition);
+        }
         let part = self.parts.entry(partition).or_default();
         for batch in acquired.batches.iter().map(|place| &read.batches[*place]) {
             if part.last_batch.replace(batch.offsets.start) != Some(batch.offsets.start) {

@@ -18,7 +18,7 @@ use records::{Batch, BatchBuilder, Codec, Record, RecordIter};
 use share::ShareKey;
 use share::partition::{DeadLetter, whole_batches};
 use tokio::sync::{Semaphore, oneshot};
-use types::{ErrorCode, NextOffset, Offset, PartitionIndex, TimestampMs, TopicPartition};
+use types::{ErrorCode, NextOffset, Offset, PartitionIndex, TimestampMs, TopicPartition, mutant};
 
 use super::log::{Found, Log, READ_BYTES};
 use super::settings::GroupSettings;
@@ -204,6 +204,9 @@ impl Writer {
         for letter in letters {
             let own = &letter.offsets;
             for offset in own.start.max(offsets.start)..own.end.min(offsets.end) {
+                if let Some(next) = records.peek_mut().filter(|_| mutant!("SHR-copy")) {
+                    next.offset = Offset(offset);
+                }
                 while records.next_if(|it| it.offset.0 < offset).is_some() {}
                 let record = records.next_if(|it| it.offset.0 == offset);
                 if !self.add(letter, record.unwrap_or_else(|| without_content(offset))) {

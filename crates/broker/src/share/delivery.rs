@@ -20,7 +20,7 @@ use share::partition::{
     Acknowledgements, Effect, InFlight, Input, Refusal, Selection, Settings, SharePartition,
 };
 use tokio::sync::{mpsc, oneshot};
-use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now};
+use types::{ErrorCode, LeaderEpoch, Mono, NextOffset, Now, mutant};
 
 pub(crate) use self::fetches::Waiter;
 
@@ -182,7 +182,11 @@ impl<E: Env> Task<E> {
                     basket.stop_at_min_bytes();
                 }
                 self.fetches.add(waiter);
-                match self.core.as_ref().filter(|_| is_first) {
+                match self
+                    .core
+                    .as_ref()
+                    .filter(|_| is_first && !mutant!("SHR-reset"))
+                {
                     // This also notices a group that was deleted and made again.
                     Some(core) if core.is_at_rest() => self.load(0),
                     Some(_) => self.step(Input::Confirm),
@@ -249,6 +253,7 @@ impl<E: Env> Task<E> {
                 }
                 self.load(RELOAD_MS);
             }
+            Done::DeadLetters(Err(_)) if mutant!("SHR-stuck") => {}
             Done::DeadLetters(result) => {
                 let end = *result.as_ref().unwrap_or(&NextOffset(0));
                 self.report(result.err());
@@ -303,7 +308,9 @@ impl<E: Env> Task<E> {
     fn load(&mut self, pause_ms: i64) {
         self.core = None;
         self.replies.clear();
-        self.jobs.clear();
+        if !mutant!("SHR-jobs") {
+            self.jobs.clear();
+        }
         self.fetches.forget_log();
         self.fetches.is_reading = false;
         let (context, key) = (self.context.clone(), self.key.clone());
@@ -318,14 +325,18 @@ impl<E: Env> Task<E> {
         let image = self.images.borrow_and_update().clone();
         let (topic, epoch) = led_here(&image, &self.key.partition)?;
         // If an epoch lies between the two, another node may have led and changed the state.
-        if (self.leader_epoch.replace(epoch)).is_some_and(|known| epoch.0 > known.0 + 1) {
+        let known = self.leader_epoch.replace(epoch);
+        if known.is_some_and(|it| epoch.0 > it.0 + 1) && !mutant!("SHR-epoch") {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         let group = GroupSettings {
             image: &image,
             group_id: &self.key.group_id,
         };
-        let (settings, isolation) = (group.for_topic(&topic.config), group.isolation());
+        let (settings, mut isolation) = (group.for_topic(&topic.config), group.isolation());
+        if mutant!("SHR-isolation") {
+            isolation = Isolation::Uncommitted;
+        }
         if (&settings, isolation) != (&self.settings, self.isolation) {
             (self.settings, self.isolation) = (settings.clone(), isolation);
             self.fetches.forget_log();

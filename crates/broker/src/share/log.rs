@@ -8,7 +8,7 @@ use protocol::Str;
 use share::partition::AbortedTransaction;
 use storage::error::ReadError;
 use tokio::sync::{Notify, oneshot};
-use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition};
+use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, mutant};
 
 use crate::context::Context;
 use crate::shard::{
@@ -64,8 +64,8 @@ impl<E: Env> Log<'_, E> {
         let reading = async {
             let read = plan.run_ahead(&self.context.read_ahead).await?;
             let aborted = match answer.aborted {
-                Some(plan) => plan.run(&read).await?,
-                None => Vec::new(),
+                Some(plan) if !mutant!("SHR-aborted") => plan.run(&read).await?,
+                _ => Vec::new(),
             };
             let aborted = aborted.iter().map(|it| AbortedTransaction {
                 producer_id: it.producer_id,

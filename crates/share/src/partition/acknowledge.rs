@@ -139,6 +139,7 @@ impl SharePartition {
                         run.give_back(settings, settings.backoff_end(now, run.count));
                     }
                     Verdict::Reject => run.give_up(settings, Cause::Rejected),
+                    Verdict::Renew if mutant!("SHR-renew") => {}
                     Verdict::Renew => {
                         if let State::Acquired(lock) = &mut run.state {
                             lock.until = now.after_ms(settings.lock_ms);

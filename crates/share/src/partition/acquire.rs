@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use protocol::Str;
-use types::{Now, Offset};
+use types::{Now, Offset, mutant};
 
 use super::window::{Lock, Run, State, Stored};
 use super::{Content, LogBatch, LogRead, RecordFacts, SharePartition};
@@ -212,7 +212,7 @@ impl SharePartition {
                 }
                 (run.key, run.is_inspected) = (record.key, true);
                 let wait_ms = record.not_before.0.saturating_sub(now.wall.0);
-                if wait_ms > 0 && run.count == 0 {
+                if wait_ms > 0 && run.count == 0 && !mutant!("SHR-delay") {
                     run.state = State::Available(Some(now.mono.after_ms(wait_ms)));
                 }
             });

@@ -115,6 +115,9 @@ impl SharePartition {
             window.update(offsets, |run| {
                 run.count = count;
                 run.state = match batch.delivery_state {
+                    DeliveryState::Available if mutant!("SHR-skip") => {
+                        State::Finished(DeliveryState::Archived)
+                    }
                     // If a back-off began anew here, workers that come and go might never see its end.
                     DeliveryState::Available | DeliveryState::Acquired => State::Available(None),
                     DeliveryState::Archiving if mutant!("SHR-letter") => {
@@ -257,6 +260,7 @@ impl SharePartition {
         self.window.update_all(|run| match run.state {
             _ if run.deadline().is_none_or(|at| at > now) => {}
             State::Available(_) => run.state = State::Available(None),
+            _ if mutant!("SHR-expiry") => run.finish(DeliveryState::Archived),
             _ => {
                 run.give_back(settings, settings.backoff_end(now, run.count));
                 *has_changes = true;

@@ -141,11 +141,11 @@ impl Register {
         self.leaders.last_key_value().map(|(_, (node, _))| *node)
     }
 
-    /// The number of the newest term, and its leader. A restart begins a term, but not always an epoch.
+    /// The number of the newest term, its epoch and its leader. A restart begins a term, but not always an epoch.
     #[must_use]
-    pub fn newest_leader(&self) -> Option<(u32, BrokerId)> {
-        let (_, (node, _)) = self.leaders.last_key_value()?;
-        Some((self.terms, *node))
+    pub fn newest_leader(&self) -> Option<(u32, i32, BrokerId)> {
+        let (epoch, (node, _)) = self.leaders.last_key_value()?;
+        Some((self.terms, *epoch, *node))
     }
 
     /// The nodes that have or had a replica.

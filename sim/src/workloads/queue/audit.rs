@@ -5,29 +5,42 @@ use std::time::Duration;
 use client::{Consumer, ConsumerOptions, ConsumerRecord, Start, TopicPartition};
 use types::Offset;
 
-use super::{Actor, LETTERS};
+use super::{Actor, GROUP, LETTERS, RETRY_MS, TASKS, content};
+use crate::oracles::queue::{Cause, Letter};
 
 pub(super) async fn run(mut actor: Actor<'_>) {
     let Some(ends) = actor.note(|queue, _| queue.ends.clone()) else {
         return;
     };
     let starts = loop {
-        match actor.start_offsets().await {
-            Ok(starts) => break starts,
+        match actor.look_at_starts().await {
+            Ok(Some(starts)) => break starts,
+            Ok(None) => actor.client.sleep_ms(RETRY_MS).await,
             Err(error) => actor.back_off(&error).await,
         }
     };
     if actor.spec.dead_letters {
         read_letters(&actor).await;
     }
-    let (limit, has_letters) = (actor.spec.delivery_limit, actor.spec.dead_letters);
-    actor.note(|queue, judge| {
-        for ((partition, start), end) in (0..).zip(starts).zip(ends) {
-            judge.check("SH4", start >= end, || {
-                format!("the start offset of partition {partition} went from {end} to {start}")
-            });
-            queue.passed((partition, 0..end), limit, has_letters, judge);
-        }
+    let excused = actor.note(|queue, judge| {
+        judge.check("SH4", starts.keys().eq(ends.keys()), || {
+            format!("the start offsets went from {ends:?} to {starts:?}")
+        });
+        queue.audit(judge)
+    });
+    let history = &actor.client.history;
+    for is_excused in &excused {
+        history.exercised(if *is_excused {
+            "task-excused"
+        } else {
+            "task-audited"
+        });
+    }
+    let is_blind = excused.iter().all(|it| *it);
+    history.exercised(if is_blind {
+        "queue-excused"
+    } else {
+        "queue-audited"
     });
 }
 
@@ -36,31 +49,47 @@ async fn read_letters(actor: &Actor<'_>) {
     let mut consumer = Consumer::new(&client.env, client.options(), ConsumerOptions::default());
     consumer.assign([(at.clone(), Start::Offset(Offset(0), None))]);
     while consumer.lag(&at) != Some(0) {
-        let letters = match consumer.poll(Duration::from_millis(200)).await {
-            Ok(letters) => letters,
+        let records = match consumer.poll(Duration::from_millis(200)).await {
+            Ok(records) => records,
             Err(error) => {
                 actor.back_off(&error).await;
                 continue;
             }
         };
-        for letter in letters {
+        for record in records {
             client.history.exercised("dead-letter");
-            let place = number(&letter, "partition").zip(number(&letter, "offset"));
-            let is_copy = letter.value.as_deref() == Some(b"task");
-            actor.note(|queue, judge| match place {
-                Some((partition, offset))
-                    if is_copy || queue.may_be_deleted((partition as i32, offset)) =>
-                {
-                    queue.letter((partition as i32, offset), actor.spec.delivery_limit, judge);
+            actor.note(|queue, judge| {
+                let Some(letter) = parse(&record) else {
+                    return judge.check("SH10", false, || format!("{record:?} is incomplete"));
+                };
+                if letter.has_copy {
+                    let copy = content(record.key.as_deref(), record.value.as_deref());
+                    queue.found(letter.place, copy, judge);
                 }
-                _ => judge.check("SH10", false, || format!("{letter:?} is incomplete")),
+                queue.letter(letter, judge);
             });
         }
     }
 }
 
-fn number(letter: &ConsumerRecord, name: &str) -> Option<i64> {
-    let name = format!("__dlq.errors.{name}");
-    let header = letter.headers.iter().find(|it| it.key == name)?;
-    str::from_utf8(header.value.as_ref()?).ok()?.parse().ok()
+fn parse(record: &ConsumerRecord) -> Option<Letter> {
+    let text = |name: &str| {
+        let name = format!("__dlq.errors.{name}");
+        let header = record.headers.iter().find(|it| it.key == name)?;
+        str::from_utf8(header.value.as_ref()?).ok()
+    };
+    let letter = Letter {
+        place: (
+            text("partition")?.parse().ok()?,
+            text("offset")?.parse().ok()?,
+        ),
+        count: text("delivery.count")?.parse().ok()?,
+        cause: match text("message")? {
+            "Offset rejected by client." => Cause::Rejected,
+            "Offset delivery count exceeded the threshold." => Cause::Limit,
+            _ => return None,
+        },
+        has_copy: record.key.is_some() || record.value.is_some(),
+    };
+    (text("topic")? == TASKS && text("group")? == GROUP.as_str()).then_some(letter)
 }

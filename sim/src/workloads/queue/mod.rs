@@ -1,57 +1,103 @@
-//! A task queue: a dispatcher writes tasks, and the workers of a share group take them.
+//! A task queue: a dispatcher writes tasks, the workers of a share group take them, and a foreman
+//! operates the queue.
 //!
 //! Workers accept, release, reject and renew tasks, let locks end, and are killed. Everybody tells the
 //! [oracle](crate::oracles::queue) what they do. The run ends when the group has passed all tasks.
 
 mod dispatcher;
+mod foreman;
+mod session;
 mod worker;
 
 mod audit;
 
-use client::{Cluster, CoordinatorKind, Error, Repeat, Result, TopicPartition};
+use std::collections::BTreeMap;
+
+use client::{Admin, Error, Result, TopicPartition};
 use env::entropy::ChaCha8Rng;
-use protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use protocol::{DescribeShareGroupOffsetsRequest, Str};
+use metadata::names::SHARE_STATE_TOPIC;
+use protocol::Str;
 use serde::{Deserialize, Serialize};
 use world::SimEnv;
 
 use super::Client;
 use super::pipeline::is_excused;
+use crate::faults::Fault;
+use crate::oracles::queue::{Content, Rules, Time};
 use crate::oracles::{self, Judge};
 
 const GROUP: Str = Str::from_static("workers");
 const TASKS: &str = "tasks";
 const LETTERS: &str = "dlq.tasks";
+/// The topics that faults aim at.
+pub const TARGETS: [&str; 4] = [TASKS, LETTERS, SHARE_STATE_TOPIC, SHARE_STATE_TOPIC];
 const RETRY_MS: u64 = 150;
+/// No event tells that a leader has learned of the removal of its replica. So long without faults, it has.
+const CALM_NS: Time = 15_000_000_000;
+/// The value of a task that every worker rejects ends with this.
+const POISON: &str = " poison";
+
 /// Counts once the group has its settings, and the topics exist.
 const PREPARED: &str = "queue-prepared";
+/// Counts once the topic has its further partition.
+const GROWN: &str = "queue-grown";
+/// Counts once the foreman has finished.
+const SETTLED: &str = "queue-settled";
 
 /// A share group and its topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Queue {
-    /// The number of partitions.
+    /// The number of partitions at the start.
     pub partitions: i32,
     /// The number of workers.
     pub workers: u32,
+    /// Whether a worker also fetches the partitions of the others.
+    pub greedy: bool,
     /// `share.delivery.count.limit`.
     pub delivery_limit: i16,
     /// `share.record.lock.duration.ms`.
     pub lock_ms: u64,
     /// `ottla.share.backoff.ms`.
     pub backoff_ms: u64,
+    /// `ottla.share.delay.ms`. It is left out if wall clocks differ, since a task could wait for a day.
+    pub delay_ms: u64,
+    /// Whether the group starts at `latest`.
+    pub latest: bool,
     /// Whether the group orders by key.
     pub by_key: bool,
     /// Whether it has a dead-letter topic.
     pub dead_letters: bool,
     /// Whether that topic is created only after the last fault.
     pub letters_wait: bool,
-    /// Whether the dispatcher deletes records.
+    /// Whether some tasks are written in transactions, and the group reads what is committed.
+    pub transactions: bool,
+    /// Whether the topic is compacted.
+    pub compacts: bool,
+    /// Whether the foreman deletes records.
     pub deletes: bool,
+    /// Whether it takes records from their workers.
+    pub releases: bool,
+    /// Whether it adds a partition.
+    pub grows: bool,
+    /// How it resets the group, once.
+    pub reset: Option<Reset>,
     /// The longest pause between two batches of tasks, in ms.
     pub pause_ms_max: u64,
     /// The chance for each task, in millionths, that a worker does not simply accept it.
     pub mischief_ppm: u32,
+}
+
+/// A way to make a share group start anew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reset {
+    /// AlterShareGroupOffsets.
+    Seek,
+    /// DeleteShareGroupOffsets.
+    DeleteOffsets,
+    /// DeleteGroups.
+    DeleteGroup,
 }
 
 /// What a client of the queue does.
@@ -61,6 +107,8 @@ pub enum Role {
     Dispatcher,
     /// Takes them.
     Worker,
+    /// Watches the start offsets, and changes the topic and the group.
+    Foreman,
     /// Reads the start offsets and the dead letters at the end.
     Auditor,
 }
@@ -69,7 +117,14 @@ impl Queue {
     /// The clients that run during the faults, with their names.
     pub fn clients(&self) -> impl Iterator<Item = (String, Role)> + use<> {
         let workers = (0..self.workers).map(|it| (format!("worker-{it}"), Role::Worker));
-        workers.chain([("dispatcher".to_owned(), Role::Dispatcher)])
+        let others = [("dispatcher", Role::Dispatcher), ("foreman", Role::Foreman)];
+        workers.chain(others.map(|(name, role)| (name.to_owned(), role)))
+    }
+
+    /// Whether a fault lets the wall clocks of nodes differ.
+    #[must_use]
+    pub fn skews_clocks(fault: &Fault) -> bool {
+        matches!(fault, Fault::WallJump { .. } | Fault::ClockRate { .. })
     }
 }
 
@@ -78,16 +133,32 @@ pub async fn run(client: &Client, role: Role) {
     let Some(spec) = &client.scenario.queue else {
         return;
     };
+    let is_skewed = client.scenario.world.clocks || client.scenario.plans(Queue::skews_clocks);
+    client.history.lock().queue.rules = Rules {
+        delivery_limit: spec.delivery_limit,
+        lock_ms: spec.lock_ms,
+        backoff_ms: spec.backoff_ms,
+        delay_ms: if is_skewed { 0 } else { spec.delay_ms },
+        by_key: spec.by_key,
+        dead_letters: spec.dead_letters,
+        latest: spec.latest,
+        compacts: spec.compacts,
+    };
     let actor = Actor {
         client,
         spec,
         dice: client.dice(),
-        cluster: Cluster::new(&client.env, client.options()),
+        admin: Admin::new(&client.env, client.options()),
+        calm: None,
     };
     let work = async {
+        while role != Role::Dispatcher && !actor.has_happened(PREPARED) {
+            client.sleep_ms(RETRY_MS / 3).await;
+        }
         match role {
             Role::Dispatcher => dispatcher::run(actor).await,
             Role::Worker => worker::run(actor).await,
+            Role::Foreman => foreman::run(actor).await,
             Role::Auditor => audit::run(actor).await,
         }
     };
@@ -104,7 +175,9 @@ struct Actor<'a> {
     client: &'a Client,
     spec: &'a Queue,
     dice: ChaCha8Rng,
-    cluster: Cluster<SimEnv>,
+    admin: Admin<SimEnv>,
+    /// The terms of the share coordinators after the last fault, and since when they are the same.
+    calm: Option<(u32, Time)>,
 }
 
 impl Actor<'_> {
@@ -117,39 +190,69 @@ impl Actor<'_> {
         }
     }
 
+    fn now(&self) -> Time {
+        self.client.env.now_ns()
+    }
+
+    fn generation(&self) -> Option<u32> {
+        self.client.history.lock().queue.generation()
+    }
+
+    fn has_happened(&self, what: &str) -> bool {
+        self.client.history.count_of(what) > 0
+    }
+
+    /// The number of partitions by now.
+    fn partitions(&self) -> i32 {
+        self.spec.partitions + i32::from(self.has_happened(GROWN))
+    }
+
     async fn back_off(&self, error: &Error) {
         self.client.judge(error);
         self.client.sleep_ms(RETRY_MS).await;
     }
 
-    /// The start offset of the group in each partition, or -1.
-    async fn start_offsets(&mut self) -> Result<Vec<i64>> {
-        let request = |_| DescribeShareGroupOffsetsRequest {
-            groups: vec![DescribeShareGroupOffsetsRequestGroup {
-                group_id: GROUP,
-                topics: None,
-            }],
-        };
-        let (deadline, group) = (self.cluster.deadline(), GROUP);
-        let response = self.cluster.call_coordinator(
-            CoordinatorKind::Group,
-            &group,
-            Repeat::Never,
-            deadline,
-            request,
-            |it| Error::check(it.groups[0].error_code, None),
-        );
-        let mut starts = vec![-1; self.spec.partitions as usize];
-        for topic in &response.await?.groups[0].topics {
-            for it in &topic.partitions {
-                Error::check(it.error_code, None)?;
-                starts[it.partition_index as usize] = it.start_offset;
-            }
+    /// The start offsets that the group has. `None` if the answer may be outdated.
+    async fn look_at_starts(&mut self) -> Result<Option<BTreeMap<i32, i64>>> {
+        let before = self.generation().zip(self.coordinator_terms());
+        let offsets = self.admin.share_offsets(&GROUP).await?;
+        if before.is_none() || before != self.generation().zip(self.coordinator_terms()) {
+            return Ok(None);
         }
-        Ok(starts)
+        let starts = offsets
+            .iter()
+            .filter_map(|(at, it)| Some((at.partition, it.start?.0)));
+        let (starts, now) = (starts.collect::<BTreeMap<_, _>>(), self.now());
+        for (partition, start) in &starts {
+            self.note(|queue, judge| queue.starts_at((*partition, *start), now, judge));
+        }
+        Ok(Some(starts))
+    }
+
+    /// A number that changes with each new share coordinator. `None` while a replaced one may answer.
+    fn coordinator_terms(&mut self) -> Option<u32> {
+        let (client, now) = (self.client, self.now());
+        let is_healed = client.history.is_draining();
+        let inner = client.history.lock();
+        let id = inner.catalog.image.topic(SHARE_STATE_TOPIC)?.id;
+        let (mut terms, mut is_split) = (0, false);
+        for (_, register) in inner.registers.iter().filter(|(at, _)| at.topic_id == id) {
+            terms += register.newest_leader().map_or(0, |(term, ..)| term);
+            is_split |= register.has_stale_leader();
+        }
+        self.calm.take_if(|(known, _)| *known != terms);
+        let is_calm = is_healed && now > self.calm.get_or_insert((terms, now)).1 + CALM_NS;
+        (!is_split || is_calm).then_some(terms)
     }
 }
 
 fn tasks(partition: i32) -> TopicPartition {
     TopicPartition::new(TASKS, partition)
+}
+
+/// What the dispatcher has put into a record.
+fn content(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Content> {
+    let number = str::from_utf8(value?).ok()?.trim_end_matches(POISON);
+    let [key] = key? else { return None };
+    Some((*key, number.parse().ok()?))
 }
