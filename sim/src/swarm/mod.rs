@@ -45,7 +45,7 @@ pub struct Given {
     /// Let a disk misdirect writes in every seed that allows it.
     #[arg(long)]
     pub misdirect: bool,
-    /// Allow unclean elections, or fill one disk for long, in every seed that allows it.
+    /// Allow unclean elections, or keep one disk full, in every seed that suits.
     #[arg(long)]
     pub stories: bool,
     /// Run with logins, ACLs and quotas in every seed that allows it.
