@@ -241,6 +241,12 @@ impl Queue {
         });
     }
 
+    /// Whether the time of the lock cannot be over.
+    #[must_use]
+    pub fn lock_lasts(&self, delivery: &Delivery, now: Time) -> bool {
+        now < delivery.locked + at_least(self.rules.lock_ms)
+    }
+
     /// The leader of `term` has answered the last acknowledgements about `held`, which are of one partition.
     pub fn answered(
         &mut self,
@@ -252,7 +258,7 @@ impl Queue {
         let has_locks = held.iter().all(|it| {
             term.is_some()
                 && it.term == term
-                && now < it.locked + at_least(self.rules.lock_ms)
+                && self.lock_lasts(it, now)
                 && !self.may_be_deleted(it.place)
                 && !self.may_be_taken(it)
         });

@@ -1,6 +1,7 @@
 //! The share session of a worker with one node. It tells the oracle of each request and answer.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use client::{Connection, Error, Lane, Result};
 use protocol::{
@@ -126,11 +127,12 @@ impl Session {
         said: &Said<'_>,
     ) -> Result<Vec<i32>> {
         let connection = self.connect(actor).await?;
+        let merges = actor.dice.coin();
         let partitions = by_partition(said).map(|(partition_index, said)| {
-            let batches = said.iter().map(|(it, verdict)| ack::AcknowledgementBatch {
-                first_offset: it.place.1,
-                last_offset: it.place.1,
-                acknowledge_types: vec![*verdict as i8],
+            let batches = ranges(said, merges).map(|(offsets, types)| ack::AcknowledgementBatch {
+                first_offset: *offsets.start(),
+                last_offset: *offsets.end(),
+                acknowledge_types: types,
             });
             ack::AcknowledgePartition {
                 partition_index,
@@ -170,12 +172,14 @@ impl Session {
             .collect();
         let asked = actor.now();
         let renewed = self.acknowledge(actor, &said).await?;
-        for it in held
-            .iter_mut()
-            .filter(|it| renewed.contains(&it.delivery.place.0))
-        {
-            actor.client.history.exercised("lock-renewed");
-            it.delivery.locked = asked;
+        let now = actor.now();
+        for Held { delivery, .. } in held {
+            // A late renewal succeeds, too, if the group has passed the record.
+            let is_in_time = actor.note(|queue, _| queue.lock_lasts(delivery, now));
+            if is_in_time && renewed.contains(&delivery.place.0) {
+                actor.client.history.exercised("lock-renewed");
+                delivery.locked = asked;
+            }
         }
         Ok(())
     }
@@ -197,12 +201,14 @@ impl Session {
             topic_id: self.topic_id,
             partitions: forgotten,
         });
+        let merges = actor.dice.coin();
         let partitions = partitions.iter().map(|&partition_index| {
-            let own = said.iter().filter(|(it, _)| it.place.0 == partition_index);
-            let batches = own.map(|(it, verdict)| fetch::AcknowledgementBatch {
-                first_offset: it.place.1,
-                last_offset: it.place.1,
-                acknowledge_types: vec![*verdict as i8],
+            let own = by_partition(said).filter(|(index, _)| *index == partition_index);
+            let own = own.flat_map(|(_, said)| ranges(said, merges));
+            let batches = own.map(|(offsets, types)| fetch::AcknowledgementBatch {
+                first_offset: *offsets.start(),
+                last_offset: *offsets.end(),
+                acknowledge_types: types,
             });
             fetch::FetchPartition {
                 partition_index,
@@ -353,4 +359,16 @@ impl Session {
 fn by_partition<'a, 'b>(said: &'a Said<'b>) -> impl Iterator<Item = (i32, &'a Said<'b>)> {
     let parts = said.chunk_by(|a, b| a.0.place.0 == b.0.place.0);
     parts.map(|it| (it[0].0.place.0, it))
+}
+
+/// The batches of one partition, each with one type for all its offsets or with one for each.
+fn ranges(said: &Said<'_>, merges: bool) -> impl Iterator<Item = (RangeInclusive<i64>, Vec<i8>)> {
+    let runs = said.chunk_by(move |a, b| merges && a.0.place.1 + 1 == b.0.place.1);
+    runs.map(|run| {
+        let mut types: Vec<i8> = run.iter().map(|(_, verdict)| *verdict as i8).collect();
+        if types.iter().all(|it| *it == types[0]) {
+            types.truncate(1);
+        }
+        (run[0].0.place.1..=run[run.len() - 1].0.place.1, types)
+    })
 }
