@@ -1,3 +1,5 @@
+//! Each check of a share group fails for a history with its mistake.
+
 use super::*;
 
 const MS: Time = 1_000_000;
