@@ -17,6 +17,14 @@ pub(crate) async fn pause<E: Env>(env: &E, ms: i64) {
     }
 }
 
+/// Without a deadline, it never returns.
+pub(crate) async fn until<E: Env>(env: &E, deadline: Option<Mono>) {
+    match deadline {
+        Some(deadline) => env.clock().sleep_until(deadline).await,
+        None => std::future::pending().await,
+    }
+}
+
 /// Pauses if the simulator takes the rare path at `site`.
 pub(crate) async fn rare_pause<E: Env>(env: &E, site: &str, ms: i64) {
     if env.buggify(site) {

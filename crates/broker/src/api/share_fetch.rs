@@ -7,7 +7,7 @@ mod long_poll;
 
 use std::collections::BTreeMap;
 
-use env::{Clock, Env};
+use env::{Clock, Either, Env, race};
 use metadata::Image;
 use protocol::share_fetch_request::FetchPartition;
 use protocol::share_fetch_response::{
@@ -28,7 +28,7 @@ use crate::guard::{Read, needs};
 use crate::rejections::{Closing, Reason};
 use crate::share::basket::Part;
 use crate::share::delivery::Message;
-use crate::wait::waited_enough;
+use crate::wait::{until, waited_enough};
 
 needs!(ShareFetchRequest: Read on Group, Read on Topic);
 
@@ -106,11 +106,13 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ShareFetchReq
         }
         let (parts, held) = meter.timed(std::pin::pin!(poll.run())).await;
         let bytes: usize = parts.values().map(|part| part.records.len()).sum();
-        let hints = LeaderHints::new(&context, listener);
-        let mut response = respond(parts, acknowledged, hints).await;
-        let image = context.image();
-        context.counters.sent_to_share_consumer(&image, &response);
-        response.acquisition_lock_timeout_ms = lock_ms(&image, &member);
+        let lock_ms = lock_ms(&context.image(), &member);
+        // The locks of the new records run while a share coordinator is away.
+        let patience_ms = (bytes > 0).then_some(i64::from(lock_ms) / 4);
+        let acknowledged = outcomes(&context.env, acknowledged, patience_ms).await;
+        let mut response = respond(parts, acknowledged, LeaderHints::new(&context, listener));
+        (context.counters).sent_to_share_consumer(&context.image(), &response);
+        response.acquisition_lock_timeout_ms = lock_ms;
         response.throttle_time_ms = meter.spend(quota::Kind::Fetch, bytes as f64);
         match to.frame(&response) {
             Outcome::Frame(chunks) => Outcome::Held(chunks, held),
@@ -223,15 +225,36 @@ fn acknowledge<E: Env>(
     asked
 }
 
-async fn respond<E: Env>(
-    mut parts: BTreeMap<TopicPartition, Part>,
+/// Waits for the answers to the acknowledgements, and returns the refusal of each, if any.
+async fn outcomes<E: Env>(
+    env: &E,
     acknowledged: Vec<(TopicPartition, Answer)>,
+    patience_ms: Option<i64>,
+) -> Vec<(TopicPartition, Option<Refusal>)> {
+    let deadline = patience_ms.map(|ms| env.clock().mono().after_ms(ms));
+    let mut outcomes = Vec::with_capacity(acknowledged.len());
+    for (partition, answer) in acknowledged {
+        let refusal = match race(answer.get(), until(env, deadline)).await {
+            Either::First(result) => result.err(),
+            Either::Second(()) => Some(Refusal {
+                error: ErrorCode::REQUEST_TIMED_OUT,
+                message: "The share coordinator has not confirmed the change yet. It may still be stored.",
+            }),
+        };
+        outcomes.push((partition, refusal));
+    }
+    outcomes
+}
+
+fn respond<E: Env>(
+    mut parts: BTreeMap<TopicPartition, Part>,
+    acknowledged: Vec<(TopicPartition, Option<Refusal>)>,
     mut hints: LeaderHints<'_, E>,
 ) -> ShareFetchResponse {
     let mut refused = BTreeMap::new();
-    for (partition, answer) in acknowledged {
+    for (partition, refusal) in acknowledged {
         parts.entry(partition).or_default();
-        refused.extend(answer.get().await.err().map(|it| (partition, it)));
+        refused.extend(refusal.map(|it| (partition, it)));
     }
     let fields = |refusal: Option<Refusal>| match refusal {
         Some(it) => (it.error.0, Some(Str::from_static(it.message))),

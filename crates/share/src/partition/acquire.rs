@@ -26,7 +26,7 @@ pub struct Demand {
     /// A [`Delivery`] with so many records ends with its batch.
     pub batch_size: i64,
     pub bytes_max: usize,
-    /// Whether the first batch may exceed `bytes_max`.
+    /// Whether the response is empty so far. Then the first batch may exceed `bytes_max`.
     pub min_one: bool,
 }
 
@@ -81,7 +81,7 @@ impl SharePartition {
             records_max: demand.records_max,
             is_exact: demand.is_exact,
             is_throttled: false,
-            follows_others: demand.from.0 > 0,
+            follows_others: demand.from.0 > 0 || !demand.min_one,
         };
         let skipped = read.batches.partition_point(|it| it.offsets.end <= at);
         for (place, batch) in read.batches.iter().enumerate().skip(skipped) {
@@ -252,7 +252,7 @@ struct Limit {
     records_max: i64,
     is_exact: bool,
     is_throttled: bool,
-    /// Whether the response has records of this partition from an earlier acquisition.
+    /// Whether the response has records from an earlier acquisition.
     follows_others: bool,
 }
 

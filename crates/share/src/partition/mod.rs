@@ -46,8 +46,8 @@ use window::{Run, State, Stored, Window};
 pub struct SharePartition {
     settings: Settings,
     window: Window,
-    /// Whether a write has succeeded since the load and the last [`Input::Confirm`]. No record is
-    /// acquired before.
+    /// Whether a write has succeeded since the load, the last failure and the last [`Input::Confirm`].
+    /// No record is acquired before.
     confirmed: Stored,
     /// Whether something has changed since the last write began.
     has_changes: bool,
@@ -223,7 +223,7 @@ impl SharePartition {
             State::Acquired(_) | State::Archiving { .. } => true,
             State::Finished(_) => false,
         };
-        !self.is_writing && !self.window.runs().iter().any(is_busy)
+        !self.is_writing && !self.has_changes && !self.window.runs().iter().any(is_busy)
     }
 
     fn end_step(&mut self, effects: &mut Vec<Effect>) {

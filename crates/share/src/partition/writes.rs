@@ -62,7 +62,8 @@ impl SharePartition {
             self.window.drop_finished();
         } else {
             self.advance(Stored::Writing, Stored::No);
-            self.has_changes = true;
+            // A new leader would repeat all work that is not stored, so no more is begun.
+            (self.confirmed, self.has_changes) = (Stored::No, true);
         }
     }
 
@@ -78,7 +79,8 @@ impl SharePartition {
             advance(&mut run.stored);
             let is_over = matches!(run.state, State::Finished(_) | State::Archiving { .. });
             if is_over && run.stored == Stored::Yes {
-                (run.key, run.is_inspected) = (None, false);
+                // A record that waits for its dead letter must not pass for one with an unknown key.
+                (run.key, run.is_inspected) = (None, !run.is_finished());
             } else if is_over && mutant!("SHR-key") {
                 run.key = None;
             }

@@ -17,7 +17,7 @@ use crate::memory::Held;
 use crate::share::basket::{Basket, Content, Part};
 use crate::share::delivery::{Message, Waiter};
 use crate::share::led_here;
-use crate::wait::{rare_pause, waited_enough};
+use crate::wait::{rare_pause, until, waited_enough};
 
 pub(super) struct Poll<E: Env> {
     pub context: Arc<Context<E>>,
@@ -111,7 +111,8 @@ impl<E: Env> Poll<E> {
         }
     }
 
-    /// Returns when each share partition has put in what it has now, or when the basket is full.
+    /// Returns when each share partition has put in what it has now, or when the basket is full. A
+    /// partition with a slow disk does not use up the locks of the others.
     async fn hand_out(
         &mut self,
         basket: &Arc<Basket>,
@@ -143,7 +144,9 @@ impl<E: Env> Poll<E> {
         }
         drop(first_look);
         while !look(basket, |content| content.is_complete) {
-            if let Either::First(_) = race(looking.recv(), basket.changed.notified()).await {
+            let late = until(&self.context.env, look(basket, |content| content.answer_by));
+            let over = race(looking.recv(), late);
+            if let Either::First(_) = race(over, basket.changed.notified()).await {
                 return;
             }
         }
