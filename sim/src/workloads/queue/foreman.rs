@@ -84,7 +84,7 @@ async fn release(actor: &mut Actor<'_>, partition: i32, end: i64) -> Result<()> 
     let (group, partitions) = (GROUP, [tasks(partition)]);
     let results = (actor.admin).release_share_records(&group, &partitions, &filter);
     for result in results.await?.into_values() {
-        if !result?.is_empty() {
+        if !result?.records.is_empty() {
             actor.client.history.exercised("tasks-taken");
         }
     }
