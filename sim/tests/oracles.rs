@@ -207,6 +207,7 @@ fn of_the_log(all: &History, seen: &[(u32, Seen)]) -> Option<&'static str> {
         deleted_before: all.start,
         is_shared: false,
         has_gaps: false,
+        cut_batch: None,
         harmed: Marks::default(),
     };
     for (incarnation, seen) in seen {
