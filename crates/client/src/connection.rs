@@ -140,8 +140,16 @@ impl<E: Env, R: Request> Pending<E, R> {
     /// The connection broke, the time ran out, or the response is invalid. The caller must check
     /// the error code in the response.
     pub async fn answer(self, deadline: Mono) -> Result<R::Response> {
-        let peer = &self.connection.shared.peer;
         let sleep = self.connection.shared.env.clock().sleep_until(deadline);
+        self.answer_before(sleep).await
+    }
+
+    /// As [`Pending::answer`], but the time runs out when `sleep` ends.
+    pub(crate) async fn answer_before(
+        self,
+        sleep: impl Future<Output = ()>,
+    ) -> Result<R::Response> {
+        let peer = &self.connection.shared.peer;
         match race(self.answer, sleep).await {
             Either::First(Ok(Ok(frame))) => match decode_response::<R>(frame, self.version) {
                 Ok((_, response)) => Ok(response),

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 #[derive(Debug)]
 pub(crate) struct Progress {
     verb: &'static str,
-    started: Instant,
+    /// When the last line was printed, and its records and bytes. The rates count from there.
+    shown: (Instant, u64, u64),
     line: Option<StatusLine>,
     records: u64,
     bytes: u64,
@@ -21,7 +22,7 @@ impl Progress {
             Some(StatusLine::new()).filter(|line| !(line.is_terminal && records_on_terminal));
         Progress {
             verb,
-            started: Instant::now(),
+            shown: (Instant::now(), 0, 0),
             line,
             records: 0,
             bytes: 0,
@@ -33,16 +34,25 @@ impl Progress {
         self.bytes += size;
         let Some(line) = &mut self.line else { return };
         line.show(|| {
-            let seconds = self.started.elapsed().as_secs_f64().max(0.001);
+            let now = (Instant::now(), self.records, self.bytes);
+            let (at, records, size) = std::mem::replace(&mut self.shown, now);
+            let seconds = at.elapsed().as_secs_f64().max(0.001);
             format!(
                 "{} {} records, {}, {:.0} records/s, {}/s",
                 self.verb,
                 self.records,
                 bytes(self.bytes),
-                self.records as f64 / seconds,
-                bytes((self.bytes as f64 / seconds) as u64)
+                (self.records - records) as f64 / seconds,
+                bytes(((self.bytes - size) as f64 / seconds) as u64)
             )
         });
+    }
+
+    /// Makes room for a message.
+    pub(crate) fn clear(&mut self) {
+        if let Some(line) = &mut self.line {
+            line.clear();
+        }
     }
 }
 
@@ -83,13 +93,17 @@ impl StatusLine {
             writeln!(err, "{text}")
         };
     }
+
+    fn clear(&mut self) {
+        if std::mem::take(&mut self.has_line) {
+            let _ = write!(io::stderr(), "\r\x1b[K");
+        }
+    }
 }
 
 impl Drop for StatusLine {
     fn drop(&mut self) {
-        if self.has_line {
-            let _ = write!(io::stderr(), "\r\x1b[K");
-        }
+        self.clear();
     }
 }
 

@@ -551,3 +551,20 @@ fn a_killed_leader_loses_nothing_and_comes_back() {
     nodes.ask(&["cluster", "health", "--wait"]).expect(0);
     assert_eq!(nodes.stop().0, 0);
 }
+
+#[test]
+fn produce_says_that_a_quota_slows_it_down() {
+    let node = with_input(b"");
+    let limit = [
+        "quota",
+        "set",
+        "--user",
+        "ANONYMOUS",
+        "producer_byte_rate=10000",
+    ];
+    node.ask(&limit).expect(0);
+    // One record, so that the wait is certain, and nothing has to wait for its end.
+    let ran = node.ask_with(&["produce", "t"], &[b'x'; 200_000]);
+    assert!(ran.stderr.contains("a quota slows"), "{}", ran.stderr);
+    ran.expect(0);
+}

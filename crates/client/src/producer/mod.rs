@@ -69,6 +69,9 @@ pub struct ProducerOptions {
     pub in_flight_max: usize,
     /// How long it can take from [`Producer::send`] to the result. Default: 2 min.
     pub delivery_timeout: Duration,
+    /// Whether the timeouts stand still while a broker makes this producer wait for its quota.
+    /// Default: false, as in Java.
+    pub waits_for_quota: bool,
     /// Whether brokers may create missing topics. Default: true.
     pub allow_auto_create: bool,
 }
@@ -86,6 +89,7 @@ impl Default for ProducerOptions {
             buffer_bytes: 32 * 1024 * 1024,
             in_flight_max: 5,
             delivery_timeout: Duration::from_secs(120),
+            waits_for_quota: false,
             allow_auto_create: true,
         }
     }
@@ -153,6 +157,8 @@ pub struct Delivered {
     pub offset: Option<Offset>,
     /// The timestamp: that of the record, or of the broker if the topic uses log append time.
     pub timestamp: TimestampMs,
+    /// Whether a broker has made this producer wait for its quota, now or earlier.
+    pub was_throttled: bool,
 }
 
 /// Why a record was not delivered, and whether it may still be in the log.

@@ -122,6 +122,9 @@ pub(super) struct Queues {
     /// Records without a result.
     pending: usize,
     last_served: Option<TopicPartition>,
+    was_throttled: bool,
+    /// The timeouts stand still until then.
+    paused_until: Mono,
 }
 
 impl Queues {
@@ -133,6 +136,8 @@ impl Queues {
             partitions: BTreeMap::new(),
             pending: 0,
             last_served: None,
+            was_throttled: false,
+            paused_until: Mono(0),
         }
     }
 
@@ -196,7 +201,7 @@ impl Queues {
                 .transactional(self.transaction_epoch.is_some()),
             waiters: Vec::new(),
             due: now.after(self.options.linger),
-            deadline: accepted.after(self.options.delivery_timeout),
+            deadline: (accepted.max(self.paused_until)).after(self.options.delivery_timeout),
         });
         open.builder.append(timestamp, key, value, &record.headers);
         open.waiters.push((timestamp, waiter));
@@ -292,6 +297,24 @@ impl Queues {
         Some(outgoing)
     }
 
+    /// A broker takes no request before `until`, because of a quota. Returns until when the timeouts
+    /// stand still.
+    pub fn throttled(&mut self, now: Mono, until: Mono) -> Mono {
+        self.was_throttled = true;
+        let from = self.paused_until.max(now);
+        if self.options.waits_for_quota && until > from {
+            self.paused_until = until;
+            for queue in self.partitions.values_mut() {
+                let batches = queue.ready.iter_mut().chain(&mut queue.in_flight);
+                let open = queue.open.as_mut().map(|open| &mut open.deadline);
+                for deadline in batches.map(|batch| &mut batch.deadline).chain(open) {
+                    *deadline = deadline.after(until.since(from));
+                }
+            }
+        }
+        self.paused_until
+    }
+
     /// A batch was written. Some brokers do not report the offset or the append time.
     pub fn succeeded(
         &mut self,
@@ -312,6 +335,7 @@ impl Queues {
                 partition: at.partition,
                 offset: base_offset.map(|base| base.plus(i)),
                 timestamp: append_time.unwrap_or(timestamp),
+                was_throttled: self.was_throttled,
             }));
         }
     }

@@ -397,3 +397,23 @@ fn a_record_that_the_broker_refuses_is_named_and_the_others_are_not_blamed() {
     }
     assert_eq!(queues.pending(), 0);
 }
+
+#[test]
+fn the_wait_for_a_quota_does_not_count_if_the_options_say_so() {
+    let _alone = alone();
+    let seconds = |count: i64| Mono(0).after_ms(1000 * count);
+    for (waits_for_quota, end) in [(false, 10), (true, 70)] {
+        let mut queues = Queues::new(ProducerOptions {
+            waits_for_quota,
+            ..options()
+        });
+        let mut answer = push(&mut queues, 0, seconds(0));
+        queues.throttled(seconds(1), seconds(51));
+        // Waits that overlap count once.
+        queues.throttled(seconds(2), seconds(61));
+        queues.expire(seconds(end - 1));
+        assert!(answer.try_recv().is_err(), "it still waits");
+        queues.expire(seconds(end));
+        assert!(answer.try_recv().unwrap().is_err());
+    }
+}

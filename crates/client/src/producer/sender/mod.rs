@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use env::entropy::ChaCha8Rng;
 use env::{Clock, Either3, Entropy, Env, race3};
@@ -91,6 +93,8 @@ pub(super) struct Sender<E: Env> {
     /// A permanent error: this producer can never send.
     fatal: Option<Error>,
     queues: Queues,
+    /// The [`Mono`] until which the timeouts of requests in flight stand still.
+    paused_until: Arc<AtomicU64>,
     transaction: Option<Box<Open>>,
     sticky: Sticky,
     /// Records whose topic is not known yet.
@@ -122,6 +126,7 @@ impl<E: Env> Sender<E> {
             fatal: None,
             transaction: None,
             queues: Queues::new(options.clone()),
+            paused_until: Arc::default(),
             sticky: Sticky::new(
                 env.entropy().stream("producer partitions", id),
                 options.batch_bytes,

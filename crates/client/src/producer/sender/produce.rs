@@ -1,6 +1,8 @@
 //! Produce requests: which batches go to which leader, and what its response means.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use env::{Clock, Env};
 use protocol::produce_request::{PartitionProduceData, TopicProduceData};
@@ -145,12 +147,12 @@ impl<E: Env> Sender<E> {
         }
         match version.and_then(|v| connection.send(&request, v)) {
             Ok(pending) => {
-                let deadline = self.now().after(timeout);
+                let timed_out = self.time_out(timeout);
                 if let Some(broker) = self.brokers.get_mut(&node) {
                     broker.in_flight += 1;
                 }
                 self.work.push(Box::pin(async move {
-                    let result = pending.answer(deadline).await;
+                    let result = pending.answer_before(timed_out).await;
                     Event::Produced(sent, result)
                 }));
             }
@@ -163,6 +165,21 @@ impl<E: Env> Sender<E> {
         true
     }
 
+    /// Ends `timeout` after now, or after the last wait for a quota.
+    fn time_out(&self, timeout: Duration) -> impl Future<Output = ()> + Send + use<E> {
+        let (clock, paused_until) = (self.env.clock().clone(), self.paused_until.clone());
+        let mut from = self.now();
+        async move {
+            loop {
+                clock.sleep_until(from.after(timeout)).await;
+                match Mono(paused_until.load(Ordering::Relaxed)) {
+                    until if until > from => from = until,
+                    _ => return,
+                }
+            }
+        }
+    }
+
     pub(super) fn on_produced(&mut self, mut sent: Sent, result: Result<ProduceResponse>) {
         match result {
             Err(error) => {
@@ -171,6 +188,12 @@ impl<E: Env> Sender<E> {
                 }
             }
             Ok(response) => {
+                if response.throttle_time_ms > 0 {
+                    let now = self.now();
+                    let end = now.after_ms(response.throttle_time_ms.into());
+                    let until = self.queues.throttled(now, end);
+                    self.paused_until.store(until.0, Ordering::Relaxed);
+                }
                 for node in &response.node_endpoints {
                     if let Ok(port) = u16::try_from(node.port) {
                         let (id, rack) = (node.node_id, node.rack.as_deref());

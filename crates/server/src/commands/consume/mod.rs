@@ -48,7 +48,7 @@ Replaces: kafka-console-consumer.sh";
 /// Print the records of topics.
 ///
 /// Prints new records until Ctrl-C. `--from-beginning` and `-o` start earlier; `--until-end`, `-n` and a range stop by
-/// themselves. A group continues at its committed offsets.
+/// themselves. A group continues at its committed offsets. A new group starts at the first record.
 #[derive(Debug, Args)]
 #[command(after_help = format!("{EXAMPLES}\n\n{}\n\n{}\n\n{}", range::HELP, filter::HELP, formats::HELP))]
 pub(crate) struct Consume {

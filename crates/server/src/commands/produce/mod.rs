@@ -202,6 +202,7 @@ fn options(args: &Produce) -> ProducerOptions {
         request_bytes_max: REQUEST_BYTES_MAX,
         buffer_bytes: REQUEST_BYTES_MAX,
         delivery_timeout: args.connect.timeout,
+        waits_for_quota: true,
         allow_auto_create: false,
         ..ProducerOptions::default()
     }
@@ -229,6 +230,7 @@ struct Outcomes {
     /// Failed records by error message: many records fail for one reason.
     failures: BTreeMap<String, Failed>,
     progress: Progress,
+    was_throttled: bool,
 }
 
 struct Failed {
@@ -241,6 +243,11 @@ impl Outcomes {
     fn take(&mut self, record: &Sent, result: Result<Delivered, DeliveryError>) {
         match result {
             Ok(delivered) => {
+                if delivered.was_throttled && !self.was_throttled {
+                    self.was_throttled = true;
+                    self.progress.clear();
+                    tell!("a quota slows this client down: `ottla quota describe` shows it");
+                }
                 let key = (record.topic.clone(), delivered.partition);
                 let partition = self
                     .partitions
@@ -359,6 +366,7 @@ async fn produce(
         bytes: 0,
         failures: BTreeMap::new(),
         progress: Progress::new("produced", is_typed),
+        was_throttled: false,
     };
     let mut undecided: VecDeque<Undecided> = VecDeque::new();
     let mut read_count = 0;
@@ -541,6 +549,7 @@ fn report(
         bytes,
         failures,
         progress,
+        ..
     } = outcomes;
     drop(progress);
     for failed in failures.values() {
