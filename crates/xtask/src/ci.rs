@@ -1,6 +1,7 @@
 //! Runs all checks of CI, the fast ones first. Changes no files.
 
 use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Result, bail};
@@ -28,6 +29,8 @@ const HUNTERS: &[&str] = &[
     "ottla-storage",
 ];
 
+const RELEASE_BUILD: &str = "build --quiet --release --bin ottla";
+
 /// With `from`, skips the steps before the one of this name.
 pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()> {
     let start = Instant::now();
@@ -44,6 +47,10 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         )
     })?;
     steps.run("fuzz targets", || fuzz_targets(root))?;
+    // Tests often wait, and a core is idle then.
+    let mut early = (extent == Extent::Full)
+        .then(|| InIdleTime::start(root, RELEASE_BUILD))
+        .flatten();
     steps.run("tests", || {
         // Tests that start the built program come last.
         words(
@@ -68,7 +75,10 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
             words(&guest, "test --quiet --locked --all-features")
         })?;
         steps.run("release build", || {
-            words(root, "build --quiet --release --bin ottla")
+            if let Some(early) = &mut early {
+                early.0.wait()?;
+            }
+            words(root, RELEASE_BUILD)
         })?;
         steps.run("outside", || command(root, "bash", &["tests/run.sh"]))?;
         steps.run("hunt", || {
@@ -132,6 +142,27 @@ fn fuzz_targets(root: &Path) -> Result<()> {
 fn words(root: &Path, line: &str) -> Result<()> {
     let args: Vec<&str> = line.split_whitespace().collect();
     cargo(root, &args)
+}
+
+/// Cargo with the lowest priority. Its result is not read: the step that needs it runs the same command again.
+struct InIdleTime(Child);
+
+impl InIdleTime {
+    fn start(root: &Path, line: &str) -> Option<InIdleTime> {
+        let mut command = Command::new("nice");
+        command.args(["-n", "19", env!("CARGO")]);
+        command.args(line.split_whitespace()).current_dir(root);
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        command.spawn().ok().map(InIdleTime)
+    }
+}
+
+impl Drop for InIdleTime {
+    fn drop(&mut self) {
+        // It may have ended.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }
 
 struct Steps<'a> {
