@@ -21,7 +21,7 @@ pub mod tenants;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{ClientOptions, Error};
+use client::{ClientOptions, Error, ProducerOptions, TransactionOptions, TransactionalProducer};
 use env::entropy::ChaCha8Rng;
 use env::{Clock, Entropy, Env};
 use world::SimEnv;
@@ -67,6 +67,20 @@ impl Client {
             options.security = tenants::as_super_user(tenants::LOAD);
         }
         options
+    }
+
+    /// Starts a producer that sends each record at once.
+    async fn transactional_producer(
+        &self,
+        options: TransactionOptions,
+    ) -> Result<TransactionalProducer<SimEnv>, Error> {
+        let producing = ProducerOptions {
+            linger: Duration::ZERO,
+            allow_auto_create: false,
+            delivery_timeout: self.options().timeout,
+            ..ProducerOptions::default()
+        };
+        TransactionalProducer::init(&self.env, self.options(), producing, options).await
     }
 
     /// One of the brokers that are there after the last fault.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use checker::{Step, Type};
 use client::{
-    CommittedOffset, GroupMetadata, ProducerOptions, ProducerRecord, TopicPartition as Place,
-    TransactionError, TransactionOptions, TransactionProtocol, TransactionalProducer,
+    CommittedOffset, GroupMetadata, ProducerRecord, TopicPartition as Place, TransactionError,
+    TransactionOptions, TransactionProtocol, TransactionalProducer,
 };
 use world::SimEnv;
 use world::seed::Draw;
@@ -168,12 +168,6 @@ async fn init(
     id: &str,
 ) -> Result<TransactionalProducer<SimEnv>, TransactionError> {
     let (client, spec) = (actor.client, actor.spec);
-    let producing = ProducerOptions {
-        linger: Duration::ZERO,
-        allow_auto_create: false,
-        delivery_timeout: client.options().timeout,
-        ..ProducerOptions::default()
-    };
     let options = TransactionOptions {
         timeout: Duration::from_millis(spec.timeout_ms),
         protocol: if spec.version_1 {
@@ -183,6 +177,6 @@ async fn init(
         },
         ..TransactionOptions::new(id)
     };
-    let producer = TransactionalProducer::init(&client.env, client.options(), producing, options);
+    let producer = client.transactional_producer(options);
     producer.await.map_err(TransactionError::NotBegun)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::admin::{ConfigChange, NewTopic, Resource, ResourceKind};
 use client::{
-    Error, Lane, ProducerOptions, ProducerRecord, Result, TransactionError, TransactionOptions,
+    Error, Lane, ProducerRecord, Result, TransactionError, TransactionOptions,
     TransactionalProducer,
 };
 use protocol::ProduceRequest;
@@ -192,19 +192,11 @@ impl Dispatcher<'_> {
         let producer = match &mut self.producer {
             Some(producer) => producer,
             none => {
-                let producing = ProducerOptions {
-                    linger: Duration::ZERO,
-                    allow_auto_create: false,
-                    delivery_timeout: client.options().timeout,
-                    ..ProducerOptions::default()
-                };
                 let options = TransactionOptions {
                     timeout: Duration::from_secs(3),
                     ..TransactionOptions::new(client.name.as_str())
                 };
-                let new =
-                    TransactionalProducer::init(&client.env, client.options(), producing, options);
-                none.insert(new.await?)
+                none.insert(client.transactional_producer(options).await?)
             }
         };
         let transaction = producer.begin().await.map_err(cause)?;
