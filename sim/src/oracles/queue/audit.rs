@@ -1,7 +1,7 @@
 //! Judges, when all members have finished, why the group has passed each record.
 //!
 //! Each count from 1 to that of a delivery was a delivery, too. If no member has seen it, it needs a
-//! fetch of its own that got no answer.
+//! fetch of its own that got no answer. The first may also be an operator's release of a delayed record.
 
 use super::{Judge, Place, Queue, Task, Time, Verdict};
 
@@ -90,7 +90,8 @@ impl Queue {
             let mut all = self.tasks[&place].deliveries.iter();
             !all.any(|it| it.count == *count && generation.is_none_or(|own| own == it.generation))
         };
-        (1..=count).filter(is_unseen).count() <= self.unseen_max(place, until)
+        let first = 1 + i16::from(self.may_have_lost_delay(place));
+        (first..=count).filter(is_unseen).count() <= self.unseen_max(place, until)
     }
 
     /// How many fetches can have delivered the record by `until`, unseen.

@@ -142,7 +142,8 @@ impl Queue {
         });
         if let Some(written) = self.written_at(place).filter(|_| rules.delay_ms > 0) {
             let has_waited = delivery.received >= written.sent + at_least(rules.delay_ms);
-            judge.check("SH12", has_waited, || {
+            let is_released = delivery.count > 1 && self.may_have_lost_delay(place);
+            judge.check("SH12", has_waited || is_released, || {
                 format!("{delivery:?} comes before the delay of {written:?} is over")
             });
         }
@@ -228,6 +229,11 @@ impl Queue {
     fn may_be_taken(&self, delivery: &Delivery) -> bool {
         let mut all = self.taken.iter();
         all.any(|(places, until)| places.contains(&delivery.place) && *until >= delivery.asked)
+    }
+
+    /// Whether an operator may have ended the delay of a record. That counts as its first delivery.
+    pub(super) fn may_have_lost_delay(&self, place: Place) -> bool {
+        self.rules.delay_ms > 0 && self.taken.iter().any(|(places, _)| places.contains(&place))
     }
 
     /// A member has sent an acknowledgement.

@@ -116,6 +116,20 @@ fn a_record_waits_for_its_delay_and_its_back_off() {
 }
 
 #[test]
+fn a_release_ends_only_the_delay_that_it_names_and_counts_as_a_delivery() {
+    for (offset, count, early, uncounted) in [
+        (0, 2, None, None),
+        (0, 1, Some("SH12"), None),
+        (1, 2, Some("SH12"), Some("SH3")),
+    ] {
+        let mut story = Story::new(|it| it.delay_ms = 100);
+        story.queue.taking((0, 0)..(0, 1));
+        story.deliver(offset, count);
+        assert_eq!((story.broken(), story.audit()), (early, uncounted));
+    }
+}
+
+#[test]
 fn a_refused_accept_is_no_reason_to_pass() {
     let mut story = Story::new(|_| {});
     let first = story.deliver(0, 1);
