@@ -1,175 +1,18 @@
 //! Stories of one share partition. Ranges in the texts include their ends, as on the wire.
 
-use std::ops::Range;
+mod queue;
 
 use bytes::Bytes;
-use ottla_share::StateBatch;
 use ottla_share::partition::{
-    AbortedTransaction, Acknowledgements, Demand, Effect, Input, LogRead, Rules, Selection,
-    Settings, SharePartition, whole_batches,
+    AbortedTransaction, Acknowledgements, Demand, Input, LogRead, Rules, Selection, Settings,
+    SharePartition, whole_batches,
 };
 use protocol::Str;
+use queue::{ACCEPT, GAP, Queue, REJECT, RELEASE, RENEW, batch, demand, keyed, queue_of};
 use records::{BatchBuilder, Codec, Header};
 use types::{
-    ErrorCode, Mono, NextOffset, Now, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs,
-    Wall,
+    ErrorCode, Mono, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs,
 };
-
-const GAP: i8 = 0;
-const ACCEPT: i8 = 1;
-const RELEASE: i8 = 2;
-const REJECT: i8 = 3;
-const RENEW: i8 = 4;
-
-/// A share partition with its log and its stored state.
-struct Queue {
-    core: SharePartition,
-    ms: i64,
-    log: Vec<Bytes>,
-    aborted: Vec<AbortedTransaction>,
-    stored: (Offset, Vec<StateBatch>),
-    /// Whether a write succeeds at once. Otherwise the test steps its result.
-    stores_at_once: bool,
-}
-
-impl Queue {
-    fn new(settings: Settings, log: Vec<Bytes>) -> Queue {
-        let mut queue = Queue {
-            core: SharePartition::load(Now::default(), settings, Offset(0), &[]),
-            ms: 0,
-            log,
-            aborted: Vec::new(),
-            stored: (Offset(0), Vec::new()),
-            stores_at_once: true,
-        };
-        assert_eq!(queue.step(Input::Timer), "write from 0");
-        queue
-    }
-
-    fn now(&self) -> Now {
-        let (mono, wall) = (Mono(0).after_ms(self.ms), Wall(self.ms));
-        Now { mono, wall }
-    }
-
-    fn step(&mut self, input: Input<'_>) -> String {
-        let mut effects = Vec::new();
-        self.core.step(self.now(), input, &mut effects);
-        self.carry_out(effects, Vec::new())
-    }
-
-    fn carry_out(&mut self, mut effects: Vec<Effect>, mut lines: Vec<String>) -> String {
-        while !effects.is_empty() {
-            let effect = effects.remove(0);
-            lines.push(text(&effect));
-            if let Effect::Write(write) = effect {
-                let batches =
-                    ottla_share::merge(&self.stored.1, &write.batches, write.start_offset);
-                self.stored = (write.start_offset, batches);
-                if self.stores_at_once {
-                    (self.core).step(self.now(), Input::Written(Ok(())), &mut effects);
-                }
-            }
-        }
-        lines.join("; ")
-    }
-
-    fn demand(&mut self, demand: Demand) -> String {
-        let Some(from) = self.core.next_offset(demand.from) else {
-            return String::new();
-        };
-        let rules = &self.core.settings().rules;
-        let read = LogRead::new(from, &self.log, &self.aborted, rules, 1 << 20);
-        let mut effects = Vec::new();
-        let acquired = self.core.acquire(self.now(), &demand, &read, &mut effects);
-        let each =
-            (acquired.deliveries.iter()).map(|it| format!("{}#{}", range(&it.offsets), it.count));
-        self.carry_out(effects, vec![each.collect::<Vec<_>>().join(", ")])
-    }
-
-    /// At most `records_max` records.
-    fn take(&mut self, member: &'static str, records_max: i64) -> String {
-        self.demand(demand(member, records_max))
-    }
-
-    fn ack(&mut self, member: &'static str, offsets: (i64, i64), types: &[i8]) -> String {
-        let mut acknowledgements = Acknowledgements::default();
-        acknowledgements.add(offsets, types, true).expect("valid");
-        self.step(Input::Acknowledge {
-            token: 0,
-            member: &Str::from_static(member),
-            acknowledgements: &acknowledgements,
-        })
-    }
-
-    fn at(&mut self, ms: i64) -> String {
-        self.ms = ms;
-        self.step(Input::Timer)
-    }
-
-    fn fail_over(&mut self) -> String {
-        let settings = self.core.settings().clone();
-        self.core = SharePartition::load(self.now(), settings, self.stored.0, &self.stored.1);
-        self.step(Input::Timer)
-    }
-}
-
-fn demand(member: &'static str, records_max: i64) -> Demand {
-    Demand {
-        member: Str::from_static(member),
-        from: Offset(0),
-        records_max,
-        is_exact: true,
-        batch_size: 500,
-        bytes_max: usize::MAX,
-        min_one: true,
-    }
-}
-
-fn range(offsets: &Range<i64>) -> String {
-    format!("{}-{}", offsets.start, offsets.end - 1)
-}
-
-fn text(effect: &Effect) -> String {
-    let parts: Vec<String> = match effect {
-        Effect::Answer(_, Ok(())) => vec!["ok".to_owned()],
-        Effect::Answer(_, Err(refusal)) => vec![refusal.error.name().to_owned()],
-        Effect::WriteDeadLetters(letters) => (letters.iter())
-            .map(|it| format!("letter {} {:?}", range(&it.offsets), it.cause))
-            .collect(),
-        Effect::Write(write) => {
-            let batches = write.batches.iter().map(|it| {
-                let (state, count) = (it.delivery_state, it.delivery_count);
-                format!("{}-{} {state:?}#{count}", it.first_offset, it.last_offset)
-            });
-            let complete = write.delivery_complete_count;
-            let complete = (complete > 0).then(|| format!("{complete} complete"));
-            let start = format!("write from {}", write.start_offset);
-            [start].into_iter().chain(batches).chain(complete).collect()
-        }
-    };
-    parts.join(", ")
-}
-
-/// A batch with one record for each letter of `keys`. A dot is a record without a key.
-fn keyed(builder: BatchBuilder, first: i64, keys: &str) -> Bytes {
-    let mut builder = builder.base_offset(Offset(first));
-    for key in keys.as_bytes().chunks(1) {
-        let key = Some(key).filter(|key| *key != b".");
-        builder.append(TimestampMs(0), key, Some(b"task"), &[]);
-    }
-    builder.build()
-}
-
-fn batch(offsets: Range<i64>) -> Bytes {
-    let keys = ".".repeat(offsets.clone().count());
-    keyed(BatchBuilder::new(Codec::None), offsets.start, &keys)
-}
-
-fn queue_of(records: i64, change: impl FnOnce(&mut Settings)) -> Queue {
-    let mut settings = Settings::default();
-    change(&mut settings);
-    Queue::new(settings, vec![batch(0..records)])
-}
 
 #[test]
 fn members_share_a_batch_and_the_start_follows_the_oldest_open_record() {
@@ -297,52 +140,6 @@ fn changes_wait_for_their_write_and_share_the_next_one() {
     assert_eq!(q.take("b", 3), "");
     q.step(Input::Written(Ok(())));
     assert_eq!(q.take("b", 3), "0-0#2");
-}
-
-#[test]
-fn no_record_is_begun_while_writes_fail() {
-    let mut q = queue_of(3, |_| {});
-    q.take("a", 1);
-    q.stores_at_once = false;
-    q.ack("a", (0, 0), &[ACCEPT]);
-    q.step(Input::Written(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)));
-    assert_eq!(q.take("a", 1), "");
-    q.step(Input::Written(Ok(())));
-    assert_eq!(q.take("a", 1), "1-1#1");
-}
-
-#[test]
-fn a_start_that_is_not_stored_is_not_chosen_again() {
-    let loaded = SharePartition::load(Now::default(), Settings::default(), Offset(100), &[]);
-    assert!(!loaded.is_at_rest());
-}
-
-#[test]
-fn a_last_delivery_does_not_join_records_of_another_partition() {
-    let mut q = queue_of(1, |it| it.delivery_limit = 3);
-    for _ in 0..2 {
-        q.take("a", 1);
-        q.ack("a", (0, 0), &[RELEASE]);
-    }
-    let beside_others = Demand {
-        min_one: false,
-        ..demand("a", 9)
-    };
-    assert_eq!(q.demand(beside_others), "");
-    assert_eq!(q.take("a", 9), "0-0#3");
-}
-
-#[test]
-fn a_dead_letter_does_not_hold_up_other_keys() {
-    let mut q = queue_of(1, |it| {
-        (it.has_dead_letters, it.rules.is_ordered_by_key) = (true, true);
-    });
-    q.log = vec![keyed(BatchBuilder::new(Codec::None), 0, "xy")];
-    assert_eq!(q.take("a", 1), "0-0#1");
-    q.ack("a", (0, 0), &[REJECT]);
-    q.stores_at_once = false;
-    q.step(Input::DeadLettersWritten(NextOffset(1)));
-    assert_eq!(q.take("a", 1), "1-1#1");
 }
 
 #[test]
@@ -486,6 +283,9 @@ fn a_record_waits_for_its_header_and_for_the_delay_of_its_topic() {
         builder.append(TimestampMs(timestamp), None, None, &headers);
     }
     q.log = vec![builder.build()];
+    let rules = &q.core.settings().rules;
+    let malformed = |from| LogRead::new(Offset(from), &q.log, &[], rules, 1 << 20).malformed_time;
+    assert_eq!([malformed(0), malformed(2)], [Some(Offset(1)), None]);
     assert_eq!(q.take("a", 9), "");
     for (ms, expected) in [(100, "1-1#1"), (400, "2-2#1"), (900, "0-0#1")] {
         assert_eq!(q.core.deadline(), Some(Mono(0).after_ms(ms)));

@@ -25,6 +25,7 @@ const HUNTERS: &[&str] = &[
     "ottla-partition",
     "ottla-raft",
     "ottla-records",
+    "ottla-share",
     "ottla-state-machine",
     "ottla-storage",
 ];

@@ -262,7 +262,8 @@ impl<E: Env> Task<E> {
                         tracing::info!(%key, %error, "the state of a share partition is read again");
                     }
                     _ => {
-                        tracing::error!(%key, %error, "the share coordinator refuses a write; all locks end")
+                        tracing::error!(event = "share_state_failed",
+                            %key, %error, "the share coordinator refuses a write; all locks end")
                     }
                 }
                 self.load(RELOAD_MS);
@@ -403,7 +404,8 @@ impl<E: Env> Task<E> {
             .filter(|_| failure != self.dead_letter_failure)
         {
             let (group, partition) = (&*self.key.group_id, self.key.partition);
-            tracing::warn!(group, ?partition, %why, "dead letters cannot be written; their records are kept");
+            tracing::warn!(event = "dead_letters_waiting",
+                group, ?partition, %why, "dead letters cannot be written; their records are kept");
         }
         self.dead_letter_failure = failure;
     }

@@ -80,7 +80,8 @@ impl<E: Env> Log<'_, E> {
             Ok(found) => Ok(found),
             Err(ReadError::Replaced | ReadError::Gone) => Ok(Found::TryAgain),
             Err(error) => {
-                tracing::error!(partition = ?self.partition, %error, "a read for a share group failed");
+                tracing::error!(event = "read_failed",
+                    partition = ?self.partition, %error, "a read for a share group failed");
                 let code = read_error(&error);
                 self.send(ShardMessage::ReadFailed(self.partition, error))
                     .await;

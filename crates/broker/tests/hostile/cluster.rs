@@ -19,10 +19,10 @@ pub struct Cluster {
     pub world: World,
     /// By node id.
     pub nodes: Vec<NodeId>,
-    client: NodeId,
+    pub client: NodeId,
 }
 
-fn host(id: i32) -> String {
+pub fn host(id: i32) -> String {
     format!("node-{id}")
 }
 
@@ -114,9 +114,16 @@ impl Cluster {
 
     /// Changes a setting of a topic, or of all brokers.
     pub fn set(&mut self, topic: Option<&Str>, key: &str, value: &str) {
+        match topic {
+            Some(topic) => self.configure((2, topic.clone()), key, value),
+            None => self.configure((4, Str::new()), key, value),
+        }
+    }
+
+    pub fn configure(&mut self, (resource_type, resource_name): (i8, Str), key: &str, value: &str) {
         let resource = AlterConfigsResource {
-            resource_type: if topic.is_some() { 2 } else { 4 },
-            resource_name: topic.cloned().unwrap_or_default(),
+            resource_type,
+            resource_name,
             configs: vec![AlterableConfig {
                 name: Str::from(key),
                 config_operation: 0,

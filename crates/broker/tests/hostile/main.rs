@@ -28,6 +28,7 @@ mod memory;
 mod mutants;
 mod open_files;
 mod opening;
+mod queues;
 mod quorum;
 mod quotas;
 mod replication;

@@ -8,7 +8,7 @@ use types::ErrorCode;
 use crate::connections::waits_after_resets;
 use crate::coordinator::{told_of_a_commit_under_way, told_of_the_last_commit};
 use crate::nodes::{Nodes, founder};
-use crate::{bad_input, founding, full_disk, quorum, replication, snapshots};
+use crate::{bad_input, founding, full_disk, queues, quorum, replication, snapshots};
 
 /// Runs a test with an active bug.
 fn with<T>(mutant: &str, told: impl FnOnce() -> T) -> T {
@@ -35,6 +35,11 @@ const OWN: &[(&str, fn())] = &[
     ("OTT-c", replication::records_that_a_full_disk_takes_back_do_not_stay_on_a_follower),
     ("CTL-05", quorum::a_lost_heartbeat_is_repeated_within_the_session),
     ("REP-36", bad_input::a_produce_without_an_answer_that_fails_ends_the_connection),
+    ("SHR-patience", queues::new_records_do_not_wait_long_for_a_share_coordinator),
+    ("SHR-slow", queues::new_records_do_not_wait_long_for_the_disk_of_another_partition),
+    ("SHR-epoch", queues::a_leader_that_has_missed_another_leader_reads_the_state_again),
+    // The share partition's own check fails.
+    ("SHR-jobs", queues::a_dead_letter_from_before_a_reset_does_not_count_after_it),
     // The coordinator's own check fails.
     ("OTT-l", replication::a_coordinator_rests_while_its_isr_is_too_small),
 ];

@@ -79,7 +79,7 @@ impl Cluster {
         answer.responses.remove(0).partitions.remove(0)
     }
 
-    fn reassign(&mut self, topic: &Str, replicas: &[i32]) {
+    pub fn reassign(&mut self, topic: &Str, replicas: &[i32]) {
         let request = AlterPartitionReassignmentsRequest {
             topics: vec![ReassignableTopic {
                 name: topic.clone(),

@@ -107,7 +107,8 @@ impl Ask<GroupCoordinator> for StateWorkDone {
             .map(|(id, error)| (id.topic_id, *error))
             .collect();
         if let Some(error) = errors.values().next() {
-            tracing::warn!(%group_id, %error, "the state of a share group cannot be changed");
+            tracing::warn!(event = "share_state_failed",
+                %group_id, %error, "the state of a share group cannot be changed");
         }
         Draft::<Share>::carry_out(&mut with, group_id, |draft| {
             draft.note_done(&job.work, &errors)

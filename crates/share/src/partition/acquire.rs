@@ -81,7 +81,7 @@ impl SharePartition {
             records_max: demand.records_max,
             is_exact: demand.is_exact,
             is_throttled: false,
-            follows_others: demand.from.0 > 0 || !demand.min_one,
+            follows_others: demand.from.0 > 0 || (!demand.min_one && !mutant!("SHR-alone")),
         };
         let skipped = read.batches.partition_point(|it| it.offsets.end <= at);
         for (place, batch) in read.batches.iter().enumerate().skip(skipped) {

@@ -223,7 +223,8 @@ impl SharePartition {
             State::Acquired(_) | State::Archiving { .. } => true,
             State::Finished(_) => false,
         };
-        !self.is_writing && !self.has_changes && !self.window.runs().iter().any(is_busy)
+        let has_changes = self.has_changes && !mutant!("SHR-rest");
+        !self.is_writing && !has_changes && !self.window.runs().iter().any(is_busy)
     }
 
     fn end_step(&mut self, effects: &mut Vec<Effect>) {

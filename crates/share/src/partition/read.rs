@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use records::{Batch, BatchError, BatchHeader, Batches, RecordView};
-use types::{Offset, TimestampMs, Wall};
+use types::{Offset, Wall};
 
 use super::Rules;
 
@@ -16,6 +16,8 @@ const INSPECTED_MAX: usize = 20_000;
 pub struct LogRead {
     from: Offset,
     pub batches: Vec<LogBatch>,
+    /// The first record whose header [`Rules::not_before_header`] is not a number.
+    pub malformed_time: Option<Offset>,
     bytes: usize,
 }
 
@@ -59,14 +61,21 @@ impl LogRead {
         rules: &Rules,
         decompressed_bytes_max: usize,
     ) -> LogRead {
-        let (mut batches, mut room) = (Vec::new(), INSPECTED_MAX);
+        let (mut batches, mut room, mut malformed_time) = (Vec::new(), INSPECTED_MAX, None);
         for batch in whole_batches(chunks) {
             let header = batch.header();
             let mut offsets = header.base_offset.0..header.next_offset().0;
             let content = if has_nothing(header, aborted) {
                 Content::Nothing
             } else if rules.need_records() {
-                let records = inspect(&batch, from, room, rules, decompressed_bytes_max);
+                let records = inspect(
+                    &batch,
+                    from,
+                    room,
+                    rules,
+                    decompressed_bytes_max,
+                    &mut malformed_time,
+                );
                 records.map_or(Content::Unread, Content::Records)
             } else {
                 Content::Unread
@@ -86,7 +95,10 @@ impl LogRead {
                 break;
             }
         }
-        LogRead::of(from, batches)
+        LogRead {
+            malformed_time,
+            ..LogRead::of(from, batches)
+        }
     }
 
     #[must_use]
@@ -95,6 +107,7 @@ impl LogRead {
         LogRead {
             from,
             batches,
+            malformed_time: None,
             bytes,
         }
     }
@@ -149,6 +162,7 @@ fn inspect(
     records_max: usize,
     rules: &Rules,
     decompressed_bytes_max: usize,
+    malformed_time: &mut Option<Offset>,
 ) -> Result<Vec<RecordFacts>, BatchError> {
     let (header, records) = (batch.header(), batch.records(decompressed_bytes_max)?);
     let mut all = Vec::new();
@@ -159,23 +173,30 @@ fn inspect(
             break;
         }
         if offset >= from {
+            let timestamp = header.timestamp_of(view.timestamp_delta);
+            let delayed = (rules.delay_ms > 0).then(|| timestamp.0.saturating_add(rules.delay_ms));
+            let stated = stated_time(&view, rules).unwrap_or_else(|| {
+                malformed_time.get_or_insert(offset);
+                i64::MIN
+            });
             all.push(RecordFacts {
                 offset: offset.0,
                 key: view.key.filter(|_| rules.is_ordered_by_key).map(hash),
-                not_before: not_before(&view, header.timestamp_of(view.timestamp_delta), rules),
+                not_before: Wall(stated.max(delayed.unwrap_or(i64::MIN))),
             });
         }
     }
     Ok(all)
 }
 
-/// The later of the two times that the rules give. A header that is no number sets no time.
-fn not_before(view: &RecordView<'_>, timestamp: TimestampMs, rules: &Rules) -> Wall {
-    let delayed = (rules.delay_ms > 0).then(|| timestamp.0.saturating_add(rules.delay_ms));
+/// The time in the record's header, or `i64::MIN` without that header. `None` if it is not a number.
+fn stated_time(view: &RecordView<'_>, rules: &Rules) -> Option<i64> {
     let name = rules.not_before_header.as_bytes();
     let named = (view.headers()).filter(|(key, _)| !name.is_empty() && *key == name);
-    let stated = (named.last()).and_then(|(_, value)| str::from_utf8(value?).ok()?.parse().ok());
-    Wall(delayed.max(stated).unwrap_or(i64::MIN))
+    match named.last() {
+        Some((_, value)) => str::from_utf8(value?).ok()?.parse().ok(),
+        None => Some(i64::MIN),
+    }
 }
 
 /// FNV-1a.

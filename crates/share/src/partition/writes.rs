@@ -62,8 +62,11 @@ impl SharePartition {
             self.window.drop_finished();
         } else {
             self.advance(Stored::Writing, Stored::No);
+            self.has_changes = true;
             // A new leader would repeat all work that is not stored, so no more is begun.
-            (self.confirmed, self.has_changes) = (Stored::No, true);
+            if !mutant!("SHR-unstored") {
+                self.confirmed = Stored::No;
+            }
         }
     }
 
@@ -80,7 +83,8 @@ impl SharePartition {
             let is_over = matches!(run.state, State::Finished(_) | State::Archiving { .. });
             if is_over && run.stored == Stored::Yes {
                 // A record that waits for its dead letter must not pass for one with an unknown key.
-                (run.key, run.is_inspected) = (None, !run.is_finished());
+                run.key = None;
+                run.is_inspected = !run.is_finished() && !mutant!("SHR-pause");
             } else if is_over && mutant!("SHR-key") {
                 run.key = None;
             }

@@ -9,7 +9,7 @@ use share::ShareKey;
 use share::partition::Demand;
 use share::session::Member;
 use tokio::sync::mpsc;
-use types::{ErrorCode, Mono, TopicPartition};
+use types::{ErrorCode, Mono, TopicPartition, mutant};
 
 use crate::context::Context;
 use crate::guard::{Access, Group, Read};
@@ -144,7 +144,11 @@ impl<E: Env> Poll<E> {
         }
         drop(first_look);
         while !look(basket, |content| content.is_complete) {
-            let late = until(&self.context.env, look(basket, |content| content.answer_by));
+            let answer_by = look(basket, |content| content.answer_by);
+            let late = until(
+                &self.context.env,
+                answer_by.filter(|_| !mutant!("SHR-slow")),
+            );
             let over = race(looking.recv(), late);
             if let Either::First(_) = race(over, basket.changed.notified()).await {
                 return;

@@ -42,6 +42,8 @@ pub(super) struct Fetches {
     has_news: bool,
     /// Whether the settings have changed since then.
     is_outdated: bool,
+    /// The log gets only the first record with a malformed time.
+    has_reported_time: bool,
 }
 
 pub(super) enum ReadDone {
@@ -160,6 +162,9 @@ impl<E: Env> Task<E> {
         match done {
             _ if self.fetches.is_outdated => {}
             ReadDone::Records(read, _turn) => {
+                if let Some(offset) = read.malformed_time {
+                    self.report_malformed_time(offset);
+                }
                 self.fetches.kept = None;
                 let bytes = u32::try_from(read.bytes()).unwrap_or(u32::MAX);
                 let memory = self.context.shares.kept_bytes.clone();
@@ -179,6 +184,23 @@ impl<E: Env> Task<E> {
             ReadDone::TryAgain => self.fetches.end_first_looks(),
             ReadDone::Failed(error) => self.fetches.refuse_all(self.key.partition, error.into()),
         }
+    }
+
+    fn report_malformed_time(&mut self, offset: Offset) {
+        if std::mem::replace(&mut self.fetches.has_reported_time, true) {
+            return;
+        }
+        let (image, at) = (self.context.image(), self.key.partition);
+        tracing::warn!(
+            event = "not_before_malformed",
+            group = &*self.key.group_id,
+            topic = image.topic_by_id(at.topic_id).map(|it| &*it.name),
+            partition = at.partition.0,
+            offset = offset.0,
+            header = &*self.settings.rules.not_before_header,
+            "a header is not a whole number of milliseconds, so it does not delay its record; \
+             further such records of this partition are not logged"
+        );
     }
 
     /// The first fetch from `place` on that may get records: its place, its basket, and where to read.

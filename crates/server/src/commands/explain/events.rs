@@ -42,6 +42,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Start more than half of the voters, and check that this node can reach them.";
     "coordinator_load_failed" "A coordinator or the controller cannot read its log, so it answers no requests."
         "`ottla log verify DIR` shows the damage while the node is stopped.";
+    "dead_letters_waiting" "A share group cannot write to its dead-letter topic. The records are kept, and the node tries again."
+        "Remove the cause in the field `why`. `ottla group share describe GROUP` shows the records.";
     "decision_refused" "The log of a coordinator or of the controller refused a write. Its state is loaded again."
         "Nothing after a change of the leader. Otherwise check the free space and `ottla cluster health`.";
     "disk_full" "A disk is full. Producers get an error; everything else goes on."
@@ -78,6 +80,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Remove the cause in the field `error`, and start the node again.";
     "node_not_ready" "The node has started, but does not serve clients yet."
         "The message says what it waits for. Usually other voters must be started.";
+    "not_before_malformed" "The header that ottla.share.not.before.header names is not a number, so it does not delay its record."
+        "Correct the producer: the value is milliseconds since 1970, as decimal text. Only the first record of a partition is logged.";
     "other_cluster" "Nodes of another cluster or quorum take this node for one of theirs."
         "If this node has lost its disk, move its directory aside and start it with --join. Else check the addresses.";
     "read_failed" "Records cannot be read from a log. Nobody gets damaged records."
@@ -90,6 +94,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Nothing while that node restarts. Otherwise check the network, and the log of the leader.";
     "requests_refused" "The counts of the connections and requests that the node refused in the last minute."
         "Earlier lines name the clients and the reasons.";
+    "share_state_failed" "The progress of a share group could not be stored, reset or deleted. Records may be delivered again."
+        "`ottla cluster health` says whether __share_group_state is available. Repeat a seek or a deletion that has failed.";
     "snapshot_copy_failed" "The node could not copy the cluster metadata from the active controller. It tries again."
         "If it repeats, check the network and the free space.";
     "torn_tail_cut" "After a crash, the node cut off a write that was not complete."

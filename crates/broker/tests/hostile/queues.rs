@@ -1,0 +1,323 @@
+//! Stories of a share group with slow disks and leaders that move. Times are simulated.
+//!
+//! Broker 1 has the coordinators, and broker 2 leads the topics.
+
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use metadata::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
+use protocol::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use protocol::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
+use protocol::{
+    AlterShareGroupOffsetsRequest, ElectLeadersRequest, ShareFetchRequest,
+    ShareGroupHeartbeatRequest, Str,
+};
+use records::{BatchBuilder, Codec, Header};
+use tracing::{Event, Metadata, Subscriber, span};
+use types::{ErrorCode, TimestampMs, Uuid};
+
+use crate::answers::produce;
+use crate::cluster::{Cluster, host};
+use crate::site::{PORT, Wire, make};
+
+const GROUP: Str = Str::from_static("workers");
+const ACCEPT: i8 = 1;
+const REJECT: i8 = 3;
+const LOCK_MS: u64 = 15_000;
+const SECOND_NS: u64 = 1_000_000_000;
+
+#[test]
+pub fn new_records_do_not_wait_long_for_a_share_coordinator() {
+    let mut cluster = cluster();
+    let tasks = cluster.queue("tasks", &[2], 2);
+    let mut worker = Worker::join(&mut cluster, 2, &[&tasks]);
+    assert_eq!(worker.fetch(&mut cluster, 1, None).offsets, [0]);
+
+    cluster.world.stall_disk(cluster.nodes[1], 60 * SECOND_NS);
+    let fetched = worker.fetch(&mut cluster, 1, Some((0, ACCEPT)));
+    assert_eq!(fetched.offsets, [1]);
+    assert_eq!(fetched.refusal, Some(ErrorCode::REQUEST_TIMED_OUT));
+    assert!(about(LOCK_MS / 4).contains(&fetched.ms), "{fetched:?}");
+}
+
+#[test]
+pub fn new_records_do_not_wait_long_for_the_disk_of_another_partition() {
+    let mut cluster = cluster();
+    // After the restart, its record is only on the disk.
+    let old = cluster.queue("old", &[2], 1);
+    cluster.world.kill(cluster.nodes[2]);
+    cluster.world.start(cluster.nodes[2]);
+    cluster.wait(15_000);
+    let new = cluster.queue("new", &[2], 2);
+    let mut worker = Worker::join(&mut cluster, 2, &[&old, &new]);
+
+    cluster.world.stall_disk(cluster.nodes[2], 30 * SECOND_NS);
+    assert_eq!(worker.fetch(&mut cluster, 1, None).offsets, [0]);
+    // Both share partitions are loaded now, so a fetch waits for both.
+    cluster.wait(500);
+    let fetched = worker.fetch(&mut cluster, 9, None);
+    assert!(about(LOCK_MS / 10).contains(&fetched.ms), "{fetched:?}");
+    assert_eq!(fetched.offsets, [1]);
+}
+
+#[test]
+pub fn a_leader_that_has_missed_another_leader_reads_the_state_again() {
+    let mut cluster = cluster();
+    let tasks = cluster.queue("tasks", &[2, 3], 3);
+    let mut first = Worker::join(&mut cluster, 2, &[&tasks]);
+    let mut second = Worker::join(&mut cluster, 3, &[&tasks]);
+    assert_eq!(first.fetch(&mut cluster, 1, None).offsets, [0]);
+    assert_eq!(
+        first.fetch(&mut cluster, 0, Some((0, ACCEPT))).refusal,
+        None
+    );
+
+    // Broker 2 stays in the ISR, and gets both elections in one fetch of the metadata.
+    cluster.world.pause(cluster.nodes[2], 2 * SECOND_NS, true);
+    cluster.elect(&tasks, &[3, 2]);
+    assert_eq!(second.fetch(&mut cluster, 1, None).offsets, [1]);
+    assert_eq!(
+        second.fetch(&mut cluster, 0, Some((1, ACCEPT))).refusal,
+        None
+    );
+    cluster.elect(&tasks, &[2, 3]);
+    cluster.wait(3_000);
+
+    assert_eq!(first.fetch(&mut cluster, 1, None).offsets, [2]);
+}
+
+#[test]
+pub fn a_dead_letter_from_before_a_reset_does_not_count_after_it() {
+    let mut cluster = cluster();
+    // This topic does not exist, so the leader tries again and again.
+    cluster.set_for_group("errors.deadletterqueue.topic.name", "dlq.tasks");
+    let tasks = cluster.queue("tasks", &[2], 1);
+    let mut worker = Worker::join(&mut cluster, 2, &[&tasks]);
+    assert_eq!(worker.fetch(&mut cluster, 1, None).offsets, [0]);
+    assert_eq!(
+        worker.fetch(&mut cluster, 0, Some((0, REJECT))).refusal,
+        None
+    );
+
+    worker.leave(&mut cluster);
+    cluster.seek(&tasks, 0);
+    let mut worker = Worker::join(&mut cluster, 2, &[&tasks]);
+    assert_eq!(worker.fetch(&mut cluster, 1, None).offsets, [0]);
+    cluster.wait(3_000);
+    assert_eq!(
+        worker.fetch(&mut cluster, 0, Some((0, ACCEPT))).refusal,
+        None
+    );
+}
+
+#[test]
+fn the_first_malformed_time_of_a_partition_is_logged() {
+    let lines = Lines::default();
+    let _logging = tracing::subscriber::set_default(lines.clone());
+    let mut cluster = cluster();
+    cluster.set_for_group("ottla.share.not.before.header", "at");
+    let tasks = cluster.queue("tasks", &[2], 0);
+    let mut worker = Worker::join(&mut cluster, 2, &[&tasks]);
+    for (offset, at) in (0..).zip(["5", "tomorrow", "1.5"]) {
+        let mut batch = BatchBuilder::new(Codec::None);
+        let headers = [Header::new("at", Some(Bytes::from(at)))];
+        batch.append(TimestampMs(1_000), None, None, &headers);
+        let mut request = produce(&tasks, 0);
+        request.topic_data[0].partition_data[0].records = Some(batch.build().into());
+        cluster.ask(2, request, 12);
+        assert_eq!(worker.fetch(&mut cluster, 1, None).offsets, [offset]);
+    }
+    let mut lines = lines.0.lock().unwrap().clone();
+    lines.retain(|it| it.contains("not_before_malformed"));
+    let fields = r#"group="workers" topic="tasks" partition=0 offset=1 header="at""#;
+    assert!(lines.len() == 1 && lines[0].contains(fields), "{lines:?}");
+}
+
+fn cluster() -> Cluster {
+    let lock_ms = LOCK_MS.to_string();
+    let mut cluster = Cluster::new(&[("group.share.record.lock.duration.ms", &lock_ms)]);
+    cluster.create(OFFSETS_TOPIC, &[1]);
+    cluster.create(SHARE_STATE_TOPIC, &[1]);
+    cluster.set_for_group("share.auto.offset.reset", "earliest");
+    cluster
+}
+
+/// The network adds a little.
+fn about(ms: u64) -> Range<u64> {
+    ms..ms + 100
+}
+
+impl Cluster {
+    fn set_for_group(&mut self, key: &str, value: &str) {
+        self.configure((32, GROUP), key, value);
+    }
+
+    /// Creates a topic with so many records.
+    fn queue(&mut self, name: &str, replicas: &[i32], records: usize) -> Str {
+        let topic = self.create(name, replicas);
+        for _ in 0..records {
+            let answer = self.ask(replicas[0], produce(&topic, 1), 12);
+            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        }
+        topic
+    }
+
+    /// Makes the first of the same replicas the leader.
+    fn elect(&mut self, topic: &Str, replicas: &[i32]) {
+        self.reassign(topic, replicas);
+        let request = ElectLeadersRequest {
+            election_type: 0,
+            topic_partitions: None,
+            timeout_ms: 5_000,
+        };
+        self.ask(3, request, 2);
+        self.wait(100);
+        assert_eq!(self.leader_and_isr(topic).0, replicas[0]);
+    }
+
+    fn seek(&mut self, topic: &Str, start_offset: i64) {
+        let request = AlterShareGroupOffsetsRequest {
+            group_id: GROUP,
+            topics: vec![AlterShareGroupOffsetsRequestTopic {
+                topic_name: topic.clone(),
+                partitions: vec![AlterShareGroupOffsetsRequestPartition {
+                    partition_index: 0,
+                    start_offset,
+                }],
+            }],
+        };
+        let answer = self.ask(1, request, 0);
+        assert_eq!(answer.responses[0].partitions[0].error_code, 0);
+    }
+}
+
+/// A member with a share session on one broker.
+struct Worker {
+    id: Str,
+    topic_ids: Vec<Uuid>,
+    /// `None` during a request.
+    wire: Option<Wire>,
+    session_epoch: i32,
+}
+
+#[derive(Debug)]
+struct Fetched {
+    offsets: Vec<i64>,
+    /// Of the acknowledgement.
+    refusal: Option<ErrorCode>,
+    ms: u64,
+}
+
+impl Worker {
+    fn join(cluster: &mut Cluster, broker: i32, topics: &[&Str]) -> Worker {
+        let id = Str::from(format!("worker-{}", cluster.now_ms()));
+        let request = ShareGroupHeartbeatRequest {
+            group_id: GROUP,
+            member_id: id.clone(),
+            subscribed_topic_names: Some(topics.iter().copied().cloned().collect()),
+            ..Default::default()
+        };
+        assert_eq!(cluster.ask(1, request, 1).error_code, 0);
+        // Meanwhile the coordinator initialises the state.
+        cluster.wait(100);
+        let env = cluster.world.env(cluster.client);
+        let connecting = async move { Wire::at(&env, &host(broker), PORT).await };
+        let wire = cluster.world.block_on(cluster.client, connecting).unwrap();
+        let id_of = |topic: &&Str| cluster.ask(1, make(topic), 12).topics[0].topic_id;
+        Worker {
+            id,
+            topic_ids: topics.iter().map(id_of).collect(),
+            wire: Some(wire),
+            session_epoch: 0,
+        }
+    }
+
+    fn leave(self, cluster: &mut Cluster) {
+        let request = ShareGroupHeartbeatRequest {
+            group_id: GROUP,
+            member_id: self.id,
+            member_epoch: -1,
+            ..Default::default()
+        };
+        assert_eq!(cluster.ask(1, request, 1).error_code, 0);
+    }
+
+    /// `said` is an offset of the only topic, and its acknowledgement.
+    fn fetch(
+        &mut self,
+        cluster: &mut Cluster,
+        max_records: i32,
+        said: Option<(i64, i8)>,
+    ) -> Fetched {
+        let batch = said.map(|(offset, kind)| AcknowledgementBatch {
+            first_offset: offset,
+            last_offset: offset,
+            acknowledge_types: vec![kind],
+        });
+        let topic = |topic_id: &Uuid| FetchTopic {
+            topic_id: *topic_id,
+            partitions: vec![FetchPartition {
+                partition_index: 0,
+                acknowledgement_batches: batch.iter().cloned().collect(),
+            }],
+        };
+        let request = ShareFetchRequest {
+            group_id: Some(GROUP),
+            member_id: Some(self.id.clone()),
+            share_session_epoch: self.session_epoch,
+            max_wait_ms: 500,
+            min_bytes: 1,
+            max_records,
+            topics: self.topic_ids.iter().map(topic).collect(),
+            ..Default::default()
+        };
+        let (mut wire, began) = (self.wire.take().unwrap(), cluster.now_ms());
+        let asking = async move { (wire.ask(&request, 2, 60_000).await.unwrap(), wire) };
+        let (answer, wire) = cluster.world.block_on(cluster.client, asking).unwrap();
+        (self.wire, self.session_epoch) = (Some(wire), self.session_epoch + 1);
+        assert_eq!(answer.error_code, 0, "{answer:?}");
+        let parts = || answer.responses.iter().flat_map(|it| &it.partitions);
+        assert!(parts().all(|it| it.error_code == 0), "{answer:?}");
+        let acquired = parts().flat_map(|it| &it.acquired_records);
+        let mut outcomes = parts().map(|it| ErrorCode(it.acknowledge_error_code));
+        Fetched {
+            offsets: acquired
+                .flat_map(|it| it.first_offset..=it.last_offset)
+                .collect(),
+            refusal: outcomes.find(|it| *it != ErrorCode::NONE),
+            ms: cluster.now_ms() - began,
+        }
+    }
+}
+
+/// Collects the fields of what the nodes log.
+#[derive(Clone, Default)]
+struct Lines(Arc<Mutex<Vec<String>>>);
+
+impl Subscriber for Lines {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.is_event()
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let mut line = String::new();
+        event.record(
+            &mut |field: &tracing::field::Field, value: &dyn std::fmt::Debug| {
+                line += &format!("{field}={value:?} ");
+            },
+        );
+        self.0.lock().unwrap().push(line);
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        unreachable!("spans are not enabled")
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
