@@ -7,7 +7,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 export OTTLA_BIN=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/release/ottla}
 if [ ! -x "$OTTLA_BIN" ]; then
-    echo "$OTTLA_BIN is missing: cargo build --release --bin ottla" >&2
+    echo "$OTTLA_BIN is missing: cargo build --release -p ottla-server --no-default-features" >&2
     exit 1
 fi
 OTTLA_BIN=$(realpath "$OTTLA_BIN")

@@ -9,7 +9,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "clients"))
 from run import Missing, cached, program, run  # noqa: E402
-from support.broker import WORK, Results, binary  # noqa: E402
+from support.broker import WORK, Results  # noqa: E402
 
 SOURCES = [HERE / "package.json", HERE / "package-lock.json"]
 SCENARIO = HERE.parents[1] / "sim" / "tests" / "lost-quorum.toml"
@@ -29,5 +29,7 @@ except Missing as reason:
     results.skip("all", str(reason))
     sys.exit(results.close())
 page = WORK / "viewer" / "run.html"
-subprocess.run([binary(), "sim", "view", SCENARIO, "-o", page], check=True)
+# The program under test may have no simulator. CI has built this one before.
+simulator = "cargo run --quiet --profile sim -p ottla-sim --features tripwire --bin ottla-sim --".split()
+subprocess.run([*simulator, "view", SCENARIO, "-o", page], cwd=HERE, check=True)
 sys.exit(subprocess.call([node, HERE / "checks.mjs", modules, chromium, page]))

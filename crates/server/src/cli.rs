@@ -98,6 +98,13 @@ enum Command {
     Compat(compat::CompatArgs),
     #[cfg(feature = "simulator")]
     Sim(simulator::SimArgs),
+    /// This build has no simulator.
+    #[cfg(not(feature = "simulator"))]
+    #[command(hide = true, disable_help_flag = true)]
+    Sim {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        _words: Vec<String>,
+    },
     Completions(shell::Completions),
     Man(shell::Man),
     Version(version::Version),
@@ -311,6 +318,13 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Compat(args) => compat::run(args, output),
         #[cfg(feature = "simulator")]
         Command::Sim(args) => simulator::run(args, cli.log.as_deref(), output),
+        #[cfg(not(feature = "simulator"))]
+        Command::Sim { .. } => Err(exit::Failure::new(
+            Exit::Precondition,
+            "this build has no simulator",
+        )
+        .next("in a copy of the sources, run `cargo install --locked --path crates/server`")
+        .into()),
         Command::Completions(args) => shell::completions(args),
         Command::Man(args) => shell::man(args, Cli::command()),
         Command::Version(_) => version::run(output),

@@ -30,7 +30,8 @@ const HUNTERS: &[&str] = &[
     "ottla-storage",
 ];
 
-const RELEASE_BUILD: &str = "build --quiet --release --bin ottla";
+/// The program that the README installs.
+const RELEASE_BUILD: &str = "build --quiet --release -p ottla-server --no-default-features";
 
 /// With `from`, skips the steps before the one of this name.
 pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()> {
