@@ -98,13 +98,15 @@ const ADVICE: &[Advice] = advice! {
         "Members join again.";
     TOPIC_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the topic.",
-        "Ask an administrator of the cluster for the permission (`ottla acl create`). The broker's log names it.";
+        "Ask an administrator for the right on the topic (`ottla acl create`): Read to consume, Write to produce, Create to \
+         create it. The broker's log names what it refused.";
     GROUP_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the group.",
         "Ask an administrator of the cluster for READ on the group.";
     CLUSTER_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the cluster.",
-        "Ask an administrator of the cluster for the permission (`ottla acl create`). The broker's log names it.";
+        "Ask an administrator for the right (`ottla acl create`). A producer needs only Write on its topic. For other \
+         requests, the broker's log names the right.";
     INVALID_TIMESTAMP:
         "A record's timestamp is too far from the broker's clock: see `message.timestamp.before.max.ms` and \
          `message.timestamp.after.max.ms`.",
