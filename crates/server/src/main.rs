@@ -24,6 +24,8 @@ mod logging;
 mod output;
 mod progress;
 mod range;
+#[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+mod resolver;
 mod scripts;
 mod settings;
 mod shapes;
@@ -36,6 +38,8 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+    resolver::use_built_in_sources();
     let args: Vec<_> = std::env::args_os().collect();
     scripts::run(&args).unwrap_or_else(|| cli::run(args))
 }
