@@ -143,8 +143,13 @@ class Story:
         self.answers(1, "/api/v1/session", 200, "map=PLAINTEXT:PLAINTEXT,OPEN:SASL_SSL,LOGIN:SASL_PLAINTEXT")
 
     def no_panel_is_empty(self):
-        boards = [*SHIPPED.glob("*.json"), *options.boards]
-        return self.has_series([it for board in boards for it in expressions(board) if not FOREIGN.search(it)])
+        counts = []
+        for board in *sorted(SHIPPED.glob("*.json")), *options.boards:
+            queries = expressions(board)
+            self.has_series([it for it in queries if not FOREIGN.search(it)])
+            empty = [it for it in queries if FOREIGN.search(it) and not self.prometheus.values(it)]
+            counts.append(f"{board.stem}: {len(queries) - len(empty)} of {len(queries)}")
+        return ", ".join(counts)
 
     def strimzis_names_exist(self):
         rows = [line.split() for line in (HERE / "names.txt").read_text().splitlines()[1:]]
