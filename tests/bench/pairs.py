@@ -3,6 +3,7 @@
 
 import argparse
 import json
+import platform
 import signal
 import subprocess
 import sys
@@ -19,8 +20,8 @@ from rows import READ, ROWS, WRITTEN  # noqa: E402
 def options():
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    dist = Path(__file__).resolve().parents[2] / "target" / "dist" / "ottla"
-    add("--ottla", type=Path, default=dist, help="the program, as broker and generator (default: target/dist/ottla)")
+    dist = Path(__file__).resolve().parents[2] / f"target/{platform.machine()}-unknown-linux-gnu/dist/ottla"
+    add("--ottla", type=Path, default=dist, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
     add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
     add("--nodes", type=int, default=1, choices=range(1, 10), metavar="N", help="nodes on each side, and replicas")
     add("--only", default="", metavar="NAME,...", help="only rows whose names start with one of these")
@@ -129,7 +130,7 @@ def main():
             print(f"{row.name:23} {meaning:31} ottla bench {row.command} {row.durability.options}".rstrip())
         return
     if not args.ottla.exists():
-        raise SystemExit(f"{args.ottla} is missing: cargo build --profile dist --bin ottla")
+        raise SystemExit(f"{args.ottla} is missing: cargo xtask dist")
     if args.save:
         args.save.mkdir(parents=True, exist_ok=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))

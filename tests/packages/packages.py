@@ -3,7 +3,6 @@
 
 import hashlib
 import json
-import platform
 import re
 import shutil
 import subprocess
@@ -12,6 +11,7 @@ from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "security")]
 from chart import chart  # noqa: E402
+from compose import compose_one_node, compose_three_nodes  # noqa: E402
 from process import STRICT, Node, read_back  # noqa: E402
 from run import Missing  # noqa: E402
 from sandbox import Site  # noqa: E402
@@ -24,6 +24,7 @@ def archive(site):
     site.run("(cd out; sha256sum -c SHA256SUMS); mkdir usr; tar -xf out/*.tar.gz -C usr --strip-components=1")
     site.run("usr/bin/ottla --version", site.run("ottla --version"))
     site.run("zcat usr/share/man/man1/ottla-serve.1.gz", "Run a node")
+    site.run("cat usr/share/doc/ottla/NOTICE.crates", "Tokio Contributors")
     site.run("source usr/share/bash-completion/completions/ottla; complete -p ottla")
 
 
@@ -55,11 +56,15 @@ def image(site):
     site.run(f"tar -tvf {layer} .{config['WorkingDir']}", config["User"].replace(":", "/"))
     site.run(f"mkdir root; tar --no-same-owner -xf {layer} -C root")
     root = site.folder / "root"
-    libraries = ":".join({str(file.parent) for file in root.rglob("lib*.so*")})
-    loader = [root / "lib64/ld-linux-x86-64.so.2", "--library-path", libraries]
     program, *args = config["Entrypoint"] + config["Cmd"]
-    loaded = subprocess.check_output([*loader, "--list", f"{root}{program}"], text=True, env={})
-    assert loaded.count("=> ") == loaded.count(f"=> {root}"), f"the image lacks a library: {loaded}"
+    if loader := list(root.glob("lib*/ld-linux*")):
+        loader += ["--library-path", ":".join({str(file.parent) for file in root.rglob("lib*.so*")})]
+        loaded = subprocess.check_output([*loader, "--list", f"{root}{program}"], text=True, env={})
+        assert loaded.count("=> ") == loaded.count(f"=> {root}"), f"the image lacks a library: {loaded}"
+    else:
+        assert "(NEEDED)" not in site.run(f"readelf --dynamic root{program}"), "the image lacks its libraries"
+        files = {file.name for file in root.rglob("*") if file.is_file()}
+        assert files == {"ottla", "copyright", "NOTICE", "NOTICE.crates", "NOTICE.glibc", "LGPL-2.1"}, files
     env = {"KAFKA_LISTENERS": site.ports("PLAINTEXT://localhost:9092")}
     serve(site, [*loader, f"{root}{program}", *args], env, f"root{config['WorkingDir']}")
     [volume] = config["Volumes"]
@@ -75,12 +80,12 @@ def serve(site, command, env, folder="."):
 
 def main():
     results = Results("packages")
-    if platform.machine() != "x86_64" or not all(map(shutil.which, ["cargo", "dpkg-deb", "strip", "readelf"])):
-        results.skip("all", "needs x86-64, cargo, dpkg-deb and binutils")
+    if not all(map(shutil.which, ["cargo", "dpkg-deb", "strip", "readelf"])):
+        results.skip("all", "needs cargo, dpkg-deb and binutils")
         return results.close()
     shutil.rmtree(OUT, ignore_errors=True)
     subprocess.run(["cargo", "xtask", "dist", "--binary", binary(), "--out", OUT], cwd=ROOT, check=True)
-    for test in archive, package, image, chart:
+    for test in archive, package, image, compose_one_node, compose_three_nodes, chart:
         try:
             with Site(test.__name__) as site:
                 (site.folder / "out").symlink_to(OUT)

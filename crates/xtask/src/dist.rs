@@ -1,8 +1,10 @@
-//! Packs the program for this machine's architecture: an archive, a Debian package, a container
-//! image and the Helm chart. See docs/operating/install.md.
+//! Builds a static program and packs it: an archive, a Debian package, a container image and the
+//! Helm chart. See docs/operating/install.md.
 
+mod architecture;
 mod debian;
 mod image;
+mod notices;
 
 use std::fs;
 use std::path::{Path, PathBuf, absolute};
@@ -10,36 +12,47 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::{USAGE, cargo};
+use self::architecture::Architecture;
+use crate::USAGE;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// As Debian and OCI name it.
-const ARCHITECTURE: &str = "amd64";
+const PROGRAM_BYTES_LIMIT: u64 = 25_000_000;
 /// Modes that do not depend on the builder's umask.
 const READABLE: &str = "u=rwX,go=rX,a-s";
 
 pub(crate) fn run(root: &Path, options: &[&str]) -> Result<()> {
     ensure!(
-        cfg!(all(target_os = "linux", target_arch = "x86_64")),
-        "packages can be made only on Linux for x86-64: use `cargo install`"
+        cfg!(target_os = "linux"),
+        "packages can be made only on Linux: use `cargo install`"
     );
     let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
-    let (mut binary, mut out) = (None, target.join("packages"));
+    let (mut name, mut binary, mut out) = (None, None, None);
     for option in options.chunks(2) {
         match option {
-            ["--binary", file] => binary = Some(absolute(file)?),
-            ["--out", dir] => out = absolute(dir)?,
+            ["--arch", given] if binary.is_none() => name = Some(*given),
+            ["--binary", file] if name.is_none() => binary = Some(absolute(file)?),
+            ["--out", dir] => out = Some(absolute(dir)?),
             _ => bail!("{USAGE}"),
         }
     }
-    if binary.is_none() {
-        cargo(
-            root,
-            &["build", "--locked", "--profile=dist", "--bin=ottla"],
-        )?;
+    let architecture = match &binary {
+        Some(binary) => Architecture::of(binary)?,
+        None => Architecture::named(name.unwrap_or(std::env::consts::ARCH))?,
+    };
+    architecture.check_tools()?;
+    let out = out.unwrap_or(target.join("packages").join(architecture.name));
+    let stage = Stage::new(root, &out, architecture)?;
+    if let Some(binary) = binary {
+        stage.strip(&binary)?;
+    } else {
+        let bytes = stage.strip(&architecture.build(root, &target)?)?;
+        println!("The stripped program has {bytes} bytes.");
+        ensure!(
+            bytes < PROGRAM_BYTES_LIMIT,
+            "the program must have less than {PROGRAM_BYTES_LIMIT} bytes: see docs/decisions/0044-packages.md"
+        );
     }
-    let stage = Stage::new(root, &out)?;
-    install(&stage, root, &binary.unwrap_or(target.join("dist/ottla")))?;
+    install(&stage, root)?;
     let mut sums = String::new();
     for pack in [archive, debian::pack, image::pack, chart] {
         let name = pack(&stage)?;
@@ -51,32 +64,33 @@ pub(crate) fn run(root: &Path, options: &[&str]) -> Result<()> {
     Ok(fs::remove_dir_all(stage.dir)?)
 }
 
-/// Fills the folder `usr`, from which all packages take their files.
-fn install(stage: &Stage, root: &Path, binary: &Path) -> Result<()> {
-    stage.copy(binary, "usr/bin/ottla")?;
-    stage.run("strip usr/bin/ottla")?;
-    let version = stage.run("usr/bin/ottla --version")?;
+/// Adds to the program in the folder `usr`, from which all packages take their files.
+fn install(stage: &Stage, root: &Path) -> Result<()> {
+    ensure!(
+        stage.architecture.is_native() || stage.is_static()?,
+        "a program for another architecture must be linked statically: use --arch"
+    );
+    let version = stage.ottla("--version")?;
     ensure!(
         version.split_whitespace().nth(1) == Some(VERSION),
         "the program is {}, but these sources are {VERSION}: build it again",
         version.trim()
     );
-    stage.run("usr/bin/ottla man usr/share/man/man1")?;
+    stage.ottla("man usr/share/man/man1")?;
     stage.run("gzip -9nr usr/share/man")?;
     for (shell, file) in [
         ("bash", "bash-completion/completions/ottla"),
         ("fish", "fish/vendor_completions.d/ottla.fish"),
         ("zsh", "zsh/vendor-completions/_ottla"),
     ] {
-        let script = stage.run(&format!("usr/bin/ottla completions {shell}"))?;
+        let script = stage.ottla(&format!("completions {shell}"))?;
         stage.write(&format!("usr/share/{file}"), &script)?;
     }
-    stage.copy(&root.join("LICENSE"), "usr/share/doc/ottla/copyright")?;
-    stage.copy(&root.join("NOTICE"), "usr/share/doc/ottla/NOTICE")
+    notices::install(stage, root)
 }
 
 fn archive(stage: &Stage) -> Result<String> {
-    let name = format!("ottla-{VERSION}-linux-{ARCHITECTURE}.tar.gz");
+    let name = format!("ottla-{VERSION}-linux-{}.tar.gz", stage.architecture.name);
     stage.tar(
         0,
         &format!("-czf {name} --transform=s/^usr/ottla-{VERSION}/ usr"),
@@ -96,17 +110,36 @@ fn chart(stage: &Stage) -> Result<String> {
 /// A temporary folder. In it, `source` leads to crates/server/dist.
 struct Stage {
     dir: PathBuf,
+    architecture: Architecture,
 }
 
 impl Stage {
-    fn new(root: &Path, out: &Path) -> Result<Stage> {
+    fn new(root: &Path, out: &Path, architecture: Architecture) -> Result<Stage> {
         let dir = out.join(".ottla-stage");
         if dir.exists() {
             fs::remove_dir_all(&dir)?;
         }
         fs::create_dir_all(&dir)?;
         std::os::unix::fs::symlink(root.join("crates/server/dist"), dir.join("source"))?;
-        Ok(Stage { dir })
+        Ok(Stage { dir, architecture })
+    }
+
+    /// Takes in the program without its symbols, and returns its size in bytes.
+    fn strip(&self, binary: &Path) -> Result<u64> {
+        self.copy(binary, "usr/bin/ottla")?;
+        let strip = self.architecture.tool("strip");
+        self.run(&format!("{strip} usr/bin/ottla"))?;
+        Ok(self.dir.join("usr/bin/ottla").metadata()?.len())
+    }
+
+    fn is_static(&self) -> Result<bool> {
+        let section = self.run("readelf --dynamic usr/bin/ottla")?;
+        Ok(!section.contains("(NEEDED)"))
+    }
+
+    fn ottla(&self, args: &str) -> Result<String> {
+        let emulator = self.architecture.emulator().unwrap_or_default();
+        self.run(&format!("{emulator} usr/bin/ottla {args}"))
     }
 
     /// Runs the words of `line` without a shell, and returns the output.

@@ -30,8 +30,8 @@ usage: cargo xtask COMMAND
   ci quick              the same up to the tests: no mutants, simulator, release build, foreign clients
   ci from STEP          go on after a failure, from the step of this name
   hunt [--for 10m]      build the simulator and run `ottla sim hunt`, which looks for new failures
-  dist [--binary FILE] [--out DIR]
-                        archive, Debian package, image and chart, in target/packages
+  dist [--arch amd64|arm64 | --binary FILE] [--out DIR]
+                        static program: archive, Debian package, image and chart, in target/packages
   fix                   format, regenerate, fix what lints can fix
   codegen [--check]     crates/protocol/src/generated from crates/protocol/schemas
   conformance ...       record Kafka's answers, compare others with them (tests/conformance/README.md)

@@ -2,35 +2,39 @@
 
 use anyhow::{Context as _, Result};
 
-use super::{ARCHITECTURE, READABLE, Stage, VERSION};
+use super::{READABLE, Stage, VERSION};
 
 pub(super) fn pack(stage: &Stage) -> Result<String> {
     stage.run("install -D -m644 -t deb/lib/systemd/system source/ottla.service")?;
     stage.run("install -D -m644 -t deb/etc/ottla source/server.properties")?;
     stage.run("cp -r usr deb/usr")?;
     stage.run("cp -r source/debian deb/DEBIAN")?;
+    let architecture = stage.architecture.name;
     let control = std::fs::read_to_string(stage.dir.join("source/debian/control"))?
         .replace("@VERSION@", VERSION)
-        .replace("@ARCHITECTURE@", ARCHITECTURE)
-        .replace("@GLIBC@", &glibc_needed(stage)?);
+        .replace("@ARCHITECTURE@", architecture)
+        .replace("@LIBRARIES@", &libraries(stage)?);
     stage.write("deb/DEBIAN/control", &control)?;
     stage.run(&format!("chmod -R {READABLE} deb"))?;
     // Operators add passwords to this file.
     stage.run("chmod 640 deb/etc/ottla/server.properties")?;
-    let name = format!("ottla_{VERSION}_{ARCHITECTURE}.deb");
+    let name = format!("ottla_{VERSION}_{architecture}.deb");
     stage.run(&format!(
         "dpkg-deb --root-owner-group -Zgzip -z6 --build deb {name}"
     ))?;
     Ok(name)
 }
 
-/// The newest version of glibc from which the program uses a symbol.
-fn glibc_needed(stage: &Stage) -> Result<String> {
+/// What a dynamically linked program depends on, with the newest glibc from which it uses a symbol.
+fn libraries(stage: &Stage) -> Result<String> {
+    if stage.is_static()? {
+        return Ok(String::new());
+    }
     let minor = stage
         .run("readelf --version-info usr/bin/ottla")?
         .split_whitespace()
         .filter_map(|word| word.strip_prefix("GLIBC_2.")?.parse::<u32>().ok())
         .max()
         .context("the program is not linked to glibc: build it for the default target")?;
-    Ok(format!("2.{minor}"))
+    Ok(format!(", libc6 (>= 2.{minor}), libgcc-s1"))
 }

@@ -1,5 +1,5 @@
-//! The container image: an OCI layout in a tar file. Its only layer has the program and the
-//! libraries of this machine that the program loads.
+//! The container image: an OCI layout in a tar file. Its only layer has the program and its
+//! licences. A dynamically linked program also gets the libraries of this machine that it loads.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
-use super::{ARCHITECTURE, Stage, VERSION};
+use super::{Stage, VERSION};
 
 /// The chart has this id, too.
 const USER: u32 = 65532;
@@ -16,7 +16,7 @@ pub(super) fn pack(stage: &Stage) -> Result<String> {
     let tag = format!("localhost/ottla:{VERSION}");
     let layer = layer(stage)?;
     let config = json!({
-        "architecture": ARCHITECTURE,
+        "architecture": stage.architecture.name,
         "os": "linux",
         "config": {
             "User": format!("{USER}:{USER}"),
@@ -49,7 +49,7 @@ pub(super) fn pack(stage: &Stage) -> Result<String> {
     // Docker without containerd's image store reads this file in place of the index.
     let docker = json!([{ "Config": config.path, "RepoTags": [tag], "Layers": [layer.path] }]);
     stage.write("manifest.json", &docker.to_string())?;
-    let name = format!("ottla-{VERSION}-image-{ARCHITECTURE}.tar");
+    let name = format!("ottla-{VERSION}-image-{}.tar", stage.architecture.name);
     stage.tar(
         0,
         &format!("-cf {name} oci-layout index.json manifest.json blobs"),
@@ -60,12 +60,11 @@ pub(super) fn pack(stage: &Stage) -> Result<String> {
 fn layer(stage: &Stage) -> Result<Blob> {
     stage.run("mkdir -p image/var/lib volume/var/lib/ottla")?;
     stage.run("cp -r --parents usr/bin usr/share/doc image")?;
-    let libraries = stage.run("ldd usr/bin/ottla")?;
-    for library in libraries
-        .split_whitespace()
-        .filter(|it| it.starts_with('/'))
-    {
-        stage.copy(Path::new(library), &format!("image{library}"))?;
+    if !stage.is_static()? {
+        let words = stage.run("ldd usr/bin/ottla")?;
+        for library in words.split_whitespace().filter(|it| it.starts_with('/')) {
+            stage.copy(Path::new(library), &format!("image{library}"))?;
+        }
     }
     stage.tar(0, "-cf layer -C image .")?;
     stage.tar(USER, "-rf layer -C volume ./var/lib/ottla")?;

@@ -1,0 +1,28 @@
+# One node for development, without TLS and logins.
+# Clients on this machine connect to localhost:9092, and other services in this file to ottla:19092.
+name: ottla
+
+services:
+  ottla:
+    image: localhost/ottla:0.1.0
+    ports: ["127.0.0.1:9092:9092"]
+    volumes: ["data:/var/lib/ottla"]
+    environment:
+      KAFKA_LISTENERS: HOST://0.0.0.0:9092,SERVICES://0.0.0.0:19092
+      KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9092,SERVICES://ottla:19092
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,SERVICES:PLAINTEXT
+      KAFKA_INTER_BROKER_LISTENER_NAME: SERVICES
+      # For the health check, and for `docker compose exec`.
+      OTTLA_BOOTSTRAP: localhost:19092
+    healthcheck:
+      test: [CMD, ottla, cluster, health]
+      interval: 5s
+      start_period: 1m
+    read_only: true
+    cap_drop: [ALL]
+    restart: unless-stopped
+    # The node syncs its logs before it ends.
+    stop_grace_period: 2m
+
+volumes:
+  data:

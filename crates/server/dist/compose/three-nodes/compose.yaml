@@ -1,0 +1,59 @@
+# Three nodes for development, without TLS and logins. Any one of them can fail.
+# Clients on this machine connect to localhost:9092,localhost:9093,localhost:9094.
+# Other services in this file connect to ottla-1:19092,ottla-2:19092,ottla-3:19092.
+name: ottla-cluster
+
+x-node: &node
+  image: localhost/ottla:0.1.0
+  healthcheck:
+    test: [CMD, ottla, cluster, health]
+    interval: 5s
+    start_period: 1m
+  read_only: true
+  cap_drop: [ALL]
+  restart: unless-stopped
+  # A node hands over its leaders and syncs its logs before it ends.
+  stop_grace_period: 2m
+
+x-settings: &settings
+  # `ottla format --random-id` makes another id. It cannot change after the first start.
+  CLUSTER_ID: zwH9ka4ATBueGYddBBaBIQ
+  KAFKA_CONTROLLER_QUORUM_VOTERS: 1@ottla-1:19092,2@ottla-2:19092,3@ottla-3:19092
+  KAFKA_LISTENERS: HOST://0.0.0.0:9092,SERVICES://0.0.0.0:19092
+  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,SERVICES:PLAINTEXT
+  KAFKA_INTER_BROKER_LISTENER_NAME: SERVICES
+  # For the health check, and for `docker compose exec`.
+  OTTLA_BOOTSTRAP: localhost:19092
+
+services:
+  ottla-1:
+    <<: *node
+    ports: ["127.0.0.1:9092:9092"]
+    volumes: ["data-1:/var/lib/ottla"]
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 1
+      KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9092,SERVICES://ottla-1:19092
+
+  ottla-2:
+    <<: *node
+    ports: ["127.0.0.1:9093:9092"]
+    volumes: ["data-2:/var/lib/ottla"]
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 2
+      KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9093,SERVICES://ottla-2:19092
+
+  ottla-3:
+    <<: *node
+    ports: ["127.0.0.1:9094:9092"]
+    volumes: ["data-3:/var/lib/ottla"]
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 3
+      KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9094,SERVICES://ottla-3:19092
+
+volumes:
+  data-1:
+  data-2:
+  data-3:
