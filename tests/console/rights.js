@@ -154,12 +154,13 @@ export async function rights(site) {
 
       const [alice, admin] = [await session("alice", "wonderland"), await session("admin", "sesame")];
       await until(async () => assert.deepEqual((await api("groups", admin)).json()[0].lags, { orders: 1, salaries: 2 }));
-      const lists = ["overview", "disks", "names", "topics", "groups", "transactions", "transactions/hanging"];
+      const lists = ["overview", "nodes", "disks", "names", "topics", "groups", "transactions", "transactions/hanging"];
       for (const name of reads) {
         const { status, text } = await api(`${name}?${query}`, alice);
         if (lists.includes(name)) assert.doesNotMatch(`${status} ${text}`, /^[^2]|salaries|payroll|data/, name);
         else assert.ok([403, 404].includes(status), `${name}: ${status} ${text}`);
       }
+      assert.equal((await api("nodes", alice)).json(), null);
       const [{ id }] = await site.ottla("topic describe salaries");
       const particular = {
         "topic/create": { topic: "new" },

@@ -1,6 +1,8 @@
 // Every screen, on three nodes without logins. What the browser changes is checked with the command line.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect } from "node:net";
 import { fileURLToPath } from "node:url";
 import { lines, OPENED_MS, openShop, order, ORDERS } from "./shop.js";
 import { PYTHON, request, until } from "./site.js";
@@ -33,11 +35,22 @@ export async function screens(site) {
       await openShop(site);
     },
 
-    async "nodes, disks and settings"() {
+    async "nodes, versions, connections, disks and settings"() {
       await site.visit("nodes");
       await site.shows("Disks", [0, 2], ["Node 1 Online", "Node 2 Online", "Node 3 Online"]);
+      const { version } = (await request(`http://${cluster.nodes[0].http}/api/v1/session`, {})).json();
+      await site.shows("Nodes", [0, 4], [1, 2, 3].map((it) => `Node ${it} ${version}`));
       await site.look("nodes");
+      // The browser is at node 1, which must ask node 2 for these.
+      const [host, port] = cluster.nodes[1].address.split(":");
+      const idle = Array.from({ length: 200 }, () => connect(port, host));
+      await Promise.all(idle.map((it) => once(it, "connect")));
       await site.click("Node 2", "link");
+      await site.sees(`Version ${version}`);
+      await site.table("Connections", (rows) => assert.ok(rows.some((it) => Number(it[1]) >= idle.length)));
+      idle.forEach((it) => it.destroy());
+      await page.reload();
+      await site.table("Connections", (rows) => assert.ok(rows.some((it) => Number(it[1]) < 200 && Number(it[2].replace(",", "")) >= 200)));
       await site.fill({ "Filter settings": "node.id" });
       await site.shows("Settings", [1, 2], ["2 Configuration"]);
       await site.fill({ "Filter settings": "log.retention" });

@@ -26,6 +26,7 @@ use crate::context::Context;
 use crate::fetch_session::Sessions;
 use crate::guard::{Identity, Throttle};
 use crate::memory::{Account, Held};
+use crate::monitor::Recording;
 use crate::rejections::{Closing, Reason};
 use crate::share::registry::SessionsOfConnection;
 use crate::wait::within;
@@ -62,6 +63,8 @@ pub(crate) struct Peer {
     pub share_sessions: Option<SessionsOfConnection>,
     /// Name and version of the client's software, once ApiVersions has told them.
     pub software: Option<String>,
+    /// The span of the request that is being handled, if it is sampled.
+    pub span: Option<Recording>,
 }
 
 impl Peer {
@@ -89,6 +92,7 @@ struct Pending {
     reply: Reply,
     /// Memory of the request, and then of its answer.
     held: Held,
+    span: Option<Recording>,
     /// Parts of the connection's own budgets, for requests and for answers.
     _budgets: (Option<OwnedSemaphorePermit>, Option<OwnedSemaphorePermit>),
 }
@@ -155,6 +159,7 @@ pub(crate) async fn serve<E: Env>(
         share_sessions: None,
         is_node: false,
         software: None,
+        span: None,
     };
     let account = Account::new(&context.memory);
     // Boxed, because the queue reserves room for dozens of answers, and most connections never have more than one.

@@ -1,7 +1,7 @@
 //! What every handler of a node may use.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use env::Env;
 use env::watch;
@@ -19,7 +19,7 @@ use crate::guard::{Guard, SaslConfig};
 use crate::log_dirs::moves::Moves;
 use crate::membership::evidence::Suspects;
 use crate::memory::Memory;
-use crate::monitor::{Counters, Pushes};
+use crate::monitor::{Counters, Pushes, Tracer};
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
 use crate::shard::ShardMessage;
@@ -63,6 +63,7 @@ pub(crate) struct Context<E: Env> {
     pub rejections: Arc<Rejections>,
     pub counters: Counters,
     pub pushes: Pushes,
+    pub tracer: OnceLock<Arc<dyn Tracer>>,
     pub surplus_reports: SurplusReports,
     pub suspects: Suspects,
     pub stopping: Stopping,

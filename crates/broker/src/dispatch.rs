@@ -259,16 +259,19 @@ pub(crate) async fn dispatch<E: Env>(
             return close(Reason::Malformed, detail);
         }
     };
+    let client_id = header.client_id.as_deref().unwrap_or("");
+    if let Some(span) = &peer.span {
+        span.set_header(to, client_id);
+    }
     if !is_admitted(context, peer).await {
         return close(Reason::Starting, "this node is not ready yet");
     }
-    let meter = Meter::new(
-        context,
-        peer,
-        key,
-        header.client_id.as_deref().unwrap_or(""),
-    );
-    meter.wait().await;
+    let meter = Meter::new(context, peer, key, client_id);
+    if meter.wait().await
+        && let Some(span) = &peer.span
+    {
+        span.throttled();
+    }
     to.throttle_time_ms = meter.settle_request_time();
     api::delegation_tokens::wait_for_turn(context, peer, key).await;
     // A client can make these waits long. Its session and its rights count as they are now.

@@ -1,12 +1,14 @@
-//! What a broker tells `ottla cluster health` that no API of Kafka has a field for.
+//! What a broker tells `ottla` and the console that no API of Kafka has a field for.
 //!
 //! Each finding is a read-only setting of the broker. DescribeConfigs has it only if it is asked for
-//! by name. Its value is a list with commas.
+//! by name. A list of structs is JSON, and another list has commas.
 
-use env::Env;
+use env::{Clock, Env};
 use metadata::SecurityProtocol;
 use protocol::Str;
 use protocol::describe_configs_response::DescribeConfigsResourceResult;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 use types::BrokerId;
 
 use crate::config::{address, is_local_host};
@@ -17,28 +19,74 @@ use crate::context::Context;
 pub const OPEN_LISTENERS: &str = "ottla.security.open.listeners";
 /// The log directories that refuse records for lack of space.
 pub const FULL_LOG_DIRS: &str = "ottla.log.dirs.full";
+/// The version of the program.
+pub const VERSION: &str = "ottla.version";
+/// [`Connections`] of each listener.
+pub const CONNECTIONS: &str = "ottla.connections";
+/// Each [`ThrottledClient`].
+pub const THROTTLED_CLIENTS: &str = "ottla.clients.throttled";
+
+/// All but `open` count since the start of the node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Connections {
+    pub listener: String,
+    pub open: u64,
+    pub accepted: u64,
+    pub logins: u64,
+    pub failed_logins: u64,
+}
+
+/// A client that a quota has made wait lately.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ThrottledClient {
+    pub user: String,
+    pub client: String,
+    /// The key of the quota.
+    pub quota: String,
+    /// The length of its last wait.
+    pub wait_ms: i64,
+}
 
 pub(crate) fn describe<'a, E: Env>(
     context: &Context<E>,
     keys: impl Iterator<Item = &'a Str> + Clone,
 ) -> Vec<DescribeConfigsResourceResult> {
-    let is_asked = |key: &str| keys.clone().any(|it| it == key);
-    let entry = |key, items: Vec<String>| DescribeConfigsResourceResult {
+    let findings: [(_, fn(&Context<E>) -> String); _] = [
+        (OPEN_LISTENERS, |it| open_listeners(it).join(",")),
+        (FULL_LOG_DIRS, |it| full_log_dirs(it).join(",")),
+        (VERSION, |_| env!("CARGO_PKG_VERSION").to_owned()),
+        (CONNECTIONS, |it| json!(connections(it)).to_string()),
+        (THROTTLED_CLIENTS, |it| {
+            let now = it.env.clock().mono();
+            json!(it.guard.quotas.throttled.list(now)).to_string()
+        }),
+    ];
+    let asked = (findings.into_iter()).filter(|(key, _)| keys.clone().any(|it| it == *key));
+    let entries = asked.map(|(key, find)| DescribeConfigsResourceResult {
         name: Str::from_static(key),
-        value: Some(items.join(",").into()),
+        value: Some(find(context).into()),
         read_only: true,
         ..Default::default()
-    };
-    let mut entries = Vec::new();
-    if is_asked(OPEN_LISTENERS) {
-        entries.push(entry(OPEN_LISTENERS, open_listeners(context)));
-    }
-    if is_asked(FULL_LOG_DIRS) {
-        let full = context.logs.placement().online().filter(|it| it.is_full());
-        let paths = full.map(|it| it.path.display().to_string());
-        entries.push(entry(FULL_LOG_DIRS, paths.collect()));
-    }
-    entries
+    });
+    entries.collect()
+}
+
+fn full_log_dirs<E: Env>(context: &Context<E>) -> Vec<String> {
+    let full = context.logs.placement().online().filter(|it| it.is_full());
+    full.map(|it| it.path.display().to_string()).collect()
+}
+
+fn connections<E: Env>(context: &Context<E>) -> Vec<Connections> {
+    let listeners = context.config.listeners.iter();
+    let counted = listeners.zip(context.counters.listeners());
+    let rows = counted.map(|(listener, counts)| Connections {
+        listener: listener.name.clone(),
+        open: counts.opened - counts.closed,
+        accepted: counts.opened,
+        logins: counts.logins,
+        failed_logins: counts.failed_logins,
+    });
+    rows.collect()
 }
 
 fn open_listeners<E: Env>(context: &Context<E>) -> Vec<String> {

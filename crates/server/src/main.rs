@@ -29,6 +29,7 @@ mod resolver;
 mod scripts;
 mod settings;
 mod shapes;
+mod traces;
 mod usage;
 mod when;
 

@@ -568,3 +568,25 @@ fn produce_says_that_a_quota_slows_it_down() {
     assert!(ran.stderr.contains("a quota slows"), "{}", ran.stderr);
     ran.expect(0);
 }
+
+#[test]
+fn top_shows_the_client_that_a_quota_makes_wait() {
+    let node = Node::start();
+    let throttled = || {
+        node.ask(&["top", "-n1", "--interval=1ms", "--output=jsonl"])
+            .json()["throttled"]
+            .take()
+    };
+    node.ask(&["topic", "create", "t"]).expect(0);
+    let quota = ["quota", "set", "--client=greedy", "producer_byte_rate=1"];
+    node.ask(&quota).expect(0);
+    assert_eq!(throttled(), serde_json::json!([]));
+    for client in ["modest", "greedy"] {
+        let produce = ["produce", "t", "--client-id", client];
+        node.ask_with(&produce, &[b'x'; 1000]).expect(0);
+    }
+    let expected = serde_json::json!([
+        { "client": "greedy", "user": "ANONYMOUS", "node": 1, "quota": "producer_byte_rate", "wait_ms": 600_000 },
+    ]);
+    assert_eq!(throttled(), expected);
+}

@@ -16,6 +16,9 @@ pub(crate) enum Extent {
     Quick,
 }
 
+/// Features that are off by default. They change no dependency, so nothing is built twice.
+const FEATURES: &str = "--features ottla-server/otlp";
+
 /// Crates whose tests find planted bugs, in `tests/mutants.rs`.
 const HUNTERS: &[&str] = &[
     "ottla-client",
@@ -45,7 +48,7 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
     steps.run("lints", || {
         words(
             root,
-            "clippy --quiet --workspace --all-targets -- -D warnings",
+            &format!("clippy --quiet --workspace {FEATURES} --all-targets -- -D warnings"),
         )
     })?;
     steps.run("fuzz targets", || fuzz_targets(root))?;
@@ -57,7 +60,7 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         // Tests that start the built program come last.
         words(
             root,
-            "test --quiet --no-fail-fast --workspace --exclude ottla-tests",
+            &format!("test --quiet --no-fail-fast --workspace {FEATURES} --exclude ottla-tests"),
         )?;
         words(root, "test --quiet -p ottla-tests --lib")
     })?;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use env::{Clock, Disk, Entropy, Env};
+use metadata::Image;
 use partition::Follower;
 use protocol::fetch_request::FetchTopic;
 use protocol::fetch_response::{
@@ -30,6 +31,7 @@ use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
 use crate::fetch_session::{Answered, Kind, Wanted};
 use crate::guard::needs;
+use crate::monitor::Recording;
 use crate::rejections::{Closing, Reason};
 use crate::shard::{FetchAnswer, Isolation, Reader, ShardMessage, read_error};
 
@@ -126,6 +128,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
         may_wait: request.max_wait_ms > 0,
         wanted,
         held: call.held.take(),
+        span: call.peer.span.clone(),
     };
     let (to, meter) = (call.to, call.meter.clone());
     let (context, is_node) = (call.context.clone(), call.peer.is_node);
@@ -333,6 +336,9 @@ impl<E: Env> Poll<E> {
             }
             out.push((wanted, data));
         }
+        if let Some(span) = &self.span {
+            describe(span, &self.context.image(), &out);
+        }
         let nodes = hints.nodes.into_iter().map(|(node_id, node)| NodeEndpoint {
             node_id,
             host: node.host,
@@ -342,6 +348,17 @@ impl<E: Env> Poll<E> {
         FetchResponse {
             node_endpoints: nodes.collect(),
             ..respond(kind, out)
+        }
+    }
+}
+
+/// Adds the partitions that have records or an error to the span of a fetch.
+fn describe(span: &Recording, image: &Image, answers: &[(Wanted, PartitionData)]) {
+    for (wanted, data) in answers {
+        let error = ErrorCode(data.error_code);
+        if !error.is_none() || data.records.as_ref().is_some_and(|it| !it.is_empty()) {
+            let (topic, offset) = ((wanted.topic_id, &*wanted.topic), Some(wanted.fetch_offset));
+            span.add_partition(image, topic, wanted.partition, offset, error);
         }
     }
 }

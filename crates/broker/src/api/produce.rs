@@ -158,6 +158,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
         }
     }
     let (to, context, listener) = (call.to, context.clone(), call.peer.listener);
+    let span = call.peer.span.clone();
     let finish = async move {
         // The answer's names lie in the request's frame.
         let _held = held;
@@ -193,6 +194,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
         response.node_endpoints = nodes.collect();
         if let Some(counted) = counted {
             counted.finish(&context, &response);
+        }
+        if let Some(span) = span {
+            span.produced(&context.image(), &response);
         }
         rare_pause(&context.env, "answer to produce is late", 3).await;
         if acks == Some(Acks::None) {

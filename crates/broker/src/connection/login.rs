@@ -137,6 +137,7 @@ async fn log_in<E: Env>(
             .send(Box::new(Pending {
                 reply,
                 held,
+                span: None,
                 _budgets: (None, None),
             }))
             .await;

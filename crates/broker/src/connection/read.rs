@@ -22,6 +22,7 @@ use crate::context::Context;
 use crate::dispatch;
 use crate::link::CLIENT_ID;
 use crate::memory::{Account, Grown, Held, OVER_LIMIT_MS_MAX, PRIVATE_BYTES};
+use crate::monitor::Recording;
 use crate::rejections::{Closing, Reason};
 
 /// Size of the read buffer. Requests up to this size are copied out of it; larger ones are read into their own buffer.
@@ -114,14 +115,23 @@ pub(super) async fn read_loop<E: Env>(
             Ok(size) => size,
             Err(end) => return end,
         };
+        peer.span = Recording::begin(&context, &peer, size);
         let request_budget = requests.take(size).await;
         let (frame, mut held) = match frames.body(size, &account).await {
             Ok(frame) => frame,
             Err(end) => return end,
         };
+        if let Some(span) = &peer.span {
+            span.received();
+        }
         // Boxed, because most connections are idle most of the time, and a handler's future is large.
         let handled = Box::pin(dispatch::dispatch(&context, &mut peer, frame, &mut held));
-        let reply = match handled.await {
+        let mut reply = handled.await;
+        let span = peer.span.take();
+        if let Some(span) = &span {
+            reply = span.follow(reply);
+        }
+        let reply = match reply {
             Reply::Now(Outcome::Close(closing)) => return End::Closed(closing),
             Reply::Now(Outcome::Nothing) => continue,
             reply => reply,
@@ -139,6 +149,7 @@ pub(super) async fn read_loop<E: Env>(
         let pending = Box::new(Pending {
             reply,
             held,
+            span,
             _budgets: (Some(request_budget), answer_budget),
         });
         if replies.send(pending).await.is_err() {

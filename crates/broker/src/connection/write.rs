@@ -95,6 +95,9 @@ pub(super) async fn write_loop<E: Env>(
         if let Err(end) = write_all::<E>(&clock, &mut writer, out, deadline, &account).await {
             return end;
         }
+        for span in gathered.iter().flat_map(|it| &it.span) {
+            span.sent();
+        }
         if let Some(reason) = close {
             return End::Closed(reason);
         }

@@ -19,6 +19,7 @@ use types::{ErrorCode, Mono};
 use super::machine_of;
 use crate::connection::Peer;
 use crate::context::Context;
+use crate::monitor::Throttled;
 
 /// An address with more failed logins than this has to wait before each further try.
 const FAILED_LOGINS: Rate = Rate::new(20.0).expect("it is above zero");
@@ -36,6 +37,7 @@ pub(crate) struct Quotas {
     failed_logins: Mutex<Buckets<IpAddr>>,
     /// By kind: for how many nanoseconds connections were muted.
     muted_ns: [AtomicU64; Kind::ALL.len()],
+    pub throttled: Throttled,
 }
 
 impl Quotas {
@@ -184,8 +186,8 @@ impl<E: Env> Meter<E> {
         meter
     }
 
-    /// Waits until the connection is not muted.
-    pub async fn wait(&self) {
+    /// Waits until the connection is not muted. Returns whether it was.
+    pub async fn wait(&self) -> bool {
         if let Some(it) = &self.0 {
             let (clock, until) = (
                 it.context.env.clock(),
@@ -193,8 +195,10 @@ impl<E: Env> Meter<E> {
             );
             if until > clock.mono() && !types::mutant!("SEC-g") {
                 Box::pin(clock.sleep_until(until)).await;
+                return true;
             }
         }
+        false
     }
 
     /// Counts `amount`, mutes the connection if that exceeds the quota, and returns `throttle_time_ms`.
@@ -217,7 +221,9 @@ impl<E: Env> Meter<E> {
             now.after_ms(i64::from(wait_ms).min(context.config.limits.connection_idle_ms_max));
         let before = Mono(muted_until.fetch_max(until.0, Ordering::Relaxed)).max(now);
         if until > before {
-            let muted_ns = &context.guard.quotas.muted_ns[kind as usize];
+            let quotas = &context.guard.quotas;
+            quotas.throttled.add(now, client, kind, until);
+            let muted_ns = &quotas.muted_ns[kind as usize];
             muted_ns.fetch_add(until.since(before).as_nanos() as u64, Ordering::Relaxed);
         }
         i32::try_from(until.max(before).since(now).as_millis()).unwrap_or(i32::MAX)

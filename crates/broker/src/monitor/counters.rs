@@ -126,6 +126,11 @@ impl Counters {
         self.lock().map(|it| it.clone()).unwrap_or_default()
     }
 
+    /// In the order of the configuration. Empty without a monitor.
+    pub fn listeners(&self) -> Vec<ListenerCounts> {
+        (self.lock().map(|it| it.listeners.clone())).unwrap_or_default()
+    }
+
     pub fn on_listener(&self, index: usize, count: impl FnOnce(&mut ListenerCounts)) {
         if let Some(mut counts) = self.lock() {
             count(&mut counts.listeners[index]);

@@ -10,7 +10,9 @@
 //! | `leaders` | asks the leaders of partitions for offsets and timestamps |
 //! | `pushes` | the metrics that clients have sent |
 //! | `shares` | how far share groups are |
+//! | `spans` | what happens to sampled requests |
 //! | `survey` | the ends of all partitions and the lag of all groups of the cluster |
+//! | `throttled` | the clients that quotas make wait |
 //! | `timeline` | when the records of a partition arrived |
 
 mod counters;
@@ -18,7 +20,9 @@ mod lag;
 mod leaders;
 mod pushes;
 mod shares;
+mod spans;
 mod survey;
+mod throttled;
 mod timeline;
 
 use std::collections::BTreeMap;
@@ -52,7 +56,10 @@ pub use self::lag::{GroupLag, PartitionLag};
 pub(crate) use self::leaders::Leaders;
 pub use self::pushes::Push;
 pub(crate) use self::pushes::Pushes;
+pub(crate) use self::spans::Recording;
+pub use self::spans::{Header, Phase, Span, SpanPartition, Tracer};
 pub use self::survey::Survey;
+pub(crate) use self::throttled::Throttled;
 pub use crate::link::LinkCounts;
 pub use crate::quorum::{QuorumCounts, QuorumSample};
 pub use crate::shard::{LogSample, ReplicaSample};
@@ -105,6 +112,11 @@ impl<E: Env> Monitor<E> {
             lags: Mutex::new(Lags::new(Leaders::new(context))),
             leaders: Leaders::new(context),
         }
+    }
+
+    /// Gives the spans of requests to `tracer`. A node keeps its first one.
+    pub fn trace(&self, tracer: Arc<dyn Tracer>) {
+        self.context.tracer.get_or_init(|| tracer);
     }
 
     #[must_use]
@@ -272,6 +284,11 @@ impl<E: Env> Monitor<E> {
             (0..self.context.shards.len()).map(|shard| ask_shard(&self.context, shard, message));
         join_all(asked).await.into_iter().collect()
     }
+}
+
+/// The start of a name that a client has chosen.
+fn shortened(name: &str, bytes_max: usize) -> String {
+    name[..name.floor_char_boundary(bytes_max)].to_owned()
 }
 
 async fn ask_shard<E: Env, T>(

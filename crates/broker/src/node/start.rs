@@ -232,6 +232,7 @@ impl<E: Env> Node<E> {
             rejections,
             counters: Counters::default(),
             pushes: Default::default(),
+            tracer: Default::default(),
             surplus_reports: SurplusReports::default(),
             stopping: tasks.stopping.clone(),
             bound_ports,

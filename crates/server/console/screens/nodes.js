@@ -1,4 +1,4 @@
-// The nodes, their disks and their settings.
+// The nodes, their connections, their disks and their settings.
 
 import { useQuery } from "../api.js";
 import { bytes, capital, number } from "../format.js";
@@ -21,12 +21,17 @@ function allNodes({ nodes, quorum, findings }) {
 
 const stateBadge = ({ state }) => html`<${Badge} tone=${TONES[state]}>${capital(state)}<//>`;
 
-export function NodeTable({ cluster, isBrief }) {
+/** What each running broker says about itself. The data are null without the right to ask. */
+const useReports = () => useQuery("nodes", {}, { every: 5000 });
+const reportOf = (reports, node) => reports?.find((it) => it.node === node);
+
+export function NodeTable({ cluster, reports, isBrief }) {
   const columns = [
     { title: "Node", kind: "name", value: (it) => it.node, show: (it) => `Node ${it.node}` },
     { title: "State", value: (it) => it.state, show: stateBadge },
     { title: "Quorum", value: (it) => it.role },
     { title: "Address", kind: "mono minor", value: (it) => it.address },
+    !isBrief && { title: "Version", value: (it) => reportOf(reports, it.node)?.version },
     !isBrief && { title: "Rack", value: (it) => it.rack },
     numbers("Leads", (it) => it.leads),
     !isBrief && numbers("Replicas", (it) => it.replicas),
@@ -35,6 +40,22 @@ export function NodeTable({ cluster, isBrief }) {
   ];
   return html`<${Table} label="Nodes" columns=${columns.filter(Boolean)} rows=${allNodes(cluster)} id=${(it) => it.node}
     href=${(it) => link(["nodes", it.node])} pageSize=${isBrief ? 10 : 50} />`;
+}
+
+function Connections({ query, node }) {
+  const columns = [
+    { title: "Listener", kind: "name", value: (it) => it.listener },
+    numbers("Open", (it) => it.open),
+    numbers("Accepted since the start", (it) => it.accepted),
+    numbers("Logins", (it) => it.logins),
+    numbers("Failed logins", (it) => it.failed_logins),
+  ];
+  return html`<${Card} title="Connections">
+    ${query.data === null ? html`<${Empty} icon="access" title="Connections need the right DescribeConfigs on the cluster" />`
+      : html`<${Loaded} query=${query}>${(reports) => html`
+        <${Table} label="Connections" columns=${columns} rows=${reportOf(reports, node)?.connections ?? []} id=${(it) => it.listener}
+          empty=${html`<${Empty} icon="nodes" title="This node has not reported its connections" />`} />`}<//>`}
+  <//>`;
 }
 
 function Disks({ cluster, node }) {
@@ -60,15 +81,18 @@ function Disks({ cluster, node }) {
 
 export function Nodes() {
   const query = useQuery("overview");
+  const reports = useReports().data;
   const quorum = query.data?.quorum;
   return html`<${Heading} title="Nodes" below=${quorum ? `Node ${quorum.leader} is the active controller, in epoch ${quorum.epoch}` : "\u00a0"} />
-    <${Loaded} query=${query}>${(cluster) => html`<${Card}><${NodeTable} cluster=${cluster} /><//><${Disks} cluster=${cluster} />`}<//>`;
+    <${Loaded} query=${query}>${(cluster) => html`<${Card}><${NodeTable} cluster=${cluster} reports=${reports} /><//><${Disks} cluster=${cluster} />`}<//>`;
 }
 
 export function Node({ name }) {
   const query = useQuery("overview");
   const node = query.data && allNodes(query.data).find((it) => String(it.node) === name);
-  const below = node && [node.address, node.role, node.rack && `Rack ${node.rack}`].filter(Boolean).join(" · ");
+  const reports = useReports();
+  const version = reportOf(reports.data, node?.node)?.version;
+  const below = node && [node.address, node.role, version && `Version ${version}`, node.rack && `Rack ${node.rack}`].filter(Boolean).join(" · ");
   return html`<${Heading} title="Node ${name}" parent="Nodes" badge=${node && stateBadge(node)} below=${below} />
     <${Loaded} query=${query}>${(cluster) => node?.address ? html`
       <${Figures} of=${[
@@ -77,6 +101,7 @@ export function Node({ name }) {
         ["Not in sync", number(node.behind), { tone: node.behind > 0 && "warn" }],
         ["Metadata lag", number(node.metadata_lag)],
       ]} />
-      ${node.state !== "fenced" && html`<${Disks} cluster=${cluster} node=${node.node} /><${Settings} owner=${{ broker: name }} />`}`
+      ${node.state !== "fenced" && html`<${Connections} query=${reports} node=${node.node} />
+        <${Disks} cluster=${cluster} node=${node.node} /><${Settings} owner=${{ broker: name }} />`}`
       : html`<${Card}><${Empty} icon="nodes" title=${node ? "This node is only a controller" : "There is no such node"} /><//>`}<//>`;
 }

@@ -97,7 +97,8 @@ pub fn shell(script: &str, dir: &Path) -> Command {
 fn without_settings(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy().into_owned();
-        if name.starts_with("OTTLA_") || name.starts_with("KAFKA_") || name == "CLUSTER_ID" {
+        let prefixes = ["OTTLA_", "KAFKA_", "OTEL_"];
+        if prefixes.iter().any(|it| name.starts_with(it)) || name == "CLUSTER_ID" {
             command.env_remove(name);
         }
     }

@@ -17,6 +17,7 @@ use crate::context::Context;
 use crate::fetch_session::{Kind, Wanted};
 use crate::guard::{Access, ClusterAction, Read, Topic, with_partition};
 use crate::memory::Held;
+use crate::monitor::Recording;
 use crate::shard::{Budget, Fetch, FetchAnswer, FetchPartition, Reader, ShardMessage};
 use crate::wait::{rare_pause, waited_enough};
 
@@ -38,6 +39,7 @@ pub(super) struct Poll<E: Env> {
     pub(super) wanted: Vec<Wanted>,
     /// Memory of the request, and then of its answer.
     pub(super) held: Held,
+    pub(super) span: Option<Recording>,
 }
 
 impl<E: Env> Poll<E> {

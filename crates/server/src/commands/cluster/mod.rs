@@ -2,6 +2,7 @@
 
 mod balance;
 mod drain;
+pub(crate) mod findings;
 pub(crate) mod health;
 mod info;
 mod moves;

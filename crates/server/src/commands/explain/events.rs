@@ -100,6 +100,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "If it repeats, check the network and the free space.";
     "torn_tail_cut" "After a crash, the node cut off a write that was not complete."
         "Nothing.";
+    "traces_dropped" "Traces of requests did not reach the collector, or not completely. Clients notice nothing."
+        "Check the collector. If it is only too slow, lower OTEL_TRACES_SAMPLER_ARG.";
     "transaction_timed_out" "A transaction was aborted, because it was open for longer than its transaction.timeout.ms."
         "Check that producer: read_committed consumers had to wait for it.";
     "transaction_waiting" "Transactions cannot go on, because a broker or a partition is not available."

@@ -16,12 +16,14 @@ use crate::logging::{self, LEVEL_KEY};
 use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, is_loopback};
 use crate::settings::machine::Machine;
 use crate::settings::{Settings, node, security};
+use crate::traces::TracesConfig;
 
 pub(crate) struct Checked {
     pub config: BrokerConfig,
     pub http_port: Port,
     pub console: Option<ConsoleConfig>,
     pub sockets: SocketBuffers,
+    pub traces: Option<TracesConfig>,
 }
 
 /// The settings that options of `ottla serve` stand for.
@@ -66,6 +68,7 @@ pub(crate) fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> R
             http_port: Port::of(settings, &config, place)?,
             console: ConsoleConfig::of(settings, &config)?,
             sockets: node::socket_buffers(settings)?,
+            traces: TracesConfig::from_environment()?,
             config,
         })
     };

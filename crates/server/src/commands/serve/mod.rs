@@ -23,6 +23,7 @@ use crate::output::{self, Output, rows};
 use crate::progress::bytes;
 use crate::settings::machine::Machine;
 use crate::settings::security;
+use crate::traces::Exporter;
 
 /// How long a stopping node may take to close its logs.
 const STOP_TIMEOUT_MS: i64 = 30_000;
@@ -61,6 +62,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         http_port,
         console,
         sockets,
+        traces,
     } = configure::check(&settings, args.lenient, args.with_parent)?;
     let mut reloader = Reloader::new(args, &config)?;
     if config.log_dir.join("node-1/meta.properties").exists() {
@@ -94,6 +96,8 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         ..RuntimeOptions::default()
     };
     let runtime = Runtime::new(&options).context("cannot start the runtime")?;
+    let exporter = traces.map(|it| Exporter::start(it, config.node_id));
+    let exporter = exporter.transpose()?;
     let listeners = config.listeners.clone();
     let data = config.log_dir.clone();
     let end = runtime.block_on(async {
@@ -101,6 +105,9 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         let panicked = runtime.env().spawner().panicked(DISPENSABLE_TASKS);
         let http = Http::start(runtime.env(), &http_port, console).await?;
         let starting = Node::start_monitored(runtime.env().clone(), config, |monitor| {
+            if let Some(exporter) = &exporter {
+                exporter.follow(&monitor);
+            }
             if let Some(http) = &http {
                 http.show(monitor);
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use broker::findings::{THROTTLED_CLIENTS, ThrottledClient};
 use client::group::admin::{GroupDescription, MemberDescription};
 use client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use env::{Clock, Env as _};
@@ -10,6 +11,7 @@ use env_tokio::TokioEnv;
 use protocol::Str;
 use types::Mono;
 
+use crate::commands::cluster::findings::Findings;
 use crate::commands::cluster::{NodeRow, nodes};
 use crate::exit::Failure;
 
@@ -22,6 +24,8 @@ pub(super) struct Look {
     pub leaders: BTreeMap<TopicPartition, i32>,
     pub ends: Offsets,
     pub groups: BTreeMap<Str, Group>,
+    /// By broker. `None` if the user lacks the right, or a broker does not tell.
+    pub throttled: Option<Vec<(i32, ThrottledClient)>>,
     /// The first thing that could not be read.
     pub missing: Option<String>,
 }
@@ -34,7 +38,8 @@ pub(super) struct Group {
 }
 
 impl Look {
-    pub async fn take(admin: &mut Admin<TokioEnv>) -> Result<Look> {
+    /// Does not ask again for what was refused `before`, because each refusal is a line in the audit log.
+    pub async fn take(admin: &mut Admin<TokioEnv>, before: Option<&Look>) -> Result<Look> {
         let failed = |error: client::Error| Failure::client("looking at the cluster", &error);
         let cluster = admin.describe_cluster(true).await.map_err(failed)?;
         let topics = admin.list_topics().await.map_err(failed)?;
@@ -68,7 +73,28 @@ impl Look {
                 look.ends.insert(at, end.0);
             }
         }
+        if before.is_none_or(|it| it.throttled.is_some()) {
+            look.throttled = look.ask_for_throttled(admin).await;
+        }
         Ok(look)
+    }
+
+    async fn ask_for_throttled(
+        &mut self,
+        admin: &mut Admin<TokioEnv>,
+    ) -> Option<Vec<(i32, ThrottledClient)>> {
+        let mut all = Vec::new();
+        for node in self.nodes.iter().filter(|it| it.state != "fenced") {
+            let node = node.node;
+            let Some(findings) = Findings::ask(admin, node, &[THROTTLED_CLIENTS]).await else {
+                self.missing
+                    .get_or_insert_with(|| format!("node {node} does not answer"));
+                continue;
+            };
+            let clients: Vec<_> = findings.ok()?.json(THROTTLED_CLIENTS)?;
+            all.extend(clients.into_iter().map(|it| (node, it)));
+        }
+        Some(all)
     }
 
     async fn add_groups(&mut self, admin: &mut Admin<TokioEnv>) {

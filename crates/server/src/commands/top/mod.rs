@@ -21,8 +21,12 @@ use crate::output::{self, Output, Row, table, tell};
 pub(crate) use self::ranking::Activity;
 
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
+const THROTTLED_UNKNOWN: &str = "throttled clients are not shown: that needs brokers of this version, and DescribeConfigs on the cluster";
 
-/// Watch the nodes, the busiest partitions, and the groups and consumers with the most lag.
+/// Watch the nodes, the busiest partitions, the groups with the most lag, and slow clients.
+///
+/// Slow clients are the consumers with the most lag, and the clients that a quota has made wait in the last 10 seconds.
+/// Each broker names up to 20 of those, to users with the right DescribeConfigs on the cluster.
 ///
 /// Rates are differences of offsets, so they include the markers of transactions. The rate of a group changes only when
 /// it commits.
@@ -38,7 +42,7 @@ pub(crate) struct Top {
     /// Time between two updates.
     #[arg(long, default_value = "2s", value_name = "DURATION", value_parser = connect::timeout)]
     interval: Duration,
-    /// Show at most so many partitions, groups and consumers.
+    /// Show at most so many partitions, groups, consumers and throttled clients.
     #[arg(long, default_value_t = 5, value_name = "N")]
     rows: usize,
     /// End after so many updates, or at the first failure [default: go on until Ctrl-C].
@@ -52,10 +56,10 @@ pub(crate) fn run(args: &Top, output: Output) -> Result<Exit> {
         && !std::env::var("TERM").is_ok_and(|it| it == "dumb");
     args.connect.stream(async |env, options| {
         let (mut admin, clock) = (Admin::new(&env, options), env.clock());
-        let mut before = Look::take(&mut admin).await?;
+        let mut before = Look::take(&mut admin, None).await?;
         for _ in 0..args.count.unwrap_or(u64::MAX) {
             clock.sleep_until(clock.mono().after(args.interval)).await;
-            match Look::take(&mut admin).await {
+            match Look::take(&mut admin, Some(&before)).await {
                 Ok(now) => {
                     print(
                         output,
@@ -81,6 +85,10 @@ fn print(output: Output, activity: &Activity, redraws: bool) -> Result<()> {
     text += &section(output, &activity.partitions, "no partition has new records");
     text += &section(output, &activity.groups, "no group was found");
     text += &section(output, &activity.consumers, "no running consumer is behind");
+    text += &match &activity.throttled {
+        Some(clients) => section(output, clients, "no client is throttled"),
+        None => format!("{THROTTLED_UNKNOWN}\n\n"),
+    };
     if let Some(missing) = &activity.missing {
         text += &format!("incomplete: {}\n", output::printable(missing));
     }

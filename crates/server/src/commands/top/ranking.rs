@@ -18,6 +18,8 @@ rows! {
         groups: Vec<LaggingGroup>,
         /// The members of groups with the most lag.
         consumers: Vec<LaggingConsumer>,
+        /// The clients with the longest waits for a quota. Null if the user may not ask, or a broker does not tell.
+        throttled: Option<Vec<WaitingClient>>,
         /// The first thing that could not be read. The figures do not include it.
         missing: Option<String>,
     }
@@ -69,6 +71,19 @@ rows! {
         /// The lag of its partitions.
         lag: i64 => "LAG",
     }
+    /// A client that a quota has made wait in the last 10 seconds.
+    struct WaitingClient {
+        /// Client id.
+        client: String => "THROTTLED-CLIENT",
+        /// Name of its user.
+        user: String => "USER",
+        /// Id of the broker that made it wait.
+        node: i32 => "NODE",
+        /// Key of the quota.
+        quota: String => "QUOTA",
+        /// Length of its last wait, in milliseconds.
+        wait_ms: i64 => "WAIT-MS",
+    }
 }
 
 impl Activity {
@@ -110,6 +125,16 @@ impl Activity {
                 lag: distance(&group.committed, &now.ends, &member.assignment),
             })
         });
+        let throttled = now.throttled.as_ref().map(|all| {
+            let clients = all.iter().map(|(node, it)| WaitingClient {
+                client: it.client.clone(),
+                user: it.user.clone(),
+                node: *node,
+                quota: it.quota.clone(),
+                wait_ms: it.wait_ms,
+            });
+            highest(rows, clients, |it| it.wait_ms)
+        });
         Activity {
             nodes: nodes.collect(),
             partitions: highest(
@@ -119,6 +144,7 @@ impl Activity {
             ),
             groups: highest(rows, groups, |it| it.lag),
             consumers: highest(rows, consumers.filter(|it| it.lag > 0), |it| it.lag),
+            throttled,
             missing: now.missing.clone(),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker::findings::{CONNECTIONS, Connections, VERSION};
 use client::admin::QuorumReplica;
 use client::{Admin, Repeat, Topic};
 use env_tokio::TokioEnv;
@@ -11,6 +12,7 @@ use serde_json::{Value, json};
 use types::{ErrorCode, Uuid};
 
 use super::{Answer, Call};
+use crate::commands::cluster::findings::Findings;
 use crate::commands::cluster::{health, if_answered};
 use crate::commands::{group, topic};
 use crate::http::console::history::{Recorded, Series};
@@ -87,6 +89,13 @@ fn total_rate<'a>(history: &'a Recorded, topics: &[Topic]) -> Option<&'a Series>
 }
 
 pub(super) async fn may_describe_cluster(admin: &mut Admin<TokioEnv>) -> Result<bool, Problem> {
+    may_on_cluster(admin, Operation::Describe).await
+}
+
+async fn may_on_cluster(
+    admin: &mut Admin<TokioEnv>,
+    operation: Operation,
+) -> Result<bool, Problem> {
     let build = |_| DescribeClusterRequest {
         include_cluster_authorized_operations: true,
         ..DescribeClusterRequest::default()
@@ -103,7 +112,26 @@ pub(super) async fn may_describe_cluster(admin: &mut Admin<TokioEnv>) -> Result<
     let operations = answer
         .when("describing the cluster")?
         .cluster_authorized_operations;
-    Ok(operations & (1 << Operation::Describe as i8) != 0)
+    Ok(operations & (1 << operation as i8) != 0)
+}
+
+/// The version and the connections of each running broker, if it answers. Null without the right to ask.
+pub(super) async fn nodes(Call { admin, .. }: Call<'_>) -> Answer {
+    if !may_on_cluster(admin, Operation::DescribeConfigs).await? {
+        return Ok(Value::Null);
+    }
+    let running = admin.describe_cluster(false).await;
+    let mut nodes = Vec::new();
+    for (node, _) in running.when("listing the nodes")?.brokers {
+        let findings = Findings::ask(admin, node.id, &[VERSION, CONNECTIONS]).await;
+        let findings = findings.and_then(Result::ok).unwrap_or_default();
+        nodes.push(json!({
+            "node": node.id,
+            "version": findings.text(VERSION),
+            "connections": findings.json::<Vec<Connections>>(CONNECTIONS),
+        }));
+    }
+    Ok(nodes.into())
 }
 
 /// The log directories of the brokers that answer.

@@ -37,6 +37,7 @@ pub(super) struct Call<'a> {
 pub(super) async fn read(name: &str, call: Call<'_>) -> Answer {
     match name {
         "overview" => cluster::overview(call).await,
+        "nodes" => cluster::nodes(call).await,
         "disks" => cluster::disks(call).await,
         "names" => cluster::names(call).await,
         "timeline" => timeline::show(call).await,
