@@ -1,7 +1,7 @@
 //! Runs all checks of CI, the fast ones first. Changes no files.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Instant;
 
 use anyhow::{Result, bail};
@@ -154,7 +154,7 @@ struct InIdleTime(Child);
 
 impl InIdleTime {
     fn start(root: &Path, line: &str) -> Option<InIdleTime> {
-        let mut command = Command::new("nice");
+        let mut command = crate::as_from_a_shell("nice");
         command.args(["-n", "19", env!("CARGO")]);
         command.args(line.split_whitespace()).current_dir(root);
         command.stdout(Stdio::null()).stderr(Stdio::null());

@@ -109,9 +109,21 @@ fn cargo(root: &Path, args: &[&str]) -> Result<()> {
     command(root, env!("CARGO"), args)
 }
 
+/// A command without the variables that `cargo run` has set for xtask. Cargo builds ring again when
+/// they change, and with it the program.
+fn as_from_a_shell(program: &str) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os() {
+        if name == "CARGO_MANIFEST_DIR" || name.as_encoded_bytes().starts_with(b"CARGO_PKG_") {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
 /// Runs a program in the root folder.
 fn command(root: &Path, program: &str, args: &[&str]) -> Result<()> {
-    let status = Command::new(program)
+    let status = as_from_a_shell(program)
         .args(args)
         .current_dir(root)
         .status()

@@ -1,7 +1,6 @@
 //! `cargo xtask settings`: writes the documentation of all settings.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
 
@@ -9,7 +8,7 @@ const PAGE: &str = "docs/operating/settings.md";
 
 /// Writes the page. With `only_check`, only checks that it is up to date.
 pub(crate) fn run(root: &Path, only_check: bool) -> Result<()> {
-    let output = Command::new(env!("CARGO"))
+    let output = crate::as_from_a_shell(env!("CARGO"))
         .args(["run", "--quiet", "--package", "ottla-metadata"])
         .args(["--example", "settings_page"])
         .current_dir(root)

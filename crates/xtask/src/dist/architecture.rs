@@ -108,7 +108,7 @@ impl Architecture {
         }
         let target = self.target();
         let prefix = format!("CARGO_TARGET_{}", target.to_uppercase().replace('-', "_"));
-        let mut cargo = Command::new(env!("CARGO"));
+        let mut cargo = crate::as_from_a_shell(env!("CARGO"));
         // With `--target`, the flag does not reach procedural macros, which cannot be static.
         cargo
             .args([
@@ -128,12 +128,6 @@ impl Architecture {
             .current_dir(root);
         if !self.is_native() {
             cargo.env(format!("{prefix}_LINKER"), self.tool("gcc"));
-        }
-        // `cargo run` has set these for xtask. ring is built again when they change, and with it the program.
-        for (name, _) in std::env::vars_os() {
-            if name == "CARGO_MANIFEST_DIR" || name.as_encoded_bytes().starts_with(b"CARGO_PKG_") {
-                cargo.env_remove(name);
-            }
         }
         let status = cargo.status()?;
         ensure!(status.success(), "`cargo build` failed ({status})");
