@@ -142,8 +142,11 @@ fn a_restore_brings_back_records_groups_settings_and_rights() {
         ("ottla topic list", "empty"),
         ("ottla topic offsets orders", "orders"),
         ("ottla group describe billing", "981"),
-        ("ottla config get --topic orders", "2592000000"),
-        ("ottla config get --topic stamped", "LogAppendTime"),
+        ("ottla config get --topic orders retention.ms", "2592000000"),
+        (
+            "ottla config get --topic stamped message.timestamp.type",
+            "LogAppendTime",
+        ),
         ("ottla config get --group billing", "50000"),
         ("ottla config get --all-brokers", "log.cleaner.threads"),
         ("ottla acl list", "alice"),
@@ -179,7 +182,14 @@ fn aborted_and_open_transactions_stay_out_and_groups_keep_their_place() {
                 "committed" => transaction.commit().await.unwrap(),
                 _ => {
                     // Offset 5 is the marker of the aborted transaction.
-                    site.on_old("ottla group seek g --to 5 --topic t --yes; ottla backup create b");
+                    site.on_old("ottla group seek g --to 5 --topic t --yes");
+                    let created = site.run(&site.old, "ottla backup create b --wait 1ms");
+                    assert!(
+                        created.stderr.contains("records of t-0"),
+                        "{}",
+                        created.stderr
+                    );
+                    created.expect(3);
                     transaction.commit().await.unwrap();
                 }
             }
@@ -188,6 +198,11 @@ fn aborted_and_open_transactions_stay_out_and_groups_keep_their_place() {
     let restored = site.run(
         &site.new,
         "ottla backup restore b --offset-map map.csv --output json",
+    );
+    assert!(
+        restored.stderr.contains("records of t-0"),
+        "{}",
+        restored.stderr
     );
     assert_eq!(restored.json()[0]["same_offsets"], false);
     let all = r"ottla consume t --until-end -f '%o %v\n'";
@@ -202,6 +217,105 @@ fn aborted_and_open_transactions_stay_out_and_groups_keep_their_place() {
     site.back_up();
     site.on_new("ottla backup restore b");
     assert_eq!(site.expect_same_records("t"), 4);
+}
+
+#[test]
+fn a_backup_waits_for_results_that_lie_behind_an_open_transaction() {
+    let site = Site::new();
+    site.on_old("ottla topic create in out; seq 5 | ottla produce in");
+    let runtime = Runtime::new(&RuntimeOptions::default()).unwrap();
+    runtime.block_on(async {
+        let client = Client::new(runtime.env(), &site.old.bootstrap).unwrap();
+        let mut producer = client.transactional_producer("other").await.unwrap();
+        let transaction = producer.begin().await.unwrap();
+        let sent = transaction.send(ProducerRecord::new("out", "open")).await;
+        sent.unwrap().await.unwrap();
+        site.on_old(
+            "seq 5 | ottla produce out; ottla group seek app --to end --topic in --yes
+            (ottla backup create b; touch done) &> said &
+            eventually 'grep waiting said || test -e done'",
+        );
+        transaction.abort().await.unwrap();
+    });
+    site.on_new("eventually 'test -e done'; ottla backup restore b");
+    assert_eq!(site.expect_same_records("out"), 5);
+}
+
+#[test]
+fn a_backup_waits_for_groups_that_have_no_coordinator() {
+    let three = Node::start_with(|command| {
+        small(command);
+        command.args(["--nodes=3", "-Xoffsets.topic.replication.factor=1"]);
+    });
+    let dir = TempDir::new();
+    let pids = three.ready["nodes"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it["pid"].to_string());
+    // The node of the only coordinator stops, and is started again some seconds later.
+    let script = format!(
+        "pids=(none {})
+        ottla topic create t -r 3 --timeout 60s
+        ottla group seek g --to start --topic t --yes --timeout 60s
+        node=$(ottla cluster partitions list __consumer_offsets --timeout 60s | awk 'NR == 2 {{ print $3 }}')
+        kill ${{pids[node]}}
+        while kill -0 ${{pids[node]}}; do sleep 0.05; done 2> /dev/null
+        ottla backup create b --timeout 120s",
+        pids.collect::<Vec<_>>().join(" ")
+    );
+    let mut command = shell(&script, dir.path());
+    let ended = command
+        .env("OTTLA_BOOTSTRAP", &three.bootstrap)
+        .output()
+        .unwrap();
+    assert!(
+        String::from_utf8_lossy(&ended.stdout).contains(", 1 group"),
+        "{ended:?}"
+    );
+}
+
+#[test]
+fn a_restored_topic_keeps_its_retention_and_a_restore_can_be_finished_after_it() {
+    let site = Site::new();
+    site.on_old(
+        "ottla topic create t; seq 5 | ottla produce t; ottla group seek g --to 2 --topic t --yes
+        ottla backup create b; ottla topic trim t --before 5 --yes",
+    );
+    site.on_new(
+        "ottla config set --all-brokers log.retention.ms=1; ottla backup restore b --skip groups",
+    );
+    site.on_new("ottla config get --topic t retention.ms | grep 604800000");
+    site.on_new("ottla topic trim t --before 5 --yes");
+    let again = site.run(&site.new, "ottla backup restore b");
+    for part in [
+        "has deleted 5 records",
+        "none is written",
+        "restored group g",
+    ] {
+        assert!(again.stderr.contains(part), "{}", again.stderr);
+    }
+    again.expect(0);
+    // The topic of the backup looks the same, but it has not been restored.
+    site.run(&site.old, "ottla backup restore b").expect(7);
+}
+
+#[test]
+fn an_empty_cluster_does_not_displace_the_backups_of_a_lost_one() {
+    let site = Site::new();
+    site.on_old("ottla topic create t; ottla backup create b; ottla topic delete t --yes");
+    site.on_old("eventually 'test -z \"$(ottla topic list --output jsonl)\"'");
+    for (node, part) in [
+        (&site.new, "is of cluster"),
+        (&site.old, "none of the topics"),
+    ] {
+        let refused = site.run(node, "ottla backup create b --full");
+        assert!(refused.stderr.contains(part), "{}", refused.stderr);
+        refused.expect(7);
+    }
+    site.on_new(
+        "ottla backup restore b; ottla backup create b --new-cluster; ottla backup create b",
+    );
 }
 
 #[test]
@@ -240,7 +354,11 @@ fn a_later_backup_copies_only_what_is_new_and_prune_keeps_what_it_needs() {
     );
     site.run(&site.old, "ottla backup prune b --keep 1")
         .expect(7);
-    site.on_old("ottla backup prune b --keep 1 --yes; ottla backup verify b");
+    // An old manifest is damaged, and an interrupted backup has left a file.
+    site.on_old(
+        "echo >> b/backups/$(ls b/backups | sed -n 1p); touch b/records/$(printf %064d 0).1-1.tmp b/records/mine
+        ottla backup prune b --keep 1 --yes; ottla backup verify b; rm b/records/mine",
+    );
     assert_eq!(
         (site.files("backups").len(), site.files("records").len()),
         (1, 2)
@@ -295,13 +413,21 @@ fn damage_is_found_and_never_restored() {
     expect_failure("ottla backup verify b", "t-0, offsets 0 to 99");
     expect_failure("ottla backup restore b", "the checksum is wrong");
     assert_eq!(site.on_new("ottla consume t --until-end"), "");
+    let unfinished = site.run(&site.new, "ottla backup create other");
+    assert!(
+        unfinished.stderr.contains("is not complete"),
+        "{}",
+        unfinished.stderr
+    );
+    unfinished.expect(7);
     site.on_old("ottla backup create b --full; ottla backup verify b");
     fs::remove_file(&chunk).unwrap();
     expect_failure("ottla backup verify b", "cannot read");
+    expect_failure("ottla backup restore b --dry-run", "is missing");
     assert!(site.back_up() > 0);
     site.on_new("ottla backup restore b");
     assert_eq!(site.expect_same_records("t"), 100);
-    site.expect_same("ottla config get --topic t");
+    site.expect_same("ottla config get --topic t max.message.bytes");
     site.files("backups").iter().for_each(damage);
     expect_failure("ottla backup verify b", "its manifest is damaged");
 }
@@ -326,7 +452,7 @@ fn a_restore_that_does_not_fit_changes_nothing() {
         ("b -t a -t t=a", 2, "twice"),
         ("b -t nothing", 4, "no topic `nothing`"),
         ("b --id ../x", 4, "no backup ../x"),
-        ("nowhere", 4, "nowhere has no backup"),
+        ("nowhere", 4, "the folder does not exist"),
         ("gs://bucket", 2, "not supported"),
     ] {
         let ran = site.run(&site.new, &format!("ottla backup restore {arguments}"));

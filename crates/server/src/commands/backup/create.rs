@@ -2,11 +2,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use client::admin::{ConfigEntry, Resource, ResourceKind};
-use client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use client::{Admin, TopicPartition};
 use env_tokio::TokioEnv;
 use metadata::configs::MIN_INSYNC_REPLICAS;
 use protocol::Str;
@@ -14,11 +15,12 @@ use types::ErrorCode;
 
 use super::download::{Download, Source};
 use super::manifest::{self, CHUNKS, Committed, Configs, Group, Manifest, Quota, Rule, Topic};
+use super::restore::is_loading;
 use super::store::{Location, Store};
 use super::stored::Listed;
-use super::{Part, in_parallel, leader};
+use super::{Part, in_parallel, moment};
 use crate::completion;
-use crate::connect::Connect;
+use crate::connect::{self, Connect};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, counted, rows, tell};
 use crate::progress::{Progress, bytes};
@@ -26,9 +28,8 @@ use crate::progress::{Progress, bytes};
 /// Kafka's numbers for where a setting comes from.
 const OF_TOPIC: i8 = 1;
 pub(super) const OF_ALL_BROKERS: i8 = 3;
-const DEFAULT: i8 = 5;
 pub(super) const OF_GROUP: i8 = 8;
-/// These decide which records stay. They become settings of the topic even if it has them from the brokers, because
+/// These decide which records stay. They become settings of the topic even if it has only the defaults, because
 /// the cluster of a restore can have other defaults.
 const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
@@ -37,6 +38,8 @@ const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retenti
 /// It has the committed records and the settings of topics, the offsets and settings of groups, the defaults of all
 /// brokers, quotas and ACLs. It has no passwords. Records that the newest backup in the location has are not copied
 /// again.
+///
+/// The exit code is 3 if the backup was made, but an open transaction has kept records out of it.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -57,6 +60,12 @@ pub(super) struct Create {
     /// Copy all records again. This replaces damaged files.
     #[arg(long)]
     full: bool,
+    /// How long to wait for open transactions, behind which groups may have written their results.
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = connect::timeout)]
+    wait: Duration,
+    /// Go on although the newest backup in the location is of another cluster.
+    #[arg(long)]
+    new_cluster: bool,
 }
 
 rows! {
@@ -71,7 +80,7 @@ rows! {
 
 pub(super) fn run(args: &Create, output: Output) -> Result<Exit> {
     let store = args.location.open()?;
-    let created = args
+    let (created, warning) = args
         .connect
         .stream(async |env, options| create(&mut Admin::new(&env, options), &store, args).await)?;
     let it = &created.backup;
@@ -86,13 +95,23 @@ pub(super) fn run(args: &Create, output: Output) -> Result<Exit> {
         bytes(it.bytes),
     );
     output::value(output, &created, &text)?;
-    Ok(Exit::Ok)
+    let Some(warning) = warning else {
+        return Ok(Exit::Ok);
+    };
+    let next = "make another backup when it has ended; `ottla txn list` shows the transactions";
+    bail!(Failure::new(Exit::Partial, warning).next(next))
 }
 
-async fn create(admin: &mut Admin<TokioEnv>, store: &Store, args: &Create) -> Result<Created> {
-    let (previous, stored) = match args.full {
-        true => Default::default(),
-        false => earlier(store).await?,
+/// Also returns the warning of the manifest.
+async fn create(
+    admin: &mut Admin<TokioEnv>,
+    store: &Store,
+    args: &Create,
+) -> Result<(Created, Option<String>)> {
+    let previous = newest(store, args.full).await?;
+    let stored = match args.full {
+        true => BTreeSet::new(),
+        false => store.list(CHUNKS).await?.into_iter().collect(),
     };
     let cluster = admin.describe_cluster(false).await;
     let cluster = cluster.map_err(|it| Failure::client("describing the cluster", &it))?;
@@ -102,12 +121,24 @@ async fn create(admin: &mut Admin<TokioEnv>, store: &Store, args: &Create) -> Re
         created_ms: jiff::Timestamp::now().as_millisecond(),
         ..Manifest::default()
     };
+    let all = admin.list_topics().await;
+    let all = all.map_err(|it| Failure::client("listing topics", &it))?;
+    if let Some(previous) = previous.as_ref().filter(|_| !args.new_cluster) {
+        check_same_cluster(store, previous, &manifest.cluster_id, &all)?;
+    }
+    let previous = previous.filter(|_| !args.full).unwrap_or_default();
     let mut sources = Vec::new();
-    for topic in topics(admin, &args.topic).await? {
+    for topic in chosen(all, &args.topic)? {
         let entries = configs(admin, ResourceKind::Topic, &topic.name).await;
         let what = format!("reading the settings of topic {}", topic.name);
         let entries = entries.map_err(|it| Failure::client(&what, &it))?;
         let (saved, is_compacted) = describe(&topic, &entries);
+        if is_loading(&saved.configs) {
+            let what = format!("the restore of topic {} is not complete", topic.name);
+            let next =
+                "run that restore again, delete the topic, or name the others with `--topic`";
+            bail!(Failure::new(Exit::Precondition, what).next(next));
+        }
         let before = previous.topics.get(&*topic.name);
         let before = before.filter(|it| it.id == saved.id);
         sources.extend(
@@ -127,14 +158,17 @@ async fn create(admin: &mut Admin<TokioEnv>, store: &Store, args: &Create) -> Re
     }
     // Offsets come before the ends: what a group has written for the records that it has committed is then in the backup.
     add_parts(admin, &mut manifest, &args.skip).await?;
-    let partitions = sources.iter().map(|it| it.at.clone());
-    let ends = leader::offsets(
-        admin,
-        partitions,
-        OffsetSpec::Latest,
-        Isolation::ReadCommitted,
-    );
-    let ends = ends.await?;
+    let partitions = sources.iter().map(|it| it.at.clone()).collect();
+    let has_groups = !manifest.groups.is_empty();
+    let wait = if has_groups {
+        args.wait
+    } else {
+        Duration::ZERO
+    };
+    let (ends, held_back) = moment::ends(admin, partitions, wait).await?;
+    if has_groups {
+        manifest.held_back = held_back;
+    }
     for source in &mut sources {
         source.end = ends[&source.at];
     }
@@ -155,26 +189,57 @@ async fn create(admin: &mut Admin<TokioEnv>, store: &Store, args: &Create) -> Re
             .partitions
             .push(partition);
     }
+    let present = manifest::check_present(store, manifest.chunks()).await;
+    present.context("no backup was made (has `ottla backup prune` run meanwhile?)")?;
     let id = manifest.save(store).await?;
-    Ok(Created {
+    let created = Created {
         backup: Listed::of(id, &manifest),
         written_bytes: download.written_bytes.get(),
-    })
-}
-
-/// The newest backup, and the names of all chunks.
-async fn earlier(store: &Store) -> Result<(Manifest, BTreeSet<String>)> {
-    let newest = match Manifest::ids(store).await?.last() {
-        Some(id) => (Manifest::load(store, id).await)
-            .context("`--full` makes a backup without the earlier ones")?,
-        None => Manifest::default(),
     };
-    Ok((newest, store.list(CHUNKS).await?.into_iter().collect()))
+    Ok((created, manifest.warning()))
 }
 
-async fn topics(admin: &mut Admin<TokioEnv>, names: &[String]) -> Result<Vec<client::Topic>> {
-    let all = admin.list_topics().await;
-    let mut topics = all.map_err(|it| Failure::client("listing topics", &it))?;
+async fn newest(store: &Store, skips_damaged: bool) -> Result<Option<Manifest>> {
+    for id in Manifest::ids(store).await?.iter().rev() {
+        match Manifest::load(store, id).await {
+            Err(_) if skips_damaged => {}
+            loaded => {
+                let next = "`--full` makes a backup without the earlier ones";
+                return loaded.map(Some).context(next);
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// After the loss of a cluster, an empty one can start at its address, even with its id. A timer would then make
+/// empty backups, which `restore` prefers and `prune` keeps.
+fn check_same_cluster(
+    store: &Store,
+    previous: &Manifest,
+    cluster_id: &str,
+    topics: &[client::Topic],
+) -> Result<()> {
+    let ids: BTreeSet<String> = topics.iter().map(|it| it.id.to_string()).collect();
+    let are_all_gone = previous.topics.values().all(|it| !ids.contains(&it.id));
+    let what = if previous.cluster_id != cluster_id {
+        let before = output::printable(&previous.cluster_id);
+        format!(
+            "the newest backup in {store} is of cluster {before}, and this is cluster {cluster_id}"
+        )
+    } else if are_all_gone && !previous.topics.is_empty() {
+        format!(
+            "the cluster has none of the topics of the newest backup in {store}, or they were created again"
+        )
+    } else {
+        return Ok(());
+    };
+    let next =
+        "restore what was lost first; then choose another location, or add `--new-cluster` once";
+    bail!(Failure::new(Exit::Precondition, what).next(next))
+}
+
+fn chosen(mut topics: Vec<client::Topic>, names: &[String]) -> Result<Vec<client::Topic>> {
     topics.retain(|it| !it.internal);
     if let Some(name) = (names.iter()).find(|name| topics.iter().all(|it| *it.name != ***name)) {
         let what = format!("there is no topic `{name}`, or it is internal");
@@ -186,25 +251,20 @@ async fn topics(admin: &mut Admin<TokioEnv>, names: &[String]) -> Result<Vec<cli
 
 /// A topic without its records, and whether it is compacted.
 fn describe(topic: &client::Topic, entries: &[ConfigEntry]) -> (Topic, bool) {
-    let value = |key: &str| {
-        let entry = entries.iter().find(|it| *it.name == *key);
-        entry.and_then(|it| it.value.as_deref()).unwrap_or_default()
-    };
-    let policy = value("cleanup.policy");
-    let retention_ms = value("retention.ms").parse().ok();
     let replicas = topic.partitions.values().map(|it| it.replicas.len()).min();
     let saved = Topic {
         id: topic.id.to_string(),
         replicas: replicas.and_then(|it| it.try_into().ok()).unwrap_or(1),
         configs: values(entries, |it| {
-            let is_inherited = it.config_source != DEFAULT && RETENTION_KEYS.contains(&&*it.name);
+            let is_retention = RETENTION_KEYS.contains(&&*it.name);
             // Throttles name brokers of this cluster.
-            (it.config_source == OF_TOPIC || is_inherited) && !it.name.contains(".throttled.")
+            (it.config_source == OF_TOPIC || is_retention) && !it.name.contains(".throttled.")
         }),
-        retention_ms: retention_ms.filter(|ms| *ms >= 0 && policy.contains("delete")),
         partitions: Vec::new(),
     };
-    (saved, policy.contains("compact"))
+    let policy = saved.configs.get("cleanup.policy");
+    let is_compacted = policy.is_some_and(|it| it.contains("compact"));
+    (saved, is_compacted)
 }
 
 async fn add_parts(
@@ -261,7 +321,7 @@ async fn groups(
     topics: &BTreeMap<String, Topic>,
 ) -> client::Result<BTreeMap<String, Group>> {
     let mut groups = BTreeMap::new();
-    for listed in admin.list_groups(&[], &[]).await? {
+    for listed in moment::groups(admin).await? {
         let id = &listed.group_id;
         if listed.group_type.eq_ignore_ascii_case("share") {
             tell!("the share group {} is left out", output::printable(id));

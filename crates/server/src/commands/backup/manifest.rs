@@ -20,6 +20,7 @@ use sha2::{Digest, Sha256};
 
 use super::store::Store;
 use crate::exit::{Exit, Failure};
+use crate::output::{printable, some};
 
 pub(super) const FORMAT: u32 = 1;
 pub(super) const CHUNKS: &str = "records";
@@ -42,6 +43,9 @@ pub(super) struct Manifest {
     pub acls: Vec<Rule>,
     /// Only names: no broker gives passwords away.
     pub users: Vec<String>,
+    /// Partitions in which an open transaction has kept out records that are older than the offsets of the groups.
+    #[serde(default)]
+    pub held_back: Vec<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,8 +53,6 @@ pub(super) struct Topic {
     pub id: String,
     pub replicas: i16,
     pub configs: Configs,
-    /// The age at which the topic deleted records, if it did.
-    pub retention_ms: Option<i64>,
     pub partitions: Vec<Partition>,
 }
 
@@ -169,6 +171,17 @@ impl Manifest {
         store.delete(MANIFESTS, format!("{id}.json")).await
     }
 
+    /// What it means that partitions are held back, if some are.
+    pub fn warning(&self) -> Option<String> {
+        (!self.held_back.is_empty()).then(|| {
+            format!(
+                "an open transaction has kept the last records of {} out of the backup: a restored group that wrote \
+                 some of them does not write them again",
+                printable(&some(&self.held_back))
+            )
+        })
+    }
+
     pub fn chunks(&self) -> impl Iterator<Item = &Chunk> {
         self.topics.values().flat_map(Topic::chunks)
     }
@@ -196,6 +209,12 @@ impl Chunk {
         format!("{}.log", self.sha256)
     }
 
+    /// Whether `create` has written the file with this name, perhaps only in part.
+    pub fn is_name(name: &str) -> bool {
+        let hash = name.split_once('.').map_or("", |(hash, _)| hash);
+        hash.len() == 64 && hash.bytes().all(|it| it.is_ascii_hexdigit())
+    }
+
     /// Reads the chunk and checks its checksum.
     pub async fn load(&self, store: &Store) -> Result<Bytes> {
         let bytes = store.get(CHUNKS, self.name()).await?;
@@ -205,6 +224,18 @@ impl Chunk {
             self.name()
         );
         Ok(bytes)
+    }
+}
+
+/// Fails if the file of one of these chunks is missing.
+pub(super) async fn check_present(
+    store: &Store,
+    mut chunks: impl Iterator<Item = &Chunk>,
+) -> Result<()> {
+    let names = store.list(CHUNKS).await?;
+    match chunks.find(|it| names.binary_search(&it.name()).is_err()) {
+        Some(missing) => bail!("{store}/{CHUNKS}/{} is missing", missing.name()),
+        None => Ok(()),
     }
 }
 

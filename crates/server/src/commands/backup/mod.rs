@@ -7,6 +7,7 @@ mod create;
 mod download;
 mod leader;
 mod manifest;
+mod moment;
 mod offset_map;
 mod restore;
 mod s3;

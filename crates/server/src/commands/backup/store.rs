@@ -13,7 +13,7 @@ use bytes::Bytes;
 use clap::Args;
 
 use super::s3::Bucket;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 
 #[derive(Debug, Args)]
 pub(super) struct Location {
@@ -26,6 +26,16 @@ pub(super) struct Location {
 }
 
 impl Location {
+    /// For the commands that read backups.
+    pub fn open_existing(&self) -> Result<Store> {
+        let store = self.open()?;
+        if matches!(&*store.place, Place::Folder(root) if matches!(root.try_exists(), Ok(false))) {
+            let what = format!("{store} has no backup: the folder does not exist");
+            bail!(Failure::new(Exit::NotFound, what).next("check the path"));
+        }
+        Ok(store)
+    }
+
     pub fn open(&self) -> Result<Store> {
         let place = match self.location.split_once("://") {
             None => Place::Folder(PathBuf::from(&self.location)),

@@ -1,8 +1,8 @@
 //! `ottla backup list`, `verify` and `prune`. They need no cluster.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
 use super::manifest::{CHUNKS, Chunk, Manifest, Partition, records};
@@ -10,8 +10,8 @@ use super::store::{Location, Store};
 use crate::confirm::Consent;
 use crate::connect;
 use crate::exit::{Exit, Tally};
-use crate::output::{self, Output, Time, printable, rows, tell};
-use crate::progress::{Progress, bytes};
+use crate::output::{self, Output, Time, counted, printable, rows, tell};
+use crate::progress::Progress;
 
 /// List the backups in a location, oldest first.
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ pub(super) struct Verify {
     id: Option<String>,
 }
 
-/// Delete old backups, and the records that only they have.
+/// Delete old backups, and the records that no other backup has.
 ///
 /// Do not run it while `backup create` writes to the same location.
 #[derive(Debug, Args)]
@@ -109,7 +109,7 @@ impl Listed {
 }
 
 pub(super) fn list(args: &List, output: Output) -> Result<Exit> {
-    let store = args.location.open()?;
+    let store = args.location.open_existing()?;
     connect::run(None, async |_, _| {
         let (mut rows, mut exit) = (Vec::new(), Exit::Ok);
         for id in Manifest::ids(&store).await? {
@@ -127,10 +127,11 @@ pub(super) fn list(args: &List, output: Output) -> Result<Exit> {
 }
 
 pub(super) fn verify(args: &Verify, output: Output) -> Result<Exit> {
-    let store = args.location.open()?;
+    let store = args.location.open_existing()?;
     connect::run(None, async |_, _| {
         let (id, manifest) = Manifest::choose(&store, args.id.as_deref()).await?;
         tell!("backup {id}");
+        manifest.warning().inspect(|it| tell!("{it}"));
         let (mut rows, mut progress) = (Vec::new(), Progress::new("checked", false));
         for (name, topic) in &manifest.topics {
             let mut intact = true;
@@ -181,38 +182,46 @@ async fn verify_chunk(store: &Store, chunk: &Chunk) -> Result<()> {
 }
 
 pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
-    let store = args.location.open()?;
+    let store = args.location.open_existing()?;
     connect::run(None, async |_, deadline| {
         let ids = Manifest::ids(&store).await?;
         let (old, kept) = ids.split_at(ids.len().saturating_sub(args.keep.try_into()?));
-        let (mut rows, mut unused) = (Vec::new(), BTreeMap::new());
-        for id in old {
-            let manifest = Manifest::load(&store, id).await?;
-            unused.extend(manifest.chunks().map(|it| (it.name(), it.bytes)));
-            rows.push(Listed::of(id.clone(), &manifest));
-        }
+        let mut unused = BTreeSet::from_iter(store.list(CHUNKS).await?);
+        // Without any backup, the files are those of a first `create` that can still go on.
+        unused.retain(|name| Chunk::is_name(name) && !kept.is_empty());
         for id in kept {
-            for chunk in Manifest::load(&store, id).await?.chunks() {
+            let manifest = Manifest::load(&store, id).await;
+            let manifest = manifest
+                .context("nothing is deleted, because a backup that stays cannot be read")?;
+            for chunk in manifest.chunks() {
                 unused.remove(&chunk.name());
             }
         }
+        let mut rows = Vec::new();
+        for id in old {
+            match Manifest::load(&store, id).await {
+                Ok(manifest) => rows.push(Listed::of(id.clone(), &manifest)),
+                Err(error) => tell!("{error:#}; it is among the old ones"),
+            }
+        }
         let plan = format!(
-            "This deletes these backups, and {} of records:\n{}",
-            bytes(unused.values().sum()),
+            "This deletes {}, and {} of records:\n{}",
+            counted(old.len(), "backup"),
+            counted(unused.len(), "file"),
             output::table(Output::Table, &rows)
         );
-        if old.is_empty() {
+        if old.is_empty() && unused.is_empty() {
             tell!(
                 "nothing to delete: {store} has {}",
-                output::counted(ids.len(), "backup")
+                counted(ids.len(), "backup")
             );
         } else if args.consent.to(&plan, deadline).await? {
-            // If this is interrupted, the manifests still say what is left to delete.
-            for name in unused.into_keys() {
-                store.delete(CHUNKS, name).await?;
-            }
+            // If this is interrupted, each backup that is left is complete, and the next run finds the other files.
             for id in old {
                 Manifest::delete(&store, id).await?;
+            }
+            for name in unused {
+                store.delete(CHUNKS, name).await?;
             }
         }
         args.consent.report(output, &rows, &Tally::default())?;

@@ -17,6 +17,7 @@ use client::{Admin, TopicPartition};
 use env_tokio::TokioEnv;
 
 use self::topics::Planned;
+pub(super) use self::topics::is_loading;
 use super::manifest::{Manifest, Partition};
 use super::offset_map::OffsetMap;
 use super::store::{Location, Store};
@@ -29,14 +30,15 @@ use crate::output::{self, Output, rows, tell};
 
 /// Restore a backup into a running cluster.
 ///
-/// The topics must be missing or empty. No record, committed offset or quota is overwritten. Offsets in a partition
-/// count from 0 without gaps, so they change if records were deleted, compacted or written in transactions. The offsets
-/// of groups are translated. If a restore is interrupted, run it again: it goes on where it stopped.
+/// A topic must be missing, be empty, or have only records of the backup. No record, committed offset or quota is
+/// overwritten. Offsets in a partition count from 0 without gaps, so they change if records were deleted, compacted or
+/// written in transactions. The offsets of groups are translated. If a restore is interrupted, run it again: it goes on
+/// where it stopped.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   ottla backup restore backups --dry-run
-  ottla backup restore backups --topic orders=orders-restored --set retention.ms=-1
+  ottla backup restore backups --topic orders=orders-restored --skip groups --set retention.ms=-1
   ottla backup restore s3://acme-backups/events --offset-map offsets.csv")]
 pub(super) struct Restore {
     #[command(flatten)]
@@ -77,8 +79,8 @@ rows! {
         partitions: usize => "PARTITIONS",
         /// Number of records.
         records: u64 => "RECORDS",
-        /// How many of them an earlier restore has written.
-        already_there: i64,
+        /// How many of them were not written, because the topic had got them before.
+        already_there: i64 => "ALREADY-THERE",
         /// Whether each record has the offset that it had.
         same_offsets: bool => "SAME-OFFSETS",
     }
@@ -88,12 +90,19 @@ rows! {
 type OffsetMaps = BTreeMap<TopicPartition, OffsetMap>;
 
 pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
-    let store = args.location.open()?;
+    let store = args.location.open_existing()?;
     args.connect.stream(async |env, options| {
         let admin = &mut Admin::new(&env, options);
         let (id, manifest) = Manifest::choose(&store, args.id.as_deref()).await?;
         tell!("backup {id}");
         let topics = topics::plan(admin, &store, &manifest, args).await?;
+        manifest.warning().inspect(|it| tell!("{it}"));
+        let rows: Vec<_> = topics.iter().map(row).collect();
+        if rows.is_empty() {
+            tell!("this backup has no topics: `ottla backup list {store}` shows the others");
+        } else if rows.iter().all(|it| it.already_there.unsigned_abs() == it.records) {
+            tell!("no record is missing, so none is written");
+        }
         let mut tally = Tally::default();
         if args.dry_run {
             tell!("dry run: nothing was changed");
@@ -105,7 +114,7 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
             tally.done();
             rest::restore(admin, &manifest, &topics, &maps, args, &mut tally).await?;
         }
-        output::list(output, &topics.iter().map(row).collect::<Vec<_>>())?;
+        output::list(output, &rows)?;
         Ok(tally.exit())
     })
 }

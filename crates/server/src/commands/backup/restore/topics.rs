@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use client::admin::{ConfigChange, NewTopic, Resource};
 use client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use env_tokio::TokioEnv;
@@ -11,11 +11,11 @@ use types::ErrorCode;
 
 use super::Restore;
 use crate::commands::backup::leader;
-use crate::commands::backup::manifest::{Configs, Manifest, Topic};
+use crate::commands::backup::manifest::{Configs, Manifest, Topic, check_present};
 use crate::commands::backup::store::Store;
 use crate::commands::backup::upload::{Target, is_continuable};
 use crate::exit::{Exit, Failure};
-use crate::output::tell;
+use crate::output::{counted, tell};
 
 const NO_LIMIT: &str = "9223372036854775807";
 /// With these settings a topic accepts every record as it is, and deletes none.
@@ -28,6 +28,11 @@ const WHILE_LOADING: [(&str, &str); 7] = [
     ("retention.bytes", "-1"),
     ("retention.ms", "-1"),
 ];
+
+/// Whether these are the settings of a topic whose restore is not complete.
+pub(in crate::commands::backup) fn is_loading(configs: &Configs) -> bool {
+    (WHILE_LOADING.iter()).all(|(key, value)| configs.get(*key).is_some_and(|it| it == value))
+}
 
 pub(super) struct Planned<'a> {
     pub name: Str,
@@ -49,7 +54,10 @@ pub(super) async fn plan<'a>(
     let existing = admin.list_topics().await;
     let existing = existing.map_err(|it| Failure::client("listing topics", &it))?;
     let mut topics = Vec::new();
-    for (name, (source, saved)) in chosen(manifest, &args.topic)? {
+    let chosen = chosen(manifest, &args.topic)?;
+    let present = check_present(store, chosen.values().flat_map(|(_, it)| it.chunks())).await;
+    present.context("nothing was restored")?;
+    for (name, (source, saved)) in chosen {
         let mut configs = saved.configs.clone();
         for (key, value) in &args.set {
             match value.is_empty() {
@@ -76,10 +84,13 @@ pub(super) async fn plan<'a>(
             exists: found.is_some(),
         };
         if let Some(found) = found {
-            topic.find_progress(admin, store, found).await?;
+            let is_original = found.id.to_string() == saved.id;
+            topic
+                .find_progress(admin, store, found, is_original)
+                .await?;
         }
         topic.configure(admin, topic.configs.clone(), true).await?;
-        warn_of_retention(&topic, saved, args);
+        warn_of_retention(&topic, saved);
         topics.push(topic);
     }
     Ok(topics)
@@ -108,11 +119,13 @@ fn chosen<'a>(
     Ok(topics)
 }
 
-fn warn_of_retention(topic: &Planned<'_>, saved: &Topic, args: &Restore) {
-    let retention_ms = match args.set.iter().rfind(|(key, _)| key == "retention.ms") {
-        Some((_, value)) => value.parse().ok().filter(|ms| *ms >= 0),
-        None => saved.retention_ms,
-    };
+fn warn_of_retention(topic: &Planned<'_>, saved: &Topic) {
+    let deletes = (topic.configs.get("cleanup.policy")).is_none_or(|it| it.contains("delete"));
+    let retention_ms = topic
+        .configs
+        .get("retention.ms")
+        .and_then(|it| it.parse().ok());
+    let retention_ms = retention_ms.filter(|ms: &i64| deletes && *ms >= 0);
     let now = jiff::Timestamp::now().as_millisecond();
     if let Some(ms) = retention_ms
         && (saved.chunks()).any(|it| (0..now.saturating_sub(ms)).contains(&it.oldest_ms))
@@ -132,6 +145,7 @@ impl Planned<'_> {
         admin: &mut Admin<TokioEnv>,
         store: &Store,
         found: &client::Topic,
+        is_original: bool,
     ) -> Result<()> {
         let (name, source) = (self.name.clone(), self.source);
         let refuse = |why: String| {
@@ -149,21 +163,37 @@ impl Planned<'_> {
                 "has {has} partitions, and the backup has {needs}"
             )));
         }
-        let partitions = self.targets.iter().map(|it| it.at.clone());
-        let ends = leader::offsets(
-            admin,
-            partitions,
-            OffsetSpec::Latest,
-            Isolation::ReadUncommitted,
+        let partitions: Vec<_> = self.targets.iter().map(|it| it.at.clone()).collect();
+        let mut find = async |place| {
+            leader::offsets(admin, partitions.clone(), place, Isolation::ReadUncommitted).await
+        };
+        let (starts, ends) = (
+            find(OffsetSpec::Earliest).await?,
+            find(OffsetSpec::Latest).await?,
         );
-        let ends = ends.await?;
+        let deleted: i64 = starts.values().sum();
+        if is_original && deleted > 0 {
+            bail!(refuse(
+                "has deleted records, and their offsets cannot be used again".to_owned()
+            ));
+        }
         for target in &mut self.targets {
             target.end = ends[&target.at];
-            if !is_continuable(admin, store, target, found.id).await? {
+            // An earlier restore has written all records, and retention has deleted them since.
+            let is_emptied = starts[&target.at] == target.end
+                && target.end.unsigned_abs() == target.saved.records();
+            if !is_emptied && !is_continuable(admin, store, target, found.id).await? {
                 bail!(refuse(
                     "has other records than a restore would write".to_owned()
                 ));
             }
+        }
+        if deleted > 0 {
+            tell!(
+                "topic {name} has deleted {} since an earlier restore, and does not get them again; for that, delete \
+                 the topic and restore it with `--set retention.ms=-1`",
+                counted(deleted, "record")
+            );
         }
         Ok(())
     }
