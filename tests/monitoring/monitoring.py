@@ -172,9 +172,11 @@ class Story:
 
         first, second = self.partitions("risky")[0]["replicas"]
         (last,) = set(NODES) - {first, second}
+        self.commit("stranded", "single", dict.fromkeys(range(3), 0))
         os.kill(self.pids[first], signal.SIGKILL)
         fire("NodeDown", "BrokerFenced", "OfflinePartitions", "UnderMinIsrPartitionCount", "UnderReplicatedPartitions")
         self.shows('kafka_topic_partition_in_sync_replica{topic="risky"}', 1)
+        fire("MetricsAreMissing")
         self.answers(last, "/healthz/cluster", 503, "without a leader")
         self.answers(last, "/readyz", 200)
         os.kill(self.pids[second], signal.SIGKILL)

@@ -5,6 +5,7 @@ import re
 import urllib.error
 import urllib.parse
 import urllib.request
+from pathlib import Path
 
 from run import program
 from support.broker import ROOT
@@ -54,6 +55,7 @@ class Prometheus:
         site.write("prometheus.yaml", json.dumps({"rule_files": [str(SHIPPED / "alerts.yaml")], "scrape_configs": [job]}))
         server = program("prometheus", "prometheus")
         site.run(f"{program('promtool', 'promtool')} check config prometheus.yaml")
+        site.run(f"{program('promtool', 'promtool')} test rules {Path(__file__).resolve().with_name('alerts.yaml')}")
         options = f"--config.file=prometheus.yaml --storage.tsdb.path=tsdb --web.listen-address={self.address}"
         site.run(f"{server} {options} &> prometheus.log &")
 

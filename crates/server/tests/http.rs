@@ -12,8 +12,9 @@ mod common;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::{Duration, Instant};
 
-use common::{Node, TempDir, run};
+use common::{Node, TempDir, run, shell};
 
 fn start(settings: &[&str]) -> Node {
     Node::start_with(|command| {
@@ -23,7 +24,11 @@ fn start(settings: &[&str]) -> Node {
 }
 
 fn connect(node: &Node) -> TcpStream {
-    TcpStream::connect(node.ready["http"].as_str().unwrap()).unwrap()
+    let first = node
+        .ready
+        .get("http")
+        .unwrap_or(&node.ready["nodes"][0]["http"]);
+    TcpStream::connect(first.as_str().unwrap()).unwrap()
 }
 
 /// The status and the body.
@@ -67,6 +72,11 @@ fn each_node_finds_a_port_and_only_a_chosen_one_must_be_free() {
 #[test]
 fn hostile_peers_get_nothing_and_block_nobody() {
     let node = start(&[]);
+    let body = format!("[{}0]", r#"{"":0},"#.repeat(20_000));
+    let many_objects = format!(
+        "POST /api/v1/topic/create HTTP/1.1\r\nHost: localhost\r\nX-Ottla-Token: none\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
     let idle: Vec<_> = (0..100).map(|_| connect(&node)).collect();
     for (request, status) in [
         ("\x16\x03\x01", 400),
@@ -78,6 +88,11 @@ fn hostile_peers_get_nothing_and_block_nobody() {
         ("GET /../../etc/passwd HTTP/1.1\r\n\r\n", 404),
         ("GET / HTTP/1.1\r\nHost: example.org\r\n\r\n", 403),
         ("GET /metrics HTTP/1.1\r\nHost: example.org\r\n\r\n", 403),
+        (
+            "GET /metrics HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-For: 10.0.0.7\r\n\r\n",
+            403,
+        ),
+        (&many_objects, 413),
         (
             "POST /api/v1/produce HTTP/1.1\r\nContent-Length: 99999999999\r\n\r\nx",
             413,
@@ -152,4 +167,75 @@ fn a_stranger_sees_no_more_than_on_the_wire() {
         });
         assert_eq!(shown(&node), expected, "{setting}");
     }
+}
+
+/// `eventually COMMAND` repeats a command until it succeeds.
+#[track_caller]
+fn script(node: &Node, script: &str) {
+    let functions = r#"
+        ottla() { command ottla "$@" --timeout 60s; }
+        eventually() { until eval "$1"; do test $SECONDS -lt 200; sleep 0.05; done; }"#;
+    let mut command = shell(&format!("{functions}\n{script}"), node.dir.path());
+    let ended = command
+        .env("OTTLA_BOOTSTRAP", &node.bootstrap)
+        .output()
+        .unwrap();
+    assert!(ended.status.success(), "{ended:?}");
+}
+
+#[track_caller]
+fn await_text(node: &Node, path: &str, text: &str) {
+    let until = Instant::now() + Duration::from_secs(120);
+    while !get(node, path).contains(text) {
+        assert!(Instant::now() < until, "{path} lacks {text}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn a_stranger_sees_no_offsets_of_a_group_that_it_may_not_describe() {
+    let node = start(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+        "offsets.topic.num.partitions=1",
+    ]);
+    script(
+        &node,
+        "ottla topic create t; ottla group seek payroll --to start --topic t --yes",
+    );
+    await_text(&node, "/metrics", "payroll");
+    script(&node, "ottla acl create alice read group:payroll");
+    await_text(&node, "/metrics", "groups are left out");
+}
+
+#[test]
+fn a_move_is_no_fault_and_either_tool_removes_the_throttle_of_the_other() {
+    let nodes = Node::start_three();
+    script(
+        &nodes,
+        r#"ottla topic create t -r 1 -c min.insync.replicas=2
+        ottla cluster partitions move t --to 1 --yes
+        for i in 1 2 3 4; do printf %900000s x | ottla produce t; done
+        command ottla compat install .
+        echo '{"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [2]}]}' > plan
+        ./kafka-reassign-partitions.sh --bootstrap-server $OTTLA_BOOTSTRAP --reassignment-json-file plan --execute --throttle 1
+        eventually 'ottla cluster partitions list t | grep moving'
+        ottla cluster health --wait"#,
+    );
+    await_text(&nodes, "/api/v1/topic?topic=t", r#""replication_factor":2"#);
+    await_text(&nodes, "/healthz/cluster", r#""status":"ok""#);
+    for path in ["/api/v1/overview", "/api/v1/topics"] {
+        await_text(&nodes, path, r#""under_replicated":0"#);
+    }
+    script(
+        &nodes,
+        r#"has() { ottla config get "$@" | grep 'throttled.* \(1\|0:1\) '; }
+        has --broker 2; has --topic t
+        ottla cluster partitions reassign t --cancel --yes
+        eventually '! has --broker 2 && ! has --topic t'
+        ottla config set --all-brokers follower.replication.throttled.rate=1
+        eventually 'has --all-brokers'
+        ./kafka-reassign-partitions.sh --bootstrap-server $OTTLA_BOOTSTRAP --reassignment-json-file plan --verify
+        eventually '! has --all-brokers'"#,
+    );
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use env::{Clock, Env};
 use group::GroupSample;
 use metadata::Image;
+use metadata::names::OFFSETS_TOPIC;
 use protocol::Str;
 use types::{NextOffset, Offset, TimestampMs, TopicPartition};
 
@@ -140,6 +141,15 @@ impl<E: Env> Lags<E> {
             topics: topics.collect(),
         }
     }
+}
+
+/// A lag is unknown if the leader of its partition does not answer, or if its group has no coordinator.
+pub(super) fn are_all_known(image: &Image, groups: &[GroupLag]) -> bool {
+    let offsets = image.topic(OFFSETS_TOPIC).into_iter();
+    let mut coordinators = offsets.flat_map(|it| it.partitions.values());
+    let topics = groups.iter().flat_map(|it| &it.topics);
+    coordinators.all(|it| it.leader.0 >= 0)
+        && (topics.flat_map(|(_, lags)| lags)).all(|it| it.records.is_some())
 }
 
 fn by_partition(image: &Image, groups: &[GroupSample]) -> BTreeMap<TopicPartition, Vec<Offset>> {

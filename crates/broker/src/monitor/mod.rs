@@ -46,7 +46,7 @@ use crate::config::{BrokerConfig, ListenerConfig, Roles};
 use crate::context::Context;
 use crate::coordinators;
 use crate::forward::{describe_request, partition_of};
-use crate::guard::{Access, Cluster, Describe, Identity, Topic};
+use crate::guard::{Access, Cluster, Describe, Group, Identity, Topic};
 use crate::shard::ShardMessage;
 use crate::wait::within;
 
@@ -88,7 +88,7 @@ pub struct Sample {
     pub rejections: Vec<(&'static str, u64)>,
     /// For how long each kind of quota has made connections wait.
     pub throttled: Vec<(&'static str, Duration)>,
-    /// Whether all shards, coordinators and the quorum task have answered.
+    /// Whether all shards, coordinators and the quorum task have answered, and no lag is unknown.
     pub is_complete: bool,
 }
 
@@ -151,13 +151,12 @@ impl<E: Env> Monitor<E> {
             replicas.is_some() && quorum.is_some() && groups.iter().all(Option::is_some);
         let mut groups: Vec<_> = groups.into_iter().flatten().flatten().collect();
         let shares = shares::add_offsets(context, &mut groups).await;
+        let mut lags = self.lags.lock().await;
+        let groups = lags.measure(&image, groups, &shares).await;
+        drop(lags);
+        let has_all_lags = shares.is_complete && lag::are_all_known(&image, &groups);
         Sample {
-            groups: self
-                .lags
-                .lock()
-                .await
-                .measure(&image, groups, &shares)
-                .await,
+            groups,
             replicas: replicas.unwrap_or_default(),
             quorum,
             dirs,
@@ -166,7 +165,7 @@ impl<E: Env> Monitor<E> {
             rejections: context.rejections.all().collect(),
             throttled: context.guard.quotas.muted(),
             image,
-            is_complete: is_complete && shares.is_complete,
+            is_complete: is_complete && has_all_lags,
         }
     }
 
@@ -227,9 +226,9 @@ impl<E: Env> Monitor<E> {
         status.leader.as_ref().map(|it| it.id)
     }
 
-    /// Whether a client at `address` could list the nodes, all topics and all groups without a login.
+    /// Whether a client at `address` could describe the cluster, all topics and `groups` without a login.
     #[must_use]
-    pub fn is_visible_to(&self, address: IpAddr) -> bool {
+    pub fn is_visible_to(&self, address: IpAddr, groups: &[GroupLag]) -> bool {
         let config = self.config();
         let lets_in = |it: &ListenerConfig| {
             (config.serves_clients(it) || config.cluster.roles == Roles::Controller)
@@ -239,11 +238,12 @@ impl<E: Env> Monitor<E> {
             address,
             ..Identity::NOBODY
         });
-        let needs = &[(Describe, Cluster), (Describe, Topic)];
+        let needs = &[(Describe, Cluster), (Describe, Topic), (Describe, Group)];
         let access = Access::new(&self.context, &stranger, ApiKey::METADATA, needs);
         config.listeners.iter().any(lets_in)
             && access.allows_cluster(Describe)
             && (self.image().topics()).all(|topic| access.allows(Describe, Topic, &topic.name))
+            && (groups.iter()).all(|group| access.allows(Describe, Group, &group.group_id))
     }
 
     /// The answer of each coordinator.

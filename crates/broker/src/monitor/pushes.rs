@@ -50,9 +50,7 @@ impl Pushes {
             it.subscription_id == push.subscription_id
                 && push.arrived < it.arrived.after_ms(it.interval_ms / 2)
         });
-        let used: usize = all.values().map(|it| it.bytes()).sum();
-        let others = used - before.map_or(0, |it| it.bytes());
-        if (is_early && !push.is_last) || others + push.bytes() > BYTES_MAX {
+        if (is_early && !push.is_last) || !make_room(&mut all, &push) {
             return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         }
         all.insert(key, Arc::new(push));
@@ -67,6 +65,28 @@ impl Pushes {
         let mut all = self.0.lock().expect("no holder of this lock panics");
         all.retain(|_, it| now < it.expiry());
         all
+    }
+}
+
+/// If there is no room for `push`, the principal that has most loses pushes, as long as it has more than the
+/// principal of `push` would. So no user can shut the others out. Returns whether there is room now.
+fn make_room(all: &mut ByClient, push: &Push) -> bool {
+    let is_replaced = |it: &Push| it.principal == push.principal && it.instance == push.instance;
+    loop {
+        let mut used = BTreeMap::from([(&*push.principal, push.bytes())]);
+        for it in all.values().filter(|it| !is_replaced(it)) {
+            *used.entry(&*it.principal).or_default() += it.bytes();
+        }
+        if used.values().sum::<usize>() <= BYTES_MAX {
+            return true;
+        }
+        let own = used[&*push.principal];
+        let more = all.values().filter(|it| used[&*it.principal] > own);
+        let Some(lost) = more.max_by_key(|it| (used[&*it.principal], it.bytes())) else {
+            return false;
+        };
+        let key = (lost.principal.clone(), lost.instance);
+        all.remove(&key);
     }
 }
 
@@ -109,6 +129,19 @@ mod tests {
         assert_eq!(add(100, false), Some(ErrorCode::THROTTLING_QUOTA_EXCEEDED));
         assert_eq!([add(1000, false), add(1001, true)], [None, None]);
         assert_eq!(add(5000, false), Some(ErrorCode::INVALID_REQUEST));
+    }
+
+    #[test]
+    fn a_user_who_takes_all_room_gives_some_to_others() {
+        let pushes = Pushes::default();
+        let add = |user, instance: u8| {
+            let instance = Uuid([instance; 16]);
+            let push = push(user, 0, 1 << 20, false);
+            pushes.add(Push { instance, ..push }).is_ok()
+        };
+        let accepted = |user| (0..100).filter(|instance| add(user, *instance)).count();
+        assert_eq!([accepted(1), accepted(2)], [15, 7]);
+        assert_eq!(pushes.read(Mono(0)).len(), 15);
     }
 
     #[test]

@@ -21,8 +21,8 @@ use super::{Monitor, shares};
 pub struct Survey {
     pub image: Arc<Image>,
     pub ends: BTreeMap<TopicPartition, i64>,
-    /// The records that a group has yet to read in a topic.
-    pub lags: BTreeMap<(Str, Uuid), i64>,
+    /// The records that a group has yet to read in a topic. `None` if that is unknown for one of its partitions.
+    pub lags: BTreeMap<(Str, Uuid), Option<i64>>,
     /// How many partitions and committed offsets were looked at.
     pub size: usize,
 }
@@ -66,11 +66,10 @@ impl<E: Env> Monitor<E> {
             let sum = lags.entry((group, id.topic_id)).or_insert(Some(0));
             *sum = sum.zip(lag).map(|(sum, lag)| sum.saturating_add(lag));
         }
-        let lags = lags.into_iter().filter_map(|(key, lag)| Some((key, lag?)));
         Survey {
             image,
             ends,
-            lags: lags.collect(),
+            lags,
             size,
         }
     }

@@ -6,8 +6,11 @@ import { Badge, Card, Empty, Heading, html, Loaded, Meter } from "../parts/basic
 import { Table } from "../parts/table.js";
 import { link } from "../router.js";
 
-/** Null if the group has no offsets, or they were not measured yet. */
-export const totalLag = ({ lags }) => (Object.keys(lags).length ? sum(Object.values(lags)) : null);
+/** Null if the group has no offsets, or its lag in some topic is not known. */
+export function totalLag({ lags }) {
+  const all = Object.values(lags);
+  return all.length && !all.includes(null) ? sum(all) : null;
+}
 
 export const stateBadge = ({ state }) => html`<${Badge} tone=${state === "Stable" ? "good" : ["Empty", "Dead"].includes(state) ? null : "warn"}>${state}<//>`;
 

@@ -32,7 +32,7 @@ export function Topic({ name, tab, query: wishes }) {
   const current = Object.hasOwn(TABS, tab) ? tab : "records";
   const badge = topic && healthBadge({
     leaderless: topic.partitions.filter((it) => it.leader == null).length,
-    under_replicated: topic.partitions.filter((it) => it.isr.length < it.replicas.length).length,
+    under_replicated: topic.under_replicated,
   });
   return html`<${Heading} title=${name} parent="Topics" badge=${badge}>
       ${topic && html`

@@ -1,14 +1,22 @@
 # Alerts for Prometheus. They expect one job for each cluster.
+# If all nodes of a cluster have been down for a day, only "ottla" in the name of its job keeps the first two firing.
 groups:
   - name: ottla
     rules:
       - alert: NodeDown
-        expr: up == 0 and on (job, instance) last_over_time(ottla_node_info[1d])
+        expr: up == 0 and on (job) (last_over_time(ottla_node_info[1d]) or up{job=~".*ottla.*"})
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.instance }} does not answer."
           description: "Start it, or read its log."
+      - alert: ClusterDown
+        expr: max by (job) (up) == 0 and on (job) (last_over_time(ottla_node_info[1d]) or up{job=~".*ottla.*"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} answers."
+          description: "Start the nodes, or read their logs."
       - alert: BrokerFenced
         expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
         for: 5m
@@ -45,7 +53,11 @@ groups:
           summary: "Partitions with replicas that are not in sync: {{ $value }}."
           description: "Run `ottla cluster health`."
       - alert: UncleanLeaderElection
-        expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m]) > 0
+        # A node that has just started can elect before its first scrape.
+        expr: >-
+          increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m]) > 0
+          or kafka_controller_controllerstats_uncleanleaderelections_total > 0
+          and on (job, instance) time() - process_start_time_seconds < 900
         labels: {severity: warning}
         annotations:
           summary: "A replica was elected that may lack committed records."

@@ -75,11 +75,28 @@ impl Request {
         host.trim_matches(['[', ']']).to_ascii_lowercase()
     }
 
-    /// Whether a request comes from this machine, and not from a foreign page in a browser there. Such a page
-    /// can make its own name resolve to 127.0.0.1 (DNS rebinding).
+    /// Whether a request comes from this machine, and neither through a proxy nor from a foreign page in a browser
+    /// there. Such a page can make its own name resolve to 127.0.0.1 (DNS rebinding).
     pub fn is_local(&self) -> bool {
         let host = self.host();
-        self.peer.is_loopback() && (host == "localhost" || host.parse::<IpAddr>().is_ok())
+        let is_proxied = ["forwarded", "x-forwarded-for", "x-real-ip", "via"]
+            .iter()
+            .any(|it| self.header(it).is_some());
+        self.peer.is_loopback()
+            && !is_proxied
+            && (host == "localhost" || host.parse::<IpAddr>().is_ok())
+    }
+
+    /// The address for the audit log: that of the peer, or the one that a proxy on this machine has added.
+    pub fn sender(&self) -> IpAddr {
+        let list = self
+            .headers
+            .iter()
+            .rfind(|(name, _)| name == "x-forwarded-for");
+        let added = list.and_then(|(_, list)| list.rsplit(',').next()?.trim().parse().ok());
+        added
+            .filter(|_| self.peer.is_loopback())
+            .unwrap_or(self.peer)
     }
 }
 

@@ -106,7 +106,7 @@ impl Http {
             ("/startupz", _) => probes::started(monitor).await,
             ("/readyz", _) => probes::ready(monitor, is_stopping),
             ("/metrics", _) if self.address.ip().is_loopback() && !request.is_local() => {
-                let text = "The metrics have no login. Open them as localhost, or set ottla.http.listener.";
+                let text = "The metrics have no login. Open them as localhost and without a proxy, or set ottla.http.listener.";
                 Response::text(Status::Forbidden, text)
             }
             ("/metrics", Some(monitor)) => self.scrape(monitor).await,
@@ -127,7 +127,8 @@ impl Http {
         let scrape = self.scrape.get(async move {
             let sample = monitor.sample().await;
             let write = move || {
-                let has_names = is_chosen || monitor.is_visible_to(Ipv4Addr::LOCALHOST.into());
+                let has_names =
+                    is_chosen || monitor.is_visible_to(Ipv4Addr::LOCALHOST.into(), &sample.groups);
                 metrics.write(monitor.config(), &sample, has_names).into()
             };
             env.spawner().offload(TASK, write).await
@@ -141,7 +142,7 @@ impl Http {
             .get(Overview::of(monitor.clone()))
             .await
             .health;
-        let body = match request.is_local() && monitor.is_visible_to(request.peer) {
+        let body = match request.is_local() && monitor.is_visible_to(request.peer, &[]) {
             true => json!(health),
             false => json!({ "status": health.status }),
         };

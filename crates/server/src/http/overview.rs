@@ -36,7 +36,7 @@ impl Overview {
         };
         let topics: Vec<_> = image.topics().map(|it| topic(&image, it)).collect();
         Arc::new(Overview {
-            health: judge(&image, &cluster, &topics, quorum.as_ref()),
+            health: judge(&image, &cluster, topics, quorum.as_ref()),
             quorum,
             cluster,
             image,
@@ -45,7 +45,12 @@ impl Overview {
 
     /// The health for somebody who sees only these topics.
     pub fn health_of(&self, topics: &[Topic]) -> Health {
-        judge(&self.image, &self.cluster, topics, self.quorum.as_ref())
+        judge(
+            &self.image,
+            &self.cluster,
+            topics.to_vec(),
+            self.quorum.as_ref(),
+        )
     }
 
     /// The brokers of `cluster`, with their parts of these topics.
@@ -59,13 +64,34 @@ impl Overview {
 fn judge(
     image: &Image,
     cluster: &ClusterDescription,
-    topics: &[Topic],
+    mut topics: Vec<Topic>,
     quorum: Option<&Quorum>,
 ) -> Health {
+    for topic in &mut topics {
+        for (index, partition) in &mut topic.partitions {
+            let adding = adding(image, &topic.name, *index);
+            partition
+                .replicas
+                .retain(|id| !adding.contains(&BrokerId(*id)));
+        }
+    }
     let min_isr = image
         .topics()
         .map(|it| (it.name.clone(), it.config.min_insync_replicas as usize));
-    health::judge(cluster, topics, &min_isr.collect(), quorum)
+    health::judge(cluster, &topics, &min_isr.collect(), quorum)
+}
+
+/// How many partitions of the topic miss a replica. One that a move is adding is not missed.
+pub(super) fn under_replicated(image: &Image, topic: &Topic) -> usize {
+    let misses = |(index, it): &(&i32, &Partition)| {
+        it.isr.len() + adding(image, &topic.name, **index).len() < it.replicas.len()
+    };
+    topic.partitions.iter().filter(misses).count()
+}
+
+fn adding<'a>(image: &'a Image, topic: &str, index: i32) -> &'a [BrokerId] {
+    let partition = image.topic(topic).and_then(|it| it.partitions.get(&index));
+    partition.map_or(&[], |it| &it.adding_replicas)
 }
 
 /// A broker with the address of its first listener.

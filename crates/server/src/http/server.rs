@@ -1,10 +1,11 @@
 //! HTTP/1.1. A connection carries one request. Only the console's API takes POST and a body.
 //!
 //! Size, time and number of connections are limited. A new connection is always served: it displaces the
-//! oldest one of the address that has most. So idle connections cannot make a probe fail.
+//! oldest one of the address that has most. While most connections have sent no request, only those are displaced.
 
 use std::io;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -42,7 +43,8 @@ const FIXED_HEADERS: &str = "Connection: close\r\n\
 struct Open {
     peer: IpAddr,
     task: TokioTask,
-    alive: Weak<()>,
+    /// Whether the head of its request has arrived. It is dropped when the connection ends.
+    has_asked: Weak<AtomicBool>,
 }
 
 pub(super) async fn accept_loop(http: Arc<Http>, mut listener: TokioListener) {
@@ -56,31 +58,46 @@ pub(super) async fn accept_loop(http: Arc<Http>, mut listener: TokioListener) {
                 continue;
             }
         };
-        open.retain(|it| it.alive.strong_count() > 0);
+        open.retain(|it| it.has_asked.strong_count() > 0);
         if open.len() >= CONNECTIONS_MAX {
-            let peers: Vec<_> = open.iter().map(|it| it.peer).collect();
+            let has_asked = |it: &Open| {
+                it.has_asked
+                    .upgrade()
+                    .is_some_and(|it| it.load(Ordering::Relaxed))
+            };
+            let peers: Vec<_> = open.iter().map(|it| (it.peer, has_asked(it))).collect();
             let Open { task, .. } = open.remove(to_displace(&peers));
             task.abort();
             task.ended().await;
         }
-        let (peer, life) = (connection.peer_addr().ip(), Arc::new(()));
-        let (alive, served) = (Arc::downgrade(&life), serve(http.clone(), connection));
+        let (peer, flag) = (connection.peer_addr().ip(), Arc::default());
+        let (has_asked, served) = (Arc::downgrade(&flag), serve(http.clone(), connection, flag));
         let task = http.env.spawner().spawn(TASK, async move {
             // Peers must not be able to fill the log with their failures.
             let _ = timeout(CONNECTION_TIMEOUT, served).await;
-            drop(life);
         });
-        open.push(Open { peer, task, alive });
+        open.push(Open {
+            peer,
+            task,
+            has_asked,
+        });
     }
 }
 
-/// The first place of the most frequent address.
-fn to_displace(peers: &[IpAddr]) -> usize {
-    let count = |place: &usize| peers.iter().filter(|it| **it == peers[*place]).count();
-    (0..peers.len()).rev().max_by_key(count).unwrap_or(0)
+/// The first place of the most frequent address. Each peer comes with whether it has sent a request.
+fn to_displace(peers: &[(IpAddr, bool)]) -> usize {
+    // A few silent connections are normal: their requests are on the way.
+    let are_most_silent = peers.iter().filter(|it| !it.1).count() > peers.len() / 2;
+    let places = (0..peers.len()).filter(|place| !(are_most_silent && peers[*place].1));
+    let count = |place: &usize| peers.iter().filter(|it| it.0 == peers[*place].0).count();
+    places.rev().max_by_key(count).unwrap_or(0)
 }
 
-async fn serve(http: Arc<Http>, connection: TokioConnection) -> io::Result<()> {
+async fn serve(
+    http: Arc<Http>,
+    connection: TokioConnection,
+    has_asked: Arc<AtomicBool>,
+) -> io::Result<()> {
     let peer = connection.peer_addr().ip();
     let (stream, is_encrypted) = timeout(HEAD_TIMEOUT, handshake(&http, connection)).await??;
     let (mut reader, mut writer) = tokio::io::split(stream);
@@ -89,6 +106,7 @@ async fn serve(http: Arc<Http>, connection: TokioConnection) -> io::Result<()> {
             (Response::of(Status::BodyTooLarge), true)
         }
         Ok(mut request) => {
+            has_asked.store(true, Ordering::Relaxed);
             request.is_encrypted = is_encrypted;
             read_body(&mut reader, &mut request).await?;
             let wants_body = request.method != "HEAD";
@@ -175,8 +193,14 @@ mod tests {
     #[test]
     fn a_flood_displaces_its_own_oldest_connection() {
         assert_eq!(
-            to_displace(&[1, 2, 3, 2].map(|it| IpAddr::from([10, 0, 0, it]))),
+            to_displace(&[1, 2, 3, 2].map(|it| (IpAddr::from([10, 0, 0, it]), true))),
             1
         );
+    }
+
+    #[test]
+    fn silent_connections_do_not_displace_a_request() {
+        let peers = [1, 1, 2, 3, 4].map(|it| (IpAddr::from([10, 0, 0, it]), it == 1));
+        assert_eq!(to_displace(&peers), 2);
     }
 }

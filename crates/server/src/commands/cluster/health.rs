@@ -129,7 +129,10 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
     });
     let quorum = quorum.await.transpose().map_err(failed)?;
     let described = admin.describe_cluster(true).await.map_err(failed)?;
-    let topics = admin.list_topics().await.map_err(failed)?;
+    let mut topics = admin.list_topics().await.map_err(failed)?;
+    if quorum.is_some() {
+        leave_out_adding(admin, &mut topics).await;
+    }
     let resources: Vec<Resource> = topics
         .iter()
         .map(|topic| Resource::topic(topic.name.clone()))
@@ -168,6 +171,23 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
         health.findings.extend(open_listeners(&told));
     }
     Ok(health)
+}
+
+/// Takes the replicas that moves are adding out of `topics`.
+async fn leave_out_adding(admin: &mut Admin<TokioEnv>, topics: &mut [Topic]) {
+    let mut partitions = topics.iter().flat_map(|it| it.partitions.values());
+    if partitions.all(|it| it.isr.len() == it.replicas.len()) {
+        return;
+    }
+    let moves = if_answered(admin, Admin::list_reassignments).await;
+    let mut topics: BTreeMap<_, _> = topics.iter_mut().map(|it| (it.name.clone(), it)).collect();
+    for moving in moves.into_iter().flatten() {
+        if let Some(topic) = topics.get_mut(&moving.partition.topic)
+            && let Some(partition) = topic.partitions.get_mut(&moving.partition.partition)
+        {
+            partition.replicas.retain(|id| !moving.adding.contains(id));
+        }
+    }
 }
 
 /// What the brokers say about themselves: the node, the key and one item of its list.
@@ -234,6 +254,7 @@ fn open_listeners(told: &[(Str, Str, String)]) -> Option<Finding> {
     })
 }
 
+/// `topics` must not have the replicas that moves are adding: the brokers do not count them, either.
 pub(crate) fn judge(
     cluster: &ClusterDescription,
     topics: &[Topic],

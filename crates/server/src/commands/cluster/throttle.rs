@@ -1,4 +1,7 @@
 //! `--throttle`: limits how fast new replicas copy, with Kafka's settings (KIP-73).
+//!
+//! It sets the rate as a default of all brokers. `kafka-reassign-partitions.sh` sets it on each broker, which takes
+//! precedence, and limits the leaders, too. So each of the two also removes what the other sets.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +15,8 @@ use crate::exit::Failure;
 
 const RATE: &str = "follower.replication.throttled.rate";
 const REPLICAS: &str = "follower.replication.throttled.replicas";
+const LEADER_RATE: &str = "leader.replication.throttled.rate";
+const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 
 type Change = (Resource, Vec<(String, ConfigChange)>);
 
@@ -43,6 +48,7 @@ impl Throttle {
         changes.push(of_rate(ConfigChange::Set(
             (u64::from(megabytes) * 1_000_000).to_string(),
         )));
+        changes.extend(without_own_rates(admin).await?);
         apply(admin, &changes).await
     }
 
@@ -66,10 +72,34 @@ pub(super) async fn clear(admin: &mut Admin<TokioEnv>, topics: &[Topic]) -> Resu
         .iter()
         .filter(|topic| moving.iter().all(|it| it.partition.topic != topic.name));
     let mut changes: Vec<_> = done
-        .map(|topic| of_topic(&topic.name, ConfigChange::Delete))
+        .map(|topic| {
+            without(
+                Resource::topic(topic.name.clone()),
+                [REPLICAS, LEADER_REPLICAS],
+            )
+        })
         .collect();
-    changes.extend(moving.is_empty().then(|| of_rate(ConfigChange::Delete)));
+    if moving.is_empty() {
+        changes.push(of_rate(ConfigChange::Delete));
+        changes.extend(without_own_rates(admin).await?);
+    }
     apply(admin, &changes).await
+}
+
+async fn without_own_rates(admin: &mut Admin<TokioEnv>) -> Result<Vec<Change>, Failure> {
+    let brokers = admin.describe_cluster(false).await.map_err(failed)?.brokers;
+    let ids = brokers.iter().map(|(node, _)| node.id);
+    Ok(ids
+        .map(|id| without(Resource::broker(id), [RATE, LEADER_RATE]))
+        .collect())
+}
+
+fn without(resource: Resource, keys: [&str; 2]) -> Change {
+    (
+        resource,
+        keys.map(|key| (key.to_owned(), ConfigChange::Delete))
+            .into(),
+    )
 }
 
 fn of_topic(name: &str, change: ConfigChange) -> Change {

@@ -23,6 +23,8 @@ pub(super) struct Look {
     pub nodes: Vec<NodeRow>,
     pub leaders: BTreeMap<TopicPartition, i32>,
     pub ends: Offsets,
+    /// Of the partitions in which groups have offsets.
+    pub starts: Offsets,
     pub groups: BTreeMap<Str, Group>,
     /// By broker. `None` if the user lacks the right, or a broker does not tell.
     pub throttled: Option<Vec<(i32, ThrottledClient)>>,
@@ -35,6 +37,8 @@ pub(super) struct Group {
     pub state: Str,
     pub members: Vec<MemberDescription>,
     pub committed: Offsets,
+    /// Only of a share group: the records that it has not finished.
+    pub unfinished: Option<Offsets>,
 }
 
 impl Look {
@@ -73,10 +77,40 @@ impl Look {
                 look.ends.insert(at, end.0);
             }
         }
+        let read = look.groups.values().flat_map(|it| it.committed.keys());
+        let read = read.filter(|at| look.ends.contains_key(at));
+        let places = read.map(|at| (at.clone(), OffsetSpec::Earliest)).collect();
+        for (at, found) in admin.list_offsets(places, Isolation::ReadUncommitted).await {
+            if let Some(start) = look.note(&at.topic, found).and_then(|it| it.offset) {
+                look.starts.insert(at, start.0);
+            }
+        }
         if before.is_none_or(|it| it.throttled.is_some()) {
             look.throttled = look.ask_for_throttled(admin).await;
         }
         Ok(look)
+    }
+
+    /// The lag of a group in these partitions, as `ottla group describe` has it.
+    pub fn lag<'a>(
+        &self,
+        group: &Group,
+        partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    ) -> i64 {
+        let of_one = |at| {
+            if let Some(unfinished) = &group.unfinished {
+                return unfinished.get(at).copied();
+            }
+            let from = *group
+                .committed
+                .get(at)?
+                .max(self.starts.get(at).unwrap_or(&0));
+            Some(self.ends.get(at)?.saturating_sub(from).max(0))
+        };
+        partitions
+            .into_iter()
+            .filter_map(of_one)
+            .fold(0, i64::saturating_add)
     }
 
     async fn ask_for_throttled(
@@ -102,41 +136,41 @@ impl Look {
         let ids: Vec<_> = listed.into_iter().flatten().map(|it| it.group_id).collect();
         for (id, described) in admin.describe_groups(&ids).await {
             if let Some(described) = self.note(&id, described)
-                && let Some(committed) = self.offsets(admin, &described).await
+                && let Some((committed, unfinished)) = self.offsets(admin, &described).await
             {
                 let group = Group {
                     state: described.state,
                     members: described.members,
                     committed,
+                    unfinished,
                 };
                 self.groups.insert(id, group);
             }
         }
     }
 
-    /// A share group counts as being at its first unfinished records.
+    /// A share group counts as being at its first unfinished records. Its coordinator also tells their number.
     async fn offsets(
         &mut self,
         admin: &mut Admin<TokioEnv>,
         group: &GroupDescription,
-    ) -> Option<Offsets> {
+    ) -> Option<(Offsets, Option<Offsets>)> {
         let id = &group.id;
         if group.group_type == "share" {
-            let offsets = self.note(id, admin.share_offsets(id).await)?.into_iter();
-            return Some(
-                offsets
-                    .filter_map(|(at, it)| Some((at, it.start?.0)))
-                    .collect(),
-            );
+            let offsets = self.note(id, admin.share_offsets(id).await)?;
+            let starts = offsets
+                .iter()
+                .filter_map(|(at, it)| Some((at.clone(), it.start?.0)));
+            let lags = offsets
+                .iter()
+                .filter_map(|(at, it)| Some((at.clone(), it.lag?)));
+            return Some((starts.collect(), Some(lags.collect())));
         }
         let offsets = self
             .note(id, admin.group_offsets(id, None).await)?
             .into_iter();
-        Some(
-            offsets
-                .filter_map(|(at, it)| Some((at, self.note(id, it)?.offset.0)))
-                .collect(),
-        )
+        let committed = offsets.filter_map(|(at, it)| Some((at, self.note(id, it)?.offset.0)));
+        Some((committed.collect(), None))
     }
 
     fn note<T>(&mut self, what: &str, result: client::Result<T>) -> Option<T> {

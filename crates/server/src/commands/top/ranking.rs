@@ -29,7 +29,7 @@ rows! {
         node: i32 => "NODE",
         /// `active` or `fenced`.
         state: String => "STATE",
-        /// Number of partitions that it leads.
+        /// Number of partitions that it leads, including those of internal topics.
         leads: usize => "LEADS",
         /// Number of its replicas that are not in sync.
         behind: usize => "NOT-IN-SYNC",
@@ -57,7 +57,7 @@ rows! {
         members: usize => "MEMBERS",
         /// How fast its committed offsets advance.
         records_per_second: i64 => "RECORDS/S",
-        /// End offsets minus committed offsets.
+        /// Records that it has yet to read, or to finish.
         lag: i64 => "LAG",
     }
     /// A member of a group.
@@ -114,15 +114,17 @@ impl Activity {
                 state: group.state.to_string(),
                 members: group.members.len(),
                 records_per_second: rate(before.groups.get(id).map_or(0, advance)),
-                lag: distance(&group.committed, &now.ends, group.committed.keys()),
+                lag: now.lag(group, group.committed.keys()),
             }
         });
-        let consumers = now.groups.iter().flat_map(|(id, group)| {
+        // The members of a share group share their partitions, so none has a lag of its own.
+        let exclusive = now.groups.iter().filter(|(_, it)| it.unfinished.is_none());
+        let consumers = exclusive.flat_map(|(id, group)| {
             group.members.iter().map(|member| LaggingConsumer {
                 client: member.client_id.to_string(),
                 host: member.host.to_string(),
                 group: id.to_string(),
-                lag: distance(&group.committed, &now.ends, &member.assignment),
+                lag: now.lag(group, &member.assignment),
             })
         });
         let throttled = now.throttled.as_ref().map(|all| {
@@ -190,6 +192,19 @@ mod tests {
             groups: [("billing".into(), group)].into(),
             ..Look::default()
         }
+    }
+
+    #[test]
+    fn deleted_and_finished_records_are_no_lag() {
+        let first = |value| Offsets::from([(TopicPartition::new("orders", 0), value)]);
+        let lag = |now: &Look| Activity::between(&look(0, &[], &[]), now, 5).groups[0].lag;
+        let mut now = look(1000, &[100], &[10]);
+        now.starts = first(70);
+        assert_eq!(lag(&now), 30);
+        now.groups
+            .values_mut()
+            .for_each(|it| it.unfinished = Some(first(1)));
+        assert_eq!(lag(&now), 1);
     }
 
     #[test]

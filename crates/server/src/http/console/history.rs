@@ -41,7 +41,7 @@ pub(super) struct Recorded {
     pub lags: BTreeMap<(Str, Uuid), Series>,
     /// The same of the last survey. They are complete even if there are too many for a series each.
     pub last_rates: BTreeMap<Uuid, f64>,
-    pub last_lags: BTreeMap<(Str, Uuid), i64>,
+    pub last_lags: BTreeMap<(Str, Uuid), Option<i64>>,
     /// The times of all surveys, each with the sum of the rates of topics that are not internal.
     pub total: Series,
     last: Option<(Instant, Arc<Image>, BTreeMap<TopicPartition, i64>)>,
@@ -117,7 +117,9 @@ impl Recorded {
                 .retain(|key, _| lags.contains_key(key) || self.last_lags.contains_key(key));
         }
         for (key, lag) in &lags {
-            if self.lags.contains_key(key) || self.lags.len() < SERIES_MAX {
+            if let Some(lag) = lag
+                && (self.lags.contains_key(key) || self.lags.len() < SERIES_MAX)
+            {
                 self.lags
                     .entry(key.clone())
                     .or_default()

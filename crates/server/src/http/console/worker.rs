@@ -251,11 +251,16 @@ impl Worker {
             sasl, &image, &user, &password,
         )));
         let (session, [cookie, token]) = Session::new(&self.env, options, &image);
-        session.keep(session.connect(&self.env).await?);
+        let address = request.sender();
+        // The broker's own line has the address of this node.
+        let connected = session.connect(&self.env).await.inspect_err(|_| {
+            tracing::info!(target: "audit", %address, "login to the console failed");
+        });
+        session.keep(connected?);
         if reach == Reach::Remote {
             session.check_remote(&image)?;
         }
-        tracing::info!(target: "audit", user, address = %request.peer, "logged in to the console");
+        tracing::info!(target: "audit", user, %address, "logged in to the console");
         self.sessions.add(Rc::new(session));
         Ok(self.with_cookie(
             request,

@@ -12,7 +12,7 @@ pub(super) fn write(text: &mut Text, config: &BrokerConfig, sample: &Sample) {
     text.gauge("ottla_node_info", "Always 1.").add(&identity, 1);
     text.gauge(
         "ottla_scrape_complete",
-        "0 if a part of the node did not answer, so that series are missing.",
+        "0 if series are missing: a part of the node did not answer, or the lag of a group is unknown.",
     )
     .set(u8::from(sample.is_complete));
     write_listeners(text, config, &sample.counts.listeners);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use client::admin::{ConfigChange, Reassignment, Resource};
+use client::admin::{ConfigChange, Reassignment, Resource, ResourceKind};
 use client::{Admin, Str};
 use env_tokio::TokioEnv;
 
@@ -114,7 +114,14 @@ pub(super) async fn clear(admin: &mut Admin<TokioEnv>, plan: &Plan) -> Result<()
         joined(&brokers, ",")
     );
     let rates = [LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE];
-    apply(admin, of_brokers(&brokers, &rates, &ConfigChange::Delete)).await?;
+    let mut changes = of_brokers(&brokers, &rates, &ConfigChange::Delete);
+    // `ottla cluster` sets its rate for all brokers.
+    let (kind, name) = (ResourceKind::Broker, Str::new());
+    changes.push((
+        Resource { kind, name },
+        same_for(&[FOLLOWER_RATE], &ConfigChange::Delete),
+    ));
+    apply(admin, changes).await?;
 
     let topics = BTreeSet::from_iter(plan.replicas.keys().map(|at| &at.topic));
     say!(

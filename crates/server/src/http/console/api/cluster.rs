@@ -17,7 +17,7 @@ use crate::commands::cluster::{health, if_answered};
 use crate::commands::{group, topic};
 use crate::http::console::history::{Recorded, Series};
 use crate::http::console::problem::{Attempt as _, Problem};
-use crate::http::overview::Overview;
+use crate::http::overview::{Overview, under_replicated};
 
 const BUSIEST: usize = 5;
 
@@ -71,9 +71,10 @@ pub(super) async fn overview(Call { admin, node, .. }: Call<'_>) -> Answer {
         "quorum": quorum,
         "topics": topics.iter().filter(|it| !it.internal).count(),
         "partitions": partitions().count(),
-        "under_replicated": partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
+        "under_replicated": topics.iter().map(|it| under_replicated(&overview.image, it)).sum::<usize>(),
         "leaderless": partitions().filter(|it| it.leader < 0).count(),
-        "rate": total_rate(&history, &topics),
+        // The sum includes topics that were deleted, and nobody can tell whether the user could see those.
+        "rate": total_rate(&history, &topics).filter(|_| has_rights),
         "busiest": busiest,
     }))
 }

@@ -25,6 +25,9 @@ use crate::http::message::{Request, Status};
 
 pub(super) use self::topics::find as find_topic;
 
+/// A body is parsed before any right is checked. With this many [`parts`], that takes some 10 MB.
+const PARTS_MAX: usize = 150_000;
+
 type Answer = Result<Value, Problem>;
 
 pub(super) struct Call<'a> {
@@ -88,6 +91,12 @@ fn unknown(method: &str, name: &str) -> Problem {
 /// The arguments of a request, as an object.
 pub(super) fn input(request: &Request) -> Answer {
     if request.method == "POST" {
+        if parts(&request.body) > PARTS_MAX {
+            return Err(Problem::new(
+                Status::BodyTooLarge,
+                "the body has too many values",
+            ));
+        }
         return serde_json::from_slice(&request.body).map_err(Problem::invalid);
     }
     let decode = |text: &str| {
@@ -99,6 +108,21 @@ pub(super) fn input(request: &Request) -> Answer {
         arguments.insert(decode(key)?, decode(value)?.into());
     }
     Ok(arguments.into())
+}
+
+/// About how many values some JSON has. An object counts ten times, because even the smallest takes that much memory.
+fn parts(json: &[u8]) -> usize {
+    let (mut parts, mut is_text, mut bytes) = (0, false, json.iter());
+    while let Some(byte) = bytes.next() {
+        match (byte, is_text) {
+            (b'"', _) => is_text = !is_text,
+            (b'\\', true) => _ = bytes.next(),
+            (b'{', false) => parts += 10,
+            (b'[' | b',', false) => parts += 1,
+            _ => {}
+        }
+    }
+    parts
 }
 
 impl Call<'_> {

@@ -13,6 +13,7 @@ use crate::commands::topic::show::replication;
 use crate::commands::{config, topic};
 use crate::exit::Tally;
 use crate::http::console::problem::{Attempt as _, Problem};
+use crate::http::overview::under_replicated;
 use crate::range;
 
 pub(in crate::http::console) async fn find(
@@ -43,7 +44,7 @@ pub(super) async fn list(Call { admin, node, .. }: Call<'_>) -> Answer {
         *records += ends.end - ends.start;
     }
     let sizes = sizes(admin, None).await;
-    let history = node.history.read().await;
+    let (image, history) = (node.monitor.image(), node.history.read().await);
     let rows = topics.iter().map(|topic| {
         let (name, partitions) = (topic.name.as_str(), || topic.partitions.values());
         let counts = counts.get(name).filter(|it| it.0 == topic.partitions.len());
@@ -52,7 +53,7 @@ pub(super) async fn list(Call { admin, node, .. }: Call<'_>) -> Answer {
             "internal": topic.internal,
             "partitions": topic.partitions.len(),
             "replication_factor": replication(topic),
-            "under_replicated": partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
+            "under_replicated": under_replicated(&image, topic),
             "leaderless": partitions().filter(|it| it.leader < 0).count(),
             "records": counts.map(|it| it.1),
             "bytes": sizes.get(name).map(|it| it.values().sum::<i64>()),
@@ -79,6 +80,7 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
         "internal": topic.internal,
         "replication_factor": replication(&topic),
         "partitions": Value::from_iter(partitions),
+        "under_replicated": under_replicated(&call.node.monitor.image(), &topic),
         "rate": history.last_rates.get(&topic.id),
         "rates": history.rates.get(&topic.id),
     }))

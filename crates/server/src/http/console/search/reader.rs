@@ -82,22 +82,22 @@ impl<'a> Reader<'a> {
                 deadline,
             );
             let peeked = peeked.await.when(&what)?;
-            let mut yielded_at = self.bytes;
+            let mut decompressed = 0;
             for batch in peeked
                 .batches
                 .iter()
                 .take_while(|it| it.header().base_offset.0 < range.end)
             {
-                let wants_more = self.visit(batch, &range, visitor);
+                let wants_more = self.visit(batch, &range, visitor, &mut decompressed);
                 if !wants_more.map_err(|error| {
                     Problem::new(Status::Unprocessable, format!("{what}: {error}"))
                 })? {
                     return Ok(true);
                 }
                 // Compressed batches can be much larger than their fetch.
-                if self.bytes - yielded_at > FETCH_BYTES.end {
+                if decompressed > FETCH_BYTES.end {
                     tokio::task::yield_now().await;
-                    yielded_at = self.bytes;
+                    decompressed = 0;
                     if self.is_late() {
                         return Ok(false);
                     }
@@ -118,8 +118,10 @@ impl<'a> Reader<'a> {
         batch: &Batch,
         range: &Range<i64>,
         visitor: &mut Visitor<'_>,
+        decompressed: &mut i64,
     ) -> Result<bool, BatchError> {
         let (header, body) = (batch.header(), batch.body(DECOMPRESSED_BYTES_MAX)?);
+        *decompressed += body.len() as i64;
         for view in RecordViews::new(&body, header.records_count)? {
             let view = view?;
             let offset = header.offset_of(view.offset_delta).0;

@@ -1,0 +1,31 @@
+# For `promtool test rules`: failures that last too long for a test with real nodes, or that it does not cause.
+rule_files: [../../crates/server/dist/monitoring/alerts.yaml]
+evaluation_interval: 5m
+tests:
+  - name: nodes stay down for two days
+    interval: 5m
+    input_series:
+      - {series: 'up{job="events", instance="1"}', values: 1x600}
+      - {series: 'ottla_node_info{job="events", instance="1"}', values: 1x600}
+      - {series: 'up{job="events", instance="2"}', values: 0x600}
+      - {series: 'up{job="ottla", instance="1"}', values: 0x600}
+      - {series: 'up{job="database", instance="1"}', values: 0x600}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="NodeDown", alertstate="firing"})', eval_time: 2d, exp_samples: [{value: 2}]}
+      - {expr: 'count(ALERTS{alertname="ClusterDown", alertstate="firing"})', eval_time: 2d, exp_samples: [{value: 1}]}
+  - name: a node elects before its first scrape, and has trouble with its disks
+    interval: 5m
+    input_series:
+      - {series: 'process_start_time_seconds{job="ottla", instance="1"}', values: 0x10}
+      - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="ottla", instance="1"}', values: 1x10}
+      - {series: ottla_log_dir_full, values: 1x10}
+      - {series: kafka_log_logmanager_offlinelogdirectorycount, values: 1x10}
+      - {series: kafka_server_replicamanager_offlinereplicacount, values: 0x10}
+      - {series: ottla_damaged_replicas, values: 1x10}
+      - {series: ottla_scrape_complete, values: 0x10}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="UncleanLeaderElection", alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="DiskFull", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="OfflineLogDirectoryCount", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="UnusableReplicas", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="MetricsAreMissing", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
