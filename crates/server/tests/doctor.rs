@@ -164,6 +164,16 @@ fn lint_judges_as_a_start_does() {
     );
     expect_line(lint("num.io.threads=16", &[]), 0, &["warning", "no effect"]);
     expect_line(
+        lint("num.io.threads=8", &["--strict"]),
+        0,
+        &["note", "no effect"],
+    );
+    let stray = lint("SECRET==", &[]).stderr;
+    assert!(
+        stray.contains("line 2 of") && !stray.contains("SECRET"),
+        "{stray}"
+    );
+    expect_line(
         lint("listeners=PLAINTEXT://:9092", &["--strict"]),
         1,
         &["warning", "PLAINTEXT"],
@@ -256,4 +266,27 @@ fn a_hangup_reloads_the_configuration_file() {
     assert!(child.wait().unwrap().success());
     let explained = run(&["explain", "config_reloaded"]);
     expect_line(explained, 0, &["what:", "SIGHUP"]);
+}
+
+#[test]
+fn a_hangup_reloads_each_of_several_nodes() {
+    let dir = TempDir::new();
+    fs::write(dir.join("file"), "ottla.disk.reserve.bytes=0\n").unwrap();
+    let heed = r#"exec env --default-signal=HUP ottla "$@" --nodes 2 --config file"#;
+    let nodes = Node::start_under(heed, dir);
+    let script = format!(
+        "echo message.max.bytes=4321 >> file; kill -HUP {}
+        for id in 1 2; do
+            until ottla config get --broker $id message.max.bytes | grep 4321; do test $SECONDS -lt 120; sleep 0.05; done
+        done",
+        nodes.pid()
+    );
+    let mut command = shell(&script, nodes.dir.path());
+    assert!(
+        command
+            .env("OTTLA_BOOTSTRAP", &nodes.bootstrap)
+            .status()
+            .unwrap()
+            .success()
+    );
 }

@@ -152,9 +152,15 @@ macro_rules! say {
 use say;
 
 fn print(text: &str) -> std::io::Result<()> {
-    use std::io::Write as _;
+    use std::io::{IsTerminal as _, Write as _};
     let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes())?;
+    if out.is_terminal() {
+        // Any client can choose the id of a group, and a terminal would obey its control characters.
+        let lines: Vec<_> = text.split('\n').map(crate::output::printable).collect();
+        out.write_all(lines.join("\n").as_bytes())?;
+    } else {
+        out.write_all(text.as_bytes())?;
+    }
     out.flush()
 }
 

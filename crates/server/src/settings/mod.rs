@@ -18,7 +18,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use metadata::configs::validate::{self, Problem};
+use metadata::configs::validate::{self, Problem, base_name};
+use metadata::configs::{self, Scope};
 
 use crate::cli::key_value;
 use crate::exit;
@@ -47,6 +48,14 @@ impl Sources {
         self.config.is_some()
     }
 
+    /// The same options with this file, if there is one.
+    pub(crate) fn with_file(&self, path: Option<&PathBuf>) -> Sources {
+        Sources {
+            config: path.or(self.config.as_ref()).cloned(),
+            settings: self.settings.clone(),
+        }
+    }
+
     pub(crate) fn of_file(path: &Path) -> Sources {
         Sources {
             config: Some(path.to_owned()),
@@ -70,9 +79,7 @@ impl Sources {
     /// Reads the whole configuration. `options` are the values of options like `--data`; they take precedence over
     /// everything else.
     pub(crate) fn gather(&self, options: &[(&str, Option<String>)]) -> Result<Settings> {
-        self.given(options)?
-            .with_formatted()
-            .map_err(exit::configuration)
+        self.given(options)?.completed()
     }
 
     /// The same without what the data directory says.
@@ -133,6 +140,11 @@ impl Settings {
             settings.add(Origin::CommandLine, key.clone(), value.clone());
         }
         Ok(settings)
+    }
+
+    /// These settings and what the data directory says.
+    pub(crate) fn completed(&self) -> Result<Settings> {
+        self.clone().with_formatted().map_err(exit::configuration)
     }
 
     /// Adds what `ottla format` stored, with the lowest precedence.
@@ -237,10 +249,27 @@ impl Settings {
     /// A problem, and where its key is set.
     fn describe(&self, problem: &Problem) -> String {
         match self.layers(&problem.key).next() {
+            Some((Origin::File(path), value)) if is_stray(&problem.key, value) => {
+                let text = std::fs::read_to_string(path).unwrap_or_default();
+                let has_it = |line: &str| line.trim().trim_end_matches('=') == problem.key;
+                let line = text.lines().position(has_it);
+                format!(
+                    "{} of {} has an unknown key and no value; it is not shown, because it can be a password",
+                    line.map_or("a line".to_owned(), |it| format!("line {}", it + 1)),
+                    path.display()
+                )
+            }
             Some((origin, _)) => format!("{} (from {origin})", problem.message),
             None => problem.message.clone(),
         }
     }
+}
+
+/// Whether this can be a password on a line of its own, which is read as a key. Base64 can end with `=`.
+pub(crate) fn is_stray(key: &str, value: &str) -> bool {
+    value.trim_matches('=').is_empty()
+        && configs::find(Scope::Broker, base_name(key)).is_none()
+        && !node::OWN_KEYS.contains(&key)
 }
 
 pub(crate) fn read_file(path: &Path) -> Result<Vec<(String, String)>> {

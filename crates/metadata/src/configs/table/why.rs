@@ -7,10 +7,11 @@ pub(super) const PEM: &str =
 pub(super) const JVM: &str = "Ottla loads no Java classes.";
 pub(super) const THREADS: &str = "Ottla runs one shard per core.";
 pub(super) const PURGATORY: &str = "Ottla has no purgatory.";
-pub(super) const METRICS: &str = "Ottla exports no metrics yet.";
+pub(super) const METRICS: &str = "Ottla has metrics of its own, at /metrics.";
 pub(super) const CHECKPOINT: &str = "Ottla writes this down whenever it changes.";
 pub(super) const METALOG: &str = "Ottla sizes its metadata log itself.";
-pub(super) const REPORTERS: &str = "Ottla loads no Java classes, and exports no metrics yet.";
+pub(super) const REPORTERS: &str =
+    "Ottla loads no Java classes. Prometheus reads its metrics at /metrics.";
 pub(super) const CONTROLLERS: &str = "The quorum uses only the first one.";
 pub(super) const TEST: &str = "It exists for the tests of Apache Kafka.";
 pub(super) const LOADBUF: &str = "Ottla sizes its buffers by what they hold.";

@@ -1,18 +1,21 @@
 //! `ottla config lint`
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::mpsc::{Sender, channel};
 
 use anyhow::Result;
 use clap::Args;
+use metadata::configs::validate::{self, base_name};
+use metadata::configs::{self, Scope, Status};
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::commands::serve::configure;
 use crate::exit::Exit;
-use crate::output::{self, Output, counted, rows};
-use crate::settings::Sources;
+use crate::output::{self, Output, counted, rows, tell};
+use crate::settings::{Settings, Sources};
 
 /// Check the configuration of a node without starting it.
 ///
@@ -26,6 +29,9 @@ Examples:
 pub(super) struct Lint {
     #[command(flatten)]
     sources: Sources,
+    /// The same as --config.
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
     /// End with exit code 1 if there are warnings.
     #[arg(long)]
     strict: bool,
@@ -41,11 +47,17 @@ rows! {
         settings: usize,
         /// The warnings that the node would log.
         warnings: Vec<String>,
+        /// Keys that have no effect, but that a node does not warn of, because they have Kafka's default.
+        notes: Vec<String>,
     }
 }
 
 pub(super) fn run(args: &Lint, output: Output) -> Result<Exit> {
-    let settings = args.sources.gather(&[])?;
+    let sources = args.sources.with_file(args.file.as_ref());
+    if !sources.has_file() {
+        tell!("no file is named, so only -X and the environment are checked: add `--config FILE`");
+    }
+    let settings = sources.gather(&[])?;
     let (sender, warnings) = channel();
     let collector = tracing_subscriber::registry().with(Warnings(sender));
     tracing::subscriber::with_default(collector, || {
@@ -54,8 +66,10 @@ pub(super) fn run(args: &Lint, output: Output) -> Result<Exit> {
     let linted = Linted {
         settings: settings.effective().len(),
         warnings: warnings.try_iter().collect(),
+        notes: notes(&settings),
     };
     let lines = linted.warnings.iter().map(|it| format!("warning: {it}\n"));
+    let lines = lines.chain(linted.notes.iter().map(|it| format!("note: {it}\n")));
     let text = format!(
         "{}the configuration is valid: {}, {}",
         lines.collect::<String>(),
@@ -67,6 +81,19 @@ pub(super) fn run(args: &Lint, output: Output) -> Result<Exit> {
         true => Exit::Failed,
         false => Exit::Ok,
     })
+}
+
+fn notes(settings: &Settings) -> Vec<String> {
+    let settings = settings.effective();
+    let warned = validate::without_effect(&settings);
+    let others = settings
+        .keys()
+        .filter(|key| warned.iter().all(|it| it.key != **key));
+    let note = |key: &String| match configs::find(Scope::Broker, base_name(key))?.status {
+        Status::NoEffect(why) => Some(format!("{key} has no effect: {why}")),
+        _ => None,
+    };
+    others.filter_map(note).collect()
 }
 
 /// Collects the messages of the warnings that are logged.

@@ -67,6 +67,18 @@ pub(super) fn run(args: &Examine) -> Result<Checks> {
             );
         }
         let admin = &mut Admin::new(&env, options);
+        let misses_broker = checks.0.iter().any(|it| it.check.starts_with("broker "));
+        if misses_broker {
+            // If the broker is among the addresses of --bootstrap, it has failed there, too.
+            checks.0.retain(|it| it.check != "port");
+            let next = "`ottla cluster health` says what this means for the partitions";
+            checks.warn(
+                "others",
+                "not checked, because they need every broker",
+                next,
+            );
+            return Ok(checks);
+        }
         // A check that cannot be made does not stop the others.
         let results = [
             ("health", health(admin, &mut checks).await),
@@ -169,12 +181,13 @@ async fn leaders(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()>
         "{preferred} of {} have their preferred leader",
         counted(all, "partition")
     );
+    // A replica that is not in sync cannot be elected.
+    let could_lead = |it: &&client::Partition| {
+        (it.replicas.first()).is_some_and(|id| *id != it.leader && it.isr.contains(id))
+    };
+    let electable = partitions().filter(could_lead).count();
     let next = "some brokers do more than their share: run `ottla cluster partitions elect`";
-    checks.advise(
-        "leaders",
-        what,
-        (all - preferred > all / 10).then_some(next),
-    );
+    checks.advise("leaders", what, (electable > all / 10).then_some(next));
     Ok(())
 }
 

@@ -80,7 +80,11 @@ pub(super) async fn steps(env: &TokioEnv, options: &ClientOptions) -> Checks {
         match answer {
             None => {
                 let why = last_step.as_ref().map_or("", |it| &it.what);
-                checks.fail(&check, format!("is advertised as {at}, but {why}"), fix);
+                let next = format!(
+                    "if node {} is down, start it; if it runs: {fix}",
+                    broker.node_id
+                );
+                checks.fail(&check, format!("is advertised as {at}, but {why}"), next);
             }
             Some(it) if it.cluster_id != metadata.cluster_id => {
                 let what = format!("is advertised as {at}, where another cluster answers");

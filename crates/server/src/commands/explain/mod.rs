@@ -2,6 +2,7 @@
 
 pub(crate) mod advice;
 mod events;
+mod exceptions;
 
 use anyhow::Result;
 use clap::Args;
@@ -20,6 +21,7 @@ use crate::settings::Settings;
 Examples:
   ottla explain 19                       an error code
   ottla explain NOT_ENOUGH_REPLICAS      an error code by its name
+  ottla explain TopicExistsException     an error code by its exception in Java
   ottla explain retention.ms             a setting; `ottla config explain` shows more
   ottla explain disk_full                the field `event` of a log line
   ottla explain events                   all log events
@@ -87,7 +89,7 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
         Ok(number) => {
             Some(ErrorCode(number)).filter(|code| ErrorCode::all().any(|known| known == *code))
         }
-        Err(_) => ErrorCode::from_name(&what.replace('-', "_")),
+        Err(_) => ErrorCode::from_name(&what.replace('-', "_")).or_else(|| exceptions::code(what)),
     };
     if let Some(code) = code {
         let explained = explain_error(code);
@@ -121,9 +123,22 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
     }
     Err(match suggest(what) {
         Some(near) => failure.next(format!("did you mean `ottla explain {near}`?")),
-        None => failure.next("write the number or name of an error code, or the key of a setting"),
+        None => failure.next(match &containing(what)[..] {
+            [] => "write the number or name of an error code, or the key of a setting; `ottla explain events` lists the log events".to_owned(),
+            names => format!("these names contain it: {}", names.join(", ")),
+        }),
     }
     .into())
+}
+
+/// Some log events and error codes with this word in their names.
+fn containing(word: &str) -> Vec<&'static str> {
+    let names = EVENTS
+        .iter()
+        .map(|it| it.name)
+        .chain(ErrorCode::all().map(ErrorCode::name));
+    let has_word = |name: &&str| name.split('_').any(|it| it.eq_ignore_ascii_case(word));
+    names.filter(has_word).take(10).collect()
 }
 
 /// The log event with this name, or all.

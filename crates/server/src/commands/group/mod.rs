@@ -28,6 +28,7 @@ pub(crate) struct GroupArgs {
 enum Command {
     List(show::List),
     Describe(show::Describe),
+    #[command(aliases = ["reset", "reset-offsets"])]
     Seek(change::Seek),
     Delete(change::Delete),
     DeleteOffsets(change::DeleteOffsets),

@@ -15,7 +15,7 @@ use crate::http::{ConsoleConfig, Port};
 use crate::logging::{self, LEVEL_KEY};
 use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, is_loopback};
 use crate::settings::machine::Machine;
-use crate::settings::{Settings, node, security};
+use crate::settings::{Settings, is_stray, node, security};
 use crate::traces::TracesConfig;
 
 pub(crate) struct Checked {
@@ -76,25 +76,45 @@ pub(crate) fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> R
 }
 
 /// Tells the signals that reload the configuration from those that stop the node.
+pub(super) struct Hangups {
+    has_file: bool,
+    had_terminal: bool,
+}
+
+impl Hangups {
+    pub fn new(args: &Serve) -> Hangups {
+        Hangups {
+            has_file: args.sources.has_file(),
+            had_terminal: std::io::stderr().is_terminal(),
+        }
+    }
+
+    pub fn is_reload(&self, signal: Signal) -> bool {
+        // A terminal that is closed sends SIGHUP, too.
+        let has_lost_terminal = self.had_terminal && !std::io::stderr().is_terminal();
+        signal == Signal::Hangup && self.has_file && !has_lost_terminal
+    }
+}
+
 pub(super) struct Reloader<'a> {
     args: &'a Serve,
     /// The settings that are in effect, as they were given.
     running: BTreeMap<String, String>,
     /// The same as the broker has them: with defaults, and without secrets.
     static_configs: BTreeMap<String, String>,
-    had_terminal: bool,
+    hangups: Hangups,
     is_due: bool,
 }
 
 impl<'a> Reloader<'a> {
-    pub fn new(args: &'a Serve, config: &BrokerConfig) -> Result<Reloader<'a>> {
-        Ok(Reloader {
+    pub fn new(args: &'a Serve, given: &Settings, config: &BrokerConfig) -> Reloader<'a> {
+        Reloader {
             args,
-            running: args.sources.given(&options(args))?.effective(),
+            running: given.effective(),
             static_configs: config.static_configs.clone(),
-            had_terminal: std::io::stderr().is_terminal(),
+            hangups: Hangups::new(args),
             is_due: false,
-        })
+        }
     }
 
     /// Waits for a signal that stops the node. A node that is still starting is reloaded by the next call.
@@ -114,9 +134,7 @@ impl<'a> Reloader<'a> {
                 );
             }
             let signal = signals.next().await;
-            // A terminal that is closed sends SIGHUP, too.
-            let has_lost_terminal = self.had_terminal && !std::io::stderr().is_terminal();
-            if signal != Signal::Hangup || !self.args.sources.has_file() || has_lost_terminal {
+            if !self.hangups.is_reload(signal) {
                 return signal;
             }
             self.is_due = true;
@@ -124,20 +142,17 @@ impl<'a> Reloader<'a> {
     }
 
     async fn reload(&mut self, node: &Node<TokioEnv>) -> Result<()> {
-        let (args, options) = (self.args, options(self.args));
-        check(
-            &args.sources.gather(&options)?,
-            args.lenient,
-            args.with_parent,
-        )?;
-        let settings = args.sources.given(&options)?;
+        let args = self.args;
+        // The file is read once: it may be rewritten during the check.
+        let settings = args.sources.given(&options(args))?;
+        check(&settings.completed()?, args.lenient, args.with_parent)?;
         let wanted = settings.effective();
         logging::follow(&settings)?;
         let keys: BTreeSet<String> = wanted.keys().chain(self.running.keys()).cloned().collect();
         let mut changed = Vec::new();
         for key in keys {
             let (old, new) = (self.running.get(&key), wanted.get(&key));
-            if old == new {
+            if old == new || new.or(old).is_some_and(|value| is_stray(&key, value)) {
                 continue;
             }
             if !is_reloadable(&key) {

@@ -43,7 +43,8 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         set_parent_process_death_signal(Some(Signal::TERM)).context("cannot follow the parent")?;
     }
     let started = Instant::now();
-    let settings = args.sources.gather(&configure::options(args))?;
+    let given = args.sources.given(&configure::options(args))?;
+    let settings = given.completed()?;
     if args.join.is_some()
         && settings
             .get("node.id")
@@ -64,7 +65,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         sockets,
         traces,
     } = configure::check(&settings, args.lenient, args.with_parent)?;
-    let mut reloader = Reloader::new(args, &config)?;
+    let mut reloader = Reloader::new(args, &given, &config);
     if config.log_dir.join("node-1/meta.properties").exists() {
         let text = format!("{} has the data of several nodes", config.log_dir.display());
         return Err(Failure::new(Exit::Precondition, text)

@@ -17,6 +17,7 @@ use storage::dir::LogDir;
 use tokio::sync::mpsc;
 use types::Mono;
 
+use super::configure::Hangups;
 use crate::cli::Serve;
 use crate::commands::format::fresh;
 use crate::exit::{self, Exit, Failure};
@@ -75,6 +76,8 @@ struct Plan {
     args: Vec<String>,
     /// Known when the node is ready.
     http: Option<String>,
+    /// Whether the node is to get SIGHUP. That would end a process that has just started.
+    is_reload_due: bool,
 }
 
 /// A running process, or the time of the next start.
@@ -146,7 +149,7 @@ pub(super) fn run(
                 false => Ok(output::item(&mut std::io::stdout().lock(), output, &ready)?),
             }
         };
-        let end = cluster.supervise(signals, ready).await;
+        let end = cluster.supervise(signals, &Hangups::new(args), ready).await;
         cluster.stop().await;
         end
     });
@@ -230,6 +233,7 @@ fn plans(args: &Serve, data: &Path, addresses: &[String], cluster_id: &str) -> V
             data,
             args: words,
             http: None,
+            is_reload_due: false,
         }
     };
     (1..).zip(addresses).map(plan).collect()
@@ -274,16 +278,18 @@ impl Cluster {
         self.plans.iter().zip(&self.states).map(row).collect()
     }
 
-    /// Keeps the nodes running until a signal arrives. Calls `ready` when all are ready for the first time.
+    /// Keeps the nodes running until a signal stops them. Calls `ready` when all are ready for the first time.
     async fn supervise(
         &mut self,
         mut signals: Signals,
+        hangups: &Hangups,
         ready: impl Fn(&Cluster) -> Result<()>,
     ) -> Result<Exit> {
         let clock = *self.env.clock();
         let mut was_ready = false;
         loop {
             self.start_due()?;
+            self.reload_due();
             let next = self.states.iter().filter_map(|state| match state {
                 State::Down { until } => Some(*until),
                 State::Running { .. } => None,
@@ -296,6 +302,9 @@ impl Cluster {
                 }
             };
             match race3(signals.next(), self.inbox.recv(), pause).await {
+                Either3::First(signal) if hangups.is_reload(signal) => {
+                    self.plans.iter_mut().for_each(|it| it.is_reload_due = true);
+                }
                 Either3::First(_) => return Ok(Exit::Ok),
                 Either3::Second(Some(Event::Ready { index, http })) => {
                     self.plans[index].http = http;
@@ -332,6 +341,20 @@ impl Cluster {
                     );
                 }
                 Either3::Second(None) | Either3::Third(()) => {}
+            }
+        }
+    }
+
+    fn reload_due(&mut self) {
+        for (plan, state) in self.plans.iter_mut().zip(&self.states) {
+            if let State::Running {
+                pid,
+                is_ready: true,
+            } = state
+                && std::mem::take(&mut plan.is_reload_due)
+            {
+                // It may have ended just now.
+                let _ = kill_process(*pid, Signal::HUP);
             }
         }
     }
