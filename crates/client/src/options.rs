@@ -78,6 +78,9 @@ pub fn parse_bootstrap(text: &str) -> Result<Vec<(String, u16)>> {
     let mut addresses = Vec::new();
     for part in text.split(',').map(str::trim).filter(|p| !p.is_empty()) {
         let bad = || Error::Invalid(format!("`{part}` is not an address of the form host:port"));
+        if part.contains("://") {
+            return Err(bad());
+        }
         let (host, port) = if let Some(rest) = part.strip_prefix('[') {
             let (host, after) = rest.split_once(']').ok_or_else(bad)?;
             match after {

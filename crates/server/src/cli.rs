@@ -115,6 +115,8 @@ enum Command {
 /// Prints one line on stdout when the node is ready. SIGTERM and Ctrl-C stop it cleanly. The configuration is
 /// Kafka's: a server.properties file (--config), KAFKA_* variables, and -X. `ottla config explain KEY` describes a key.
 /// SIGHUP reads the file again; without a file it stops the node.
+///
+/// The console, the metrics and the probes are at localhost:9404. -X ottla.http.listener=HOST:PORT moves them.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -34,6 +34,7 @@ pub(crate) struct Connect {
     #[arg(
         short,
         long,
+        alias = "bootstrap-server",
         global = true,
         env = BOOTSTRAP_VARIABLE,
         hide_env_values = true,

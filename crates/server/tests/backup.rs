@@ -328,6 +328,7 @@ fn a_key_whose_tombstone_came_and_went_between_two_backups_stays_deleted() {
         ottla backup create b
         echo | ottla produce t -k gone --tombstone
         eventually 'echo 3 | ottla produce t -k tick; test -z $(ottla consume t --until-end -f %k | grep gone)'
+        ottla config set --topic t cleanup.policy=delete
         ottla backup create b",
     );
     site.on_new("ottla backup restore b");
@@ -464,4 +465,15 @@ fn a_restore_that_does_not_fit_changes_nothing() {
         );
     }
     assert_eq!(site.on_new(state), before);
+}
+
+#[test]
+fn a_restore_leaves_the_settings_of_an_intact_topic() {
+    Site::new().on_old(
+        "ottla topic create live lost; seq 3 | ottla produce live; ottla backup create b
+        ottla config set --topic live retention.ms=123456789012; ottla topic delete lost --yes
+        ottla backup restore b
+        ottla topic describe lost
+        ottla config get --topic live retention.ms | grep 123456789012",
+    );
 }

@@ -297,9 +297,8 @@ impl Queues {
         Some(outgoing)
     }
 
-    /// A broker takes no request before `until`, because of a quota. Returns until when the timeouts
-    /// stand still.
-    pub fn throttled(&mut self, now: Mono, until: Mono) -> Mono {
+    /// A broker takes no request before `until`, because of a quota.
+    pub fn throttled(&mut self, now: Mono, until: Mono) {
         self.was_throttled = true;
         let from = self.paused_until.max(now);
         if self.options.waits_for_quota && until > from {
@@ -312,7 +311,6 @@ impl Queues {
                 }
             }
         }
-        self.paused_until
     }
 
     /// A batch was written. Some brokers do not report the offset or the append time.

@@ -112,7 +112,7 @@ impl Architecture {
         // With `--target`, the flag does not reach procedural macros, which cannot be static.
         cargo
             .args([
-                "build",
+                "rustc",
                 "--locked",
                 "--profile",
                 "dist",
@@ -120,7 +120,9 @@ impl Architecture {
                 "ottla-server",
             ])
             .args(["--no-default-features", "--features", "otlp"])
-            .args(["--target", &target])
+            .args(["--bin", "ottla", "--target", &target])
+            // This saves half a megabyte, and needs glibc 2.36.
+            .args(["--", "-Clink-arg=-Wl,-z,pack-relative-relocs"])
             .env(
                 format!("{prefix}_RUSTFLAGS"),
                 "-Ctarget-feature=+crt-static",

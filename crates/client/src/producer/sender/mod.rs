@@ -67,6 +67,8 @@ struct Broker<E: Env> {
     connection: Option<Connection<E>>,
     connecting: Asking,
     in_flight: usize,
+    /// The [`Mono`] until which the timeouts of its requests stand still.
+    paused_until: Arc<AtomicU64>,
 }
 
 impl<E: Env> Default for Broker<E> {
@@ -75,6 +77,7 @@ impl<E: Env> Default for Broker<E> {
             connection: None,
             connecting: Asking::default(),
             in_flight: 0,
+            paused_until: Arc::default(),
         }
     }
 }
@@ -93,8 +96,6 @@ pub(super) struct Sender<E: Env> {
     /// A permanent error: this producer can never send.
     fatal: Option<Error>,
     queues: Queues,
-    /// The [`Mono`] until which the timeouts of requests in flight stand still.
-    paused_until: Arc<AtomicU64>,
     transaction: Option<Box<Open>>,
     sticky: Sticky,
     /// Records whose topic is not known yet.
@@ -126,7 +127,6 @@ impl<E: Env> Sender<E> {
             fatal: None,
             transaction: None,
             queues: Queues::new(options.clone()),
-            paused_until: Arc::default(),
             sticky: Sticky::new(
                 env.entropy().stream("producer partitions", id),
                 options.batch_bytes,

@@ -147,7 +147,7 @@ impl<E: Env> Sender<E> {
         }
         match version.and_then(|v| connection.send(&request, v)) {
             Ok(pending) => {
-                let timed_out = self.time_out(timeout);
+                let timed_out = self.time_out(node, timeout);
                 if let Some(broker) = self.brokers.get_mut(&node) {
                     broker.in_flight += 1;
                 }
@@ -165,10 +165,14 @@ impl<E: Env> Sender<E> {
         true
     }
 
-    /// Ends `timeout` after now, or after the last wait for a quota.
-    fn time_out(&self, timeout: Duration) -> impl Future<Output = ()> + Send + use<E> {
-        let (clock, paused_until) = (self.env.clock().clone(), self.paused_until.clone());
-        let mut from = self.now();
+    /// Ends `timeout` after now, or after the last wait for a quota of `node`.
+    fn time_out(
+        &mut self,
+        node: i32,
+        timeout: Duration,
+    ) -> impl Future<Output = ()> + Send + use<E> {
+        let paused_until = self.brokers.entry(node).or_default().paused_until.clone();
+        let (clock, mut from) = (self.env.clock().clone(), self.now());
         async move {
             loop {
                 clock.sleep_until(from.after(timeout)).await;
@@ -191,8 +195,11 @@ impl<E: Env> Sender<E> {
                 if response.throttle_time_ms > 0 {
                     let now = self.now();
                     let end = now.after_ms(response.throttle_time_ms.into());
-                    let until = self.queues.throttled(now, end);
-                    self.paused_until.store(until.0, Ordering::Relaxed);
+                    self.queues.throttled(now, end);
+                    if self.options.waits_for_quota {
+                        let broker = self.brokers.entry(sent.node).or_default();
+                        broker.paused_until.store(end.0, Ordering::Relaxed);
+                    }
                 }
                 for node in &response.node_endpoints {
                     if let Ok(port) = u16::try_from(node.port) {

@@ -14,7 +14,9 @@ use protocol::Str;
 use types::ErrorCode;
 
 use super::download::{Download, Source};
-use super::manifest::{self, CHUNKS, Committed, Configs, Group, Manifest, Quota, Rule, Topic};
+use super::manifest::{
+    self, CHUNKS, Committed, Configs, Damaged, Group, Manifest, Quota, Rule, Topic,
+};
 use super::restore::is_loading;
 use super::store::{Location, Store};
 use super::stored::Listed;
@@ -132,7 +134,7 @@ async fn create(
         let entries = configs(admin, ResourceKind::Topic, &topic.name).await;
         let what = format!("reading the settings of topic {}", topic.name);
         let entries = entries.map_err(|it| Failure::client(&what, &it))?;
-        let (saved, is_compacted) = describe(&topic, &entries);
+        let saved = describe(&topic, &entries);
         if is_loading(&saved.configs) {
             let what = format!("the restore of topic {} is not complete", topic.name);
             let next =
@@ -140,7 +142,8 @@ async fn create(
             bail!(Failure::new(Exit::Precondition, what).next(next));
         }
         let before = previous.topics.get(&*topic.name);
-        let before = before.filter(|it| it.id == saved.id);
+        let before = before.filter(|it| it.id == saved.id && !it.is_compacted());
+        let is_compacted = saved.is_compacted();
         sources.extend(
             topic
                 .partitions
@@ -160,6 +163,9 @@ async fn create(
     add_parts(admin, &mut manifest, &args.skip).await?;
     let partitions = sources.iter().map(|it| it.at.clone()).collect();
     let has_groups = !manifest.groups.is_empty();
+    if has_groups {
+        check_not_grown(admin, &sources).await?;
+    }
     let wait = if has_groups {
         args.wait
     } else {
@@ -199,12 +205,31 @@ async fn create(
     Ok((created, manifest.warning()))
 }
 
+/// A group may have written its results to a partition that was added before its offsets were read.
+async fn check_not_grown(admin: &mut Admin<TokioEnv>, sources: &[Source<'_>]) -> Result<()> {
+    let mut counts = BTreeMap::new();
+    for source in sources {
+        *counts.entry(&source.at.topic).or_insert(0) += 1;
+    }
+    let topics = admin.list_topics().await;
+    for topic in topics.map_err(|it| Failure::client("listing topics", &it))? {
+        if (counts.get(&topic.name)).is_some_and(|count| *count < topic.partitions.len()) {
+            let what = format!(
+                "no backup was made: topic {} has just got more partitions",
+                topic.name
+            );
+            bail!(Failure::new(Exit::Failed, what).next("run the command again"));
+        }
+    }
+    Ok(())
+}
+
 async fn newest(store: &Store, skips_damaged: bool) -> Result<Option<Manifest>> {
     for id in Manifest::ids(store).await?.iter().rev() {
         match Manifest::load(store, id).await {
-            Err(_) if skips_damaged => {}
+            Err(error) if skips_damaged && error.is::<Damaged>() => tell!("{error:#}"),
             loaded => {
-                let next = "`--full` makes a backup without the earlier ones";
+                let next = "the newest backup is needed, unless it is damaged and you add `--full`";
                 return loaded.map(Some).context(next);
             }
         }
@@ -249,10 +274,10 @@ fn chosen(mut topics: Vec<client::Topic>, names: &[String]) -> Result<Vec<client
     Ok(topics)
 }
 
-/// A topic without its records, and whether it is compacted.
-fn describe(topic: &client::Topic, entries: &[ConfigEntry]) -> (Topic, bool) {
+/// A topic without its records.
+pub(super) fn describe(topic: &client::Topic, entries: &[ConfigEntry]) -> Topic {
     let replicas = topic.partitions.values().map(|it| it.replicas.len()).min();
-    let saved = Topic {
+    Topic {
         id: topic.id.to_string(),
         replicas: replicas.and_then(|it| it.try_into().ok()).unwrap_or(1),
         configs: values(entries, |it| {
@@ -261,10 +286,7 @@ fn describe(topic: &client::Topic, entries: &[ConfigEntry]) -> (Topic, bool) {
             (it.config_source == OF_TOPIC || is_retention) && !it.name.contains(".throttled.")
         }),
         partitions: Vec::new(),
-    };
-    let policy = saved.configs.get("cleanup.policy");
-    let is_compacted = policy.is_some_and(|it| it.contains("compact"));
-    (saved, is_compacted)
+    }
 }
 
 async fn add_parts(

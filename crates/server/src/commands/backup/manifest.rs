@@ -112,6 +112,15 @@ pub(super) struct Rule {
     permission: String,
 }
 
+#[derive(Debug)]
+pub(super) struct Damaged;
+
+impl std::fmt::Display for Damaged {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("its manifest is damaged: the checksum is wrong")
+    }
+}
+
 impl Manifest {
     /// The ids of the backups in a store, oldest first.
     pub async fn ids(store: &Store) -> Result<Vec<String>> {
@@ -143,7 +152,7 @@ impl Manifest {
             format: u32,
         }
         let is_intact = id.ends_with(&format!("-{}", &sha256(bytes)[..8]));
-        ensure!(is_intact, "its manifest is damaged: the checksum is wrong");
+        ensure!(is_intact, Damaged);
         let Version { format } = serde_json::from_slice(bytes)?;
         ensure!(
             format == FORMAT,
@@ -188,6 +197,10 @@ impl Manifest {
 }
 
 impl Topic {
+    pub fn is_compacted(&self) -> bool {
+        (self.configs.get("cleanup.policy")).is_some_and(|it| it.contains("compact"))
+    }
+
     pub fn chunks(&self) -> impl Iterator<Item = &Chunk> {
         self.partitions.iter().flat_map(|it| &it.chunks)
     }

@@ -142,14 +142,31 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
         .describe_configs(&resources, Some(&keys), false, false)
         .await;
     let mut min_isr = BTreeMap::new();
+    let mut unread = None;
     for (resource, entries) in configs.map_err(failed)? {
         // The topic may have been deleted meanwhile.
+        if let Err(error) = &entries
+            && error.code() != Some(types::ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        {
+            unread = Some(format!(
+                "the settings of topic {} cannot be read: {error}",
+                resource.name
+            ));
+        }
         let value = entries
             .ok()
             .and_then(|entries| entries.first()?.value.as_ref()?.parse().ok());
         min_isr.insert(resource.name, value.unwrap_or(1));
     }
     let mut health = judge(&described, &topics, &min_isr, quorum.as_ref());
+    if let Some(what) = unread {
+        health.may_restart.clear();
+        health.findings.push(Finding {
+            severity: RISK.to_owned(),
+            what,
+            next: "ask with DescribeConfigs on all topics: without min.insync.replicas, no restart is known to be safe".to_owned(),
+        });
+    }
     // Without a controller, a dead broker is not fenced, and the question would wait for it.
     let told = match quorum {
         Some(_) => ask_brokers(admin, &described).await,

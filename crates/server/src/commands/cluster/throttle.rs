@@ -48,7 +48,7 @@ impl Throttle {
         changes.push(of_rate(ConfigChange::Set(
             (u64::from(megabytes) * 1_000_000).to_string(),
         )));
-        changes.extend(without_own_rates(admin).await?);
+        changes.extend(without_own_rates(admin, &[RATE]).await?);
         apply(admin, &changes).await
     }
 
@@ -75,30 +75,32 @@ pub(super) async fn clear(admin: &mut Admin<TokioEnv>, topics: &[Topic]) -> Resu
         .map(|topic| {
             without(
                 Resource::topic(topic.name.clone()),
-                [REPLICAS, LEADER_REPLICAS],
+                &[REPLICAS, LEADER_REPLICAS],
             )
         })
         .collect();
     if moving.is_empty() {
         changes.push(of_rate(ConfigChange::Delete));
-        changes.extend(without_own_rates(admin).await?);
+        changes.extend(without_own_rates(admin, &[RATE, LEADER_RATE]).await?);
     }
     apply(admin, &changes).await
 }
 
-async fn without_own_rates(admin: &mut Admin<TokioEnv>) -> Result<Vec<Change>, Failure> {
+async fn without_own_rates(
+    admin: &mut Admin<TokioEnv>,
+    keys: &[&str],
+) -> Result<Vec<Change>, Failure> {
     let brokers = admin.describe_cluster(false).await.map_err(failed)?.brokers;
     let ids = brokers.iter().map(|(node, _)| node.id);
-    Ok(ids
-        .map(|id| without(Resource::broker(id), [RATE, LEADER_RATE]))
-        .collect())
+    Ok(ids.map(|id| without(Resource::broker(id), keys)).collect())
 }
 
-fn without(resource: Resource, keys: [&str; 2]) -> Change {
+fn without(resource: Resource, keys: &[&str]) -> Change {
     (
         resource,
-        keys.map(|key| (key.to_owned(), ConfigChange::Delete))
-            .into(),
+        keys.iter()
+            .map(|key| ((*key).to_owned(), ConfigChange::Delete))
+            .collect(),
     )
 }
 

@@ -139,7 +139,7 @@ fn disk(checks: &mut Checks, dir: &Path) -> io::Result<()> {
 
 /// How much space is left, and advice if that is little.
 pub(super) fn space(free: u64, total: u64) -> (String, Option<&'static str>) {
-    let next = "a full disk refuses records: add space, or lower retention.ms or retention.bytes";
+    let next = "that is less than a tenth, and a full disk refuses records: add space, or lower retention.ms or retention.bytes";
     let what = format!("{} of {} are free", bytes(free), bytes(total));
     (what, (free < total / 10).then_some(next))
 }

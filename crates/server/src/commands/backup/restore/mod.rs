@@ -30,7 +30,8 @@ use crate::output::{self, Output, rows, tell};
 
 /// Restore a backup into a running cluster.
 ///
-/// A topic must be missing, be empty, or have only records of the backup. No record, committed offset or quota is
+/// A topic must be missing, be empty, or have only records of the backup. It gets the settings of the backup, unless
+/// it is the original and lacks nothing. No record, committed offset or quota is
 /// overwritten. Offsets in a partition count from 0 without gaps, so they change if records were deleted, compacted or
 /// written in transactions. The offsets of groups are translated. If a restore is interrupted, run it again: it goes on
 /// where it stopped.

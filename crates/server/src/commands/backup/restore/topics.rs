@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail};
-use client::admin::{ConfigChange, NewTopic, Resource};
+use client::admin::{ConfigChange, NewTopic, Resource, ResourceKind};
 use client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::Str;
 use types::ErrorCode;
 
 use super::Restore;
-use crate::commands::backup::leader;
 use crate::commands::backup::manifest::{Configs, Manifest, Topic, check_present};
 use crate::commands::backup::store::Store;
 use crate::commands::backup::upload::{Target, is_continuable};
+use crate::commands::backup::{create, leader};
 use crate::exit::{Exit, Failure};
 use crate::output::{counted, tell};
 
@@ -42,6 +42,8 @@ pub(super) struct Planned<'a> {
     replicas: i16,
     configs: Configs,
     exists: bool,
+    /// It is the topic of the backup and lacks nothing, so it keeps its settings.
+    is_intact: bool,
 }
 
 /// Changes nothing. Fails if one of the topics cannot be restored.
@@ -82,15 +84,27 @@ pub(super) async fn plan<'a>(
             replicas: args.replicas.unwrap_or(saved.replicas),
             configs,
             exists: found.is_some(),
+            is_intact: false,
         };
         if let Some(found) = found {
             let is_original = found.id.to_string() == saved.id;
             topic
                 .find_progress(admin, store, found, is_original)
                 .await?;
+            let is_whole = |it: &Target| it.end.unsigned_abs() == it.saved.records();
+            if is_original && topic.targets.iter().all(is_whole) {
+                let entries = create::configs(admin, ResourceKind::Topic, &found.name).await;
+                let what = format!("reading the settings of topic {}", found.name);
+                let entries = entries.map_err(|it| Failure::client(&what, &it))?;
+                topic.is_intact = !is_loading(&create::describe(found, &entries).configs);
+            }
         }
-        topic.configure(admin, topic.configs.clone(), true).await?;
-        warn_of_retention(&topic, saved);
+        if topic.is_intact {
+            tell!("topic {} lacks nothing, and keeps its settings", topic.name);
+        } else {
+            topic.configure(admin, topic.configs.clone(), true).await?;
+            warn_of_retention(&topic, saved);
+        }
         topics.push(topic);
     }
     Ok(topics)
@@ -190,8 +204,8 @@ impl Planned<'_> {
         }
         if deleted > 0 {
             tell!(
-                "topic {name} has deleted {} since an earlier restore, and does not get them again; for that, delete \
-                 the topic and restore it with `--set retention.ms=-1`",
+                "topic {name} has deleted {}: they cannot be compared with the backup, count as restored, and are not \
+                 written again; for that, delete the topic and restore it with `--set retention.ms=-1`",
                 counted(deleted, "record")
             );
         }
@@ -235,6 +249,9 @@ impl Planned<'_> {
         configs: Configs,
         only_check: bool,
     ) -> Result<()> {
+        if self.is_intact {
+            return Ok(());
+        }
         let temporary = WHILE_LOADING.map(|(key, _)| (key.to_owned(), ConfigChange::Delete));
         let mut changes = BTreeMap::from(temporary);
         changes.extend(
