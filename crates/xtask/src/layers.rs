@@ -13,9 +13,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use serde::Deserialize;
 
-use crate::workspaces::{self, WORKSPACES};
+use crate::workspaces::{self, Dependency, Metadata, Package, WORKSPACES};
 
 /// External packages that pure crates can use: data types, codecs and hashes.
 const PURE: &[&str] = &[
@@ -44,32 +43,6 @@ const PORTABLE: &[&str] = &["futures-core", "futures-util", "pin-project-lite", 
 /// Features of tokio that need no runtime.
 const TOKIO_FEATURES: &[&str] = &["io-util", "sync"];
 
-#[derive(Deserialize)]
-struct Metadata {
-    packages: Vec<Package>,
-}
-
-#[derive(Deserialize)]
-struct Package {
-    name: String,
-    source: Option<String>,
-    manifest_path: String,
-    metadata: Option<PackageMetadata>,
-    dependencies: Vec<Dependency>,
-}
-
-#[derive(Deserialize)]
-struct PackageMetadata {
-    layer: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Dependency {
-    name: String,
-    kind: Option<String>,
-    features: Vec<String>,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Layer {
     Pure,
@@ -83,7 +56,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         packages: Vec::new(),
     };
     for manifest in WORKSPACES {
-        let more: Metadata = workspaces::metadata(root, manifest, &["--no-deps"])?;
+        let more = workspaces::metadata(root, manifest, &["--no-deps"])?;
         metadata.packages.extend(more.packages);
     }
     let mut problems = check(&metadata)?;

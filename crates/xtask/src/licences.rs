@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 
 use crate::cargo;
-use crate::workspaces::{self, WORKSPACES};
+use crate::workspaces::{self, Package, WORKSPACES};
 
 /// `deny.toml` forbids all other sources.
 const REGISTRY: &str = "registry+https://github.com/rust-lang/crates.io-index";
@@ -39,27 +39,6 @@ struct Ban {
     name: String,
 }
 
-#[derive(Deserialize)]
-struct Metadata {
-    packages: Vec<Package>,
-}
-
-#[derive(Deserialize)]
-struct Package {
-    name: String,
-    version: String,
-    license: Option<String>,
-    source: Option<String>,
-    dependencies: Vec<Dependency>,
-}
-
-#[derive(Deserialize)]
-struct Dependency {
-    name: String,
-    req: String,
-    path: Option<String>,
-}
-
 /// Reports all packages that the rules forbid.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let deny = std::fs::read_to_string(root.join("deny.toml")).context("deny.toml")?;
@@ -67,7 +46,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     let mut problems = Vec::new();
     for manifest in WORKSPACES {
         let options = ["--locked", "--all-features"];
-        let metadata: Metadata = workspaces::metadata(root, manifest, &options)?;
+        let metadata = workspaces::metadata(root, manifest, &options)?;
         let found = metadata.packages.iter().flat_map(|one| judge(one, &rules));
         problems.extend(found.map(|problem| format!("{manifest}: {problem}")));
     }
@@ -162,7 +141,7 @@ mod tests {
 
     #[test]
     fn what_is_banned_or_from_elsewhere_is_found() {
-        let metadata: Metadata = serde_json::from_str(
+        let metadata: workspaces::Metadata = serde_json::from_str(
             r#"{"packages":[
             {"name":"ours","version":"1.0.0","license":"MIT","source":null,"dependencies":[
                 {"name":"core","req":"*","path":"../core"},

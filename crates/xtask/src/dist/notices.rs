@@ -2,27 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use serde::Deserialize;
 
 use super::Stage;
 use crate::workspaces;
-
-#[derive(Deserialize)]
-struct Metadata {
-    packages: Vec<Package>,
-}
-
-#[derive(Deserialize)]
-struct Package {
-    name: String,
-    version: String,
-    license: Option<String>,
-    source: Option<String>,
-    manifest_path: PathBuf,
-}
 
 pub(super) fn install(stage: &Stage, root: &Path) -> Result<()> {
     stage.copy(&root.join("LICENSE"), "usr/share/doc/ottla/copyright")?;
@@ -44,7 +29,7 @@ pub(super) fn install(stage: &Stage, root: &Path) -> Result<()> {
 fn crates(stage: &Stage, root: &Path) -> Result<String> {
     let target = stage.architecture.target();
     let options = ["--locked", "--filter-platform", &target];
-    let metadata: Metadata = workspaces::metadata(root, "Cargo.toml", &options)?;
+    let metadata = workspaces::metadata(root, "Cargo.toml", &options)?;
     let mut crates_by_text = BTreeMap::<String, String>::new();
     for package in metadata.packages.iter().filter(|it| it.source.is_some()) {
         let folder = package.manifest_path.parent().context("no folder")?;
