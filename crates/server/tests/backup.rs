@@ -324,7 +324,8 @@ fn a_key_whose_tombstone_came_and_went_between_two_backups_stays_deleted() {
     site.on_old(
         r"ottla topic create t -c cleanup.policy=compact -c delete.retention.ms=0 -c segment.ms=1 \
             -c min.cleanable.dirty.ratio=0
-        printf 'gone 1\nkept 2\n' | ottla produce t -f '%k %v\n'
+        # In one batch, compaction would change the checksum by which a backup recognises its log.
+        echo 1 | ottla produce t -k gone; echo 2 | ottla produce t -k kept
         ottla backup create b
         echo | ottla produce t -k gone --tombstone
         eventually 'echo 3 | ottla produce t -k tick; test -z $(ottla consume t --until-end -f %k | grep gone)'
