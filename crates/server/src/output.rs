@@ -170,6 +170,7 @@ impl Shape for f64 {
 impl Cell for f64 {
     fn cell(&self) -> String {
         match *self == 0.0 || self.abs() >= 1.0 {
+            true if self.fract() == 0.0 && self.abs() >= 1000.0 => format!("{self:.0}"),
             true => format!("{self:.1}"),
             // One decimal would show a quota of 0.01 as 0.
             false => format!("{}", (self * 1e6).round() / 1e6),
