@@ -82,7 +82,11 @@ impl Runtime {
 
     /// Runs `future` to its end.
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
-        self.tokio.block_on(future)
+        // Tokio's function is large, so all callers share one copy of it.
+        let mut output = None;
+        let run = Box::pin(async { output = Some(future.await) });
+        (self.tokio).block_on::<std::pin::Pin<Box<dyn Future<Output = ()> + '_>>>(run);
+        output.expect("the future has ended")
     }
 
     /// Drops all tasks at their next suspension point, and waits up to `grace` for work that cannot be dropped. Files are

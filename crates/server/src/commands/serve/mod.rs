@@ -88,6 +88,12 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         config.limits.open_files.connections,
         bytes(config.limits.queued_request_bytes_max as u64)
     );
+    if cfg!(debug_assertions) {
+        tracing::info!(
+            "this build is not optimised, so it is several times slower: for real loads, install a package, or build \
+             with `cargo install --locked --path crates/server`"
+        );
+    }
     std::fs::create_dir_all(&config.log_dir)
         .map_err(StorageError::io(&config.log_dir))
         .map_err(|error| Failure::storage("cannot create the data directory", error))?;
