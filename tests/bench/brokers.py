@@ -1,11 +1,13 @@
 """Starts Ottla and Apache Kafka with default settings and empty logs."""
 
 import os
+import platform
 import socket
 import subprocess
 import time
 from pathlib import Path
 
+DIST = Path(__file__).resolve().parents[2] / f"target/{platform.machine()}-unknown-linux-gnu/dist/ottla"
 KAFKA_SCRIPT = Path(__file__).resolve().parents[1] / "peers" / "kafka.sh"
 # The options of Kafka's start script.
 JVM = "-Xms1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent"
@@ -49,6 +51,10 @@ class Brokers:
         self.address = f"127.0.0.1:{self.port}"
         self.pids = []
         self.start_seconds = None
+
+    def is_listening(self):
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port)) == 0
 
     def cpu_seconds(self):
         return sum(stat(pid, 14) + stat(pid, 15) for pid in self.pids) / TICKS

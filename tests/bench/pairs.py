@@ -3,7 +3,6 @@
 
 import argparse
 import json
-import platform
 import signal
 import subprocess
 import sys
@@ -13,15 +12,14 @@ from pathlib import Path
 from statistics import median
 
 sys.dont_write_bytecode = True
-from brokers import Kafka, Ottla, plain_environment  # noqa: E402
-from rows import READ, ROWS, WRITTEN  # noqa: E402
+from brokers import DIST, Kafka, Ottla, plain_environment  # noqa: E402
+from rows import PEAK, READ, ROWS, WRITTEN  # noqa: E402
 
 
 def options():
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    dist = Path(__file__).resolve().parents[2] / f"target/{platform.machine()}-unknown-linux-gnu/dist/ottla"
-    add("--ottla", type=Path, default=dist, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
+    add("--ottla", type=Path, default=DIST, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
     add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
     add("--nodes", type=int, default=1, choices=range(1, 10), metavar="N", help="nodes on each side, and replicas")
     add("--only", default="", metavar="NAME,...", help="only rows whose names start with one of these")
@@ -96,7 +94,11 @@ def compare(args, rows, stack):
         if side.is_kafka and args.prime:
             priming = argparse.Namespace(**{**vars(args), "seconds": args.prime / len(rows), "warm_up": 0})
             for row in rows:
-                measure(priming, row, side)
+                measure(priming, PEAK if row.share else row, side)
+    if any(row.share for row in rows):
+        peak = median(measure(args, PEAK, sides[-1])["series"][0]["records_per_second"] for _ in range(3))
+        print(f"The peak of {sides[-1].name} with one consumer is {peak:.0f} records a second.\n")
+        rows = [row.at(peak) for row in rows]
     results = {}
     for turn in range(args.pairs):
         for row in rows:
@@ -127,7 +129,7 @@ def main():
     if args.list:
         for row in rows:
             meaning = f"[Ottla {row.durability.ottla}, Kafka {row.durability.kafka}]"
-            print(f"{row.name:23} {meaning:31} ottla bench {row.command} {row.durability.options}".rstrip())
+            print(f"{row.name:23} {meaning:31} ottla bench {row.at(None).command} {row.durability.options}".rstrip())
         return
     if not args.ottla.exists():
         raise SystemExit(f"{args.ottla} is missing: cargo xtask dist")

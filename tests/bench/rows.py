@@ -36,6 +36,8 @@ def latency(name, factor):
 BULK = {"MB/s": rate("megabytes_per_second"), "CPU s/GB": per("bytes", 1e9)}
 SMALL = {"req/s": rate("requests_per_second"), "CPU us/req": per("requests", 1e6)}
 STEADY = {"p99 us": latency("p99", 1e3), "CPU us/req": per("requests", 1e6)}
+TAIL = {f"{name} ms": latency(key, 1) for name, key in [("p99", "p99"), ("p99.9", "p999"), ("max", "max")]}
+LARGE = {**BULK, "MiB": lambda run: run["broker"]["memory_bytes"] / 2**20}
 TXN = {"txn/s": rate("requests_per_second"), "CPU us/txn": per("requests", 1e6)}
 GROUP = {"p50 ms": latency("p50", 1), "CPU ms/round": per("requests", 1e3)}
 IDLE = {**SMALL, "KiB/idle connection": lambda run: run["idle_connection_bytes"] / 1024}
@@ -46,10 +48,19 @@ class Row(NamedTuple):
     durability: Durability
     figures: dict
     command: str
+    # The rate of the row, as a share of what the other side reaches in PEAK.
+    share: float = 0
+
+    def at(self, peak):
+        if not self.share:
+            return self
+        rate = f"{self.share * peak:.0f}" if peak else f"<{self.share:.0%} of the peak>"
+        return self._replace(command=f"{self.command} --rate {rate}")
 
 
 ONE_BY_ONE = "produce --batch 1 --in-flight 1"
 LIGHT = "produce --batch 1 --connections 10 --rate 500 --in-flight 100"
+PEAK = Row("peak", DEFAULT, BULK, "mixed --catch-up 0")
 
 # What a command leaves open has the default: records of 1 KiB, batches of 64 KiB, 4 partitions, 4 connections with
 # 5 requests in flight, acks=all.
@@ -70,6 +81,10 @@ ROWS = [
     Row("light-all", DEFAULT, STEADY, LIGHT),
     Row("light-synced", SYNCED, STEADY, LIGHT),
     Row("e2e-1k", DEFAULT, STEADY, "e2e --rate 1000 --in-flight 100"),
+    *(Row(f"latency-{percent}", DEFAULT, TAIL, "e2e --in-flight 100", percent / 100) for percent in (10, 50, 90)),
+    Row("partitions-10", DEFAULT, LARGE, "produce -p 10"),
+    Row("partitions-10k", DEFAULT, LARGE, "produce -p 10000"),
+    Row("consumers-1k", DEFAULT, STEADY, "e2e -p 1 --consumers 1000 --rate 20"),
     Row("idle-5k", WRITTEN, IDLE, "connections --idle 5000 --record-size 100 --batch 1 --connections 10"),
     Row("txn-1", DEFAULT, TXN, "txn -p 1"),
     Row("txn-64", DEFAULT, TXN, "txn -p 1 --producers 64"),

@@ -20,6 +20,9 @@ use super::options::Common;
 use crate::exit::{Exit, Failure};
 use crate::output::tell;
 
+/// Brokers refuse to create 10,000 partitions at once.
+const PARTITIONS_AT_ONCE: i32 = 5_000;
+
 /// The name of the topic. Creates it, unless the options name one.
 pub(super) async fn choose(
     admin: &mut Admin<TokioEnv>,
@@ -34,8 +37,9 @@ pub(super) async fn choose(
         }
         return Ok(Str::from(name));
     }
+    let partitions = common.partitions.unwrap_or(partitions);
     let topic = NewTopic {
-        partitions: Some(common.partitions.unwrap_or(partitions)),
+        partitions: Some(partitions.min(PARTITIONS_AT_ONCE)),
         replication_factor: common.replication_factor,
         configs: common.config.iter().cloned().collect(),
         ..NewTopic::new(fresh_name(admin.cluster().env(), "topic"))
@@ -49,7 +53,26 @@ pub(super) async fn choose(
     {
         created.map_err(failure)?;
     }
+    if let Err(error) = grow(admin, &name, partitions).await {
+        clean_up(admin, common, &name).await;
+        return Err(failure(error).into());
+    }
     Ok(name)
+}
+
+/// Adds the partitions that the new topic still lacks.
+async fn grow(admin: &mut Admin<TokioEnv>, topic: &Str, partitions: i32) -> client::Result<()> {
+    let mut count = PARTITIONS_AT_ONCE;
+    while count < partitions {
+        count = partitions.min(count.saturating_add(PARTITIONS_AT_ONCE));
+        admin.create_partitions(topic, count, &[], false).await?;
+        let (cluster, last) = (
+            admin.cluster(),
+            TopicPartition::new(topic.clone(), count - 1),
+        );
+        cluster.leader(&last, cluster.deadline()).await?;
+    }
+    Ok(())
 }
 
 /// Deletes the topic that [`choose`] has created. The result of the run stands even if this fails.

@@ -1,0 +1,81 @@
+#!/usr/bin/env python3
+"""Fills one node of Ottla and of Apache Kafka, kills it, and measures how long it takes until all partitions answer."""
+
+import argparse
+import json
+import os
+import select
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+from brokers import DIST, Kafka, Ottla, plain_environment  # noqa: E402
+
+
+def options():
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("--ottla", type=Path, default=DIST, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
+    add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
+    add("--size", default="10GiB", help="how much to produce (default: 10GiB)")
+    add("--partitions", default="10", help="(default: 10)")
+    add("--data", type=Path, help="a folder on the disk that you want to measure")
+    add("--port", type=int, default=19000, help="the lowest port to use")
+    return parser.parse_args()
+
+
+def ottla(args, side, *command):
+    """Its output, or None if it fails."""
+    command = [args.ottla, *command, "-b", side.address, "--timeout", "10m", "--output", "json"]
+    done = subprocess.run(command, env=plain_environment(), stdout=subprocess.PIPE, check=False)
+    return json.loads(done.stdout) if done.returncode == 0 else None
+
+
+def kill(pid):
+    process = os.pidfd_open(pid)
+    signal.pidfd_send_signal(process, signal.SIGKILL)
+    select.select([process], [], [])
+    os.close(process)
+
+
+def measure(args, side, stack):
+    filled = ottla(args, side, "bench", "consume", "--keep", "-p", args.partitions, "--fill", args.size, "--duration", "100ms")
+    if not filled:
+        raise SystemExit(f"{side.name} could not be filled")
+    before = ottla(args, side, "topic", "offsets", filled["topic"])
+    command = Path(f"/proc/{side.pids[0]}/cmdline").read_text().split("\0")[:-1]
+    kill(side.pids[0])
+    began = time.monotonic()
+    quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+    process = stack.enter_context(subprocess.Popen(command, env=plain_environment(), **quiet))
+    stack.callback(process.kill)
+    side.pids = [process.pid]
+    while not side.is_listening() or not (after := ottla(args, side, "topic", "offsets", filled["topic"])):
+        if process.poll() is not None:
+            raise SystemExit(f"{side.name} did not start again")
+        time.sleep(0.01)
+    seconds = time.monotonic() - began
+    if after != before:
+        raise SystemExit(f"{side.name} has other offsets than before")
+    print(f"{side.name}: all partitions answer after {seconds:.2f} s and {side.cpu_seconds():.2f} CPU s; {side.memory_mib():.0f} MiB")
+
+
+def main():
+    args = options()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
+    sides = [(Ottla, "Ottla", [args.ottla])]
+    if args.against != "nothing":
+        sides.append((Kafka, "Kafka", []) if args.against == "kafka" else (Ottla, "Other", [args.against]))
+    for kind, name, program in sides:
+        with ExitStack() as stack:
+            folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
+            measure(args, kind(name, folder, 1, args.port).start(stack, *program), stack)
+
+
+if __name__ == "__main__":
+    main()
