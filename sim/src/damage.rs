@@ -20,7 +20,13 @@ use std::collections::BTreeMap;
 use world::{Harm, HarmKind, HarmLog};
 
 /// The suffixes of files that can be rebuilt from the records.
-pub const DERIVED: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
+pub const DERIVED: [&str; 5] = [
+    ".index",
+    ".timeindex",
+    ".txnindex",
+    ".snapshot",
+    "recovery-checkpoint",
+];
 
 /// What the damage of some files allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -37,6 +37,7 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.disk.direct",
     "ottla.disk.reserve.bytes",
     "ottla.http.listener",
+    "ottla.log.cache.bytes",
     "ottla.log.level",
     "ottla.security.strict",
     "ottla.share.backoff.max.ms",

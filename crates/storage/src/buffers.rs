@@ -1,62 +1,54 @@
-//! Reuses the buffers of the tail cache.
+//! Reuses the buffers in which logs keep their ends.
 //!
 //! New memory costs a page fault and the zeroing of a page for each 4 KiB, which is more than
-//! everything else that is done with a batch. So when the last reader of a buffer is done, the log
-//! uses it again. An idle log frees its buffers.
+//! everything else that is done with a batch. So when the last reader of a buffer is done, any log
+//! of the node can use it again.
 
-use env::AlignedBuf;
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A reused buffer may be this many times larger than needed.
-const WASTE_MAX: usize = 4;
-/// The highest number of buffers that are kept for reuse.
-const SPARE_MAX: usize = 4;
+use env::{AlignedBuf, OpenMode};
 
-/// Dropped buffers are sent back through a channel. It is unbounded, but its content is limited by
-/// the buffers that exist.
-#[derive(Debug)]
-pub(crate) struct Buffers {
-    home: UnboundedSender<AlignedBuf>,
-    returned: UnboundedReceiver<AlignedBuf>,
-    spare: Vec<AlignedBuf>,
-}
+/// The sizes of buffers are the powers of two in this range.
+const BYTES_MIN: usize = 2 * OpenMode::ALIGNMENT;
+pub(crate) const BYTES_MAX: usize = 1 << 20;
+const SIZES: usize = (BYTES_MAX / BYTES_MIN).ilog2() as usize + 1;
+/// The memory of the unused buffers of one size.
+const SPARE_BYTES_MAX: usize = 8 << 20;
 
-/// A buffer that is sent back when it is dropped.
+/// The unused buffers, by size. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Buffers(Arc<Mutex<[Vec<AlignedBuf>; SIZES]>>);
+
+/// A buffer that is given back when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Loan {
     buffer: Option<AlignedBuf>,
-    home: UnboundedSender<AlignedBuf>,
+    home: Buffers,
 }
 
 impl Buffers {
-    pub(crate) fn new() -> Buffers {
-        let (home, returned) = unbounded_channel();
-        Buffers {
-            home,
-            returned,
-            spare: Vec::new(),
+    /// A buffer for `len` bytes, or the largest one. It can contain the bytes of another log.
+    pub(crate) fn take(&self, len: usize) -> Loan {
+        let len = len.clamp(BYTES_MIN, BYTES_MAX).next_power_of_two();
+        let used = self.spare()[size_number(len)].pop();
+        Loan {
+            buffer: Some(used.unwrap_or_else(|| AlignedBuf::zeroed(len))),
+            home: self.clone(),
         }
     }
 
-    /// A buffer with at least `len` bytes. Its content is undefined.
-    pub(crate) fn take(&mut self, len: usize) -> Loan {
-        while let Ok(buffer) = self.returned.try_recv() {
-            if self.spare.len() == SPARE_MAX {
-                self.spare.remove(0);
-            }
-            self.spare.push(buffer);
-        }
-        let fits = |buffer: &AlignedBuf| (len..=len * WASTE_MAX).contains(&buffer.len());
-        let used = self.spare.iter().rposition(fits);
-        let buffer = match used {
-            Some(at) => self.spare.swap_remove(at),
-            None => AlignedBuf::zeroed(len),
-        };
-        Loan {
-            buffer: Some(buffer),
-            home: self.home.clone(),
-        }
+    /// Frees the unused buffers.
+    pub(crate) fn release(&self) {
+        *self.spare() = Default::default();
     }
+
+    fn spare(&self) -> MutexGuard<'_, [Vec<AlignedBuf>; SIZES]> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn size_number(len: usize) -> usize {
+    (len / BYTES_MIN).ilog2() as usize
 }
 
 const THERE: &str = "there until it is dropped";
@@ -81,9 +73,10 @@ impl AsMut<[u8]> for Loan {
 
 impl Drop for Loan {
     fn drop(&mut self) {
-        if let Some(buffer) = self.buffer.take() {
-            // If the log is closed, the memory is freed.
-            let _ = self.home.send(buffer);
+        let buffer = self.buffer.take().expect(THERE);
+        let spare = &mut self.home.spare()[size_number(buffer.len())];
+        if spare.len() * buffer.len() < SPARE_BYTES_MAX {
+            spare.push(buffer);
         }
     }
 }
@@ -94,24 +87,31 @@ mod tests {
 
     use super::*;
 
+    /// New buffers are zeros, so a mark tells a used one.
+    fn marked(mut loan: Loan) -> Loan {
+        loan.as_mut()[0] = 7;
+        loan
+    }
+
     #[test]
     fn a_buffer_comes_back_when_its_last_reader_is_gone() {
-        let mut buffers = Buffers::new();
-        let mut first = buffers.take(8192);
-        first.as_mut().fill(7);
-        let address = first.as_ref().as_ptr();
-        let bytes = Bytes::from_owner(first);
-        let reader = bytes.slice(100..200);
-        drop(bytes);
-        assert_ne!(buffers.take(8192).as_ref().as_ptr(), address, "still read");
+        let buffers = Buffers::default();
+        let reader = Bytes::from_owner(marked(buffers.take(8192))).slice(100..200);
+        let other = buffers.take(8192);
+        assert_eq!(other.as_ref()[0], 0, "the first is still read");
         drop(reader);
-        let again = buffers.take(8192);
-        assert_eq!(again.as_ref().as_ptr(), address);
-        drop(again);
-        // A small request does not get a large buffer.
-        drop(buffers.take(1 << 20));
-        assert_eq!(buffers.take(4096).len(), 8192);
-        assert_eq!(buffers.take(1 << 19).len(), 1 << 20);
-        drop(buffers);
+        assert_eq!(buffers.take(8193).as_ref()[0], 0, "another size");
+        assert_eq!(buffers.take(1).as_ref()[0], 7);
+        buffers.release();
+        assert_eq!(buffers.take(1).as_ref()[0], 0);
+    }
+
+    #[test]
+    fn few_unused_buffers_are_kept() {
+        let buffers = Buffers::default();
+        let twenty = || [(); 20].map(|()| buffers.take(usize::MAX));
+        drop(twenty().map(marked));
+        let used = twenty().iter().filter(|it| it.as_ref()[0] == 7).count();
+        assert_eq!(used * BYTES_MAX, SPARE_BYTES_MAX);
     }
 }

@@ -47,8 +47,7 @@ impl<D: Disk> Log<D> {
             }
             return Ok(());
         }
-        let end = self.tail.place();
-        let mark = end.mark;
+        let mark = self.tail.mark();
         let path = self.dir.segment_file(mark.segment, names::LOG);
         match self.dir.disk().open(&path, files::WRITE).await {
             Ok(file) => {
@@ -65,14 +64,19 @@ impl<D: Disk> Log<D> {
         let epochs = Bytes::from(epochs::encode(&state.epochs));
         self.dir.replace(names::EPOCH_CHECKPOINT, epochs).await?;
         self.write_state(&state.epochs).await?;
-        let marker = CleanMarker {
-            end,
-            first_timestamp: self.segments.active().first_timestamp(),
-            created: self.segments.active().created().0,
-            claims: self.progress.last_claim(),
-            unstable: self.segments.active().start().unstable,
-        };
-        let marker = Bytes::from(marker.encode());
+        let marker = Bytes::from(self.marker().encode());
         self.dir.replace_durably(names::CLEAN, marker).await
+    }
+
+    /// Describes the end of the log.
+    pub(crate) fn marker(&self) -> CleanMarker {
+        let active = self.segments.active();
+        CleanMarker {
+            end: self.tail.place(),
+            first_timestamp: active.first_timestamp(),
+            created: active.created().0,
+            claims: self.progress.last_claim(),
+            unstable: active.start().unstable,
+        }
     }
 }

@@ -9,11 +9,13 @@ use bytes::Bytes;
 use env::Disk;
 use tokio::sync::SemaphorePermit;
 
+use crate::buffers::Buffers;
 use crate::config::LogIdentity;
 use crate::error::StorageError;
 use crate::file_budget::FileBudget;
 use crate::files;
 use crate::leases::Lease;
+use crate::logs::Logs;
 use crate::names;
 
 /// Used by the log and its running jobs. Reads have their own.
@@ -26,6 +28,7 @@ pub(crate) struct Directory<D> {
     /// The right to use the directory. While anybody can write here, no other log gets it.
     lease: Option<Lease>,
     budget: Arc<FileBudget>,
+    buffers: Buffers,
     is_outdated: AtomicBool,
 }
 
@@ -39,13 +42,15 @@ impl<D: Disk> Directory<D> {
             seed,
             lease: None,
             budget: FileBudget::new(usize::MAX),
+            buffers: Buffers::default(),
             is_outdated: AtomicBool::new(false),
         }
     }
 
-    /// Adds the right to use the directory, and the node's limit of open files.
-    pub(crate) fn owned(mut self, lease: Lease, budget: Arc<FileBudget>) -> Directory<D> {
-        (self.lease, self.budget) = (Some(lease), budget);
+    /// Adds the right to use the directory, and what the logs of the node share.
+    pub(crate) fn owned(mut self, lease: Lease, logs: &Logs<D>) -> Directory<D> {
+        self.lease = Some(lease);
+        (self.budget, self.buffers) = (logs.budget.clone(), logs.buffers.clone());
         self
     }
 
@@ -54,6 +59,7 @@ impl<D: Disk> Directory<D> {
         let (disk, path) = (self.disk.clone(), self.path.clone());
         Directory {
             budget: self.budget.clone(),
+            buffers: self.buffers.clone(),
             ..Directory::new(disk, path, self.identity.clone())
         }
     }
@@ -75,6 +81,10 @@ impl<D: Disk> Directory<D> {
 
     pub(crate) fn budget(&self) -> &FileBudget {
         &self.budget
+    }
+
+    pub(crate) fn buffers(&self) -> &Buffers {
+        &self.buffers
     }
 
     /// Whether the directory exists and is not empty.

@@ -25,6 +25,8 @@ pub(crate) struct Expectation<'a> {
     /// Stored values of the chain, beside those of the claims.
     pub(crate) waypoints: &'a [Waypoint],
     pub(crate) trust: Trust,
+    /// Whether the log has a checkpoint, which may be of this segment.
+    pub(crate) has_checkpoint: bool,
 }
 
 /// Which batches beside damage count as part of the log.
@@ -94,6 +96,15 @@ impl Expectation<'_> {
         all.sort_unstable();
         all.dedup_by_key(|point| point.position);
         all
+    }
+
+    /// Whether `mark` is a waypoint, or the chain from it can be compared with a later one.
+    pub(crate) fn can_prove(&self, mark: Mark) -> bool {
+        let mut waypoints = self.all_waypoints().into_iter();
+        let next = waypoints.find(|it| it.position >= mark.position);
+        mark.segment == self.base
+            && *self.claims != Claims::Damaged
+            && next.is_some_and(|next| next.position > mark.position || next == mark.into())
     }
 
     /// Whether the offsets of the batch can be in this segment. The checksum does not cover them.

@@ -92,6 +92,7 @@ impl<D: Disk> Log<D> {
                 next_base,
                 waypoints: &waypoints,
                 trust,
+                has_checkpoint: false,
             };
             (state, _) = self.recover_segment(&expected, state, now, alarms).await?;
             let next = listing.segments.get(i + 1).map(|base| NextOffset(*base));

@@ -76,6 +76,8 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) steps: Vec<Step>,
     /// The end of the written part before this job.
     pub(crate) start: Place,
+    /// The end of the durable part before this job.
+    pub(crate) durable: Mark,
     pub(crate) dir_dirty: bool,
     pub(crate) sync: bool,
     pub(crate) claim: Option<Claim>,
@@ -84,6 +86,7 @@ pub(crate) struct Plan<D: Disk> {
     /// The new file `log-start`, if the start changes.
     pub(crate) start_copy: Option<Bytes>,
     pub(crate) snapshots: Vec<(PathBuf, Bytes)>,
+    pub(crate) checkpoint: Option<Bytes>,
     /// Segments from compaction.
     pub(crate) swaps: Vec<Swap>,
     /// The new file `log-start`, if these segments or the new batches have gaps.
@@ -328,6 +331,11 @@ async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Fa
             .map_err(step("removing a file"))?;
         done.removals += 1;
     }
+    if let Some(checkpoint) = &plan.checkpoint {
+        // It is only a shortcut, so a lack of space does not stop the log.
+        let written = replace(&plan, names::CHECKPOINT, checkpoint).await;
+        written.or_else(|failure| if failure.fence { Err(failure) } else { Ok(()) })?;
+    }
     if plan.probe {
         probe(&plan, done).await?;
     }
@@ -452,6 +460,8 @@ async fn writer<D: Disk>(
             .sync(SyncKind::Data)
             .await
             .map_err(sync("syncing batches"))?,
+        // A file with durable batches has a durable name.
+        None if plan.durable.segment == segment && plan.durable.position > 0 => {}
         None => done.dir_dirty = true,
     }
     let opened = plan.dir.disk().open(&path, options).await;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use env::Disk;
 use types::{NextOffset, mutant};
 
+use crate::checkpoint::Checkpoints;
 use crate::epochs;
 use crate::error::StorageError;
 use crate::job::{self, Failure, JobDone, JobError, JobOutcome, Plan, Seal, Step};
@@ -90,8 +91,9 @@ impl<D: Disk> Log<D> {
         let snapshots = self.snapshots.due(target.mark.offset);
         let removals = self.housekeeping.removals().to_vec();
         let swaps = self.housekeeping.swaps().to_vec();
+        let checkpoint = self.checkpoints.take_due(self.progress.durable());
         let has_more = state || !removals.is_empty() || !snapshots.is_empty() || !swaps.is_empty();
-        if steps.is_empty() && !needs_sync && !has_more && !probe {
+        if steps.is_empty() && !needs_sync && !has_more && checkpoint.is_none() && !probe {
             return None;
         }
         let claim = (needs_sync && target.mark != confirmed)
@@ -111,6 +113,7 @@ impl<D: Disk> Log<D> {
             remove_clean_marker: self.housekeeping.has_clean_marker(),
             cut: self.housekeeping.pending_cut(),
             start: self.progress.written(),
+            durable: self.progress.durable(),
             dir_dirty: is_dir_changed,
             sync: needs_sync,
             claim,
@@ -119,6 +122,7 @@ impl<D: Disk> Log<D> {
             start_copy: (self.start.wanted() > self.start.offset())
                 .then(|| log_start::encode(self.start.wanted(), self.compacted.gaps_to())),
             snapshots,
+            checkpoint,
             gaps_copy: (self.housekeeping.take_new_gap() || !swaps.is_empty())
                 .then(|| log_start::encode(self.start.offset(), self.compacted.gaps_to())),
             swaps,
@@ -140,6 +144,7 @@ impl<D: Disk> Log<D> {
             || self.housekeeping.is_due()
             || self.segments.waiting().next().is_some()
             || !self.snapshots.is_empty()
+            || self.checkpoints.is_due(self.progress.durable())
     }
 
     /// The writes and closed segments in order, the end of the writes, and the durable mark before
@@ -297,6 +302,7 @@ impl<D: Disk> Log<D> {
         self.tail.roll_back(target, carry);
         self.housekeeping.cut(target.mark);
         self.progress.cut();
+        self.checkpoints = Checkpoints::default();
         if !mutant!("STO-11") {
             self.snapshots.roll_back(target.mark.offset);
         }

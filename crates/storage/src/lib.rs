@@ -20,6 +20,7 @@
 //! | `truncation` | removes the end of the log, or all of it |
 //! | [`compaction`] | keeps the newest record of each key |
 //! | [`recovery`], `import`, `closed_segments`, `producer_recovery`, [`batch_meta`], `close` | create, open and close a log |
+//! | `checkpoint` | lets recovery skip most of the active segment |
 //! | [`torn_tail`], `expectation`, `scan`, `source` | tell a torn tail from damage |
 //! | [`logs`], `leases`, `file_budget` | all logs of a node: open, create and delete them |
 //! | [`dir`], [`log_dir`], [`reserve`] | the node's log directory: its owner, its content, the reserve of disk space |
@@ -65,6 +66,7 @@ pub mod compaction;
 pub mod retention;
 mod truncation;
 
+mod checkpoint;
 mod close;
 mod closed_segments;
 mod import;

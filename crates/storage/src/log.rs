@@ -17,6 +17,7 @@ use records::BatchHeader;
 use records::layout::{self, HEADER_SIZE};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant};
 
+use crate::checkpoint::Checkpoints;
 use crate::compaction::Compacted;
 use crate::config::{LogConfig, LogIdentity};
 use crate::damage::Damage;
@@ -57,6 +58,7 @@ pub struct Log<D: Disk> {
     pub(crate) damage: Damage,
     pub(crate) housekeeping: Housekeeping,
     pub(crate) snapshots: Snapshots,
+    pub(crate) checkpoints: Checkpoints,
     pub(crate) write_files: WriteFiles<D>,
     pub(crate) running: Running,
     pub(crate) compacted: Compacted,
@@ -144,6 +146,17 @@ impl<D: Disk> Log<D> {
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.tail.memory() + self.progress.written_carry().len() + self.segments.memory()
+    }
+
+    /// The memory of the end of the log, if [`Log::shrink_cache`] can free any of it.
+    #[must_use]
+    pub fn cached_bytes(&self) -> usize {
+        self.tail.cached_bytes()
+    }
+
+    /// Drops the oldest written batches from memory, until at most `bytes` are used.
+    pub fn shrink_cache(&mut self, bytes: usize) {
+        self.tail.evict(bytes);
     }
 
     #[must_use]

@@ -16,6 +16,7 @@ use partition::ProducerRow;
 use tokio::sync::{Mutex, Semaphore};
 use types::{NextOffset, Offset, TopicPartition, Uuid, mutant};
 
+use crate::buffers::Buffers;
 use crate::config::{LogConfig, LogIdentity};
 use crate::dir::remove_dir;
 use crate::directory::Directory;
@@ -39,6 +40,7 @@ pub struct Logs<D> {
     pub(crate) leases: Leases,
     opens: Arc<Semaphore>,
     pub(crate) budget: Arc<FileBudget>,
+    pub(crate) buffers: Buffers,
     /// Held while a directory is checked and renamed.
     renames: Arc<Mutex<()>>,
     /// The topic that has each directory name now.
@@ -65,6 +67,7 @@ impl<D: Disk> Logs<D> {
             leases: Leases::default(),
             opens: Arc::new(Semaphore::new(OPENS_MAX)),
             budget: FileBudget::new(open_files_max),
+            buffers: Buffers::default(),
             renames: Arc::default(),
             owners: Arc::default(),
         }
@@ -114,6 +117,11 @@ impl<D: Disk> Logs<D> {
         self.budget.surplus(self.disk.open_files())
     }
 
+    /// Frees the buffers that no log uses now.
+    pub fn release_idle(&self) {
+        self.buffers.release();
+    }
+
     /// Opens or creates the log of a partition. Waits until an earlier topic with the same name has
     /// released the directory.
     ///
@@ -129,7 +137,8 @@ impl<D: Disk> Logs<D> {
         let _permit = self.opens.acquire().await;
         let _turn = dir.turn().await;
         if dir.exists().await? {
-            match Log::open_in(dir.clone(), config.clone(), now).await {
+            // Thousands of logs can wait for their turn, and this future is large.
+            match Box::pin(Log::open_in(dir.clone(), config.clone(), now)).await {
                 Err(StorageError::Identity { found, .. }) => {
                     self.set_aside_old_topic(&dir, found).await?
                 }
@@ -175,7 +184,7 @@ impl<D: Disk> Logs<D> {
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let _permit = self.opens.acquire().await;
-        log.truncate(to, now).await
+        Box::pin(log.truncate(to, now)).await
     }
 
     /// Runs [`Log::restart_at`] within the memory limit for opening logs.
@@ -190,7 +199,7 @@ impl<D: Disk> Logs<D> {
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let _permit = self.opens.acquire().await;
-        log.restart_at(start, producers, now).await
+        Box::pin(log.restart_at(start, producers, now)).await
     }
 
     /// Waits until no other log uses the directory.
@@ -206,7 +215,7 @@ impl<D: Disk> Logs<D> {
         let parent = self.placement.path_for(identity.topic_partition())?;
         let path = parent.join(identity.dir_name());
         let dir = Directory::new(self.disk.clone(), path, identity);
-        Ok(Arc::new(dir.owned(lease, self.budget.clone())))
+        Ok(Arc::new(dir.owned(lease, self)))
     }
 
     /// Opens a log, but does not create it.
@@ -332,7 +341,7 @@ async fn create<D: Disk>(
     config: LogConfig,
     now: Wall,
 ) -> Result<(Log<D>, Recovered), StorageError> {
-    let log = Log::create_in(dir, config, now).await?;
+    let log = Box::pin(Log::create_in(dir, config, now)).await?;
     let found = Recovered::of_new_log(&log);
     Ok((log, found))
 }

@@ -27,6 +27,8 @@ pub const STATE: &str = "log-state";
 pub const START: &str = "log-start";
 /// Claims about durable records after the recovery point. Kafka does not have this file.
 pub const CLAIMS: &str = "durable-claims";
+/// Lets recovery skip a part of the active segment. Kafka does not have this file.
+pub const CHECKPOINT: &str = "recovery-checkpoint";
 /// Exists while the log is cleanly closed. Kafka does not have this file.
 pub const CLEAN: &str = "clean-shutdown";
 

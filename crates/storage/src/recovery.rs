@@ -1,11 +1,11 @@
 //! Creates and opens logs.
 //!
 //! After a clean stop nothing is scanned. The marker and `log-state` have all information, and only
-//! the last batch is checked. Otherwise the active segment is read and checked from its start
-//! ([`crate::scan`]). For closed segments only the length is checked, because they were durable
-//! before the active one existed. Then the torn tail is cut off and the rest synced, the claims are
-//! written again, and `log-state` is replaced. After a crash at any point, the next start comes to
-//! the same result.
+//! the last batch is checked. Otherwise the active segment is read and checked from its last
+//! checkpoint on ([`crate::scan`], [`crate::checkpoint`]).
+//! For closed segments only the length is checked, because they were durable before the active one
+//! existed. Then the torn tail is cut off and the rest synced, the claims are written again, and
+//! `log-state` is replaced. After a crash at any point, the next start comes to the same result.
 //!
 //! If there is no `log-state`, the log was written by Kafka, or the file was lost. Then everything
 //! is read (`import`).
@@ -21,6 +21,7 @@ use records::BatchHeader;
 use records::layout;
 use types::{LeaderEpoch, NextOffset, Offset, Uuid, mutant};
 
+use crate::checkpoint::Checkpoints;
 use crate::claims::{Claim, Claims};
 use crate::closed_segments::load_index;
 use crate::compaction::Compacted;
@@ -91,6 +92,7 @@ pub(crate) struct Listing {
     pub(crate) snapshots: Vec<i64>,
     pub(crate) temporary: Vec<String>,
     pub(crate) clean: bool,
+    pub(crate) checkpoint: bool,
     pub(crate) claims: bool,
     pub(crate) state: bool,
     pub(crate) side_files: Vec<(i64, String)>,
@@ -262,16 +264,17 @@ impl<D: Disk> Log<D> {
         let place = Place::segment_start(0, dir.seed());
         Log {
             dir_for_reads: Arc::new(dir.for_reads()),
+            tail: Tail::new(place, Bytes::new(), dir.buffers().clone()),
             dir,
             config,
             health: Health::Online,
             start: LogStart::new(Offset(0)),
             segments,
-            tail: Tail::new(place, Bytes::new()),
             progress: Progress::new(place, Bytes::new(), 1),
             damage: Damage::default(),
             housekeeping: Housekeeping::default(),
             snapshots: Snapshots::default(),
+            checkpoints: Checkpoints::default(),
             write_files: WriteFiles::new(),
             running: Running::default(),
             compacted: Compacted::default(),
@@ -466,7 +469,7 @@ impl<D: Disk> Log<D> {
 
     /// Appends continue at `place`. Everything before is durable.
     pub(crate) fn start_at(&mut self, place: Place, carry: Bytes) {
-        self.tail = Tail::new(place, carry.clone());
+        self.tail = Tail::new(place, carry.clone(), self.dir.buffers().clone());
         self.progress = Progress::new(place, carry, self.progress.last_claim() + 1);
     }
 
@@ -516,6 +519,7 @@ impl<D: Disk> Log<D> {
             next_base: None,
             waypoints: &state.waypoints,
             trust: Trust::Proof,
+            has_checkpoint: listing.checkpoint,
         };
         let (state, torn) = self.recover_segment(&expected, before, now, alarms).await?;
         let last = match claims {
@@ -539,7 +543,10 @@ impl<D: Disk> Log<D> {
         let path = self.dir.segment_file(base, names::LOG);
         let start = SegmentStart::new(base, &before);
         let mut source = self.source(base).await?;
-        let scanned = scan(&mut source, expected, before).await;
+        let scanned = match self.scan_from_checkpoint(&mut source, expected).await {
+            Some(scanned) => Ok(scanned),
+            None => scan(&mut source, expected, before).await,
+        };
         let (scanned, builder) = scanned.map_err(StorageError::io(&path))?;
         alarms.extend(scanned.alarms(&path));
         let torn = (scanned.torn).map_or(0, |at| source.len().saturating_sub(u64::from(at)));
@@ -662,6 +669,9 @@ impl<D: Disk> Log<D> {
         last_claim: u64,
         epochs: &EpochCache,
     ) -> Result<(), StorageError> {
+        if !self.has_checkpoint() {
+            self.dir.remove(names::CHECKPOINT).await?;
+        }
         // Sync the names of the files, too, because this may not have happened before.
         self.dir.sync().await?;
         if !self.faulty().is_empty() {
@@ -671,10 +681,10 @@ impl<D: Disk> Log<D> {
         }
         self.reset_claims(last_claim).await?;
         self.dir.remove(names::CLEAN).await?;
-        let checkpoint = Bytes::from(epochs::encode(epochs));
-        self.dir
-            .replace(names::EPOCH_CHECKPOINT, checkpoint)
-            .await?;
+        let (name, text) = (names::EPOCH_CHECKPOINT, Bytes::from(epochs::encode(epochs)));
+        if !matches!(self.dir.read(name).await, Ok(Some(old)) if old == text) {
+            self.dir.replace(name, text).await?;
+        }
         self.write_state(epochs).await?;
         self.write_start().await
     }
@@ -719,6 +729,7 @@ async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Listing, StorageError> {
         let name = entry.name;
         match name.as_str() {
             names::CLEAN => listing.clean = true,
+            names::CHECKPOINT => listing.checkpoint = true,
             names::CLAIMS => listing.claims = true,
             names::STATE => listing.state = true,
             // The quorum can be writing its own files while its log is opened again.

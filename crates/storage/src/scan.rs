@@ -1,4 +1,4 @@
-//! Reads a segment from its start, and decides which batches belong to the log.
+//! Reads a segment from its start or from a checkpoint, and decides which batches belong to the log.
 //!
 //! Up to the last waypoint, the rule of [`crate::proof`] decides: a stretch is kept or refused as a
 //! whole. [`crate::torn_tail`] tells whether a refused one is torn or damaged.
@@ -15,9 +15,10 @@ use env::Disk;
 use partition::{BatchMeta, LogState};
 use records::BatchHeader;
 use records::layout::HEADER_SIZE;
-use types::{LeaderEpoch, Mono, NextOffset, TimestampMs, mutant};
+use types::{LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, mutant};
 
 use crate::batch_meta;
+use crate::checkpoint::Checkpoint;
 use crate::claims::{SECTOR, SectorState};
 use crate::expectation::{Expectation, Trust};
 use crate::index::{self, BuilderMark, IndexBuilder};
@@ -62,25 +63,43 @@ pub(crate) async fn scan<D: Disk>(
     expected: &Expectation<'_>,
     state: LogState,
 ) -> io::Result<(Scanned, IndexBuilder)> {
+    let start = Checkpoint::at_start(expected, state);
+    scan_from(source, expected, start).await
+}
+
+/// Scans what follows `start`.
+///
+/// # Errors
+/// As for [`scan`].
+pub(crate) async fn scan_from<D: Disk>(
+    source: &mut Source<D>,
+    expected: &Expectation<'_>,
+    start: Checkpoint,
+) -> io::Result<(Scanned, IndexBuilder)> {
+    let mark = start.mark;
+    let waypoints = expected.all_waypoints();
+    let skipped = waypoints.partition_point(|it| it.position <= mark.position);
+    let (skipped, later) = waypoints.split_at(skipped);
+    let epoch = start.state.epochs.epoch_at(Offset(mark.offset.0 - 1));
     let out = Scanned {
-        end: NextOffset(expected.base),
-        position: 0,
-        first_timestamp: -1,
-        waypoints: Waypoints::default(),
+        end: mark.offset,
+        position: mark.position,
+        first_timestamp: start.first_timestamp,
+        waypoints: skipped.iter().copied().collect(),
         faulty: Vec::new(),
         torn: None,
-        state,
-        epoch: expected.epoch,
+        state: start.state,
+        epoch: (epoch.filter(|_| mark.position > 0)).unwrap_or(expected.epoch),
         hole: None,
     };
     let mut scan = Scan {
         source,
         expected,
-        at: 0,
-        builder: IndexBuilder::new(expected.base, expected.seed, expected.interval),
+        at: mark.position,
+        builder: start.builder,
         out,
     };
-    scan.read_stretches().await;
+    scan.read_stretches(&[&[mark.into()], later].concat()).await;
     if scan.out.torn.is_none() {
         scan.read_rest().await?;
     }
@@ -96,14 +115,14 @@ struct Scan<'a, D: Disk> {
     out: Scanned,
 }
 
-type Checkpoint = (Scanned, BuilderMark);
+type Saved = (Scanned, BuilderMark);
 
 impl<D: Disk> Scan<'_, D> {
     /// Reads up to the last waypoint.
-    async fn read_stretches(&mut self) {
-        for pair in self.expected.all_waypoints().windows(2) {
+    async fn read_stretches(&mut self, waypoints: &[Waypoint]) {
+        for pair in waypoints.windows(2) {
             let (from, to) = (pair[0], pair[1]);
-            let before = self.checkpoint();
+            let before = self.save();
             let read = self.read_stretch(from, to).await;
             self.at = from.position;
             if let Ok(Some(flaw)) | Err(flaw) = read
@@ -176,7 +195,7 @@ impl<D: Disk> Scan<'_, D> {
 
     /// Reads what follows the last waypoint.
     async fn read_rest(&mut self) -> io::Result<()> {
-        let before = self.checkpoint();
+        let before = self.save();
         let last = self.out.faulty.last();
         let mut damage = last.filter(|it| it.0.to == self.out.end).map(|it| it.1);
         loop {
@@ -239,11 +258,11 @@ impl<D: Disk> Scan<'_, D> {
         }
     }
 
-    fn checkpoint(&self) -> Checkpoint {
+    fn save(&self) -> Saved {
         (self.out.clone(), self.builder.mark())
     }
 
-    fn restore(&mut self, (out, mark): Checkpoint) {
+    fn restore(&mut self, (out, mark): Saved) {
         self.out = out;
         self.builder.restore(mark);
     }

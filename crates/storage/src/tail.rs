@@ -14,15 +14,13 @@ use bytes::{Bytes, BytesMut};
 use env::OpenMode;
 use types::{NextOffset, Offset};
 
-use crate::buffers::{Buffers, Loan};
+use crate::buffers::{self, Buffers, Loan};
 use crate::claims::Unsynced;
 use crate::index::{BuilderMark, IndexBuilder};
 use crate::state::Mark;
 
 /// The disk writes whole blocks of this size.
 pub const BLOCK: u32 = OpenMode::ALIGNMENT as u32;
-const CHUNK_MIN: usize = 2 * OpenMode::ALIGNMENT;
-const CHUNK_MAX: usize = 1 << 20;
 /// The highest number of bytes in a job, so that its claim has room for all digests.
 pub const JOB_BYTES_MAX: usize = 8 << 20;
 
@@ -123,6 +121,7 @@ pub struct Tail {
     place: Place,
     pending_bytes: usize,
     memory: usize,
+    /// The least size of the next chunk. It follows the size of recent jobs.
     chunk_hint: usize,
     buffers: Buffers,
 }
@@ -133,7 +132,7 @@ const PLACED: usize = size_of::<Placed>();
 impl Tail {
     /// A log that continues at `place`. `carry` is the start of its last block.
     #[must_use]
-    pub fn new(place: Place, carry: Bytes) -> Tail {
+    pub(crate) fn new(place: Place, carry: Bytes, buffers: Buffers) -> Tail {
         assert_eq!(
             carry.len() as u32,
             place.mark.position % BLOCK,
@@ -148,8 +147,8 @@ impl Tail {
             place,
             pending_bytes: 0,
             memory: 0,
-            chunk_hint: CHUNK_MIN,
-            buffers: Buffers::new(),
+            chunk_hint: 0,
+            buffers,
         }
     }
 
@@ -176,6 +175,21 @@ impl Tail {
             .as_ref()
             .map_or(0, |filling| filling.buffer.len());
         self.memory + filling + self.batches.len() * PLACED + self.carry.len()
+    }
+
+    /// The memory of the chunks, if any of them is written.
+    #[must_use]
+    pub fn cached_bytes(&self) -> usize {
+        match self.written {
+            0 => 0,
+            _ => self.memory + self.batches.len() * PLACED,
+        }
+    }
+
+    /// The last, partly filled block.
+    pub fn last_block(&mut self) -> &[u8] {
+        self.freeze();
+        &self.carry
     }
 
     /// Starts a new segment. The next append goes to its first byte.
@@ -216,7 +230,7 @@ impl Tail {
                 position += len as u32;
                 part = &part[len..];
                 if at + len == filling.buffer.len() {
-                    self.chunk_hint = (self.chunk_hint * 2).min(CHUNK_MAX);
+                    self.chunk_hint = (2 * (at + len)).min(buffers::BYTES_MAX);
                     self.freeze();
                 }
             }
@@ -239,10 +253,7 @@ impl Tail {
         self.filling.get_or_insert_with(|| {
             let aligned_start = position - position % BLOCK;
             let carried = (position - aligned_start) as usize;
-            let len = (carried + missing)
-                .next_power_of_two()
-                .clamp(CHUNK_MIN, CHUNK_MAX);
-            let mut buffer = self.buffers.take(len.max(hint));
+            let mut buffer = self.buffers.take((carried + missing).max(hint));
             assert_eq!(
                 carried,
                 carry.len(),
@@ -266,7 +277,7 @@ impl Tail {
         };
         let used = (filling.end - filling.aligned_start) as usize;
         if used * 4 < filling.buffer.len() {
-            self.chunk_hint = (self.chunk_hint / 2).max(CHUNK_MIN);
+            self.chunk_hint /= 2;
         }
         let mut buffer = filling.buffer;
         // The buffer can contain old data, which must not get to the disk.
@@ -326,7 +337,7 @@ impl Tail {
 
     /// Drops the oldest written chunks until at most `cache_bytes` are used.
     pub fn evict(&mut self, cache_bytes: usize) {
-        while self.written > 0 && self.memory + self.batches.len() * PLACED > cache_bytes {
+        while self.cached_bytes() > cache_bytes {
             let chunk = self.chunks.pop_front().expect("written chunks are there");
             self.written -= 1;
             self.memory -= chunk.memory();
@@ -340,8 +351,6 @@ impl Tail {
         if self.chunks.is_empty() && self.filling.is_none() {
             self.chunks = VecDeque::new();
             self.batches = VecDeque::new();
-            self.chunk_hint = CHUNK_MIN;
-            self.buffers = Buffers::new();
         }
     }
 
@@ -504,7 +513,7 @@ mod tests {
 
     #[test]
     fn chunks_repeat_the_last_block() {
-        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
         push(&mut tail, 1, 5000);
         let first = tail.take();
         assert_eq!(first.len(), 1);
@@ -529,7 +538,7 @@ mod tests {
 
     #[test]
     fn a_batch_larger_than_a_chunk() {
-        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
         push(&mut tail, 1, 100);
         push(&mut tail, 2, 3 << 20);
         push(&mut tail, 3, 100);
@@ -555,7 +564,7 @@ mod tests {
 
     #[test]
     fn eviction_and_rolling_back() {
-        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
         push(&mut tail, 1, 5000);
         let taken = tail.take().len();
         let written = tail.place();
@@ -585,7 +594,7 @@ mod tests {
 
     #[test]
     fn reads_stay_within_a_segment() {
-        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
         push(&mut tail, 1, 100);
         tail.roll(place(1, 1, 0));
         push(&mut tail, 2, 100);

@@ -42,6 +42,7 @@ enum Action {
         now: i64,
     },
     ReleaseIdle,
+    Checkpoint,
     Stop,
     Kill,
     Full {
@@ -66,6 +67,7 @@ fn action() -> impl Strategy<Value = Action> {
         1 => any::<u16>().prop_map(|offset| Action::DeleteBefore { offset }),
         1 => (0..30_000i64, 0..3_000i64).prop_map(|(bytes, now)| Action::Retention { bytes, now }),
         1 => Just(Action::ReleaseIdle),
+        3 => Just(Action::Checkpoint),
         2 => Just(Action::Stop),
         2 => Just(Action::Kill),
         1 => (0..8_000usize).prop_map(|room| Action::Full { room }),
@@ -179,6 +181,7 @@ impl Model {
                 self.wanted = wanted;
             }
             Action::ReleaseIdle => self.log.release_idle(),
+            Action::Checkpoint => self.log.checkpoint(0),
             Action::Stop => self.stop(),
             Action::Kill => self.kill(),
             Action::Full { room } => {

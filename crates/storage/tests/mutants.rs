@@ -101,6 +101,14 @@ const MUTANTS: &[(&str, Check)] = &[
     ("STO-40", refused_batches_do_not_come_back),
     ("STO-45", a_clean_stop_is_believed),
     ("STO-48", crashes_of_synced_batches),
+    (
+        "STO-checkpoint",
+        common::checkpoints::crashes_around_checkpoints,
+    ),
+    (
+        "STO-checkpoint/b",
+        common::checkpoints::damage_in_the_block_of_a_checkpoint,
+    ),
 ];
 
 #[test]

@@ -436,6 +436,7 @@ enum Action {
     /// A job with this free space, and then enough space again.
     Full(usize),
     ReleaseIdle,
+    Checkpoint,
     Stop,
     Kill,
     /// A clean stop, then one of the files with this suffix is deleted.
@@ -450,6 +451,7 @@ fn action() -> impl Strategy<Value = Action> {
         3 => any::<bool>().prop_map(Action::Job),
         1 => (0..3000usize).prop_map(Action::Full),
         1 => Just(Action::ReleaseIdle),
+        3 => Just(Action::Checkpoint),
         1 => Just(Action::Stop),
         1 => Just(Action::Kill),
         1 => (prop_oneof![Just("txnindex"), Just("tags"), Just("log-state")], Just(0))
@@ -488,6 +490,7 @@ impl Run {
                 self.cut();
             }
             Action::ReleaseIdle => self.log.release_idle(),
+            Action::Checkpoint => self.log.checkpoint(0),
             Action::NewEpoch => self.epoch += 1,
             Action::Stop | Action::Lose(..) => {
                 let spare = create(&common::enumerator::empty(), &config());

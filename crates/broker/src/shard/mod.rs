@@ -26,6 +26,7 @@ mod open;
 mod parked;
 mod recovery;
 mod sample;
+mod tails;
 mod timers;
 mod waiting;
 mod work;
@@ -58,6 +59,7 @@ use coordinator::Event;
 use open::OpenFailures;
 use parked::Parked;
 use slots::Slot;
+use tails::Tails;
 use timers::{Alarm, Timer};
 use work::{Job, JobFuture, Work};
 
@@ -81,6 +83,8 @@ pub(crate) struct ShardConfig {
     pub open_mode: env::OpenMode,
     /// The largest size of a segment, even if a topic's setting is higher.
     pub segment_bytes_max: u32,
+    /// The share of one shard in `ottla.log.cache.bytes`.
+    pub cache_bytes: usize,
     pub retention_check_ms: i64,
     pub producer_id_expiration_ms: i64,
     pub decompressed_bytes_max: usize,
@@ -112,6 +116,7 @@ pub(crate) struct Shard<E: Env> {
     /// The last partition that was told to close unused files.
     asked_to_close: Option<TopicPartition>,
     compactions: Compactions,
+    tails: Tails,
 }
 
 impl<E: Env> Shard<E> {
@@ -121,7 +126,13 @@ impl<E: Env> Shard<E> {
         config: ShardConfig,
         mailbox: mpsc::Receiver<ShardMessage<E::Disk>>,
     ) -> Shard<E> {
+        let is_small = env.buggify("shard has a small cache");
         Shard {
+            tails: Tails::new(if is_small {
+                32 << 10
+            } else {
+                config.cache_bytes
+            }),
             mailbox,
             slots: BTreeMap::new(),
             jobs: FuturesUnordered::new(),
@@ -167,6 +178,7 @@ impl<E: Env> Shard<E> {
             }
             self.fire_timers();
             self.unpark();
+            self.trim_tails();
             self.close_unused_files();
             self.start_jobs();
             self.tell_recovered();
@@ -207,9 +219,11 @@ impl<E: Env> Shard<E> {
                     }
                 }
             }
-            Job::Log(partition, done) => {
-                if let Ok((partition, work)) = self.open_slot(&partition) {
+            Job::Log(id, done) => {
+                if let Ok((partition, work)) = self.open_slot(&id) {
                     partition.finish_job(work, done);
+                    let bytes = partition.driver.log.cached_bytes();
+                    self.tails.note(id, bytes);
                 }
             }
             Job::Replay(partition, read) => {
@@ -275,6 +289,7 @@ impl<E: Env> Shard<E> {
                             hosted.partition.clean_up(&mut self.work);
                         }
                     }
+                    self.work.logs.release_idle();
                     let next = now.mono.after_ms(self.work.config.retention_check_ms);
                     self.work.timers.add(next, Timer::Housekeeping);
                 }
@@ -351,6 +366,17 @@ impl<E: Env> Shard<E> {
         let next = fetchers.start(env, &config.replication, jobs, Job::Fetched);
         timers.set(&mut self.fetch_alarm, next, Timer::Fetchers);
         self.jobs.extend(jobs.drain(..));
+    }
+
+    fn trim_tails(&mut self) {
+        self.tails.trim(|id, bytes| match self.slots.get_mut(&id) {
+            Some(Slot::Open(hosted)) => {
+                let log = &mut hosted.partition.driver.log;
+                log.shrink_cache(bytes);
+                log.cached_bytes()
+            }
+            _ => 0,
+        });
     }
 
     /// If too many files are open, logs close files that they have not used since the last check.

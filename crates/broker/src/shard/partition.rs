@@ -27,10 +27,13 @@ use crate::policy;
 
 /// How long a written batch can wait for its sync if nobody waits for it. Consumers see only
 /// durable records, so a waiting consumer starts the sync at once.
-const SYNC_DELAY_MS: i64 = 5;
+const SYNC_DELAY_MS: i64 = 25;
 
 /// The sync also starts when this many bytes wait.
-const SYNC_BYTES: u32 = 1 << 20;
+const SYNC_BYTES: u32 = 4 << 20;
+
+/// After a crash, recovery reads about this much of a log at most.
+const CHECKPOINT_BYTES: u32 = 64 << 20;
 
 /// An open partition.
 pub(crate) struct Partition<E: Env> {
@@ -241,7 +244,7 @@ impl<E: Env> Partition<E> {
                 Effect::Sync { upto, .. } => {
                     if is_content_with_written && self.consumers.is_empty() {
                         let factor = if work.env.buggify("unawaited sync is late") {
-                            20
+                            4
                         } else {
                             1
                         };
@@ -329,6 +332,12 @@ impl<E: Env> Partition<E> {
         for event in self.driver.finish(&work.env, ran_out, done) {
             self.step(work, event.into(), None);
         }
+        if !self.replica.is_leader() && !work.config.followers_serve {
+            // Nobody reads from this replica.
+            self.driver.log.shrink_cache(0);
+        }
+        let is_early = work.env.buggify("early checkpoint");
+        self.checkpoint(if is_early { 0 } else { CHECKPOINT_BYTES });
         work.dirty.push(self.id);
     }
 

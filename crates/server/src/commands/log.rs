@@ -281,6 +281,7 @@ fn is_of_a_log(path: &Path) -> bool {
             names::STATE,
             names::START,
             names::CLAIMS,
+            names::CHECKPOINT,
             names::CLEAN,
             META,
             "quorum-state",

@@ -107,8 +107,9 @@ pub async fn repair<D: Disk>(
             remove(dir.join(segment_file(base, names::TAGS))).await?;
         }
     }
-    // Without this file, recovery checks everything.
+    // Without these files, recovery checks everything.
     remove(dir.join(names::CLEAN)).await?;
+    remove(dir.join(names::CHECKPOINT)).await?;
     let open = async |trust| {
         let dir = Arc::new(Directory::new(
             disk.clone(),

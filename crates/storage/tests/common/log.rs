@@ -133,6 +133,10 @@ impl<D: Disk> Log<D> {
         self.log.apply_retention(&self.state, high_watermark, now)
     }
 
+    pub fn checkpoint(&mut self, distance: u32) {
+        self.log.checkpoint(&self.state, distance);
+    }
+
     pub fn close(self) -> impl Future<Output = Result<(), StorageError>> {
         let Log { log, state, .. } = self;
         async move { log.close(&state).await }

@@ -7,6 +7,7 @@ mod disk;
 mod fixtures;
 mod log;
 
+pub mod checkpoints;
 pub mod compaction;
 pub mod enumerator;
 pub mod follower;

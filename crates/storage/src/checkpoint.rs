@@ -1,0 +1,187 @@
+//! The file `recovery-checkpoint` saves recovery from reading the whole active segment.
+//!
+//! It has what a scan knows at one place of the segment: the indexes, the leader epochs and the
+//! producers. It is written after the batches before that place are durable.
+//!
+//! The file is only a shortcut. Recovery uses it if the checksum chain leads from it to the next
+//! waypoint, and if nothing after it is damaged. Otherwise recovery reads the whole segment, and
+//! deletes the file. So a truncation does not have to know about it.
+
+use bytes::{Buf, BufMut, Bytes};
+use env::Disk;
+use partition::{EpochCache, EpochEntry, LogState, ProducerState};
+use types::{LeaderEpoch, Mono, Offset, mutant};
+
+use crate::expectation::Expectation;
+use crate::index::{IndexBuilder, SegmentIndex};
+use crate::log::{Health, Log};
+use crate::names;
+use crate::producer_snapshot;
+use crate::scan::{Scanned, scan_from};
+use crate::source::Source;
+use crate::state::{CleanMarker, Mark};
+use crate::tail::{BLOCK, Place};
+
+const MAGIC: u32 = 0x4f54_4331; // "OTC1"
+
+/// What a scan knows at `mark`.
+pub(crate) struct Checkpoint {
+    pub(crate) mark: Mark,
+    pub(crate) first_timestamp: i64,
+    pub(crate) builder: IndexBuilder,
+    pub(crate) state: LogState,
+    /// The checksum of the block of `mark`, up to there. Later writes write this block again, so a
+    /// power loss can damage it.
+    block_crc: u32,
+}
+
+impl Checkpoint {
+    /// The start of a segment. `state` is the state of the log before it.
+    pub(crate) fn at_start(expected: &Expectation<'_>, state: LogState) -> Checkpoint {
+        Checkpoint {
+            mark: Place::segment_start(expected.base, expected.seed).mark,
+            first_timestamp: -1,
+            builder: IndexBuilder::new(expected.base, expected.seed, expected.interval),
+            state,
+            block_crc: 0,
+        }
+    }
+}
+
+/// The newest checkpoint of a log.
+#[derive(Default)]
+pub(crate) struct Checkpoints {
+    newest: Option<Mark>,
+    /// Its content, until a job has taken it.
+    waiting: Option<Bytes>,
+}
+
+impl Checkpoints {
+    /// Whether a job can write the newest one, now that the log is durable up to `durable`.
+    pub(crate) fn is_due(&self, durable: Mark) -> bool {
+        let is_durable = |mark: Mark| mark.offset <= durable.offset || mutant!("STO-checkpoint");
+        self.waiting.is_some() && self.newest.is_some_and(is_durable)
+    }
+
+    pub(crate) fn take_due(&mut self, durable: Mark) -> Option<Bytes> {
+        self.is_due(durable).then(|| self.waiting.take())?
+    }
+}
+
+impl<D: Disk> Log<D> {
+    /// Notes a checkpoint at the end of the log, if the last one is at least `distance` bytes back.
+    /// A job writes it when the log is durable up to there. `state` is the current state of the log.
+    pub fn checkpoint(&mut self, state: &LogState, distance: u32) {
+        let end = self.tail.mark();
+        let last = (self.checkpoints.newest).filter(|it| it.segment == end.segment);
+        let since = end.position - last.map_or(0, |last| last.position);
+        let is_closed = self.housekeeping.has_clean_marker();
+        if since < distance.max(1) || is_closed || self.health != Health::Online {
+            return;
+        }
+        let block_crc = crc_fast::crc32_iscsi(self.tail.last_block());
+        self.checkpoints = Checkpoints {
+            newest: Some(end),
+            waiting: Some(self.encode_checkpoint(state, block_crc)),
+        };
+    }
+
+    fn encode_checkpoint(&self, state: &LogState, block_crc: u32) -> Bytes {
+        let (marker, index) = (self.marker(), self.segments.active().builder().index());
+        let end = marker.end.mark;
+        let mut epochs = Vec::new();
+        for entry in state.epochs.entries() {
+            // A scan would not find an epoch without records.
+            if entry.start.is_before(end.offset) {
+                epochs.put_i32(entry.epoch.0);
+                epochs.put_i64(entry.start.0);
+            }
+        }
+        let mut out = Vec::new();
+        out.put_u32(MAGIC);
+        out.put_u32(block_crc);
+        for part in [
+            Bytes::from(marker.encode()),
+            Bytes::from(epochs),
+            producer_snapshot::encode(&state.producers.rows()),
+            index.encode_offsets(),
+            index.encode_times(),
+            index.encode_txns(),
+            index.encode_tags(self.dir.index_seed(end.chain)),
+        ] {
+            out.put_u64(part.len() as u64);
+            out.put_slice(&part);
+        }
+        out.put_u32(crc_fast::crc32_iscsi(&out));
+        out.into()
+    }
+
+    /// `None` if the content is damaged, or belongs to another log.
+    fn decode_checkpoint(&self, bytes: &[u8]) -> Option<Checkpoint> {
+        let (mut body, crc) = bytes.split_last_chunk()?;
+        if crc_fast::crc32_iscsi(body).to_be_bytes() != *crc || body.try_get_u32().ok()? != MAGIC {
+            return None;
+        }
+        let block_crc = body.try_get_u32().ok()?;
+        let mut part = || {
+            let len = usize::try_from(body.try_get_u64().ok()?).ok()?;
+            body.split_off(..len)
+        };
+        let marker = CleanMarker::decode(part()?)?;
+        let epochs = part()?.chunks_exact(12).map(|mut entry| EpochEntry {
+            epoch: LeaderEpoch(entry.get_i32()),
+            start: Offset(entry.get_i64()),
+        });
+        let producers = producer_snapshot::decode(part()?)?;
+        let mark = marker.end.mark;
+        let seed = self.dir.index_seed(mark.chain);
+        let index = SegmentIndex::decode(part()?, part()?, part()?, part()?, seed, mark.position)?;
+        let (seed, interval) = (self.dir.seed(), self.config.index_interval_bytes);
+        Some(Checkpoint {
+            mark,
+            first_timestamp: marker.first_timestamp,
+            builder: IndexBuilder::resume(mark.segment, seed, interval, index, marker.end.index)?,
+            state: LogState {
+                epochs: EpochCache::from_entries(epochs),
+                producers: ProducerState::from_rows(Mono::default(), producers),
+            },
+            block_crc,
+        })
+    }
+
+    /// Scans the active segment from the checkpoint on. `None` if it must be read from its start.
+    pub(crate) async fn scan_from_checkpoint(
+        &mut self,
+        source: &mut Source<D>,
+        expected: &Expectation<'_>,
+    ) -> Option<(Scanned, IndexBuilder)> {
+        if !expected.has_checkpoint || !self.faulty().is_empty() {
+            return None;
+        }
+        let bytes = self.dir.read(names::CHECKPOINT).await.ok()??;
+        let checkpoint = self.decode_checkpoint(&bytes)?;
+        let mark = checkpoint.mark;
+        let (end, len) = (u64::from(mark.position), mark.position % BLOCK);
+        if !expected.can_prove(mark) || source.len() < end {
+            return None;
+        }
+        let block = source.bytes(end - u64::from(len), len as usize).await;
+        if crc_fast::crc32_iscsi(&block.ok()?) != checkpoint.block_crc
+            && !mutant!("STO-checkpoint/b")
+        {
+            return None;
+        }
+        let (scanned, builder) = scan_from(source, expected, checkpoint).await.ok()?;
+        // If the first stretch is torn, nothing has proven the checkpoint.
+        if !scanned.faulty.is_empty() || scanned.torn == Some(mark.position) {
+            return None;
+        }
+        self.checkpoints.newest = Some(mark);
+        Some((scanned, builder))
+    }
+
+    /// Whether recovery has used the checkpoint.
+    pub(crate) fn has_checkpoint(&self) -> bool {
+        self.checkpoints.newest.is_some()
+    }
+}
