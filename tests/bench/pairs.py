@@ -28,6 +28,7 @@ def options():
     add("--warm-up", type=float, default=2, help="seconds before that (default: 2)")
     add("--prime", type=float, default=60, help="seconds of load for Kafka's JIT compiler first (default: 60)")
     add("--rest", type=float, default=10, help="seconds in which idle nodes are measured first (default: 10)")
+    add("--quiet-partitions", type=int, default=0, metavar="N", help="first create a topic that nobody uses (N < 10,000)")
     add("--data", type=Path, help="a folder on the disk that you want to measure")
     add("--port", type=int, default=19000, help="the lowest port to use")
     add("--save", type=Path, metavar="DIR", help="keep the result of each run there, for `ottla bench compare`")
@@ -89,6 +90,12 @@ def compare(args, rows, stack):
         sides.append(Kafka("Kafka", folder, args.nodes, args.port).start(stack))
     elif args.against != "nothing":
         sides.append(Ottla("Other", folder, args.nodes, args.port).start(stack, args.against))
+    for side in sides if args.quiet_partitions else []:
+        create = ["create", "quiet", "-p", str(args.quiet_partitions), "-r", str(args.nodes)]
+        # The offsets come when all logs are open.
+        for words in (create, ["offsets", "quiet"]):
+            command = [args.ottla, "topic", *words, "-b", side.address, "--timeout", "10m"]
+            subprocess.run(command, env=plain_environment(), stdout=subprocess.DEVNULL, check=True)
     rests = [side.rest(args.rest) for side in sides]
     for side in sides:
         if side.is_kafka and args.prime:

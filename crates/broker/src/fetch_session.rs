@@ -3,21 +3,31 @@
 //! A session belongs to the connection that opened it. A client that reconnects is told that its session
 //! is unknown and opens a new one, as after an eviction; so no session outlives its client, and no state
 //! is shared between connections but the number of sessions, and of partitions in them.
+//!
+//! A fetch must not cost more because its session has thousands of quiet partitions. So a partition *rests* when
+//! its reader has everything, and fetches leave it out. It is awake again when the client names it, when its
+//! shard has news, and when the metadata change (docs/decisions/0052-resting-partitions.md).
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use protocol::Str;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-use types::{ErrorCode, Uuid};
+use types::{ErrorCode, Mono, NextOffset, Uuid};
+
+use crate::shard::{News, Reader};
 
 /// Sessions of one connection. Clients have one; whoever opens more loses the one that was not used for longest, and
 /// cannot have those of all others.
 const SESSIONS_MAX: usize = 8;
+/// Each resting partition is asked once in this time anyway, a few with each fetch.
+const REST_MS: u128 = 5_000;
 
 /// What a request says of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wanted {
+    /// Its number in the session, if there is one. Numbers are not used again.
+    pub number: Option<u64>,
     pub topic: Str,
     pub topic_id: Uuid,
     pub partition: i32,
@@ -65,12 +75,25 @@ pub(crate) struct Session {
     /// The epoch that the next request must carry.
     epoch: i32,
     uses_topic_ids: bool,
-    partitions: BTreeMap<Key, Cached>,
-    turns: BTreeMap<u64, Key>,
+    numbers: BTreeMap<Key, u64>,
+    partitions: BTreeMap<u64, Cached>,
     next_turn: u64,
+    pub news: Arc<News>,
+    /// What the answers of the resting partitions depend on.
+    view: Option<View>,
+    /// When resting partitions were last asked anyway, and the number of the next one.
+    round: (Mono, u64),
     /// One permit for each partition.
     places: OwnedSemaphorePermit,
     _slot: OwnedSemaphorePermit,
+}
+
+/// Who reads, and with which metadata.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct View {
+    pub metadata: NextOffset,
+    pub reader: Reader,
+    pub is_claim: bool,
 }
 
 /// Limits for the sessions of all connections together.
@@ -83,7 +106,7 @@ pub(crate) struct Slots {
 impl Slots {
     /// At most so many sessions, with as many partitions as fit into `bytes` of memory.
     pub fn new(sessions: usize, bytes: usize) -> Slots {
-        const PARTITION_BYTES: usize = size_of::<Cached>() + 2 * size_of::<Key>() + 64;
+        const PARTITION_BYTES: usize = size_of::<Cached>() + size_of::<Key>() + 96;
         let semaphore = |permits: usize| Arc::new(Semaphore::new(permits.min(u32::MAX as usize)));
         Slots {
             sessions: semaphore(sessions),
@@ -103,12 +126,27 @@ pub(crate) struct Sessions {
 
 /// How a fetch is to be answered.
 pub(crate) enum Kind {
-    /// All partitions, no session.
-    Full,
+    /// These partitions, no session.
+    Full(Vec<Wanted>),
     /// All partitions, and the session is opened.
     Opened(Arc<Mutex<Session>>),
     /// Only what changed.
     Incremental(Arc<Mutex<Session>>),
+}
+
+impl Kind {
+    pub fn session(&self) -> Option<MutexGuard<'_, Session>> {
+        match self {
+            Kind::Full(_) => None,
+            Kind::Opened(session) | Kind::Incremental(session) => Some(lock(session)),
+        }
+    }
+}
+
+fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
+    session
+        .lock()
+        .expect("nobody panics with a session in hand")
 }
 
 /// What a partition's answer must be compared by.
@@ -118,6 +156,8 @@ pub(crate) struct Answered {
     pub has_records: bool,
     /// Whether it tells the reader to do something else: to truncate, or to ask another replica.
     pub redirects: bool,
+    /// See [`crate::shard::FetchAnswer::is_settled`].
+    pub is_settled: bool,
     pub high_watermark: i64,
     pub log_start: i64,
 }
@@ -135,13 +175,7 @@ impl Sessions {
     /// The number of partitions of a session, 0 if there is no such session.
     pub fn partitions(&self, id: i32) -> usize {
         let found = self.open.iter().find(|(open, _)| *open == id);
-        found.map_or(0, |(_, session)| {
-            let session = session.lock();
-            session
-                .expect("nobody panics with a session in hand")
-                .partitions
-                .len()
-        })
+        found.map_or(0, |(_, session)| lock(session).partitions.len())
     }
 
     /// Takes a session out.
@@ -150,8 +184,7 @@ impl Sessions {
         Some(self.open.remove(at).1)
     }
 
-    /// Finds or opens the session that a request asks for, and brings it up to date. Gives the
-    /// partitions to read, in the order to serve them.
+    /// Finds or opens the session that a request asks for, and brings it up to date.
     ///
     /// # Errors
     /// 70 for an unknown session, 71 for one at another epoch, 106 when the client changes between
@@ -164,12 +197,12 @@ impl Sessions {
         wanted: Vec<Wanted>,
         forgotten: Vec<(Str, Uuid, i32)>,
         fresh_id: impl FnOnce() -> i32,
-    ) -> Result<(Kind, Vec<Wanted>), ErrorCode> {
+    ) -> Result<Kind, ErrorCode> {
         if epoch <= 0 {
             // -1 closes a session and 0 opens one; both replace the one named.
             self.take(session_id);
             if epoch < 0 {
-                return Ok((Kind::Full, wanted));
+                return Ok(Kind::Full(wanted));
             }
             if self.open.len() >= SESSIONS_MAX {
                 self.open.remove(0);
@@ -180,7 +213,7 @@ impl Sessions {
                 sessions.clone().try_acquire_owned(),
                 partitions.clone().try_acquire_many_owned(places),
             ) else {
-                return Ok((Kind::Full, wanted));
+                return Ok(Kind::Full(wanted));
             };
             let mut id = fresh_id();
             while id <= 0 || self.open.iter().any(|(open, _)| *open == id) {
@@ -190,27 +223,28 @@ impl Sessions {
                 id,
                 epoch: 1,
                 uses_topic_ids,
+                numbers: BTreeMap::new(),
                 partitions: BTreeMap::new(),
-                turns: BTreeMap::new(),
                 next_turn: 0,
+                news: Arc::default(),
+                view: None,
+                round: (Mono(0), 0),
                 places,
                 _slot: slot,
             };
-            for wanted in &wanted {
-                session.want(wanted.clone());
+            for wanted in wanted {
+                session.want(wanted);
             }
             let session = Arc::new(Mutex::new(session));
             self.open.push((id, session.clone()));
-            return Ok((Kind::Opened(session), wanted));
+            return Ok(Kind::Opened(session));
         }
         let session = self
             .take(session_id)
             .ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         self.open.push((session_id, session.clone()));
-        let order = {
-            let mut session = session
-                .lock()
-                .expect("nobody panics with a session in hand");
+        {
+            let mut session = lock(&session);
             if session.epoch != epoch {
                 return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
             }
@@ -233,9 +267,8 @@ impl Sessions {
                 self.open.pop();
                 return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
             }
-            session.in_order()
-        };
-        Ok((Kind::Incremental(session), order))
+        }
+        Ok(Kind::Incremental(session))
     }
 }
 
@@ -245,8 +278,16 @@ impl Session {
         self.id
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
     fn want(&mut self, mut wanted: Wanted) {
-        if let Some(cached) = self.partitions.get_mut(&Key::of(&wanted)) {
+        let known = self.numbers.get(&Key::of(&wanted)).copied();
+        let number = known.unwrap_or(self.next_turn);
+        wanted.number = Some(number);
+        self.news.awake().insert(number);
+        if let Some(cached) = self.partitions.get_mut(&number) {
             wanted.topic = cached.wanted.topic.clone();
             if wanted.current_leader_epoch != cached.wanted.current_leader_epoch {
                 cached.high_watermark = -1;
@@ -259,19 +300,15 @@ impl Session {
         }
         // The name lies in the request's frame, which would stay as long as the session.
         wanted.topic = wanted.topic.detached();
-        let key = Key::of(&wanted);
-        let turn = self.next_turn;
         self.next_turn += 1;
-        self.turns.insert(turn, key.clone());
-        self.partitions.insert(
-            key,
-            Cached {
-                wanted,
-                turn,
-                high_watermark: -1,
-                log_start: -1,
-            },
-        );
+        self.numbers.insert(Key::of(&wanted), number);
+        let cached = Cached {
+            wanted,
+            turn: number,
+            high_watermark: -1,
+            log_start: -1,
+        };
+        self.partitions.insert(number, cached);
     }
 
     /// Takes or returns permits, so that there is one for each partition. Returns whether there were enough.
@@ -287,22 +324,55 @@ impl Session {
     }
 
     fn forget(&mut self, key: &Key) {
-        if let Some(cached) = self.partitions.remove(key) {
-            self.turns.remove(&cached.turn);
+        if let Some(number) = self.numbers.remove(key) {
+            self.partitions.remove(&number);
+            self.news.awake().remove(&number);
         }
     }
 
-    fn in_order(&self) -> Vec<Wanted> {
-        self.turns
-            .values()
-            .map(|key| self.partitions[key].wanted.clone())
-            .collect()
+    /// The partitions that a fetch asks first, in the order to serve them. They rest from now on, unless
+    /// their shard or [`Session::must_answer`] says otherwise.
+    pub fn take_awake(&mut self, mut view: View, now: Mono) -> Vec<Wanted> {
+        let mut awake = std::mem::take(&mut *self.news.awake());
+        let count = self.partitions.len();
+        let (last, next) = self.round;
+        let mut due = count as u128 * now.since(last).as_millis() / REST_MS;
+        if self.view.as_ref() != Some(&view) {
+            if let Reader::Consumer { rack, .. } = &mut view.reader {
+                *rack = rack.detached();
+            }
+            (self.view, due) = (Some(view), u128::MAX);
+        }
+        let in_turn = (self.partitions.range(next..)).chain(self.partitions.range(..next));
+        for (number, _) in in_turn.take(usize::try_from(due).unwrap_or(count)) {
+            awake.insert(*number);
+            self.round = (now, number + 1);
+        }
+        self.in_order(&awake)
+    }
+
+    /// The partitions that have news since [`Session::take_awake`], and are not among `asked`. They stay awake,
+    /// because a follower's position counts only when a fetch asks first.
+    pub fn woken(&self, asked: &[Wanted]) -> Vec<Wanted> {
+        let mut woken = self.news.awake().clone();
+        for number in asked.iter().flat_map(|it| it.number) {
+            woken.remove(&number);
+        }
+        self.in_order(&woken)
+    }
+
+    fn in_order(&self, numbers: &BTreeSet<u64>) -> Vec<Wanted> {
+        let mut found: Vec<_> = numbers
+            .iter()
+            .flat_map(|it| self.partitions.get(it))
+            .collect();
+        found.sort_unstable_by_key(|cached| cached.turn);
+        found.into_iter().map(|it| it.wanted.clone()).collect()
     }
 
     /// Whether a partition's answer belongs into an incremental response, and remembers it.
     pub fn must_answer(&mut self, wanted: &Wanted, answered: Answered) -> bool {
-        let key = Key::of(wanted);
-        let Some(cached) = self.partitions.get_mut(&key) else {
+        let Some(cached) = wanted.number.and_then(|it| self.partitions.get_mut(&it)) else {
             return false;
         };
         let mut must = answered.has_records;
@@ -319,10 +389,11 @@ impl Session {
             must = true;
         }
         if answered.has_records {
-            self.turns.remove(&cached.turn);
             cached.turn = self.next_turn;
             self.next_turn += 1;
-            self.turns.insert(cached.turn, key);
+        }
+        if must || !answered.is_settled {
+            self.news.awake().extend(wanted.number);
         }
         must
     }
@@ -334,6 +405,7 @@ mod tests {
 
     fn wanted(partition: i32, fetch_offset: i64) -> Wanted {
         Wanted {
+            number: None,
             topic: Str::from("t"),
             topic_id: Uuid::ZERO,
             partition,
@@ -351,6 +423,7 @@ mod tests {
             error: ErrorCode::NONE,
             has_records: false,
             redirects: false,
+            is_settled: true,
             high_watermark,
             log_start: 0,
         }
@@ -360,38 +433,77 @@ mod tests {
         order.iter().map(|wanted| wanted.partition).collect()
     }
 
+    /// What a fetch asks first.
+    fn awake(kind: &Kind, metadata: i64, ms: i64) -> Vec<Wanted> {
+        let reader = Reader::Consumer {
+            isolation: crate::shard::Isolation::Committed,
+            rack: Str::new(),
+        };
+        let view = View {
+            metadata: NextOffset(metadata),
+            reader,
+            is_claim: false,
+        };
+        kind.session()
+            .unwrap()
+            .take_awake(view, Mono(0).after_ms(ms))
+    }
+
+    fn opened(count: i32) -> (Sessions, Kind) {
+        let mut sessions = Sessions::new(Slots::new(1, 1 << 20));
+        let all = (0..count).map(|it| wanted(it, 0)).collect();
+        let kind = sessions.begin(0, 0, false, all, vec![], || 42).unwrap();
+        (sessions, kind)
+    }
+
     #[test]
     fn only_changes_are_answered_and_the_served_go_last() {
-        let mut sessions = Sessions::new(Slots::new(1, 1 << 20));
-        let all = vec![wanted(0, 0), wanted(1, 0), wanted(2, 0)];
-        let Ok((Kind::Opened(session), order)) = sessions.begin(0, 0, false, all, vec![], || 42)
-        else {
-            panic!("a session opens")
-        };
+        let (mut sessions, kind) = opened(3);
+        let order = awake(&kind, 0, 0);
         assert_eq!(partitions(&order), [0, 1, 2]);
         {
-            let mut session = session.lock().unwrap();
-            assert!(session.must_answer(&wanted(0, 0), quiet(5)));
-            assert!(!session.must_answer(&wanted(0, 0), quiet(5)));
-            assert!(session.must_answer(&wanted(0, 0), quiet(6)));
+            let mut session = kind.session().unwrap();
+            assert!(session.must_answer(&order[0], quiet(5)));
+            assert!(!session.must_answer(&order[0], quiet(5)));
+            assert!(session.must_answer(&order[0], quiet(6)));
             let served = Answered {
                 has_records: true,
                 ..quiet(6)
             };
-            assert!(session.must_answer(&wanted(0, 0), served));
+            assert!(session.must_answer(&order[0], served));
         }
-        let (_, order) = sessions
-            .begin(
-                42,
-                1,
-                false,
-                vec![wanted(1, 9)],
-                vec![(Str::from("t"), Uuid::ZERO, 2)],
-                || 0,
-            )
-            .unwrap_or_else(|_| panic!("the session goes on"));
+        let forgotten = vec![(Str::from("t"), Uuid::ZERO, 2)];
+        let kind = sessions.begin(42, 1, false, vec![wanted(1, 9)], forgotten, || 0);
+        let order = awake(&kind.unwrap(), 0, 0);
         assert_eq!(partitions(&order), [1, 0]);
         assert_eq!(order[0].fetch_offset, 9);
+    }
+
+    #[test]
+    fn quiet_partitions_rest() {
+        let (_sessions, kind) = opened(1_000);
+        let fetch = |metadata, ms| {
+            let asked = awake(&kind, metadata, ms);
+            for wanted in &asked {
+                let answered = Answered {
+                    is_settled: wanted.partition != 7,
+                    ..quiet(0)
+                };
+                kind.session().unwrap().must_answer(wanted, answered);
+            }
+            partitions(&asked)
+        };
+        assert_eq!((fetch(0, 0).len(), fetch(0, 0).len()), (1_000, 1_000));
+        assert_eq!(fetch(0, 1), [7]);
+        assert_eq!(fetch(0, 10), [0, 1, 7]);
+        assert_eq!(fetch(0, 15), [2, 7]);
+
+        let asked = awake(&kind, 0, 15);
+        kind.session().unwrap().news.awake().extend([7, 500]);
+        assert_eq!(partitions(&kind.session().unwrap().woken(&asked)), [500]);
+        assert_eq!(fetch(0, 15), [7, 500]);
+        assert_eq!(fetch(1, 15).len(), 1_000, "the metadata have changed");
+        assert_eq!(fetch(1, 15), [7]);
     }
 
     #[test]
@@ -406,9 +518,8 @@ mod tests {
         let opened = sessions.begin(0, 0, false, vec![of_frame(0)], vec![], || 1);
         assert!(opened.is_ok());
         drop(opened);
-        let (_, order) = sessions
-            .begin(1, 1, false, vec![of_frame(5)], vec![], || 0)
-            .unwrap_or_else(|_| panic!("the session goes on"));
+        let kind = sessions.begin(1, 1, false, vec![of_frame(5)], vec![], || 0);
+        let order = awake(&kind.unwrap(), 0, 0);
         assert_eq!(order[0].fetch_offset, 5);
         assert!(frame.is_unique(), "the session holds its frame");
     }
@@ -419,7 +530,7 @@ mod tests {
         let mut sessions = Sessions::new(slots.clone());
         for id in 1..=50 {
             let opened = sessions.begin(0, 0, false, vec![wanted(0, 0)], vec![], || id);
-            assert!(matches!(opened, Ok((Kind::Opened(_), _))));
+            assert!(matches!(opened, Ok(Kind::Opened(_))));
             // The first is in use all the time.
             assert!(sessions.begin(1, id, false, vec![], vec![], || 0).is_ok());
         }
@@ -439,9 +550,9 @@ mod tests {
         let named = |partitions: std::ops::Range<i32>| partitions.map(|it| wanted(it, 0)).collect();
         let mut sessions = Sessions::new(slots.clone());
         let opened = sessions.begin(0, 0, false, named(0..11), vec![], || 1);
-        assert!(matches!(opened, Ok((Kind::Full, wanted)) if wanted.len() == 11));
+        assert!(matches!(opened, Ok(Kind::Full(wanted)) if wanted.len() == 11));
         let opened = sessions.begin(0, 0, false, named(0..6), vec![], || 1);
-        assert!(matches!(opened, Ok((Kind::Opened(_), _))));
+        assert!(matches!(opened, Ok(Kind::Opened(_))));
         drop(opened);
         assert_eq!(slots.partitions.available_permits(), 4);
         let forgotten = vec![(Str::from("t"), Uuid::ZERO, 0)];
@@ -456,27 +567,23 @@ mod tests {
 
     #[test]
     fn an_error_is_answered_and_so_is_what_follows_it() {
-        let mut sessions = Sessions::new(Slots::new(1, 1 << 20));
-        let Ok((Kind::Opened(session), _)) =
-            sessions.begin(0, 0, false, vec![wanted(0, 0)], vec![], || 1)
-        else {
-            panic!("a session opens")
-        };
-        let mut session = session.lock().unwrap();
-        assert!(session.must_answer(&wanted(0, 0), quiet(5)));
+        let (_sessions, kind) = opened(1);
+        let only = &awake(&kind, 0, 0)[0];
+        let mut session = kind.session().unwrap();
+        assert!(session.must_answer(only, quiet(5)));
         let failed = Answered {
             error: ErrorCode::NOT_LEADER_OR_FOLLOWER,
             ..quiet(5)
         };
-        assert!(session.must_answer(&wanted(0, 0), failed));
-        assert!(session.must_answer(&wanted(0, 0), quiet(5)));
-        assert!(!session.must_answer(&wanted(0, 0), quiet(5)));
+        assert!(session.must_answer(only, failed));
+        assert!(session.must_answer(only, quiet(5)));
+        assert!(!session.must_answer(only, quiet(5)));
     }
 
     #[test]
     fn wrong_sessions_are_refused() {
         let mut sessions = Sessions::new(Slots::new(1, 1 << 20));
-        let refused = |result: Result<(Kind, Vec<Wanted>), ErrorCode>| result.err();
+        let refused = |result: Result<Kind, ErrorCode>| result.err();
         assert_eq!(
             refused(sessions.begin(9, 3, false, vec![], vec![], || 1)),
             Some(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)
@@ -497,7 +604,7 @@ mod tests {
         // The one slot is taken: the client is served without a session.
         assert!(matches!(
             sessions.begin(0, 0, false, vec![wanted(0, 0)], vec![], || 10),
-            Ok((Kind::Full, _))
+            Ok(Kind::Full(_))
         ));
     }
 }

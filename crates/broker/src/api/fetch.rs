@@ -40,6 +40,9 @@ needs!(FetchRequest: Read on Topic, ClusterAction on Cluster);
 /// How long unused read-ahead data stays in memory, at least.
 const IDLE_MS: i64 = 5_000;
 
+/// A question, its answer, and whether that is settled.
+type Told = (Wanted, PartitionData, bool);
+
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest) -> Reply {
     let (config, listener) = (&call.context.config, call.listener());
     let is_of_quorum = request.replica_state.replica_id >= 0
@@ -96,8 +99,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
         forgotten,
         fresh_id,
     );
-    let (kind, wanted) = match begun {
-        Ok(begun) => begun,
+    let kind = match begun {
+        Ok(kind) => kind,
         Err(error) => {
             let response = FetchResponse {
                 error_code: error.0,
@@ -126,7 +129,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
             .min(quota_bytes_max),
         deadline: session_end.map_or(deadline, |end| end.min(deadline)),
         may_wait: request.max_wait_ms > 0,
-        wanted,
+        wanted: Vec::new(),
         held: call.held.take(),
         span: call.peer.span.clone(),
     };
@@ -204,6 +207,7 @@ fn wanted(topics: Vec<FetchTopic>, is_follower: bool) -> Vec<Wanted> {
                 false => (-1, i64::MAX),
             };
             let wanted = Wanted {
+                number: None,
                 topic: topic.topic.clone(),
                 topic_id: topic.topic_id,
                 partition: partition.partition,
@@ -334,7 +338,7 @@ impl<E: Env> Poll<E> {
                 // Consumers give up after a corrupt message. Here another replica will take over.
                 data.error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
             }
-            out.push((wanted, data));
+            out.push((wanted, data, answer.is_settled));
         }
         if let Some(span) = &self.span {
             describe(span, &self.context.image(), &out);
@@ -353,8 +357,8 @@ impl<E: Env> Poll<E> {
 }
 
 /// Adds the partitions that have records or an error to the span of a fetch.
-fn describe(span: &Recording, image: &Image, answers: &[(Wanted, PartitionData)]) {
-    for (wanted, data) in answers {
+fn describe(span: &Recording, image: &Image, answers: &[Told]) {
+    for (wanted, data, _) in answers {
         let error = ErrorCode(data.error_code);
         if !error.is_none() || data.records.as_ref().is_some_and(|it| !it.is_empty()) {
             let (topic, offset) = ((wanted.topic_id, &*wanted.topic), Some(wanted.fetch_offset));
@@ -383,18 +387,11 @@ async fn read_with_aborted<D: Disk>(
     Ok((read, aborted))
 }
 
-fn respond(kind: Kind, answers: Vec<(Wanted, PartitionData)>) -> FetchResponse {
+fn respond(kind: Kind, answers: Vec<Told>) -> FetchResponse {
     let mut response = FetchResponse::default();
-    let mut session = match &kind {
-        Kind::Full => None,
-        Kind::Opened(session) | Kind::Incremental(session) => Some(
-            session
-                .lock()
-                .expect("nobody panics with a session in hand"),
-        ),
-    };
+    let mut session = kind.session();
     let incremental = matches!(kind, Kind::Incremental(_));
-    for (wanted, data) in answers {
+    for (wanted, data, is_settled) in answers {
         if let Some(session) = &mut session {
             let answered = Answered {
                 error: ErrorCode(data.error_code),
@@ -403,6 +400,7 @@ fn respond(kind: Kind, answers: Vec<(Wanted, PartitionData)>) -> FetchResponse {
                     .as_ref()
                     .is_some_and(|records| !records.is_empty()),
                 redirects: data.diverging_epoch.epoch >= 0 || data.preferred_read_replica >= 0,
+                is_settled,
                 high_watermark: data.high_watermark,
                 log_start: data.log_start_offset,
             };

@@ -199,6 +199,7 @@ impl<E: Env> Leaders<E> {
                 },
                 partitions: vec![FetchPartition {
                     index: 0,
+                    number: None,
                     partition: id,
                     offset,
                     bytes_max: 1,

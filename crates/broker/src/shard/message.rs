@@ -19,7 +19,7 @@ use storage::error::ReadError;
 use storage::read::ReadPlan;
 use storage::time_lookup::{MaxTimePlan, TimePlan};
 use storage::transactions::AbortedPlan;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 use types::{
     BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionEpoch, TimestampMs,
     TopicPartition,
@@ -125,7 +125,7 @@ pub(crate) enum Isolation {
 }
 
 /// The sender of a fetch.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reader {
     Consumer {
         isolation: Isolation,
@@ -159,7 +159,7 @@ pub(crate) struct Fetch<D: env::Disk> {
     pub partitions: Vec<FetchPartition>,
     /// Notified when one of the partitions has new records. Weak, because the fetch may be answered
     /// before.
-    pub waiter: Weak<Notify>,
+    pub waiter: Weak<super::News>,
     pub reply: oneshot::Sender<Vec<FetchAnswer<D>>>,
 }
 
@@ -167,6 +167,8 @@ pub(crate) struct Fetch<D: env::Disk> {
 pub(crate) struct FetchPartition {
     /// The index in the request.
     pub index: usize,
+    /// Its number in the fetch session, if there is one.
+    pub number: Option<u64>,
     pub partition: TopicPartition,
     pub offset: Offset,
     pub bytes_max: usize,
@@ -189,6 +191,8 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     pub producers: Vec<partition::ProducerRow>,
     /// Whether the reader needs this answer at once, even without records.
     pub has_news: bool,
+    /// Whether the same question would get the same answer until the partition wakes the reader.
+    pub is_settled: bool,
     /// The aborted transactions in the records, for `Isolation::Committed`.
     pub aborted: Option<AbortedPlan<D>>,
     pub plan: Option<ReadPlan<D>>,
@@ -274,6 +278,7 @@ impl<D: env::Disk> FetchAnswer<D> {
             preferred_replica: None,
             producers: Vec::new(),
             has_news: false,
+            is_settled: false,
             aborted: None,
             plan: None,
         }

@@ -53,6 +53,7 @@ pub(crate) use reads::read_error;
 pub(crate) use recovery::{Tally, log_recovery};
 pub use sample::{LogSample, ReplicaSample};
 pub(crate) use transactions::WriteMarker;
+pub(crate) use waiting::News;
 
 use compaction::Compactions;
 use coordinator::Event;

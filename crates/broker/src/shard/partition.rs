@@ -239,6 +239,10 @@ impl<E: Env> Partition<E> {
                         break;
                     }
                     self.followers.wake();
+                    if !types::mutant!("FET-rest") {
+                        // The next fetch must find the batch if it is acknowledged by then.
+                        self.consumers.end_rest();
+                    }
                     self.schedule_flush(work);
                 }
                 Effect::Sync { upto, .. } => {
@@ -289,6 +293,7 @@ impl<E: Env> Partition<E> {
                     by_request,
                 });
                 self.followers.wake();
+                self.consumers.end_rest();
             }
             Effect::Appended { token, result } => self.appended(work, token, result),
             Effect::Deleted { token, result } => self.deleted(token, result),

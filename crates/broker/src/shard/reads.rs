@@ -21,24 +21,31 @@ impl<E: Env> Partition<E> {
         wanted: &FetchPartition,
         budget: Budget,
     ) -> FetchAnswer<E::Disk> {
-        match &fetch.reader {
+        let mut answer = match &fetch.reader {
             Reader::Follower(follower) => {
                 if fetch.is_claim {
                     self.follower_fetched(work, *follower, wanted);
                 }
-                self.followers.add(&fetch.waiter);
+                self.followers.add(&fetch.waiter, wanted.number);
                 self.read_for_follower(work, follower.id, wanted, budget)
             }
             Reader::Consumer { isolation, rack } => {
                 // The records may already be there and only need a sync.
                 self.sync_for_readers(work);
-                self.consumers.add(&fetch.waiter);
+                self.consumers.add(&fetch.waiter, wanted.number);
                 match work.config.followers_serve && !rack.is_empty() {
                     true => self.read_by_rack(work, rack, wanted, (*isolation).into(), budget),
                     false => self.read_as_leader(wanted, (*isolation).into(), budget),
                 }
             }
-        }
+        };
+        let end = self.replica.log_end();
+        // A follower needs more than one fetch to join the ISR.
+        let is_joining =
+            matches!(fetch.reader, Reader::Follower(it) if !self.registration.isr.contains(&it.id));
+        answer.is_settled =
+            wanted.offset == end.position() && answer.high_watermark == end && !is_joining;
+        answer
     }
 
     /// A follower in the ISR serves the consumer. The leader sends it to a follower in its rack.

@@ -1,7 +1,7 @@
 //! Those who wait for a partition: requests for their results, and fetches for records.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use partition::Acks;
 use tokio::sync::Notify;
@@ -60,27 +60,66 @@ impl Requests {
     }
 }
 
-/// Fetches that wait for news. A fetch that was answered meanwhile has dropped its `Notify`.
+/// What partitions tell a fetch, or all fetches of a session.
+#[derive(Debug, Default)]
+pub(crate) struct News {
+    pub arrived: Notify,
+    /// The partitions of the session that do not rest, by their numbers in it.
+    awake: Mutex<BTreeSet<u64>>,
+}
+
+impl News {
+    pub fn awake(&self) -> MutexGuard<'_, BTreeSet<u64>> {
+        self.awake.lock().expect("no holder of this lock panics")
+    }
+}
+
+/// Fetches and sessions that wait for news. One that has ended meanwhile has dropped its [`News`].
 #[derive(Default)]
-pub(crate) struct Fetches(Vec<Weak<Notify>>);
+pub(crate) struct Fetches {
+    /// A session comes with the number that this partition has in it.
+    waiting: Vec<(Weak<News>, Option<u64>)>,
+    may_rest: bool,
+}
 
 impl Fetches {
-    pub fn add(&mut self, fetch: &Weak<Notify>) {
-        if self.0.len() == self.0.capacity() {
-            self.0.retain(|fetch| fetch.strong_count() > 0);
+    pub fn add(&mut self, news: &Weak<News>, number: Option<u64>) {
+        if self.waiting.len() == self.waiting.capacity() {
+            self.waiting.retain(|(news, _)| news.strong_count() > 0);
         }
-        if !self.0.iter().any(|known| known.ptr_eq(fetch)) {
-            self.0.push(fetch.clone());
+        match self.waiting.iter_mut().find(|it| it.0.ptr_eq(news)) {
+            Some(known) => known.1 = number,
+            None => self.waiting.push((news.clone(), number)),
         }
+        self.may_rest |= number.is_some();
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(|fetch| fetch.strong_count() == 0)
+        self.waiting
+            .iter()
+            .all(|(news, _)| news.strong_count() == 0)
+    }
+
+    /// The next fetch of each session must ask this partition. A fetch that waits goes on waiting.
+    pub fn end_rest(&mut self) {
+        if !std::mem::take(&mut self.may_rest) {
+            return;
+        }
+        for (news, number) in &self.waiting {
+            if let Some((number, news)) = number.and_then(|it| Some((it, news.upgrade()?))) {
+                news.awake().insert(number);
+            }
+        }
     }
 
     pub fn wake(&mut self) {
-        for fetch in self.0.drain(..).filter_map(|fetch| fetch.upgrade()) {
-            fetch.notify_one();
+        self.end_rest();
+        for news in self
+            .waiting
+            .drain(..)
+            .filter_map(|(news, _)| news.upgrade())
+        {
+            news.arrived.notify_one();
         }
     }
 }

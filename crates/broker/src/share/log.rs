@@ -7,13 +7,13 @@ use env::Env;
 use protocol::Str;
 use share::partition::AbortedTransaction;
 use storage::error::ReadError;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, mutant};
 
 use crate::context::Context;
 use crate::shard::{
-    Budget, Fetch, FetchAnswer, FetchPartition, Isolation, OffsetFound, OffsetQuery, OffsetSpec,
-    Reader, ShardMessage, read_error,
+    Budget, Fetch, FetchAnswer, FetchPartition, Isolation, News, OffsetFound, OffsetQuery,
+    OffsetSpec, Reader, ShardMessage, read_error,
 };
 
 /// The size of a read, unless its first batch is larger.
@@ -43,7 +43,7 @@ impl<E: Env> Log<'_, E> {
         &self,
         offset: Offset,
         bytes: usize,
-        news: Weak<Notify>,
+        news: Weak<News>,
     ) -> Result<Found, ErrorCode> {
         let answer = self.plan(offset, bytes, news).await?;
         match answer.error {
@@ -116,7 +116,7 @@ impl<E: Env> Log<'_, E> {
         &self,
         offset: Offset,
         bytes: usize,
-        waiter: Weak<Notify>,
+        waiter: Weak<News>,
     ) -> Result<FetchAnswer<E::Disk>, ErrorCode> {
         let (reply, answers) = oneshot::channel();
         let fetch = Fetch {
@@ -131,6 +131,7 @@ impl<E: Env> Log<'_, E> {
             },
             partitions: vec![FetchPartition {
                 index: 0,
+                number: None,
                 partition: self.partition,
                 offset,
                 bytes_max: bytes,

@@ -34,6 +34,7 @@ mod quotas;
 mod replication;
 mod revocations;
 mod rights;
+mod sessions;
 mod slow;
 mod snapshots;
 mod upgrade;

@@ -34,6 +34,7 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-growing", replication::a_partition_takes_records_while_it_gets_its_second_replica),
     ("OTT-c", replication::records_that_a_full_disk_takes_back_do_not_stay_on_a_follower),
     ("CTL-05", quorum::a_lost_heartbeat_is_repeated_within_the_session),
+    ("FET-rest", crate::sessions::an_acknowledged_record_is_in_the_next_fetch_of_a_session),
     ("REP-36", bad_input::a_produce_without_an_answer_that_fails_ends_the_connection),
     ("SHR-patience", queues::new_records_do_not_wait_long_for_a_share_coordinator),
     ("SHR-slow", queues::new_records_do_not_wait_long_for_the_disk_of_another_partition),

@@ -6,19 +6,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use env::{Disk, Either3, Env, race3};
+use env::{Clock, Disk, Either3, Env, race3};
+use futures_util::FutureExt;
 use protocol::FetchResponse;
-use protocol::fetch_response::PartitionData;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 use types::{ErrorCode, Mono, NextOffset, Offset, PartitionIndex, TopicPartition};
 
 use crate::api::epoch_if_known;
 use crate::context::Context;
-use crate::fetch_session::{Kind, Wanted};
+use crate::fetch_session::{Kind, View, Wanted};
 use crate::guard::{Access, ClusterAction, Read, Topic, with_partition};
 use crate::memory::Held;
 use crate::monitor::Recording;
-use crate::shard::{Budget, Fetch, FetchAnswer, FetchPartition, Reader, ShardMessage};
+use crate::shard::{Budget, Fetch, FetchAnswer, FetchPartition, News, Reader, ShardMessage};
 use crate::wait::{rare_pause, waited_enough};
 
 /// Most bytes that are read for a fetch while memory is short. Slow clients can take so much in time.
@@ -36,6 +36,7 @@ pub(super) struct Poll<E: Env> {
     pub(super) bytes_max: usize,
     pub(super) deadline: Mono,
     pub(super) may_wait: bool,
+    /// The partitions that it has asked so far.
     pub(super) wanted: Vec<Wanted>,
     /// Memory of the request, and then of its answer.
     pub(super) held: Held,
@@ -49,12 +50,12 @@ impl<E: Env> Poll<E> {
         + size_of::<FetchPartition>()
         + size_of::<usize>()
         + size_of::<FetchAnswer<E::Disk>>()
-        + size_of::<(Wanted, PartitionData)>();
+        + size_of::<super::Told>();
 
     /// Waits for records and reads them. Returns them with the memory that they hold.
     pub(super) async fn run(
         mut self,
-        kind: Kind,
+        mut kind: Kind,
         superseded: Option<oneshot::Receiver<()>>,
     ) -> (FetchResponse, Held) {
         let mut superseded = std::pin::pin!(async {
@@ -65,24 +66,24 @@ impl<E: Env> Poll<E> {
         });
         rare_pause(&self.context.env, "fetch reaches its shards late", 10).await;
         let mut is_claim = self.is_claim;
-        let waiter = Arc::new(Notify::new());
+        let (waiter, has_partitions) = self.choose_partitions(&mut kind);
         let answers = loop {
             let answers = self.ask(&waiter, std::mem::take(&mut is_claim)).await;
             let urgent = answers
                 .iter()
                 .any(|a| !a.error.is_none() || a.diverging.is_some() || a.has_news);
-            if !self.may_wait
-                || self.wanted.is_empty()
-                || urgent
-                || bytes(&answers) >= self.bytes_min
-            {
+            if !self.may_wait || !has_partitions || urgent || bytes(&answers) >= self.bytes_min {
                 break answers;
             }
             let enough = waited_enough(&self.context.env, self.held.account(), self.deadline);
-            let woken = race3(waiter.notified(), &mut superseded, enough).await;
+            let woken = race3(waiter.arrived.notified(), &mut superseded, enough).await;
             if !matches!(woken, Either3::First(())) {
                 // The last look is what the client gets, however little.
                 break answers;
+            }
+            if let Some(session) = kind.session() {
+                let woken = session.woken(&self.wanted);
+                self.wanted.extend(woken);
             }
         };
         drop(waiter);
@@ -93,8 +94,27 @@ impl<E: Env> Poll<E> {
         (self.read(kind, answers).await, held)
     }
 
+    /// Sets the partitions to ask first. Returns where news arrive, and whether there can be any.
+    fn choose_partitions(&mut self, kind: &mut Kind) -> (Arc<News>, bool) {
+        if let Kind::Full(wanted) = kind {
+            self.wanted = std::mem::take(wanted);
+        }
+        let Some(mut session) = kind.session() else {
+            return (Arc::default(), !self.wanted.is_empty());
+        };
+        // Earlier news are among the partitions that are awake.
+        let _ = session.news.arrived.notified().now_or_never();
+        let view = View {
+            metadata: self.context.image().position().0,
+            reader: self.reader.clone(),
+            is_claim: self.is_claim,
+        };
+        self.wanted = session.take_awake(view, self.context.env.clock().mono());
+        (session.news.clone(), !session.is_empty())
+    }
+
     /// Asks every shard concerned, one after another, so that the byte limit is kept over all of them.
-    async fn ask(&self, waiter: &Arc<Notify>, is_claim: bool) -> Vec<FetchAnswer<E::Disk>> {
+    async fn ask(&self, waiter: &Arc<News>, is_claim: bool) -> Vec<FetchAnswer<E::Disk>> {
         let image = self.context.image();
         // A fetch can wait for longer than a right lasts.
         let access = self.access.renewed(&self.context);
@@ -127,6 +147,7 @@ impl<E: Env> Poll<E> {
             match found {
                 Ok(topic_id) => asked.push(FetchPartition {
                     index,
+                    number: wanted.number,
                     partition: TopicPartition {
                         topic_id,
                         partition: PartitionIndex(wanted.partition),

@@ -9,10 +9,11 @@ use std::sync::{Arc, Weak};
 use env::{Env, Spawner};
 use protocol::Str;
 use share::partition::{Input, LogRead, Refusal, Rules};
-use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use types::{ErrorCode, Mono, Offset, TopicPartition};
 
 use super::{Done, Task};
+use crate::shard::News;
 use crate::share::basket::Basket;
 use crate::share::log::{Found, Log, READ_BYTES};
 use crate::wait::pause;
@@ -35,7 +36,7 @@ pub(super) struct Fetches {
     kept: Option<Kept>,
     /// The log has nothing from this offset on, until `news` is notified.
     log_end: Option<Offset>,
-    news: Arc<Notify>,
+    news: Arc<News>,
     next_check: Mono,
     pub is_reading: bool,
     /// Whether the partition has got records since that read began.
@@ -102,7 +103,7 @@ impl Fetches {
 
     /// Returns when the partition has new records.
     pub async fn news(&mut self) {
-        self.news.notified().await;
+        self.news.arrived.notified().await;
         (self.log_end, self.has_news) = (None, true);
     }
 }
@@ -254,7 +255,7 @@ async fn read_log<E: Env>(
     log: &Log<'_, E>,
     offset: Offset,
     basket: Option<Weak<Basket>>,
-    news: Weak<Notify>,
+    news: Weak<News>,
     rules: Rules,
 ) -> ReadDone {
     let (context, mut turn, mut bytes) = (log.context, None, 0);
