@@ -10,12 +10,18 @@
 mod common;
 
 use std::fs;
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::thread;
 
 use client::{Client, ProducerRecord};
 use common::{Node, Ran, TempDir, shell};
 use env_tokio::{Runtime, RuntimeOptions};
+use protocol::ApiKey;
 
 /// Everything about a record but its offset.
 const CONTENT: &str =
@@ -103,6 +109,101 @@ impl Site {
         entries.map(|it| it.unwrap().path()).collect()
     }
 }
+
+/// A proxy before the old node. It stops `backup create` at a chosen request, while the cluster changes.
+struct Gate {
+    /// The APIs that have yet to be seen, in this order, and whom to tell then.
+    awaited: Arc<Mutex<(Vec<ApiKey>, Sender<Sender<()>>)>>,
+    stopped: Receiver<Sender<()>>,
+}
+
+impl Gate {
+    fn new() -> (Site, Gate) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let mut old = Node::start_with(|command| {
+            small(command);
+            command.arg(format!("-Xadvertised.listeners=PLAINTEXT://{address}"));
+        });
+        let behind = std::mem::replace(&mut old.bootstrap, address);
+        let (tell, stopped) = channel();
+        let awaited = Arc::new(Mutex::new((Vec::new(), tell)));
+        let gate = Gate {
+            awaited: awaited.clone(),
+            stopped,
+        };
+        thread::spawn(move || {
+            for mut client in listener.incoming().flatten() {
+                let Ok(mut node) = TcpStream::connect(&behind) else {
+                    return;
+                };
+                let (mut answers, mut back) =
+                    (node.try_clone().unwrap(), client.try_clone().unwrap());
+                thread::spawn(move || {
+                    (
+                        io::copy(&mut answers, &mut back),
+                        back.shutdown(Shutdown::Both),
+                    )
+                });
+                let awaited = awaited.clone();
+                thread::spawn(move || {
+                    while let Ok(request) = read_request(&mut client) {
+                        if request[14..].starts_with(b"gated") {
+                            let (apis, tell) = &mut *awaited.lock().unwrap();
+                            let is_it = |api: &mut ApiKey| request[4..6] == api.0.to_be_bytes();
+                            if apis.pop_if(is_it).is_some() && apis.is_empty() {
+                                let (go, wait) = channel();
+                                tell.send(go).unwrap();
+                                let _ = wait.recv();
+                            }
+                        }
+                        let _ = node.write_all(&request);
+                    }
+                    node.shutdown(Shutdown::Both)
+                });
+            }
+        });
+        let (new, dir) = (Node::start_with(small), TempDir::new());
+        (Site { old, new, dir }, gate)
+    }
+
+    /// Makes a backup, and runs `script` just before the last of these requests.
+    #[track_caller]
+    fn back_up(&self, site: &Site, apis: &[ApiKey], script: &str) -> Ran {
+        self.awaited.lock().unwrap().0 = apis.iter().rev().copied().collect();
+        thread::scope(|scope| {
+            let created =
+                scope.spawn(|| site.run(&site.old, "ottla backup create b --client-id gated"));
+            let go = self
+                .stopped
+                .recv_timeout(std::time::Duration::from_secs(200))
+                .unwrap();
+            site.on_old(script);
+            drop(go);
+            created.join().unwrap()
+        })
+    }
+}
+
+/// With its size.
+fn read_request(client: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut size = [0; 4];
+    client.read_exact(&mut size)?;
+    let mut request = size.to_vec();
+    request.resize(4 + u32::from_be_bytes(size) as usize, 0);
+    client.read_exact(&mut request[4..])?;
+    Ok(request)
+}
+
+#[track_caller]
+fn expect_said(ran: Ran, code: i32, part: &str) {
+    assert!(ran.stderr.contains(part), "{part}: {}", ran.stderr);
+    ran.expect(code);
+}
+
+const FIRST_FETCH: &[ApiKey] = &[ApiKey::LIST_GROUPS, ApiKey::FETCH];
+/// Compacts as soon as a later record arrives.
+const EAGER: &str = "cleanup.policy=compact segment.ms=1 min.cleanable.dirty.ratio=0";
 
 #[test]
 fn a_restore_brings_back_records_groups_settings_and_rights() {
@@ -477,4 +578,226 @@ fn a_restore_leaves_the_settings_of_an_intact_topic() {
         ottla topic describe lost
         ottla config get --topic live retention.ms | grep 123456789012",
     );
+}
+
+/// As the source connectors of Kafka Connect do it.
+#[test]
+fn a_position_in_a_compacted_topic_is_not_ahead_of_its_data() {
+    let (site, gate) = Gate::new();
+    let write =
+        |row| format!("echo {row} | ottla produce data; echo {row} | ottla produce positions -k k");
+    site.on_old("ottla topic create data; ottla topic create positions -c cleanup.policy=compact");
+    site.on_old(&write(1));
+    let restored = || {
+        site.on_new(
+            "ottla backup restore b > /dev/null
+            for topic in data positions; do ottla consume $topic --until-end | tail -n 1; done",
+        )
+    };
+    gate.back_up(&site, FIRST_FETCH, &write(2)).expect(0);
+    assert_eq!(restored(), "1\n1\n");
+    // Between the ends of the two topics.
+    let mut between = [ApiKey::LIST_OFFSETS; 4];
+    between[0] = ApiKey::LIST_GROUPS;
+    gate.back_up(&site, &between, &write(3)).expect(0);
+    assert_eq!(restored(), "3\n2\n");
+}
+
+#[test]
+fn compaction_under_the_copy_loses_no_key() {
+    let (site, gate) = Gate::new();
+    site.on_old(&format!(
+        "ottla topic create t; ottla config set --topic t {EAGER}; echo old | ottla produce t -k k"
+    ));
+    let replace = "echo new | ottla produce t -k k
+        eventually 'echo - | ottla produce t -k tick; test -z $(ottla consume t --until-end | grep old)'";
+    expect_said(
+        gate.back_up(&site, FIRST_FETCH, replace),
+        0,
+        "t-0 was compacted during",
+    );
+    site.on_new("ottla backup restore b; ottla consume t --until-end | grep new");
+}
+
+#[test]
+fn results_in_a_topic_that_is_made_while_the_backup_begins_are_in_it() {
+    let (site, gate) = Gate::new();
+    site.on_old("ottla topic create in; seq 5 | ottla produce in; ottla group seek app --to 0 --topic in --yes");
+    let work = "ottla topic create out; seq 5 | ottla produce out; ottla group seek app --to 5 --topic in --yes";
+    gate.back_up(&site, &[ApiKey::LIST_GROUPS], work).expect(0);
+    site.on_new("ottla backup restore b");
+    assert_eq!(site.expect_same_records("out"), 5);
+    // The offset 5 is read, and then belongs to a topic that is gone.
+    let again = "ottla topic delete in --yes; ottla topic create in; seq 9 | ottla produce in";
+    let created = gate.back_up(
+        &site,
+        &[ApiKey::OFFSET_FETCH, ApiKey::DESCRIBE_CONFIGS],
+        again,
+    );
+    assert!(
+        created
+            .expect(0)
+            .contains("14 records of 2 topics, 0 groups")
+    );
+}
+
+#[test]
+fn a_topic_that_is_deleted_meanwhile_is_left_out_unless_it_is_the_last() {
+    let (site, gate) = Gate::new();
+    site.on_old(
+        "ottla topic create kept; ottla topic create gone -p 9; seq 3 | ottla produce kept
+        seq 50 | ottla produce gone; ottla group seek g --to start --topic gone --yes",
+    );
+    let created = gate.back_up(&site, FIRST_FETCH, "ottla topic delete gone --yes");
+    assert!(
+        created.stdout.contains("3 records of 1 topic, 0 groups"),
+        "{}",
+        created.stderr
+    );
+    expect_said(created, 0, "topic gone was deleted");
+    let created = gate.back_up(&site, FIRST_FETCH, "ottla topic delete kept --yes");
+    expect_said(created, 1, "no backup was made");
+}
+
+#[test]
+fn only_the_records_of_aborted_transactions_stay_out() {
+    let site = Site::new();
+    site.on_old("ottla topic create t");
+    let runtime = Runtime::new(&RuntimeOptions::default()).unwrap();
+    runtime.block_on(async {
+        let client = Client::new(runtime.env(), &site.old.bootstrap).unwrap();
+        let mut producers = Vec::new();
+        for id in ["a", "b", "c"] {
+            producers.push(client.transactional_producer(id).await.unwrap());
+        }
+        for _ in 0..2 {
+            let mut open = Vec::new();
+            for (producer, value) in producers.iter_mut().zip(["aborted", "kept", "aborted"]) {
+                let transaction = producer.begin().await.unwrap();
+                let sent = transaction.send(ProducerRecord::new("t", value)).await;
+                sent.unwrap().await.unwrap();
+                open.push(transaction);
+            }
+            open.pop().unwrap().abort().await.unwrap();
+            open.pop().unwrap().commit().await.unwrap();
+            open.pop().unwrap().abort().await.unwrap();
+        }
+    });
+    site.back_up();
+    site.on_new("ottla backup restore b");
+    assert_eq!(site.on_new("ottla consume t --until-end"), "kept\nkept\n");
+}
+
+#[test]
+fn restored_defaults_do_not_reach_other_topics() {
+    let site = Site::new();
+    site.on_old("ottla config set --all-brokers log.retention.ms=3600000; ottla topic create mine; ottla backup create b");
+    let restore = |more| site.run(&site.new, &format!("ottla backup restore b {more}"));
+    site.on_new("ottla topic create theirs");
+    expect_said(
+        restore(""),
+        3,
+        "config set --all-brokers log.retention.ms=3600000",
+    );
+    site.on_new("ottla config get --topic theirs retention.ms | grep 604800000; ottla topic delete theirs --yes");
+    expect_said(
+        restore("--dry-run"),
+        0,
+        "all brokers: log.retention.ms=3600000",
+    );
+    expect_said(restore(""), 0, "restored the defaults");
+    // The original has no retention of its own.
+    site.on_old("ottla config unset --all-brokers log.retention.ms");
+    expect_said(
+        site.run(&site.old, "ottla backup restore b"),
+        3,
+        "they can change mine",
+    );
+}
+
+#[test]
+fn acls_come_last_and_can_be_restored_without_topics() {
+    let mut site = Site::new();
+    site.on_old(
+        "ottla topic create t; ottla group seek g --to start --topic t --yes; ottla acl create alice read group:g
+        ottla backup create b; ottla acl delete alice read group:g --yes; seq 3 | ottla produce t
+        ottla backup restore b --skip topics; eventually 'ottla acl list | grep alice'",
+    );
+    // Here the ACL takes the group away from this client.
+    site.new = Node::start_with(|command| {
+        small(command);
+        command.args([
+            "-Xsuper.users=User:admin",
+            "-Xallow.everyone.if.no.acl.found=true",
+        ]);
+    });
+    expect_said(
+        site.run(&site.new, "ottla backup restore b"),
+        0,
+        "restored group g",
+    );
+}
+
+#[test]
+fn a_topic_that_compaction_has_emptied_does_not_count_as_whole() {
+    let site = Site::new();
+    site.on_old(&format!(
+        "ottla topic create t -c segment.ms=1
+        for i in 1 2 3; do echo $i | ottla produce t -k k; done; ottla backup create b
+        ottla config set --topic t {EAGER}
+        eventually 'test -z $(ottla consume t --until-end | grep 1)'
+        ottla config set --topic t cleanup.policy=delete"
+    ));
+    expect_said(
+        site.run(&site.old, "ottla backup restore b"),
+        7,
+        "has deleted records",
+    );
+}
+
+#[test]
+fn an_empty_topic_gets_the_settings_of_the_backup_and_a_restored_one_keeps_its_own() {
+    let site = Site::new();
+    site.on_old("ottla topic create t -c segment.ms=7654321; seq 3 | ottla produce t; ottla backup create b");
+    site.on_new(
+        "ottla topic create t -c delete.retention.ms=0 -c segment.ms=1234567
+        ottla backup restore b --set segment.ms= --set retention.ms=-1
+        ottla config get --topic t delete.retention.ms | grep 86400000
+        ottla config get --topic t segment.ms | grep 604800000
+        ottla backup restore b
+        ottla config get --topic t retention.ms | grep -e ' -1 '",
+    );
+}
+
+#[test]
+fn a_file_that_full_has_left_behind_is_not_trusted_again() {
+    Site::new().on_old(
+        "ottla topic create t; seq 5 | ottla produce t; ottla backup create b; first=$(ls b/records)
+        seq 6 10 | ottla produce t; ottla backup create b
+        echo damage >> b/records/$(ls b/records | grep -v $first)
+        ottla backup create b --full; ottla topic trim t --before 5 --yes
+        ottla backup create b; ottla backup verify b",
+    );
+}
+
+#[test]
+fn the_newest_backup_is_the_last_one_made() {
+    let site = Site::new();
+    site.on_old("ottla topic create t; ottla backup create b");
+    // A wrong clock has made the first backup.
+    let created = site.run(
+        &site.old,
+        "cd b/backups; name=$(ls); mv $name 2999${name:4}; cd ../..; seq 3 | ottla produce t; ottla backup create b",
+    );
+    expect_said(created, 0, "check the clocks");
+    site.on_old("touch b/backups/{2020-db,notes}.json; ottla backup prune b --keep 1 --yes; rm b/backups/{2020-db,notes}.json");
+    site.on_new("ottla backup restore b");
+    assert_eq!(site.expect_same_records("t"), 3);
+    // `--full` passes only a damaged backup: one that cannot be read may be of another cluster.
+    let created = site.run(
+        &site.old,
+        r#"echo '{"format": 2}' > later; mv later b/backups/30000101T000000.000Z-$(sha256sum < later | cut -c 1-8).json
+        ottla backup create b --full"#,
+    );
+    expect_said(created, 1, "needs a newer version");
 }

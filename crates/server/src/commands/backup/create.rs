@@ -1,10 +1,14 @@
 //! `ottla backup create`
+//!
+//! One rule gives the order: a position is read before the records that it stands for. Otherwise a restored application
+//! would skip input whose results are not in the backup. Positions are the offsets of groups, and records in compacted
+//! topics. So the offsets come first, then the list of topics, the ends of compacted topics, and the other ends.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use client::admin::{ConfigEntry, Resource, ResourceKind};
 use client::{Admin, TopicPartition};
@@ -13,14 +17,14 @@ use metadata::configs::MIN_INSYNC_REPLICAS;
 use protocol::Str;
 use types::ErrorCode;
 
-use super::download::{Download, Source};
+use super::download::Download;
 use super::manifest::{
-    self, CHUNKS, Committed, Configs, Damaged, Group, Manifest, Quota, Rule, Topic,
+    self, CHUNKS, Chunk, Committed, Configs, Damaged, Group, Manifest, Quota, Rule, Topic,
 };
 use super::restore::is_loading;
 use super::store::{Location, Store};
 use super::stored::Listed;
-use super::{Part, in_parallel, moment};
+use super::{Part, leader, moment};
 use crate::completion;
 use crate::connect::{self, Connect};
 use crate::exit::{Exit, Failure};
@@ -59,16 +63,19 @@ pub(super) struct Create {
     /// Leave these parts out.
     #[arg(long, value_name = "PART,...", value_delimiter = ',')]
     skip: Vec<Part>,
-    /// Copy all records again. This replaces damaged files.
+    /// Copy all records again, so that this backup has no damaged file of an earlier one.
     #[arg(long)]
     full: bool,
-    /// How long to wait for open transactions, behind which groups may have written their results.
+    /// How long to wait for open transactions, behind which applications may have written their results.
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = connect::timeout)]
     wait: Duration,
     /// Go on although the newest backup in the location is of another cluster.
     #[arg(long)]
     new_cluster: bool,
 }
+
+/// A topic of the cluster, and what the manifest says about it. That has no partitions yet.
+pub(super) type Described = (client::Topic, Topic);
 
 rows! {
     /// A new backup.
@@ -110,11 +117,8 @@ async fn create(
     store: &Store,
     args: &Create,
 ) -> Result<(Created, Option<String>)> {
-    let previous = newest(store, args.full).await?;
-    let stored = match args.full {
-        true => BTreeSet::new(),
-        false => store.list(CHUNKS).await?.into_iter().collect(),
-    };
+    let ids = Manifest::ids(store).await?;
+    let previous = newest(store, &ids, args.full).await?;
     let cluster = admin.describe_cluster(false).await;
     let cluster = cluster.map_err(|it| Failure::client("describing the cluster", &it))?;
     let mut manifest = Manifest {
@@ -123,81 +127,56 @@ async fn create(
         created_ms: jiff::Timestamp::now().as_millisecond(),
         ..Manifest::default()
     };
-    let all = admin.list_topics().await;
-    let all = all.map_err(|it| Failure::client("listing topics", &it))?;
+    let all = list(admin).await?;
     if let Some(previous) = previous.as_ref().filter(|_| !args.new_cluster) {
         check_same_cluster(store, previous, &manifest.cluster_id, &all)?;
     }
-    let previous = previous.filter(|_| !args.full).unwrap_or_default();
-    let mut sources = Vec::new();
-    for topic in chosen(all, &args.topic)? {
-        let entries = configs(admin, ResourceKind::Topic, &topic.name).await;
-        let what = format!("reading the settings of topic {}", topic.name);
-        let entries = entries.map_err(|it| Failure::client(&what, &it))?;
-        let saved = describe(&topic, &entries);
-        if is_loading(&saved.configs) {
-            let what = format!("the restore of topic {} is not complete", topic.name);
-            let next =
-                "run that restore again, delete the topic, or name the others with `--topic`";
-            bail!(Failure::new(Exit::Precondition, what).next(next));
-        }
-        let before = previous.topics.get(&*topic.name);
-        let before = before.filter(|it| it.id == saved.id && !it.is_compacted());
-        let is_compacted = saved.is_compacted();
-        sources.extend(
-            topic
-                .partitions
-                .keys()
-                .enumerate()
-                .map(|(place, number)| Source {
-                    at: TopicPartition::new(topic.name.clone(), *number),
-                    topic_id: topic.id,
-                    is_compacted,
-                    end: 0,
-                    previous: before.and_then(|it| it.partitions.get(place)),
-                }),
-        );
-        manifest.topics.insert(topic.name.to_string(), saved);
-    }
-    // Offsets come before the ends: what a group has written for the records that it has committed is then in the backup.
+    check_named(&all, &args.topic)?;
     add_parts(admin, &mut manifest, &args.skip).await?;
-    let partitions = sources.iter().map(|it| it.at.clone()).collect();
-    let has_groups = !manifest.groups.is_empty();
-    if has_groups {
-        check_not_grown(admin, &sources).await?;
-    }
-    let wait = if has_groups {
-        args.wait
-    } else {
-        Duration::ZERO
-    };
-    let (ends, held_back) = moment::ends(admin, partitions, wait).await?;
-    if has_groups {
-        manifest.held_back = held_back;
-    }
-    for source in &mut sources {
-        source.end = ends[&source.at];
-    }
+    let mut previous = previous.filter(|_| !args.full).unwrap_or_default();
+    // Another file may be one that `--full` was run for.
+    let mut stored: BTreeSet<_> = previous.chunks().map(Chunk::name).collect();
+    let files = store.list(CHUNKS).await?;
+    stored.retain(|name| files.binary_search(name).is_ok());
     let download = Download {
         store,
-        stored,
+        stored: RefCell::new(stored),
         written_bytes: Cell::new(0),
         progress: RefCell::new(Progress::new("copied", false)),
     };
-    let copied = in_parallel(admin, sources, async |admin, source| {
-        let topic = source.at.topic.clone();
-        Ok((topic, download.partition(admin, source).await?))
-    });
-    for (name, partition) in copied.await? {
-        let topic = manifest.topics.get_mut(&*name);
-        topic
-            .expect("it was added above")
-            .partitions
-            .push(partition);
+    // A compacted topic is always read again: a tombstone can come and go between two backups. That is done before
+    // the ends are chosen. What is left to read then is so new that compaction has hardly ever changed it.
+    previous.topics.retain(|_, it| !it.is_compacted());
+    let mut compacted = chosen(admin, all.clone(), args).await?;
+    compacted.retain(|(_, it)| it.is_compacted());
+    let none = (BTreeMap::new(), BTreeMap::new());
+    let early = download.topics(admin, compacted, &none.0, &none.1).await?;
+    previous.topics.extend(early);
+
+    if !args.skip.contains(&Part::Groups) {
+        manifest.groups = groups(admin, args).await.map_err(unread("groups"))?;
     }
+    let (topics, ends) = topics_and_ends(admin, args, &mut manifest.held_back).await?;
+    manifest.topics = download
+        .topics(admin, topics, &ends, &previous.topics)
+        .await?;
+    ensure!(
+        !all.iter().any(|it| args.wants(&it.name)) || !manifest.topics.is_empty(),
+        "no backup was made: all topics were deleted meanwhile"
+    );
+    // The offsets may be those of an earlier topic with the same name.
+    let first_ids: BTreeMap<_, _> = all.iter().map(|it| (&*it.name, it.id)).collect();
+    manifest.groups.retain(|_, group| {
+        group.offsets.retain(|it| {
+            let first = first_ids.get(&*it.topic);
+            let saved = manifest.topics.get(&it.topic);
+            saved.is_some_and(|saved| first.is_none_or(|id| id.to_string() == saved.id))
+        });
+        !group.offsets.is_empty()
+    });
     let present = manifest::check_present(store, manifest.chunks()).await;
     present.context("no backup was made (has `ottla backup prune` run meanwhile?)")?;
-    let id = manifest.save(store).await?;
+    let id = manifest.save(store, ids.last()).await?;
     let created = Created {
         backup: Listed::of(id, &manifest),
         written_bytes: download.written_bytes.get(),
@@ -205,27 +184,33 @@ async fn create(
     Ok((created, manifest.warning()))
 }
 
-/// A group may have written its results to a partition that was added before its offsets were read.
-async fn check_not_grown(admin: &mut Admin<TokioEnv>, sources: &[Source<'_>]) -> Result<()> {
-    let mut counts = BTreeMap::new();
-    for source in sources {
-        *counts.entry(&source.at.topic).or_insert(0) += 1;
+/// Lists the topics and finds their ends. Adds the partitions that a transaction holds back to `held_back`.
+async fn topics_and_ends(
+    admin: &mut Admin<TokioEnv>,
+    args: &Create,
+    held_back: &mut Vec<String>,
+) -> Result<(Vec<Described>, BTreeMap<TopicPartition, i64>)> {
+    let all = list(admin).await?;
+    let mut topics = chosen(admin, all, args).await?;
+    topics.sort_by_key(|(_, it)| !it.is_compacted());
+    let until = admin.cluster().now().after(args.wait);
+    let mut ends = BTreeMap::new();
+    for alike in topics.chunk_by(|a, b| a.1.is_compacted() == b.1.is_compacted()) {
+        let alike = alike.iter().map(|(topic, _)| topic).collect();
+        ends.extend(moment::ends(admin, alike, until, held_back).await?);
     }
-    let topics = admin.list_topics().await;
-    for topic in topics.map_err(|it| Failure::client("listing topics", &it))? {
-        if (counts.get(&topic.name)).is_some_and(|count| *count < topic.partitions.len()) {
-            let what = format!(
-                "no backup was made: topic {} has just got more partitions",
-                topic.name
-            );
-            bail!(Failure::new(Exit::Failed, what).next("run the command again"));
-        }
-    }
-    Ok(())
+    Ok((topics, ends))
 }
 
-async fn newest(store: &Store, skips_damaged: bool) -> Result<Option<Manifest>> {
-    for id in Manifest::ids(store).await?.iter().rev() {
+pub(super) async fn list(admin: &mut Admin<TokioEnv>) -> Result<Vec<client::Topic>> {
+    let all = admin.list_topics().await;
+    let mut all = all.map_err(|it| Failure::client("listing topics", &it))?;
+    all.retain(|it| !it.internal);
+    Ok(all)
+}
+
+async fn newest(store: &Store, ids: &[String], skips_damaged: bool) -> Result<Option<Manifest>> {
+    for id in ids.iter().rev() {
         match Manifest::load(store, id).await {
             Err(error) if skips_damaged && error.is::<Damaged>() => tell!("{error:#}"),
             loaded => {
@@ -264,18 +249,68 @@ fn check_same_cluster(
     bail!(Failure::new(Exit::Precondition, what).next(next))
 }
 
-fn chosen(mut topics: Vec<client::Topic>, names: &[String]) -> Result<Vec<client::Topic>> {
-    topics.retain(|it| !it.internal);
+fn check_named(topics: &[client::Topic], names: &[String]) -> Result<()> {
     if let Some(name) = (names.iter()).find(|name| topics.iter().all(|it| *it.name != ***name)) {
         let what = format!("there is no topic `{name}`, or it is internal");
         bail!(Failure::new(Exit::NotFound, what).next("`ottla topic list` shows the topics"));
     }
-    topics.retain(|it| names.is_empty() || names.iter().any(|name| **name == *it.name));
+    Ok(())
+}
+
+impl Create {
+    fn wants(&self, topic: &str) -> bool {
+        !self.skip.contains(&Part::Topics)
+            && (self.topic.is_empty() || self.topic.iter().any(|it| it == topic))
+    }
+}
+
+async fn chosen(
+    admin: &mut Admin<TokioEnv>,
+    mut topics: Vec<client::Topic>,
+    args: &Create,
+) -> Result<Vec<Described>> {
+    topics.retain(|it| args.wants(&it.name));
+    let topics = describe(admin, topics).await?;
+    if let Some((topic, _)) = topics.iter().find(|(_, it)| is_loading(&it.configs)) {
+        let what = format!("the restore of topic {} is not complete", topic.name);
+        let next = "run that restore again, delete the topic, or name the others with `--topic`";
+        bail!(Failure::new(Exit::Precondition, what).next(next));
+    }
     Ok(topics)
 }
 
-/// A topic without its records.
-pub(super) fn describe(topic: &client::Topic, entries: &[ConfigEntry]) -> Topic {
+/// Reads the settings of the topics. Leaves out those that were deleted meanwhile.
+pub(super) async fn describe(
+    admin: &mut Admin<TokioEnv>,
+    topics: Vec<client::Topic>,
+) -> Result<Vec<Described>> {
+    let resources: Vec<_> = topics
+        .iter()
+        .map(|it| Resource::topic(it.name.clone()))
+        .collect();
+    let mut answers = BTreeMap::new();
+    // An answer has the defaults, too: some KB for each topic.
+    for some in resources.chunks(200) {
+        let asked = admin.describe_configs(some, None, false, false).await;
+        let asked = asked.map_err(|it| Failure::client("reading the settings of topics", &it))?;
+        answers.extend(asked.into_iter().map(|(resource, it)| (resource.name, it)));
+    }
+    let mut described = Vec::new();
+    for topic in topics {
+        let what = format!("reading the settings of topic {}", topic.name);
+        match answers.remove(&topic.name).context(what.clone())? {
+            Ok(entries) => {
+                let saved = saved(&topic, &entries);
+                described.push((topic, saved));
+            }
+            Err(_) if leader::is_deleted(admin, &topic.name, topic.id).await => {}
+            Err(error) => bail!(Failure::client(&what, &error)),
+        }
+    }
+    Ok(described)
+}
+
+fn saved(topic: &client::Topic, entries: &[ConfigEntry]) -> Topic {
     let replicas = topic.partitions.values().map(|it| it.replicas.len()).min();
     Topic {
         id: topic.id.to_string(),
@@ -289,31 +324,30 @@ pub(super) fn describe(topic: &client::Topic, entries: &[ConfigEntry]) -> Topic 
     }
 }
 
+fn unread(part: &'static str) -> impl Fn(client::Error) -> Failure {
+    move |error| {
+        let failure = Failure::client(&format!("reading the {part}"), &error);
+        match failure.exit {
+            Exit::NotAuthorised => failure.next(format!("get the right, or add `--skip {part}`")),
+            _ => failure,
+        }
+    }
+}
+
 async fn add_parts(
     admin: &mut Admin<TokioEnv>,
     manifest: &mut Manifest,
     skip: &[Part],
 ) -> Result<()> {
-    let failed = |part: &'static str| {
-        move |error: client::Error| {
-            let failure = Failure::client(&format!("reading the {part}"), &error);
-            match failure.exit {
-                Exit::NotAuthorised => {
-                    failure.next(format!("get the right, or add `--skip {part}`"))
-                }
-                _ => failure,
-            }
-        }
-    };
     if !skip.contains(&Part::Defaults) {
         let entries = configs(admin, ResourceKind::Broker, &Str::new()).await;
         // How many replicas must be in sync depends on the size of a cluster.
-        manifest.defaults = values(&entries.map_err(failed("defaults"))?, |it| {
+        manifest.defaults = values(&entries.map_err(unread("defaults"))?, |it| {
             it.config_source == OF_ALL_BROKERS && *it.name != *MIN_INSYNC_REPLICAS
         });
     }
     if !skip.contains(&Part::Quotas) {
-        for ((entity, kind), value) in admin.list_quotas().await.map_err(failed("quotas"))? {
+        for ((entity, kind), value) in admin.list_quotas().await.map_err(unread("quotas"))? {
             let parts = entity.parts();
             let parts = parts.map(|(kind, name)| (kind.to_string(), name.map(|it| it.to_string())));
             manifest.quotas.push(Quota {
@@ -326,21 +360,18 @@ async fn add_parts(
     if !skip.contains(&Part::Acls) {
         manifest.acls = match admin.list_acls().await {
             Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Vec::new(),
-            acls => acls.map_err(failed("acls"))?.iter().map(Rule::of).collect(),
+            acls => acls.map_err(unread("acls"))?.iter().map(Rule::of).collect(),
         };
-        let users = admin.list_users().await.map_err(failed("acls"))?;
+        let users = admin.list_users().await.map_err(unread("acls"))?;
         manifest.users = users.keys().map(Str::to_string).collect();
-    }
-    if !skip.contains(&Part::Groups) {
-        manifest.groups = (groups(admin, &manifest.topics).await).map_err(failed("groups"))?;
     }
     Ok(())
 }
 
-/// The groups that have offsets in `topics`.
+/// The groups that have offsets in the wanted topics.
 async fn groups(
     admin: &mut Admin<TokioEnv>,
-    topics: &BTreeMap<String, Topic>,
+    args: &Create,
 ) -> client::Result<BTreeMap<String, Group>> {
     let mut groups = BTreeMap::new();
     for listed in moment::groups(admin).await? {
@@ -351,7 +382,7 @@ async fn groups(
         }
         let mut group = Group::default();
         for (at, committed) in admin.group_offsets(id, None).await? {
-            if topics.contains_key(&*at.topic) {
+            if args.wants(&at.topic) {
                 let committed = committed?;
                 group.offsets.push(Committed {
                     topic: at.topic.to_string(),

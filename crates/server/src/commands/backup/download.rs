@@ -1,66 +1,148 @@
-//! Copies the committed records of one partition into chunks.
+//! Copies the committed records of partitions into chunks.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use env::{Either, race};
 use env_tokio::TokioEnv;
 use protocol::fetch_response::PartitionData;
 use records::filter::{Filtered, retain};
 use records::{Batch, BatchError, Batches, ControlRecord, TransactionResult};
 use types::{ErrorCode, Uuid};
 
-use super::leader;
-use super::manifest::{BATCH_BYTES_MAX, CHUNKS, Chunk, Partition, sha256};
+use super::create::Described;
+use super::manifest::{BATCH_BYTES_MAX, CHUNKS, Chunk, Partition, Topic, sha256};
 use super::store::Store;
+use super::{in_parallel, leader};
 use crate::exit::Failure;
+use crate::output::tell;
 use crate::progress::Progress;
 
 const CHUNK_BYTES: usize = 16 << 20;
 /// How often a partition is begun, if its log changes under the copy.
 const TRIES: usize = 3;
+const WATCH_PAUSE: Duration = Duration::from_secs(1);
 
 /// What the partitions of a backup have in common.
 pub(super) struct Download<'a> {
     pub store: &'a Store,
     /// The names of the chunks that need not be written.
-    pub stored: BTreeSet<String>,
+    pub stored: RefCell<BTreeSet<String>>,
     pub written_bytes: Cell<u64>,
     pub progress: RefCell<Progress>,
 }
 
-pub(super) struct Source<'a> {
-    pub at: TopicPartition,
-    pub topic_id: Uuid,
-    pub is_compacted: bool,
-    /// The last stable offset when the backup began.
-    pub end: i64,
-    /// The partition in the backup before this one.
-    pub previous: Option<&'a Partition>,
+struct Source<'a> {
+    at: TopicPartition,
+    topic_id: Uuid,
+    is_compacted: bool,
+    /// A last stable offset. `None` for the one that the partition has when its copy begins.
+    end: Option<i64>,
+    /// An earlier copy.
+    previous: Option<&'a Partition>,
 }
 
 impl Download<'_> {
-    pub async fn partition(
+    /// Copies the topics in their order, each partition up to its entry in `ends`. Takes over what `previous` has.
+    /// Leaves out the topics that are deleted meanwhile.
+    pub async fn topics(
+        &self,
+        admin: &mut Admin<TokioEnv>,
+        topics: Vec<Described>,
+        ends: &BTreeMap<TopicPartition, i64>,
+        previous: &BTreeMap<String, Topic>,
+    ) -> Result<BTreeMap<String, Topic>> {
+        let (mut sources, mut copies) = (Vec::new(), BTreeMap::new());
+        for (topic, saved) in topics {
+            let is_compacted = saved.is_compacted();
+            let before = previous.get(&*topic.name);
+            let before = before.filter(|it| it.id == saved.id && it.is_compacted() == is_compacted);
+            for (place, number) in topic.partitions.keys().enumerate() {
+                let at = TopicPartition::new(topic.name.clone(), *number);
+                sources.push(Source {
+                    end: ends.get(&at).copied(),
+                    at,
+                    topic_id: topic.id,
+                    is_compacted,
+                    previous: before.and_then(|it| it.partitions.get(place)),
+                });
+            }
+            copies.insert(topic.name.to_string(), saved);
+        }
+        let copied = in_parallel(admin, sources, async |admin, source| {
+            let name = source.at.topic.clone();
+            Ok((name, self.unless_deleted(admin, source).await?))
+        });
+        for (name, partition) in copied.await? {
+            match (copies.get_mut(&*name), partition) {
+                (Some(topic), Some(partition)) => topic.partitions.push(partition),
+                (Some(_), None) => {
+                    tell!("topic {name} was deleted during the backup, and is left out");
+                    copies.remove(&*name);
+                }
+                (None, _) => {}
+            }
+        }
+        Ok(copies)
+    }
+
+    /// Requests for a deleted topic would be repeated until their timeout. So a second client watches the topic.
+    async fn unless_deleted(
+        &self,
+        admin: &mut Admin<TokioEnv>,
+        source: Source<'_>,
+    ) -> Result<Option<Partition>> {
+        let (name, id) = (source.at.topic.clone(), source.topic_id);
+        if leader::is_deleted(admin, &name, id).await {
+            return Ok(None);
+        }
+        let cluster = &*admin.cluster();
+        let mut watcher = Admin::new(cluster.env(), cluster.options().clone());
+        let deletion = async {
+            tokio::time::sleep(WATCH_PAUSE).await;
+            while !leader::is_deleted(&mut watcher, &name, id).await {
+                tokio::time::sleep(WATCH_PAUSE).await;
+            }
+        };
+        match race(self.partition(admin, source), deletion).await {
+            Either::First(Err(_)) if leader::is_deleted(admin, &name, id).await => Ok(None),
+            Either::First(copied) => copied.map(Some),
+            Either::Second(()) => Ok(None),
+        }
+    }
+
+    async fn partition(
         &self,
         admin: &mut Admin<TokioEnv>,
         mut source: Source<'_>,
     ) -> Result<Partition> {
         let at = source.at.clone();
         let find = async |admin: &mut Admin<TokioEnv>, place| {
-            let found = leader::offsets(admin, [at.clone()], place, Isolation::ReadCommitted);
+            let found = leader::offsets(admin, vec![at.clone()], place, Isolation::ReadCommitted);
             anyhow::Ok(found.await?[&at])
         };
-        for _ in 0..TRIES {
+        for tried in 0..TRIES {
             let start = find(admin, OffsetSpec::Earliest).await?;
-            let copied = self.try_from(admin, &source, start).await;
+            let end = match source.end {
+                Some(end) if tried == 0 => end,
+                // The log may have been truncated.
+                end => (find(admin, OffsetSpec::Latest).await?).min(end.unwrap_or(i64::MAX)),
+            };
+            let copied = self.try_from(admin, &source, start..end).await;
             if let Some(partition) = copied.with_context(|| format!("cannot copy {at}"))? {
+                if source.is_compacted && source.end.is_some() && partition.end > end.max(start) {
+                    tell!(
+                        "{at} was compacted during the backup, so it has later records than the other partitions"
+                    );
+                }
                 return Ok(partition);
             }
             source.previous = None;
-            source.end = find(admin, OffsetSpec::Latest).await?;
         }
         bail!("cannot copy {at}: its records are deleted faster than they are copied");
     }
@@ -70,7 +152,7 @@ impl Download<'_> {
         &self,
         admin: &mut Admin<TokioEnv>,
         source: &Source<'_>,
-        start: i64,
+        Range { start, end }: Range<i64>,
     ) -> Result<Option<Partition>> {
         let mut partition = Partition {
             start,
@@ -80,13 +162,14 @@ impl Download<'_> {
             chunks: Vec::new(),
         };
         if let Some(previous) = source.previous
-            && self.is_usable(previous, source, start)
+            && self.is_usable(previous, start, end)
             && has_same_end(admin, source, previous).await?
         {
             // A chunk must not have deleted records, so the rest of the first one is read again.
             let mut chunks = previous.chunks.iter();
             if let Some(cut) = chunks.find(|it| it.start < start && start < it.end)
-                && !self.extend(admin, source, &mut partition, cut.end).await?
+                && !(self.extend(admin, source, &mut partition, cut.end).await?
+                    && partition.end == cut.end)
             {
                 return Ok(None);
             }
@@ -95,17 +178,15 @@ impl Download<'_> {
             (partition.end, partition.last_epoch) = (previous.end, previous.last_epoch);
             partition.last_crc = previous.last_crc;
         }
-        let is_whole = self.extend(admin, source, &mut partition, source.end);
+        let is_whole = self.extend(admin, source, &mut partition, end);
         Ok(is_whole.await?.then_some(partition))
     }
 
-    /// A compacted log is always read again: a tombstone can come and go between two backups.
-    fn is_usable(&self, previous: &Partition, source: &Source<'_>, start: i64) -> bool {
+    fn is_usable(&self, previous: &Partition, start: i64, end: i64) -> bool {
         let mut needed = previous.chunks.iter().filter(|it| it.start >= start);
-        !source.is_compacted
-            && (previous.start..previous.end).contains(&start)
-            && previous.end <= source.end
-            && needed.all(|it| self.stored.contains(&it.name()))
+        (previous.start..previous.end).contains(&start)
+            && previous.end <= end
+            && needed.all(|it| self.stored.borrow().contains(&it.name()))
     }
 
     /// Adds the records up to `end`. Returns whether the log still fits to `partition`.
@@ -129,11 +210,7 @@ impl Download<'_> {
                     }
                     _ => return Ok(false),
                 };
-            if source.is_compacted {
-                // Compaction may have removed a record for a newer one. Without that, the key would be missing.
-                end = end.max(data.last_stable_offset);
-            }
-            for batch in committed(data, partition, end)? {
+            for batch in committed(data, partition, &mut end, source.is_compacted)? {
                 let records = u64::from(batch.header().records_count.unsigned_abs());
                 let bytes = batch.bytes().len();
                 self.progress.borrow_mut().add(records, bytes as u64);
@@ -167,8 +244,9 @@ impl Download<'_> {
             bytes: bytes.len() as u64,
             oldest_ms: headers().map(|it| it.max_timestamp.0).min().unwrap_or(-1),
         };
-        if !self.stored.contains(&chunk.name()) {
+        if !self.stored.borrow().contains(&chunk.name()) {
             self.store.put(CHUNKS, chunk.name(), bytes).await?;
+            self.stored.borrow_mut().insert(chunk.name());
             self.written_bytes.update(|sum| sum + chunk.bytes);
         }
         Ok(chunk)
@@ -189,7 +267,15 @@ async fn has_same_end(
 }
 
 /// The batches before `end` with records that a `read_committed` consumer gets. Advances the end of `partition`.
-fn committed(data: PartitionData, partition: &mut Partition, end: i64) -> Result<Vec<Batch>> {
+///
+/// Compaction removes a record for a newer one, which can lie after `end`. Without that one the key would be missing.
+/// So a gap in a compacted log moves `end` to the last stable offset.
+fn committed(
+    data: PartitionData,
+    partition: &mut Partition,
+    end: &mut i64,
+    is_compacted: bool,
+) -> Result<Vec<Batch>> {
     let mut aborted = data.aborted_transactions.unwrap_or_default();
     aborted.sort_by_key(|it| std::cmp::Reverse(it.first_offset));
     let mut aborting = BTreeSet::new();
@@ -200,12 +286,16 @@ fn committed(data: PartitionData, partition: &mut Partition, end: i64) -> Result
             batch => batch?,
         };
         let (header, from) = (*batch.header(), partition.end);
-        if header.base_offset.0.max(from) >= end {
-            partition.end = from.max(end);
+        let (first, last) = (header.base_offset.0, header.last_offset().0);
+        let has_gap = first > from || i64::from(header.records_count) <= last - first;
+        if is_compacted && has_gap && from < *end {
+            *end = data.last_stable_offset.max(*end);
+        }
+        if first.max(from) >= *end {
+            partition.end = from.max(*end);
             break;
         }
         batch.verify_crc()?;
-        let last = header.last_offset().0;
         while let Some(transaction) = aborted.pop_if(|it| it.first_offset <= last) {
             aborting.insert(transaction.producer_id);
         }
@@ -225,7 +315,7 @@ fn committed(data: PartitionData, partition: &mut Partition, end: i64) -> Result
         if is_empty || is_marker || is_aborted {
             continue;
         }
-        if header.base_offset.0 >= from {
+        if first >= from {
             batches.push(batch);
             continue;
         }

@@ -11,8 +11,8 @@ use protocol::fetch_request::{FetchPartition, FetchTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::produce_response::PartitionProduceResponse;
-use protocol::{FetchRequest, ProduceRequest, Request};
-use records::Batch;
+use protocol::{FetchRequest, ProduceRequest, Request, Str};
+use records::{Batch, Batches};
 use types::{ErrorCode, Uuid};
 
 use crate::exit::Failure;
@@ -110,7 +110,7 @@ pub(super) async fn produce(
 /// The start or the end of each partition.
 pub(super) async fn offsets(
     admin: &mut Admin<TokioEnv>,
-    partitions: impl IntoIterator<Item = TopicPartition>,
+    partitions: Vec<TopicPartition>,
     place: OffsetSpec,
     isolation: Isolation,
 ) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
@@ -122,6 +122,48 @@ pub(super) async fn offsets(
         offsets.insert(at, found.offset.map_or(0, |it| it.0));
     }
     Ok(offsets)
+}
+
+/// Whether a broker says that this topic no longer exists. Another one may have its name.
+pub(super) async fn is_deleted(admin: &mut Admin<TokioEnv>, name: &Str, id: Uuid) -> bool {
+    match admin
+        .describe_topics(std::slice::from_ref(name))
+        .await
+        .as_deref()
+    {
+        Ok([(_, Ok(topic))]) => topic.id != id,
+        Ok([(_, Err(error))]) => error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        _ => false,
+    }
+}
+
+/// How many records the partition has from `offset` to `end`. Only reading them shows what compaction has removed.
+pub(super) async fn count(
+    admin: &mut Admin<TokioEnv>,
+    partition: (&TopicPartition, Uuid),
+    (mut offset, end): (i64, i64),
+) -> anyhow::Result<i64> {
+    let mut count = 0;
+    while offset < end {
+        let (from, data) = (offset, fetch(admin, partition, (offset, -1), end).await);
+        let data = data.map_err(|it| Failure::client(&format!("reading {}", partition.0), &it))?;
+        for batch in
+            Batches::new(data.records.unwrap_or_default().into_bytes()).map_while(|it| it.ok())
+        {
+            let header = batch.header();
+            if header.base_offset.0 < end {
+                let before_start = (offset - header.base_offset.0).max(0);
+                count += (i64::from(header.records_count) - before_start).max(0);
+            }
+            offset = header.next_offset().0;
+        }
+        anyhow::ensure!(
+            offset > from,
+            "{} has no whole batch at offset {from}",
+            partition.0
+        );
+    }
+    Ok(count)
 }
 
 /// Repeats the request after temporary errors, until the timeout.

@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 
 use super::store::Store;
 use crate::exit::{Exit, Failure};
-use crate::output::{printable, some};
+use crate::output::{printable, some, tell};
 
 pub(super) const FORMAT: u32 = 1;
 pub(super) const CHUNKS: &str = "records";
@@ -43,7 +43,7 @@ pub(super) struct Manifest {
     pub acls: Vec<Rule>,
     /// Only names: no broker gives passwords away.
     pub users: Vec<String>,
-    /// Partitions in which an open transaction has kept out records that are older than the offsets of the groups.
+    /// Partitions in which an open transaction has kept out records that are older than the stored positions.
     #[serde(default)]
     pub held_back: Vec<String>,
 }
@@ -126,7 +126,10 @@ impl Manifest {
     pub async fn ids(store: &Store) -> Result<Vec<String>> {
         let names = store.list(MANIFESTS).await?;
         let ids = names.iter().filter_map(|name| name.strip_suffix(".json"));
-        Ok(ids.map(str::to_owned).collect())
+        Ok(ids
+            .filter(|id| time_of(id).is_some())
+            .map(str::to_owned)
+            .collect())
     }
 
     /// The backup with this id, or the newest.
@@ -165,10 +168,20 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Returns the id of the backup.
-    pub async fn save(&self, store: &Store) -> Result<String> {
+    /// Returns the id of the backup. It sorts after `newest`, whatever the clocks say.
+    pub async fn save(&self, store: &Store, newest: Option<&String>) -> Result<String> {
         let bytes = serde_json::to_vec(self)?;
-        let time = jiff::Timestamp::from_millisecond(self.created_ms)?;
+        let mut time_ms = self.created_ms;
+        if let Some(newest_ms) = newest
+            .and_then(|id| time_of(id))
+            .filter(|it| *it >= time_ms)
+        {
+            tell!(
+                "the id of the backup before this one has a later time, so this id has, too: check the clocks"
+            );
+            time_ms = newest_ms + 1;
+        }
+        let time = jiff::Timestamp::from_millisecond(time_ms)?;
         let time = time.strftime("%Y%m%dT%H%M%S%.3fZ");
         let id = format!("{time}-{}", &sha256(&bytes)[..8]);
         let name = format!("{id}.json");
@@ -184,7 +197,7 @@ impl Manifest {
     pub fn warning(&self) -> Option<String> {
         (!self.held_back.is_empty()).then(|| {
             format!(
-                "an open transaction has kept the last records of {} out of the backup: a restored group that wrote \
+                "an open transaction has kept the last records of {} out of the backup: a restored application that wrote \
                  some of them does not write them again",
                 printable(&some(&self.held_back))
             )
@@ -238,6 +251,13 @@ impl Chunk {
         );
         Ok(bytes)
     }
+}
+
+/// `None` if this is not the id of a backup.
+fn time_of(id: &str) -> Option<i64> {
+    let (time, hash) = id.split_once('-')?;
+    let time: jiff::Timestamp = time.parse().ok().filter(|_| hash.len() == 8)?;
+    Some(time.as_millisecond())
 }
 
 /// Fails if the file of one of these chunks is missing.

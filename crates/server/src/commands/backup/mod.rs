@@ -49,9 +49,10 @@ enum Command {
     Prune(stored::Prune),
 }
 
-/// What a backup has beside topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
+    // With the offsets of groups in them.
+    Topics,
     Groups,
     Defaults,
     Quotas,

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use anyhow::Result;
 use client::cluster::Backoff;
-use client::{Admin, Error, Isolation, OffsetSpec, TopicPartition};
+use client::{Admin, Error, Isolation, OffsetSpec, Topic, TopicPartition};
 use env::{Clock, Env as _};
 use env_tokio::TokioEnv;
 use metadata::names::OFFSETS_TOPIC;
 use protocol::list_groups_response::ListedGroup;
-use types::ErrorCode;
+use types::{ErrorCode, Mono};
 
-use super::leader;
+use super::{create, leader};
 use crate::output::{some, tell};
 
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(250);
 /// Most transactions end before that.
 const QUIET_WAIT: Duration = Duration::from_secs(1);
 
@@ -46,33 +46,56 @@ async fn coordinators(admin: &mut Admin<TokioEnv>) -> client::Result<Vec<(i32, i
     Ok(partitions.map(|it| (it.leader, it.leader_epoch)).collect())
 }
 
-/// The last stable offsets, once they include all records that the partitions have now. Also returns the partitions
-/// for which that has not happened within `wait`.
+/// The last stable offsets, once they include all records that the topics have now. The partitions for which that has
+/// not happened by `until` are added to `held_back`. A topic that is deleted meanwhile is left out.
 ///
-/// A group has written its results and committed its offsets. Another producer's open transaction lies before these
-/// results. A backup without them but with the offsets would lose them: the restored group does not make them again.
+/// An application has written its results and stored its position. Another producer's open transaction lies before
+/// these results. A backup without them but with the position would lose them: the application does not make them again.
 pub(super) async fn ends(
     admin: &mut Admin<TokioEnv>,
-    partitions: Vec<TopicPartition>,
-    wait: Duration,
-) -> Result<(BTreeMap<TopicPartition, i64>, Vec<String>)> {
+    mut topics: Vec<&Topic>,
+    until: Mono,
+    held_back: &mut Vec<String>,
+) -> Result<BTreeMap<TopicPartition, i64>> {
     let clock = *admin.cluster().env().clock();
     let (started, mut has_told) = (clock.mono(), false);
-    let latest = OffsetSpec::Latest;
-    let mut wanted = leader::offsets(admin, partitions, latest, Isolation::ReadUncommitted).await?;
-    let mut ends = BTreeMap::new();
+    let wanted = latest(admin, &mut topics, Isolation::ReadUncommitted).await?;
     loop {
-        let asked = wanted.keys().cloned();
-        ends.extend(leader::offsets(admin, asked, latest, Isolation::ReadCommitted).await?);
-        wanted.retain(|at, high_watermark| ends[at] < *high_watermark);
-        let held_back: Vec<_> = wanted.keys().map(ToString::to_string).collect();
-        let waited = clock.mono().since(started);
-        if held_back.is_empty() || waited >= wait {
-            return Ok((ends, held_back));
+        // All are asked again, so that the ends are from one time.
+        let ends = latest(admin, &mut topics, Isolation::ReadCommitted).await?;
+        let open = ends.iter().filter(|(at, end)| **end < wanted[at]);
+        let open: Vec<_> = open.map(|(at, _)| at.to_string()).collect();
+        if open.is_empty() || clock.mono() >= until {
+            held_back.extend(open);
+            return Ok(ends);
         }
-        if waited >= QUIET_WAIT && !std::mem::replace(&mut has_told, true) {
-            tell!("waiting for open transactions in {}", some(&held_back));
+        if clock.mono().since(started) >= QUIET_WAIT && !std::mem::replace(&mut has_told, true) {
+            tell!("waiting for open transactions in {}", some(&open));
         }
         clock.sleep_until(clock.mono().after(PAUSE)).await;
+    }
+}
+
+/// Takes deleted topics out of `topics`.
+async fn latest(
+    admin: &mut Admin<TokioEnv>,
+    topics: &mut Vec<&Topic>,
+    isolation: Isolation,
+) -> Result<BTreeMap<TopicPartition, i64>> {
+    loop {
+        let partitions = topics.iter().flat_map(|topic| {
+            let numbers = topic.partitions.keys();
+            numbers.map(|number| TopicPartition::new(topic.name.clone(), *number))
+        });
+        let found =
+            leader::offsets(admin, partitions.collect(), OffsetSpec::Latest, isolation).await;
+        let count = topics.len();
+        if found.is_err() {
+            let left = create::list(admin).await?;
+            topics.retain(|topic| left.iter().any(|it| it.id == topic.id));
+        }
+        if topics.len() == count {
+            return found;
+        }
     }
 }

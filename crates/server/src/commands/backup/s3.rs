@@ -87,7 +87,7 @@ impl Bucket {
         let (mut names, mut page) = (Vec::new(), String::new());
         loop {
             // The parameters must be sorted for the signature.
-            let query = format!("{page}list-type=2&prefix={prefix}");
+            let query = format!("{page}delimiter=%2F&list-type=2&prefix={prefix}");
             let answer = self.call("GET", "", &query, &[])?;
             let answer = String::from_utf8_lossy(&answer);
             if !answer.contains("<ListBucketResult") {

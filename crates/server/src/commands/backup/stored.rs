@@ -158,7 +158,7 @@ pub(super) fn verify(args: &Verify, output: Output) -> Result<Exit> {
         if rows.iter().all(|it| it.intact) {
             return Ok(Exit::Ok);
         }
-        tell!("next: `ottla backup create {store} --full` copies all records again");
+        tell!("next: `ottla backup create {store} --full` makes a new backup without these files");
         Ok(Exit::Failed)
     })
 }

@@ -22,7 +22,7 @@ use super::manifest::{Manifest, Partition};
 use super::offset_map::OffsetMap;
 use super::store::{Location, Store};
 use super::upload::{Target, Upload};
-use super::{Part, in_parallel};
+use super::{Part, create, in_parallel};
 use crate::cli::key_value;
 use crate::connect::Connect;
 use crate::exit::{Exit, Tally};
@@ -31,10 +31,12 @@ use crate::output::{self, Output, rows, tell};
 /// Restore a backup into a running cluster.
 ///
 /// A topic must be missing, be empty, or have only records of the backup. It gets the settings of the backup, unless
-/// it is the original and lacks nothing. No record, committed offset or quota is
-/// overwritten. Offsets in a partition count from 0 without gaps, so they change if records were deleted, compacted or
-/// written in transactions. The offsets of groups are translated. If a restore is interrupted, run it again: it goes on
-/// where it stopped.
+/// it has got all its records before. No record, committed offset or quota is overwritten. The defaults of all brokers
+/// are not restored if they could change other topics: the exit code is then 3.
+///
+/// Offsets in a partition count from 0 without gaps, so they change if records were deleted, compacted or written in
+/// transactions. The offsets of groups are translated. If a restore is interrupted, run it again: it goes on where it
+/// stopped.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -87,6 +89,13 @@ rows! {
     }
 }
 
+impl Restore {
+    fn wants(&self, part: Part) -> bool {
+        !self.skip.contains(&part)
+            && (self.topic.is_empty() || matches!(part, Part::Topics | Part::Groups))
+    }
+}
+
 /// The offsets of each partition, by its name in the cluster.
 type OffsetMaps = BTreeMap<TopicPartition, OffsetMap>;
 
@@ -96,24 +105,28 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
         let admin = &mut Admin::new(&env, options);
         let (id, manifest) = Manifest::choose(&store, args.id.as_deref()).await?;
         tell!("backup {id}");
-        let topics = topics::plan(admin, &store, &manifest, args).await?;
+        let mut others = create::list(admin).await?;
+        let topics = topics::plan(admin, &store, &manifest, &others, args).await?;
+        others.retain(|other| !topics.iter().any(|it| it.name == other.name && it.has_own_retention()));
         manifest.warning().inspect(|it| tell!("{it}"));
         let rows: Vec<_> = topics.iter().map(row).collect();
-        if rows.is_empty() {
+        if manifest.topics.is_empty() {
             tell!("this backup has no topics: `ottla backup list {store}` shows the others");
-        } else if rows.iter().all(|it| it.already_there.unsigned_abs() == it.records) {
-            tell!("no record is missing, so none is written");
+        } else if !rows.is_empty() && rows.iter().all(|it| it.already_there.unsigned_abs() == it.records) {
+            tell!("the topics have got all records before, so none is written");
         }
         let mut tally = Tally::default();
+        tally.done();
+        let defaults = rest::defaults(admin, &manifest, &others, args, &mut tally).await;
         if args.dry_run {
+            rest::announce(&manifest, &defaults, args);
             tell!("dry run: nothing was changed");
         } else {
             let maps = records(admin, &store, &topics, args).await;
             let maps = maps.inspect_err(|_| {
                 tell!("the restore is not complete: its topics delete nothing until the same command has finished it");
             })?;
-            tally.done();
-            rest::restore(admin, &manifest, &topics, &maps, args, &mut tally).await?;
+            rest::restore(admin, &manifest, defaults, &topics, &maps, args, &mut tally).await?;
         }
         output::list(output, &rows)?;
         Ok(tally.exit())
@@ -128,6 +141,9 @@ async fn records(
 ) -> Result<OffsetMaps> {
     let create = |path| File::create(path).with_context(|| format!("cannot create {path:?}"));
     let map_file = args.offset_map.as_ref().map(create).transpose()?;
+    if topics.is_empty() {
+        return Ok(OffsetMaps::new());
+    }
     let upload = Upload::new(admin, store).await?;
     for topic in topics {
         topic.open(admin).await?;

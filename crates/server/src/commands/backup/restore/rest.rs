@@ -15,35 +15,93 @@ use super::{OffsetMaps, Restore};
 use crate::commands::backup::Part;
 use crate::commands::backup::create::{OF_ALL_BROKERS, OF_GROUP, configs};
 use crate::commands::backup::manifest::{Configs, Group, Manifest, Rule};
-use crate::exit::Tally;
-use crate::output::{counted, printable, tell};
+use crate::exit::{Exit, Failure, Tally};
+use crate::output::{counted, printable, some, tell};
+
+/// The defaults of all brokers to set. They act on every topic, and a retention among them deletes records. So none
+/// is set if the cluster has `others`: topics that the restore does not give their settings.
+pub(super) async fn defaults(
+    admin: &mut Admin<TokioEnv>,
+    manifest: &Manifest,
+    others: &[client::Topic],
+    args: &Restore,
+    tally: &mut Tally,
+) -> Configs {
+    if !args.wants(Part::Defaults) {
+        return Configs::new();
+    }
+    let place = (ResourceKind::Broker, OF_ALL_BROKERS);
+    let missing = missing(admin, place, &Str::new(), &manifest.defaults).await;
+    let missing = missing
+        .map_err(|it| tally.failed(&Failure::client("reading the defaults of all brokers", &it)));
+    let missing = missing.unwrap_or_default();
+    if missing.is_empty() || others.is_empty() {
+        return missing;
+    }
+    let names: Vec<_> = others.iter().map(|it| it.name.to_string()).collect();
+    let what = format!(
+        "the defaults of all brokers are left out, because they can change {}",
+        some(&names)
+    );
+    let next = format!(
+        "if you want them, run `ottla config set --all-brokers {}`",
+        pairs(&missing)
+    );
+    tally.failed(&Failure::new(Exit::Partial, what).next(next));
+    Configs::new()
+}
+
+/// For a dry run.
+pub(super) fn announce(manifest: &Manifest, defaults: &Configs, args: &Restore) {
+    if !defaults.is_empty() {
+        tell!(
+            "the restore sets these defaults of all brokers: {}",
+            pairs(defaults)
+        );
+    }
+    for (part, count, thing) in [
+        (Part::Quotas, manifest.quotas.len(), "quota"),
+        (Part::Acls, manifest.acls.len(), "ACL"),
+    ] {
+        if args.wants(part) && count > 0 {
+            tell!(
+                "the restore adds {}, unless they exist",
+                counted(count, thing)
+            );
+        }
+    }
+}
+
+fn pairs(configs: &Configs) -> String {
+    let pairs: Vec<_> = configs
+        .iter()
+        .map(|(key, it)| format!("{key}={it}"))
+        .collect();
+    printable(&pairs.join(" ")).to_string()
+}
 
 /// A part that the cluster refuses does not stop the others.
 pub(super) async fn restore(
     admin: &mut Admin<TokioEnv>,
     manifest: &Manifest,
+    defaults: Configs,
     topics: &[Planned<'_>],
     maps: &OffsetMaps,
     args: &Restore,
     tally: &mut Tally,
 ) -> Result<()> {
-    let is_wanted =
-        |part| !args.skip.contains(&part) && (args.topic.is_empty() || part == Part::Groups);
     let mut report = |what: &str, thing: &str, result: client::Result<usize>| {
         if let Some(count @ 1..) = tally.take(&format!("restoring {what}"), result) {
             tell!("restored {what}: {}", counted(count, thing));
         }
     };
-    for (id, group) in manifest.groups.iter().filter(|_| is_wanted(Part::Groups)) {
+    for (id, group) in manifest.groups.iter().filter(|_| args.wants(Part::Groups)) {
         let restored = self::group(admin, &id.into(), group, topics, maps).await;
         report(&format!("group {}", printable(id)), "offset", restored);
     }
-    if is_wanted(Part::Defaults) {
-        let place = (ResourceKind::Broker, OF_ALL_BROKERS);
-        let added = add_configs(admin, place, &Str::new(), &manifest.defaults).await;
-        report("the defaults of all brokers", "setting", added);
-    }
-    if is_wanted(Part::Quotas) {
+    let added = set(admin, ResourceKind::Broker, &Str::new(), defaults).await;
+    report("the defaults of all brokers", "setting", added);
+    if args.wants(Part::Quotas) {
         let mut wanted = Vec::new();
         for quota in &manifest.quotas {
             let parts: BTreeMap<Str, Option<Str>> = (quota.entity.iter())
@@ -56,12 +114,12 @@ pub(super) async fn restore(
         report("quotas", "limit", add_quotas(admin, wanted).await);
     }
     // ACLs come last, because they can take away the rights of this client.
-    if is_wanted(Part::Acls) && !manifest.acls.is_empty() {
+    if args.wants(Part::Acls) && !manifest.acls.is_empty() {
         let acls: Vec<_> = manifest.acls.iter().map(Rule::acl).collect::<Result<_>>()?;
         let created = admin.create_acls(&acls).await;
         report("ACLs", "rule", created.map(|()| acls.len()));
     }
-    if is_wanted(Part::Acls) && !manifest.users.is_empty() {
+    if args.wants(Part::Acls) && !manifest.users.is_empty() {
         let users = printable(&manifest.users.join(", "));
         tell!(
             "a backup has no passwords: these users need `ottla user create`, unless they exist: {users}"
@@ -94,7 +152,8 @@ async fn group(
     if offsets.is_empty() {
         return Ok(0);
     }
-    add_configs(admin, (ResourceKind::Group, OF_GROUP), id, &group.configs).await?;
+    let configs = missing(admin, (ResourceKind::Group, OF_GROUP), id, &group.configs).await?;
+    set(admin, ResourceKind::Group, id, configs).await?;
     let partitions: Vec<_> = offsets.keys().cloned().collect();
     for (at, present) in admin.group_offsets(id, Some(&partitions)).await? {
         let (present, wanted) = (present?.offset, offsets.remove(&at).map(|it| it.offset));
@@ -112,24 +171,36 @@ async fn group(
     Ok(offsets.len())
 }
 
-/// Sets the keys that have no value from `source`. Returns their number.
-async fn add_configs(
+/// The settings of `wanted` whose keys have no value from `source`.
+async fn missing(
     admin: &mut Admin<TokioEnv>,
     (kind, source): (ResourceKind, i8),
     name: &Str,
     wanted: &Configs,
-) -> client::Result<usize> {
-    if wanted.is_empty() {
-        return Ok(0);
-    }
+) -> client::Result<Configs> {
     let mut missing = wanted.clone();
-    for entry in configs(admin, kind, name).await? {
-        if entry.config_source == source {
-            missing.remove(&*entry.name);
+    if !missing.is_empty() {
+        for entry in configs(admin, kind, name).await? {
+            if entry.config_source == source {
+                missing.remove(&*entry.name);
+            }
         }
     }
-    let (count, name) = (missing.len(), name.clone());
-    let changes = missing
+    Ok(missing)
+}
+
+/// Returns the number of the settings.
+async fn set(
+    admin: &mut Admin<TokioEnv>,
+    kind: ResourceKind,
+    name: &Str,
+    configs: Configs,
+) -> client::Result<usize> {
+    if configs.is_empty() {
+        return Ok(0);
+    }
+    let (count, name) = (configs.len(), name.clone());
+    let changes = configs
         .into_iter()
         .map(|(key, it)| (key, ConfigChange::Set(it)));
     let changes = [(Resource { kind, name }, changes.collect())];

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail};
-use client::admin::{ConfigChange, NewTopic, Resource, ResourceKind};
+use client::admin::{ConfigChange, NewTopic, Resource};
 use client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::Str;
@@ -13,7 +13,7 @@ use super::Restore;
 use crate::commands::backup::manifest::{Configs, Manifest, Topic, check_present};
 use crate::commands::backup::store::Store;
 use crate::commands::backup::upload::{Target, is_continuable};
-use crate::commands::backup::{create, leader};
+use crate::commands::backup::{Part, create, leader};
 use crate::exit::{Exit, Failure};
 use crate::output::{counted, tell};
 
@@ -41,8 +41,11 @@ pub(super) struct Planned<'a> {
     pub targets: Vec<Target<'a>>,
     replicas: i16,
     configs: Configs,
-    exists: bool,
-    /// It is the topic of the backup and lacks nothing, so it keeps its settings.
+    /// The settings of the topic, if it exists.
+    present: Option<Configs>,
+    /// It is the topic that the backup was made of.
+    is_original: bool,
+    /// It has got all records, and no restore is under way. So it keeps its settings: they may have changed for a reason.
     is_intact: bool,
 }
 
@@ -51,12 +54,16 @@ pub(super) async fn plan<'a>(
     admin: &mut Admin<TokioEnv>,
     store: &Store,
     manifest: &'a Manifest,
+    existing: &[client::Topic],
     args: &Restore,
 ) -> Result<Vec<Planned<'a>>> {
-    let existing = admin.list_topics().await;
-    let existing = existing.map_err(|it| Failure::client("listing topics", &it))?;
     let mut topics = Vec::new();
+    if !args.wants(Part::Topics) {
+        return Ok(topics);
+    }
     let chosen = chosen(manifest, &args.topic)?;
+    let existing = existing.iter().filter(|it| chosen.contains_key(&it.name));
+    let existing = create::describe(admin, existing.cloned().collect()).await?;
     let present = check_present(store, chosen.values().flat_map(|(_, it)| it.chunks())).await;
     present.context("nothing was restored")?;
     for (name, (source, saved)) in chosen {
@@ -67,7 +74,7 @@ pub(super) async fn plan<'a>(
                 false => configs.insert(key.clone(), value.clone()),
             };
         }
-        let found = existing.iter().find(|it| it.name == name);
+        let found = existing.iter().find(|(it, _)| it.name == name);
         let targets = saved
             .partitions
             .iter()
@@ -83,24 +90,28 @@ pub(super) async fn plan<'a>(
             source,
             replicas: args.replicas.unwrap_or(saved.replicas),
             configs,
-            exists: found.is_some(),
+            present: found.map(|(_, it)| it.configs.clone()),
+            is_original: found.is_some_and(|(_, it)| it.id == saved.id),
             is_intact: false,
         };
-        if let Some(found) = found {
-            let is_original = found.id.to_string() == saved.id;
-            topic
-                .find_progress(admin, store, found, is_original)
-                .await?;
+        if let Some((found, present)) = found {
+            let is_loading = is_loading(&present.configs);
+            topic.find_progress(admin, store, found, is_loading).await?;
             let is_whole = |it: &Target| it.end.unsigned_abs() == it.saved.records();
-            if is_original && topic.targets.iter().all(is_whole) {
-                let entries = create::configs(admin, ResourceKind::Topic, &found.name).await;
-                let what = format!("reading the settings of topic {}", found.name);
-                let entries = entries.map_err(|it| Failure::client(&what, &it))?;
-                topic.is_intact = !is_loading(&create::describe(found, &entries).configs);
-            }
+            topic.is_intact = !is_loading
+                && topic.targets.iter().all(is_whole)
+                && (topic.is_original || saved.chunks().next().is_some());
         }
         if topic.is_intact {
-            tell!("topic {} lacks nothing, and keeps its settings", topic.name);
+            let set = if args.set.is_empty() {
+                ""
+            } else {
+                " despite --set: `ottla topic alter` changes them"
+            };
+            tell!(
+                "topic {} has got all records, and keeps its settings{set}",
+                topic.name
+            );
         } else {
             topic.configure(admin, topic.configs.clone(), true).await?;
             warn_of_retention(&topic, saved);
@@ -153,13 +164,18 @@ fn warn_of_retention(topic: &Planned<'_>, saved: &Topic) {
 }
 
 impl Planned<'_> {
+    /// Whether a restore gives it, or has given it, a retention that no default changes.
+    pub fn has_own_retention(&self) -> bool {
+        !(self.is_intact && self.is_original)
+    }
+
     /// Finds how many records each partition has. They must be those of the backup.
     async fn find_progress(
         &mut self,
         admin: &mut Admin<TokioEnv>,
         store: &Store,
         found: &client::Topic,
-        is_original: bool,
+        is_loading: bool,
     ) -> Result<()> {
         let (name, source) = (self.name.clone(), self.source);
         let refuse = |why: String| {
@@ -185,12 +201,15 @@ impl Planned<'_> {
             find(OffsetSpec::Earliest).await?,
             find(OffsetSpec::Latest).await?,
         );
-        let deleted: i64 = starts.values().sum();
-        if is_original && deleted > 0 {
-            bail!(refuse(
-                "has deleted records, and their offsets cannot be used again".to_owned()
-            ));
-        }
+        let mut deleted: i64 = starts.values().sum();
+        let is_original = self.is_original;
+        let check = |deleted| match is_original && deleted > 0 {
+            true => Err(refuse(
+                "has deleted records, and their offsets cannot be used again".to_owned(),
+            )),
+            false => Ok(()),
+        };
+        check(deleted)?;
         for target in &mut self.targets {
             target.end = ends[&target.at];
             // An earlier restore has written all records, and retention has deleted them since.
@@ -202,6 +221,13 @@ impl Planned<'_> {
                 ));
             }
         }
+        // The settings of an unfinished restore allow no compaction.
+        for target in self.targets.iter().filter(|_| !is_loading) {
+            let (start, end) = (starts[&target.at], target.end);
+            deleted +=
+                end - start - leader::count(admin, (&target.at, found.id), (start, end)).await?;
+        }
+        check(deleted)?;
         if deleted > 0 {
             tell!(
                 "topic {name} has deleted {}: they cannot be compared with the backup, count as restored, and are not \
@@ -230,7 +256,7 @@ impl Planned<'_> {
         configs: Configs,
         only_check: bool,
     ) -> Result<()> {
-        if self.exists {
+        if self.present.is_some() {
             return self.alter(admin, configs, only_check).await;
         }
         let new = NewTopic {
@@ -254,6 +280,8 @@ impl Planned<'_> {
         }
         let temporary = WHILE_LOADING.map(|(key, _)| (key.to_owned(), ConfigChange::Delete));
         let mut changes = BTreeMap::from(temporary);
+        let present = self.present.iter().flat_map(Configs::keys);
+        changes.extend(present.map(|key| (key.clone(), ConfigChange::Delete)));
         changes.extend(
             configs
                 .into_iter()
