@@ -29,3 +29,15 @@ tests:
       - {expr: 'count(ALERTS{alertname="OfflineLogDirectoryCount", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="UnusableReplicas", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertname="MetricsAreMissing", alertstate="firing"})', eval_time: 15m, exp_samples: [{value: 1}]}
+  - name: a disk fills up, and somebody guesses passwords
+    interval: 1m
+    input_series:
+      - {series: 'ottla_log_dir_free_bytes{dir="fills"}', values: 2000-2x120}
+      - {series: 'ottla_log_dir_free_bytes{dir="stays"}', values: 2000x120}
+      - {series: 'ottla_log_dir_capacity_bytes{dir="fills"}', values: 10000x120}
+      - {series: 'ottla_log_dir_capacity_bytes{dir="stays"}', values: 10000x120}
+      - {series: 'kafka_server_socket_server_metrics_failed_authentication_total{listener="many"}', values: 0+30x120}
+      - {series: 'kafka_server_socket_server_metrics_failed_authentication_total{listener="few"}', values: 0+10x120}
+    promql_expr_test:
+      - {expr: 'count by (dir) (ALERTS{alertname="DiskFillsUp", alertstate="firing"})', eval_time: 1h, exp_samples: [{labels: '{dir="fills"}', value: 1}]}
+      - {expr: 'count by (listener) (ALERTS{alertname="LoginsFail", alertstate="firing"})', eval_time: 1h, exp_samples: [{labels: '{listener="many"}', value: 1}]}

@@ -116,6 +116,13 @@ pub(crate) struct Ends {
     pub end: i64,
 }
 
+impl Ends {
+    /// The lag of a group that has committed `offset`.
+    pub(crate) fn lag(&self, offset: i64) -> i64 {
+        broker::monitor::unread(offset, self.start, self.end)
+    }
+}
+
 /// The answers of partitions, and the errors of those that did not answer.
 pub(crate) struct Found<T> {
     pub found: BTreeMap<TopicPartition, T>,

@@ -51,6 +51,8 @@ fn connect_names_the_step_that_fails() {
         &["failed", "port", "nothing listens"],
     );
     expect_line(connect("no..name:9092"), 1, &["failed", "name", "spelling"]);
+    let http = connect(node.ready["http"].as_str().unwrap());
+    expect_line(http, 1, &["failed", "the HTTP port", &node.bootstrap]);
     let hidden = node_with("advertised.listeners=PLAINTEXT://127.0.0.1:1");
     let parts = [
         "failed",
@@ -58,6 +60,16 @@ fn connect_names_the_step_that_fails() {
         "advertised.listeners",
     ];
     expect_line(connect(&hidden.bootstrap), 1, &parts);
+    // One cause gives one failure.
+    let examined = hidden.ask(&["doctor", "cluster"]).expect(1);
+    let failures: Vec<_> = examined
+        .lines()
+        .filter(|it| it.starts_with("failed"))
+        .collect();
+    assert!(
+        failures.len() == 1 && examined.contains("if node 1 is down"),
+        "{examined}"
+    );
     let confused = node_with(&format!(
         "advertised.listeners=PLAINTEXT://{}",
         node.bootstrap
@@ -249,9 +261,17 @@ fn a_hangup_reloads_the_configuration_file() {
     );
     assert!(!works(produce));
 
-    write("message.max.bytes=1000\nlog.retention.hours=1\nnum.partitions=5");
+    write(
+        "message.max.bytes=1000\nlog.retention.hours=1\nnum.partitions=5\nmin.insync.replicas=2\nlog.flush.interval.messages=1",
+    );
     signal("-HUP");
-    assert_eq!(next("config_needs_restart")["key"], "num.partitions");
+    for key in [
+        "log.flush.interval.messages",
+        "min.insync.replicas",
+        "num.partitions",
+    ] {
+        assert_eq!(next("config_needs_restart")["key"], key);
+    }
     // This line has the level `info`.
     let changed = "log.retention.hours,message.max.bytes,ottla.log.level";
     assert_eq!(next("config_reloaded")["changed"], changed);

@@ -206,6 +206,36 @@ fn a_stranger_sees_no_offsets_of_a_group_that_it_may_not_describe() {
     await_text(&node, "/metrics", "payroll");
     script(&node, "ottla acl create alice read group:payroll");
     await_text(&node, "/metrics", "groups are left out");
+    script(
+        &node,
+        "ottla acl create alice read topic:t; ottla acl create ANONYMOUS describe topic:t
+        eventually 'ottla cluster health | grep \"settings of topic t cannot be read\"'",
+    );
+}
+
+#[test]
+fn a_lag_that_is_unknown_is_missing_and_not_0() {
+    let node = start(&["offsets.topic.num.partitions=1"]);
+    script(
+        &node,
+        "ottla topic create t -p 2; seq 3 | ottla produce t -p 0; ottla group seek g --to start --topic t --yes",
+    );
+    let lag = |partition| {
+        format!(r#"consumergroup_lag{{consumergroup="g",topic="t",partition="{partition}"}} "#)
+    };
+    await_text(&node, "/metrics", &(lag(1) + "0\n"));
+    await_text(&node, "/metrics", "ottla_scrape_complete 1");
+    // A file in the place of the directory cannot be opened as a log.
+    let dir = node.stop().1;
+    std::fs::remove_dir_all(dir.join("data/t-1")).unwrap();
+    std::fs::write(dir.join("data/t-1"), "").unwrap();
+    let node = Node::start_in(dir, |command| {
+        command.stderr(std::process::Stdio::null());
+    });
+    await_text(&node, "/metrics", &(lag(0) + "3\n"));
+    let text = get(&node, "/metrics");
+    assert!(text.contains("ottla_scrape_complete 0"));
+    assert!(!text.contains(&lag(1)) && !text.contains("lag_sum{"));
 }
 
 #[test]
@@ -236,6 +266,13 @@ fn a_move_is_no_fault_and_either_tool_removes_the_throttle_of_the_other() {
         ottla config set --all-brokers follower.replication.throttled.rate=1
         eventually 'has --all-brokers'
         ./kafka-reassign-partitions.sh --bootstrap-server $OTTLA_BOOTSTRAP --reassignment-json-file plan --verify
-        eventually '! has --all-brokers'"#,
+        eventually '! has --all-brokers'
+        ottla topic delete t --yes; ottla cluster drain 1"#,
     );
+    let until = Instant::now() + Duration::from_secs(120);
+    let ready = || send(&nodes, "GET /readyz HTTP/1.0\r\n\r\n");
+    while !matches!(ready(), (503, body) if body.contains("drained")) {
+        assert!(Instant::now() < until, "a drained node is ready");
+        std::thread::sleep(Duration::from_millis(100));
+    }
 }

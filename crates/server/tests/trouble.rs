@@ -570,6 +570,20 @@ fn produce_says_that_a_quota_slows_it_down() {
 }
 
 #[test]
+fn top_counts_no_internal_partitions_and_no_deleted_records() {
+    let node = with_input(b"a\nb\nc\n");
+    let seek = ["group", "seek", "g", "--to=start", "--topic=t", "--yes"];
+    node.ask(&seek).expect(0);
+    node.ask(&["topic", "trim", "t", "--before=2", "--yes"])
+        .expect(0);
+    let top = node
+        .ask(&["top", "-n1", "--interval=1ms", "--output=jsonl"])
+        .json();
+    assert_eq!(top["nodes"][0]["leads"], 1);
+    assert_eq!(top["groups"][0]["lag"], 1);
+}
+
+#[test]
 fn top_shows_the_client_that_a_quota_makes_wait() {
     let node = Node::start();
     let throttled = || {

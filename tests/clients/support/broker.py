@@ -130,6 +130,9 @@ class Results:
 
     def skip(self, name, reason):
         """Something that this machine cannot run."""
+        if os.environ.get("NO_SKIPS"):
+            self.fail(name, reason)
+            return
         self.skips.append(name)
         self.say("SKIPPED", name, reason)
 

@@ -32,7 +32,7 @@ use crate::answer::Reply;
 use crate::context::Context;
 use crate::coordinators;
 use crate::guard::{Access, Delete, Describe, Group, Read, Topic, needs};
-use crate::monitor::Leaders;
+use crate::monitor::{Leaders, unread};
 use crate::share::state;
 
 needs!(DescribeShareGroupOffsetsRequest: Describe on Group, Describe on Topic);
@@ -182,7 +182,7 @@ fn describe_partition(
                 let finished = it
                     .start_offset
                     .saturating_add(summary.delivery_complete_count.into());
-                it.lag = (end.0 - finished).max(0);
+                it.lag = unread(finished, 0, end.0);
             }
         }
         Some(Err(error)) => (it.error_code, it.error_message) = (error.0, message_of(error)),

@@ -3,21 +3,20 @@
 //! The coordinator of a group reports its lag. It takes the committed offsets first and the ends of the
 //! logs after them, so a lag is never too low.
 
-use std::collections::BTreeMap;
-
 use env::{Clock, Env};
 use group::GroupSample;
 use metadata::Image;
 use metadata::names::OFFSETS_TOPIC;
 use protocol::Str;
-use types::{NextOffset, Offset, TimestampMs, TopicPartition};
+use types::{LookupMap, NextOffset, Offset, TimestampMs, TopicPartition};
 
 use super::leaders::Leaders;
 use super::shares::Shares;
 use super::timeline::Timeline;
+use super::{ReplicaSample, Replicas};
 
 /// After this time, a sample starts no further read. The next sample goes on from there.
-const READING_MS: i64 = 20;
+const READING_MS: i64 = 10;
 /// Reads for one offset in one sample. Deleted records and each marker take one more.
 const READS_MAX: usize = 4;
 
@@ -39,7 +38,7 @@ pub struct PartitionLag {
 
 pub(super) struct Lags<E: Env> {
     leaders: Leaders<E>,
-    timelines: BTreeMap<TopicPartition, Timeline>,
+    timelines: LookupMap<TopicPartition, Timeline>,
     last_read: Option<(TopicPartition, Offset)>,
 }
 
@@ -47,33 +46,47 @@ impl<E: Env> Lags<E> {
     pub fn new(leaders: Leaders<E>) -> Lags<E> {
         Lags {
             leaders,
-            timelines: BTreeMap::new(),
+            timelines: LookupMap::new(),
             last_read: None,
         }
     }
 
+    /// `replicas` must be newer than `groups`.
     pub async fn measure(
         &mut self,
         image: &Image,
         groups: Vec<GroupSample>,
         shares: &Shares,
+        replicas: &Replicas,
     ) -> Vec<GroupLag> {
         let committed = by_partition(image, &groups);
-        let ends = self
-            .leaders
-            .ends(image, committed.keys().copied().collect())
-            .await;
-        let now = TimestampMs::from(self.leaders.clock().wall());
-        self.timelines.retain(|id, _| committed.contains_key(id));
-        let mut unknown = Vec::new();
-        for (id, offsets) in &committed {
-            if let Some(end) = ends.get(id) {
-                let timeline = self.timelines.entry(*id).or_default();
-                timeline.saw_end(now, *end);
-                timeline.keep_for(offsets);
-                let offsets = offsets.iter().filter_map(|it| timeline.to_read(now, *it));
-                unknown.extend(offsets.map(|offset| (*id, offset)));
+        let partitions = || committed.chunk_by(|a, b| a.0 == b.0);
+        let mut ends = LookupMap::new();
+        for (id, replica) in replicas {
+            if let ReplicaSample::Open(log) = replica
+                && let Some(end) = log.latest
+            {
+                ends.insert(*id, end);
             }
+        }
+        let ids = partitions().map(|it| it[0].0);
+        let elsewhere = ids.filter(|id| !ends.contains_key(id)).collect();
+        for (id, end) in self.leaders.ends(image, elsewhere).await {
+            ends.insert(id, end);
+        }
+        let now = TimestampMs::from(self.leaders.clock().wall());
+        let mut before = std::mem::take(&mut self.timelines);
+        let mut unknown = Vec::new();
+        for commits in partitions() {
+            let (id, offsets) = (commits[0].0, commits.iter().map(|it| it.1));
+            let mut timeline = before.remove(&id).unwrap_or_default();
+            if let Some(end) = ends.get(&id) {
+                timeline.saw_end(now, *end);
+                timeline.keep_for(offsets.clone());
+                let offsets = offsets.filter_map(|it| timeline.to_read(now, it));
+                unknown.extend(offsets.map(|offset| (id, offset)));
+            }
+            self.timelines.insert(id, timeline);
         }
         self.read_some(image, now, unknown).await;
         groups
@@ -95,7 +108,7 @@ impl<E: Env> Lags<E> {
         let deadline = clock.mono().after_ms(READING_MS);
         for (id, from) in unknown {
             self.last_read = Some((id, from));
-            let timeline = self.timelines.entry(id).or_default();
+            let timeline = self.timelines.get_or_insert_with(id, Timeline::default);
             for _ in 0..READS_MAX {
                 let Some(offset) = timeline.to_read(now, from) else {
                     break;
@@ -115,7 +128,7 @@ impl<E: Env> Lags<E> {
         &self,
         image: &Image,
         now: TimestampMs,
-        ends: &BTreeMap<TopicPartition, NextOffset>,
+        ends: &LookupMap<TopicPartition, NextOffset>,
         shares: &Shares,
         group: GroupSample,
     ) -> GroupLag {
@@ -129,7 +142,7 @@ impl<E: Env> Lags<E> {
                 PartitionLag {
                     index,
                     committed,
-                    records: end.map(|end| (end.0 - done).max(0)),
+                    records: end.map(|end| unread(done, 0, end.0)),
                     age_ms: end.and_then(|_| self.timelines.get(&id)?.age_ms(now, committed)),
                 }
             });
@@ -143,6 +156,13 @@ impl<E: Env> Lags<E> {
     }
 }
 
+/// The lag of a group at `offset`. Records before `start` are deleted, so the group cannot read them. The metrics
+/// pass 0, because `kafka_exporter` counts those.
+#[must_use]
+pub fn unread(offset: i64, start: i64, end: i64) -> i64 {
+    end.saturating_sub(offset.max(start)).max(0)
+}
+
 /// A lag is unknown if the leader of its partition does not answer, or if its group has no coordinator.
 pub(super) fn are_all_known(image: &Image, groups: &[GroupLag]) -> bool {
     let offsets = image.topic(OFFSETS_TOPIC).into_iter();
@@ -152,17 +172,13 @@ pub(super) fn are_all_known(image: &Image, groups: &[GroupLag]) -> bool {
         && (topics.flat_map(|(_, lags)| lags)).all(|it| it.records.is_some())
 }
 
-fn by_partition(image: &Image, groups: &[GroupSample]) -> BTreeMap<TopicPartition, Vec<Offset>> {
-    let mut committed: BTreeMap<_, Vec<_>> = BTreeMap::new();
+fn by_partition(image: &Image, groups: &[GroupSample]) -> Vec<(TopicPartition, Offset)> {
+    let mut committed = Vec::new();
     for (name, offsets) in groups.iter().flat_map(|group| &group.offsets) {
         if let Some(topic) = image.topic(name) {
-            for (index, offset) in offsets {
-                committed
-                    .entry(topic.id_of(*index))
-                    .or_default()
-                    .push(*offset);
-            }
+            committed.extend(offsets.iter().map(|(index, it)| (topic.id_of(*index), *it)));
         }
     }
+    committed.sort_unstable();
     committed
 }

@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Clock, Disk, Env, watch};
-use futures_util::future::{join_all, join4};
+use futures_util::future::{join_all, join3};
 use group::SampleGroups;
 use metadata::Image;
 use protocol::ApiKey;
@@ -52,7 +52,7 @@ use crate::wait::within;
 
 pub(crate) use self::counters::Counters;
 pub use self::counters::{Counts, Latencies, ListenerCounts, TopicCounts};
-pub use self::lag::{GroupLag, PartitionLag};
+pub use self::lag::{GroupLag, PartitionLag, unread};
 pub(crate) use self::leaders::Leaders;
 pub use self::pushes::Push;
 pub(crate) use self::pushes::Pushes;
@@ -144,20 +144,21 @@ impl<E: Env> Monitor<E> {
     pub async fn sample(&self) -> Sample {
         let context = &self.context;
         let quorum = within(&context.env, ANSWER_MS, context.controller.quorum.sample());
-        let (replicas, groups, quorum, dirs) =
-            join4(self.replicas(), self.groups(), quorum, self.dirs()).await;
-        let (image, quorum) = (context.image(), quorum.and_then(Result::ok));
-        let is_complete =
-            replicas.is_some() && quorum.is_some() && groups.iter().all(Option::is_some);
+        let (groups, quorum, dirs) = join3(self.groups(), quorum, self.dirs()).await;
+        let quorum = quorum.and_then(Result::ok);
+        let is_complete = quorum.is_some() && groups.iter().all(Option::is_some);
         let mut groups: Vec<_> = groups.into_iter().flatten().flatten().collect();
         let shares = shares::add_offsets(context, &mut groups).await;
         let mut lags = self.lags.lock().await;
-        let groups = lags.measure(&image, groups, &shares).await;
+        let (replicas, image) = (self.replicas().await, context.image());
+        let is_complete = is_complete && replicas.is_some();
+        let replicas = replicas.unwrap_or_default();
+        let groups = lags.measure(&image, groups, &shares, &replicas).await;
         drop(lags);
         let has_all_lags = shares.is_complete && lag::are_all_known(&image, &groups);
         Sample {
             groups,
-            replicas: replicas.unwrap_or_default(),
+            replicas,
             quorum,
             dirs,
             counts: context.counters.read(),

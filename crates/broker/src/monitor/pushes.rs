@@ -69,25 +69,31 @@ impl Pushes {
 }
 
 /// If there is no room for `push`, the principal that has most loses pushes, as long as it has more than the
-/// principal of `push` would. So no user can shut the others out. Returns whether there is room now.
+/// principal of `push` would. So no user can shut the others out. If that is not enough, nobody loses any.
+/// Returns whether there is room now.
 fn make_room(all: &mut ByClient, push: &Push) -> bool {
     let is_replaced = |it: &Push| it.principal == push.principal && it.instance == push.instance;
-    loop {
-        let mut used = BTreeMap::from([(&*push.principal, push.bytes())]);
-        for it in all.values().filter(|it| !is_replaced(it)) {
-            *used.entry(&*it.principal).or_default() += it.bytes();
-        }
-        if used.values().sum::<usize>() <= BYTES_MAX {
-            return true;
-        }
+    let mut kept: Vec<_> = all.values().filter(|it| !is_replaced(it)).collect();
+    let mut used = BTreeMap::from([(&*push.principal, push.bytes())]);
+    for it in &kept {
+        *used.entry(&*it.principal).or_default() += it.bytes();
+    }
+    let mut lost = Vec::new();
+    while used.values().sum::<usize>() > BYTES_MAX {
         let own = used[&*push.principal];
-        let more = all.values().filter(|it| used[&*it.principal] > own);
-        let Some(lost) = more.max_by_key(|it| (used[&*it.principal], it.bytes())) else {
+        let more = (0..kept.len()).filter(|at| used[&*kept[*at].principal] > own);
+        let Some(at) = more.max_by_key(|at| (used[&*kept[*at].principal], kept[*at].bytes()))
+        else {
             return false;
         };
-        let key = (lost.principal.clone(), lost.instance);
+        let it = kept.swap_remove(at);
+        *used.entry(&*it.principal).or_default() -= it.bytes();
+        lost.push((it.principal.clone(), it.instance));
+    }
+    for key in lost {
         all.remove(&key);
     }
+    true
 }
 
 impl Push {
@@ -142,6 +148,21 @@ mod tests {
         let accepted = |user| (0..100).filter(|instance| add(user, *instance)).count();
         assert_eq!([accepted(1), accepted(2)], [15, 7]);
         assert_eq!(pushes.read(Mono(0)).len(), 15);
+    }
+
+    #[test]
+    fn a_refused_push_takes_no_room_from_others() {
+        let pushes = Pushes::default();
+        let add = |user, instance: u8, bytes| {
+            let instance = Uuid([instance; 16]);
+            let push = push(user, 0, bytes, false);
+            pushes.add(Push { instance, ..push }).is_ok()
+        };
+        assert!((0..200).all(|instance| add(0, instance, 8 << 10)));
+        assert!((1..8).all(|user| add(user, 0, 2_000_000)));
+        // Only user 0 has more than this, and not by enough.
+        assert!(!add(8, 0, 2 << 20));
+        assert_eq!(pushes.read(Mono(0)).len(), 207);
     }
 
     #[test]

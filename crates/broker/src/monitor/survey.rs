@@ -15,7 +15,7 @@ use protocol::{DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchR
 use types::{BrokerId, TopicPartition, Uuid};
 
 use super::leaders::Edge;
-use super::{Monitor, shares};
+use super::{Monitor, shares, unread};
 
 /// What did not answer in time is missing.
 pub struct Survey {
@@ -56,10 +56,10 @@ impl<E: Env> Monitor<E> {
         let ends = self.leaders.edges(&image, all, Edge::End).await;
         let mut lags: BTreeMap<_, Option<i64>> = BTreeMap::new();
         for (group, id, progress) in commits {
-            let lag_from = |offset: i64| Some((ends.get(&id)? - offset).max(0));
+            let lag_from = |offset, start| Some(unread(offset, start, *ends.get(&id)?));
             let lag = match progress {
-                Progress::Committed(at) => starts.get(&id).and_then(|it| lag_from(at.max(*it))),
-                Progress::Finished(at) => lag_from(at),
+                Progress::Committed(at) => starts.get(&id).and_then(|it| lag_from(at, *it)),
+                Progress::Finished(at) => lag_from(at, 0),
                 Progress::Lag(lag) => lag,
             };
             // A sum without some partitions would look as if the group had caught up.

@@ -102,12 +102,12 @@ impl Timeline {
     }
 
     /// Forgets what groups at these offsets do not need.
-    pub fn keep_for(&mut self, committed: &[Offset]) {
+    pub fn keep_for(&mut self, committed: impl Iterator<Item = Offset>) {
         if self.marks.len() <= 2 * MARKS_AHEAD {
             return;
         }
         let mut kept: BTreeSet<_> = self.marks.keys().rev().take(MARKS_AHEAD).copied().collect();
-        for offset in committed.iter().flat_map(|it| self.skips(*it)) {
+        for offset in committed.flat_map(|it| self.skips(it)) {
             let around = self.before(offset).into_iter().chain(self.after(offset));
             kept.extend(around.map(|(offset, _)| offset).chain([offset]));
         }
@@ -179,7 +179,7 @@ mod tests {
         timeline.read(Offset(50), Found::Record(second(400)));
         for now in 1000..1100 {
             timeline.saw_end(second(now), NextOffset(now));
-            timeline.keep_for(&[Offset(5), Offset(i64::MAX)]);
+            timeline.keep_for([Offset(5), Offset(i64::MAX)].into_iter());
             assert_eq!(look(&timeline, now, 5), (Some(now - 400), None));
             assert!(timeline.marks.len() <= 2 * MARKS_AHEAD);
         }

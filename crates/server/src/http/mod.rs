@@ -28,6 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Result;
+use broker::config::address;
 use bytes::Bytes;
 use env::{Env as _, Listener as _, Spawner as _};
 use env_tokio::TokioEnv;
@@ -47,6 +48,9 @@ type Monitor = broker::monitor::Monitor<TokioEnv>;
 
 /// The name of all tasks of the port. The node goes on if one of them panics.
 pub(crate) const TASK: &str = "http";
+
+/// With it, `ottla doctor connect` recognises this port and names the right one.
+pub(crate) const BOOTSTRAP_HEADER: &str = "Ottla-Bootstrap";
 
 pub(crate) struct Http {
     env: TokioEnv,
@@ -102,7 +106,13 @@ impl Http {
         let monitor = self.monitor.get();
         let is_stopping = self.is_stopping.load(Ordering::Relaxed);
         match (request.path.as_str(), monitor) {
-            ("/livez", _) => probes::live(monitor, is_stopping).await,
+            ("/livez", _) => {
+                let response = probes::live(monitor, is_stopping).await;
+                response.with(
+                    BOOTSTRAP_HEADER,
+                    &monitor.map(bootstrap).unwrap_or_default(),
+                )
+            }
             ("/startupz", _) => probes::started(monitor).await,
             ("/readyz", _) => probes::ready(monitor, is_stopping),
             ("/metrics", _) if self.address.ip().is_loopback() && !request.is_local() => {
@@ -129,7 +139,7 @@ impl Http {
             let write = move || {
                 let has_names =
                     is_chosen || monitor.is_visible_to(Ipv4Addr::LOCALHOST.into(), &sample.groups);
-                metrics.write(monitor.config(), &sample, has_names).into()
+                metrics.write(monitor.config(), &sample, has_names)
             };
             env.spawner().offload(TASK, write).await
         });
@@ -148,6 +158,18 @@ impl Http {
         };
         Response::check(health.status != BROKEN, &body)
     }
+}
+
+/// The addresses that this node advertises to clients.
+fn bootstrap(monitor: &Arc<Monitor>) -> String {
+    let (image, config) = (monitor.image(), monitor.config());
+    let listeners = config
+        .listeners
+        .iter()
+        .filter(|it| config.serves_clients(it));
+    let endpoints = listeners.filter_map(|it| image.broker(config.node_id)?.endpoint(&it.name));
+    let addresses: Vec<_> = endpoints.map(|it| address(&it.host, it.port)).collect();
+    addresses.join(" or ")
 }
 
 fn not_found() -> Response {

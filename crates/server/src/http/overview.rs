@@ -5,7 +5,7 @@ use std::sync::Arc;
 use client::admin::{ClusterDescription, Quorum};
 use client::{Node, Partition, Topic};
 use metadata::{BrokerRegistration, Image, PartitionRegistration, TopicImage};
-use types::{BrokerId, ErrorCode};
+use types::ErrorCode;
 
 use super::Monitor;
 use crate::commands::cluster::{Health, NodeRow, health, nodes};
@@ -34,9 +34,12 @@ impl Overview {
             controller_id: quorum.as_ref().map_or(-1, |it| it.leader),
             brokers: image.brokers().map(|it| (node(it), it.fenced)).collect(),
         };
-        let topics: Vec<_> = image.topics().map(|it| topic(&image, it)).collect();
         Arc::new(Overview {
-            health: judge(&image, &cluster, topics, quorum.as_ref()),
+            health: judge(
+                image.topics().map(|it| &**it).collect(),
+                &cluster,
+                quorum.as_ref(),
+            ),
             quorum,
             cluster,
             image,
@@ -45,10 +48,10 @@ impl Overview {
 
     /// The health for somebody who sees only these topics.
     pub fn health_of(&self, topics: &[Topic]) -> Health {
+        let seen = topics.iter().filter_map(|it| self.image.topic_by_id(it.id));
         judge(
-            &self.image,
+            seen.map(|it| &**it).collect(),
             &self.cluster,
-            topics.to_vec(),
             self.quorum.as_ref(),
         )
     }
@@ -62,36 +65,26 @@ impl Overview {
 }
 
 fn judge(
-    image: &Image,
+    topics: Vec<&TopicImage>,
     cluster: &ClusterDescription,
-    mut topics: Vec<Topic>,
     quorum: Option<&Quorum>,
 ) -> Health {
-    for topic in &mut topics {
-        for (index, partition) in &mut topic.partitions {
-            let adding = adding(image, &topic.name, *index);
-            partition
-                .replicas
-                .retain(|id| !adding.contains(&BrokerId(*id)));
-        }
-    }
-    let min_isr = image
-        .topics()
-        .map(|it| (it.name.clone(), it.config.min_insync_replicas as usize));
-    health::judge(cluster, &topics, &min_isr.collect(), quorum)
+    let min_isr = |it: &&TopicImage| (it.name.clone(), it.config.min_insync_replicas as usize);
+    let min_isr = topics.iter().map(min_isr).collect();
+    let topics: Vec<_> = topics.into_iter().map(topic).collect();
+    health::judge(cluster, &topics, &min_isr, quorum)
 }
 
-/// How many partitions of the topic miss a replica. One that a move is adding is not missed.
+/// A replica that a move is adding is not missed.
+pub(super) fn is_under_replicated(partition: &PartitionRegistration) -> bool {
+    partition.isr.len() < partition.replication_factor()
+}
+
+/// How many partitions of the topic miss a replica.
 pub(super) fn under_replicated(image: &Image, topic: &Topic) -> usize {
-    let misses = |(index, it): &(&i32, &Partition)| {
-        it.isr.len() + adding(image, &topic.name, **index).len() < it.replicas.len()
-    };
-    topic.partitions.iter().filter(misses).count()
-}
-
-fn adding<'a>(image: &'a Image, topic: &str, index: i32) -> &'a [BrokerId] {
-    let partition = image.topic(topic).and_then(|it| it.partitions.get(&index));
-    partition.map_or(&[], |it| &it.adding_replicas)
+    let topic = image.topic_by_id(topic.id).into_iter();
+    let partitions = topic.flat_map(|it| it.partitions.values());
+    partitions.filter(|it| is_under_replicated(it)).count()
 }
 
 /// A broker with the address of its first listener.
@@ -105,15 +98,20 @@ pub(super) fn node(broker: &BrokerRegistration) -> Node {
     }
 }
 
-fn topic(image: &Image, topic: &TopicImage) -> Topic {
-    let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect();
+/// Has only what [`health::judge`] reads.
+fn topic(topic: &TopicImage) -> Topic {
     let partition = |it: &PartitionRegistration| Partition {
         error: ErrorCode::NONE,
         leader: it.leader.0,
         leader_epoch: it.leader_epoch.0,
-        replicas: numbers(&it.replicas),
-        isr: numbers(&it.isr),
-        offline: numbers(&image.offline_replicas(it)),
+        replicas: (it
+            .replicas
+            .iter()
+            .filter(|id| !it.adding_replicas.contains(id)))
+        .map(|id| id.0)
+        .collect(),
+        isr: it.isr.iter().map(|id| id.0).collect(),
+        offline: Vec::new(),
     };
     Topic {
         name: topic.name.clone(),

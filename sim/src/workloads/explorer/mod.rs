@@ -1,6 +1,6 @@
 //! A client that sends well-formed requests of every API for clients, in every version that the broker
 //! advertises, with odd arguments. No node may panic, each answer must be readable (W7), and the
-//! other clients must not notice.
+//! other clients must not notice. It does not send the two requests of client telemetry.
 
 mod arguments;
 

@@ -7,15 +7,17 @@ use anyhow::Result;
 use broker::config::address;
 use clap::Args;
 use client::{ClientOptions, Connection, Error};
-use env::{Clock, Either, Env as _, Network as _, race};
+use env::{Clock, Connection as _, Either, Env as _, Network as _, race};
 use env_tokio::TokioEnv;
 use futures_util::future::join_all;
 use protocol::{MetadataRequest, MetadataResponse};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::Checks;
 use crate::connect::Connect;
 use crate::exit::Failure;
-use crate::output::counted;
+use crate::http::BOOTSTRAP_HEADER;
+use crate::output::{counted, printable};
 use crate::settings::cluster::is_loopback;
 
 /// Connect as a client does, and say at which step it fails.
@@ -152,6 +154,18 @@ async fn ask(
     let connection = match Connection::connect(env, options, host, port, deadline()).await {
         Ok(connection) => connection,
         Err(error) => {
+            let late = env.clock().sleep_until(deadline());
+            if error.code().is_none()
+                && let Either::First(Some(right)) = race(ask_as_http(env, host, port), late).await
+            {
+                let what = format!("{at} is the HTTP port of a node, for its console and metrics");
+                let next = match &*right {
+                    "" => "use the port in the setting `listeners` of a broker".to_owned(),
+                    _ => format!("clients connect to {}", printable(&right)),
+                };
+                checks.fail("protocol", what, next);
+                return None;
+            }
             let mut failure = Failure::client(&format!("{protocol} does not work"), &error);
             if error.is_connection() && security.tls.is_none() {
                 failure = failure.next(
@@ -190,6 +204,25 @@ async fn ask(
         Err(error) => checks.failure("metadata", Failure::client("it names no brokers", &error)),
     }
     None
+}
+
+/// If this is the HTTP port of a node: its addresses for clients. A controller, or a node that starts, has none.
+async fn ask_as_http(env: &TokioEnv, host: &str, port: u16) -> Option<String> {
+    let (reader, mut writer) = env.network().connect(host, port).await.ok()?.split();
+    writer
+        .write_all(b"HEAD /livez HTTP/1.0\r\n\r\n")
+        .await
+        .ok()?;
+    let mut head = String::new();
+    reader.take(4096).read_to_string(&mut head).await.ok()?;
+    let value = |line: &str| {
+        Some(
+            line.strip_prefix(BOOTSTRAP_HEADER)?
+                .strip_prefix(": ")?
+                .to_owned(),
+        )
+    };
+    head.lines().find_map(value)
 }
 
 async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>> {

@@ -245,11 +245,7 @@ pub(crate) async fn describe_one(
             let committed = offsets.get(*at);
             let ends = ends.get(*at);
             let (start, end) = (ends.map(|ends| ends.start), ends.map(|ends| ends.end));
-            let lag = committed.zip(end).map(|(committed, end)| {
-                // Records that retention has deleted cannot be read any more.
-                let from = committed.offset.0.max(start.unwrap_or(0));
-                (end - from).max(0)
-            });
+            let lag = committed.zip(ends).map(|(it, ends)| ends.lag(it.offset.0));
             let metadata = committed.map(|committed| committed.metadata.to_string());
             GroupPartition {
                 topic: at.topic.to_string(),

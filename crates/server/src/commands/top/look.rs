@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use broker::findings::{THROTTLED_CLIENTS, ThrottledClient};
 use client::group::admin::{GroupDescription, MemberDescription};
-use client::{Admin, Isolation, OffsetSpec, TopicPartition};
+use client::{Admin, Isolation, TopicPartition};
 use env::{Clock, Env as _};
 use env_tokio::TokioEnv;
 use protocol::Str;
@@ -14,6 +14,7 @@ use types::Mono;
 use crate::commands::cluster::findings::Findings;
 use crate::commands::cluster::{NodeRow, nodes};
 use crate::exit::Failure;
+use crate::range::{self, Ends};
 
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -22,9 +23,7 @@ pub(super) struct Look {
     pub at: Mono,
     pub nodes: Vec<NodeRow>,
     pub leaders: BTreeMap<TopicPartition, i32>,
-    pub ends: Offsets,
-    /// Of the partitions in which groups have offsets.
-    pub starts: Offsets,
+    pub ends: BTreeMap<TopicPartition, Ends>,
     pub groups: BTreeMap<Str, Group>,
     /// By broker. `None` if the user lacks the right, or a broker does not tell.
     pub throttled: Option<Vec<(i32, ThrottledClient)>>,
@@ -66,24 +65,11 @@ impl Look {
         }
         // Before the ends, so that no lag is too low.
         look.add_groups(admin).await;
-        look.at = admin.cluster().env().clock().mono();
-        let places = look
-            .leaders
-            .keys()
-            .map(|at| (at.clone(), OffsetSpec::Latest))
-            .collect();
-        for (at, found) in admin.list_offsets(places, Isolation::ReadUncommitted).await {
-            if let Some(end) = look.note(&at.topic, found).and_then(|it| it.offset) {
-                look.ends.insert(at, end.0);
-            }
-        }
-        let read = look.groups.values().flat_map(|it| it.committed.keys());
-        let read = read.filter(|at| look.ends.contains_key(at));
-        let places = read.map(|at| (at.clone(), OffsetSpec::Earliest)).collect();
-        for (at, found) in admin.list_offsets(places, Isolation::ReadUncommitted).await {
-            if let Some(start) = look.note(&at.topic, found).and_then(|it| it.offset) {
-                look.starts.insert(at, start.0);
-            }
+        let led: Vec<_> = look.leaders.keys().cloned().collect();
+        let ends = range::ends_of_each(admin, &led, Isolation::ReadUncommitted).await;
+        (look.at, look.ends) = (admin.cluster().env().clock().mono(), ends.found);
+        if let Some((at, error)) = ends.errors.first_key_value() {
+            look.missing.get_or_insert(format!("{at}: {error}"));
         }
         if before.is_none_or(|it| it.throttled.is_some()) {
             look.throttled = look.ask_for_throttled(admin).await;
@@ -97,15 +83,9 @@ impl Look {
         group: &Group,
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
     ) -> i64 {
-        let of_one = |at| {
-            if let Some(unfinished) = &group.unfinished {
-                return unfinished.get(at).copied();
-            }
-            let from = *group
-                .committed
-                .get(at)?
-                .max(self.starts.get(at).unwrap_or(&0));
-            Some(self.ends.get(at)?.saturating_sub(from).max(0))
+        let of_one = |at| match &group.unfinished {
+            Some(unfinished) => unfinished.get(at).copied(),
+            None => Some(self.ends.get(at)?.lag(*group.committed.get(at)?)),
         };
         partitions
             .into_iter()

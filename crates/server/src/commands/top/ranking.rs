@@ -3,8 +3,9 @@
 use std::cmp::Reverse;
 
 use client::TopicPartition;
+use metadata::names::is_internal;
 
-use super::look::{Group, Look, Offsets};
+use super::look::{Group, Look};
 use crate::output::rows;
 
 rows! {
@@ -29,7 +30,7 @@ rows! {
         node: i32 => "NODE",
         /// `active` or `fenced`.
         state: String => "STATE",
-        /// Number of partitions that it leads, including those of internal topics.
+        /// Number of partitions that it leads, without those of internal topics.
         leads: usize => "LEADS",
         /// Number of its replicas that are not in sync.
         behind: usize => "NOT-IN-SYNC",
@@ -90,25 +91,35 @@ impl Activity {
     pub(super) fn between(before: &Look, now: &Look, rows: usize) -> Activity {
         let seconds = now.at.since(before.at).as_secs_f64();
         let rate = |records: i64| (records as f64 / seconds).ceil() as i64;
+        let written = |at: &TopicPartition| {
+            distance(
+                before.ends.get(at).map(|it| &it.end),
+                now.ends.get(at).map(|it| &it.end),
+            )
+        };
         let nodes = now.nodes.iter().map(|it| {
             let led = now.leaders.iter().filter(|(_, leader)| **leader == it.node);
+            let led = led.map(|(at, _)| at);
             BusyNode {
                 node: it.node,
                 state: it.state.clone(),
-                leads: it.leads,
+                leads: led.clone().filter(|at| !is_internal(&at.topic)).count(),
                 behind: it.behind,
-                records_per_second: rate(distance(&before.ends, &now.ends, led.map(|(at, _)| at))),
+                records_per_second: rate(led.map(written).fold(0, i64::saturating_add)),
             }
         });
         let partitions = now.leaders.iter().map(|(at, leader)| BusyPartition {
             topic: at.topic.to_string(),
             partition: at.partition,
             leader: *leader,
-            records_per_second: rate(distance(&before.ends, &now.ends, [at])),
+            records_per_second: rate(written(at)),
         });
         let groups = now.groups.iter().map(|(id, group)| {
-            let advance =
-                |old: &Group| distance(&old.committed, &group.committed, old.committed.keys());
+            let advance = |old: &Group| {
+                let each = old.committed.iter();
+                each.map(|(at, from)| distance(Some(from), group.committed.get(at)))
+                    .fold(0, i64::saturating_add)
+            };
             LaggingGroup {
                 group: id.to_string(),
                 state: group.state.to_string(),
@@ -152,17 +163,10 @@ impl Activity {
     }
 }
 
-/// How far `to` is ahead of `from`, over the partitions that both have.
-fn distance<'a>(
-    from: &Offsets,
-    to: &Offsets,
-    partitions: impl IntoIterator<Item = &'a TopicPartition>,
-) -> i64 {
-    let of_one = |at| Some(to.get(at)?.saturating_sub(*from.get(at)?).max(0));
-    partitions
-        .into_iter()
-        .filter_map(of_one)
-        .fold(0, i64::saturating_add)
+/// How far `to` is ahead of `from`, if both are known.
+fn distance(from: Option<&i64>, to: Option<&i64>) -> i64 {
+    from.zip(to)
+        .map_or(0, |(from, to)| to.saturating_sub(*from).max(0))
 }
 
 fn highest<T>(count: usize, all: impl Iterator<Item = T>, value: impl Fn(&T) -> i64) -> Vec<T> {
@@ -177,18 +181,19 @@ mod tests {
     use types::Mono;
 
     use super::*;
+    use crate::range::Ends;
 
     fn look(at_ms: i64, ends: &[i64], committed: &[i64]) -> Look {
         let partitions = || (0..4).map(|index| TopicPartition::new("orders", index));
-        let offsets = |all: &[i64]| partitions().zip(all.iter().copied()).collect();
+        let ends = ends.iter().map(|&end| Ends { start: 0, end });
         let group = Group {
-            committed: offsets(committed),
+            committed: partitions().zip(committed.iter().copied()).collect(),
             ..Group::default()
         };
         Look {
             at: Mono(0).after_ms(at_ms),
             leaders: partitions().map(|at| (at, 1)).collect(),
-            ends: offsets(ends),
+            ends: partitions().zip(ends).collect(),
             groups: [("billing".into(), group)].into(),
             ..Look::default()
         }
@@ -196,10 +201,10 @@ mod tests {
 
     #[test]
     fn deleted_and_finished_records_are_no_lag() {
-        let first = |value| Offsets::from([(TopicPartition::new("orders", 0), value)]);
+        let first = |value| [(TopicPartition::new("orders", 0), value)].into();
         let lag = |now: &Look| Activity::between(&look(0, &[], &[]), now, 5).groups[0].lag;
         let mut now = look(1000, &[100], &[10]);
-        now.starts = first(70);
+        now.ends.values_mut().for_each(|it| it.start = 70);
         assert_eq!(lag(&now), 30);
         now.groups
             .values_mut()

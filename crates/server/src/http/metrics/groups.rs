@@ -19,10 +19,7 @@ pub(super) fn write(text: &mut Text, all: &[GroupLag]) {
         let labels = Labels::of("consumergroup", &group.group_id);
         for (topic, lags) in group.topics.iter().filter(|(_, lags)| !lags.is_empty()) {
             let labels = labels.and("topic", topic);
-            partitions.extend(
-                lags.iter()
-                    .map(|it| (labels.and("partition", &it.index.to_string()), it)),
-            );
+            partitions.extend(lags.iter().map(|it| (labels.and_partition(it.index), it)));
             topics.push((labels, lags));
         }
         groups.push((labels, group));
@@ -44,11 +41,15 @@ pub(super) fn write(text: &mut Text, all: &[GroupLag]) {
         "The high watermark minus the committed offset, or the records that a share group has not finished.",
     )
     .of_known(&partitions, |it| it.records);
-    text.gauge(
+    let mut ages = text.gauge(
         "ottla_consumergroup_lag_seconds",
         "The age of the oldest record that the group has not committed.",
-    )
-    .of_known(&partitions, |it| Some(it.age_ms? as f64 / 1000.0));
+    );
+    for (labels, lag) in &partitions {
+        if let Some(ms) = lag.age_ms {
+            ages.add(labels, ms as f64 / 1000.0);
+        }
+    }
     text.gauge(
         "kafka_consumergroup_current_offset_sum",
         "The sum of the committed offsets.",

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use broker::monitor::{QuorumCounts, Sample};
 use broker::{BrokerConfig, Roles};
+use bytes::Bytes;
 use tokio::runtime::{Handle, RuntimeMetrics};
 
 use self::text::Text;
@@ -26,12 +27,16 @@ pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 
 /// Some of Kafka's metrics are averages. They cover at least this time, whoever else scrapes.
 const WINDOW: Duration = Duration::from_secs(30);
+/// About the text of a leader with one committed offset. A text that grows is copied.
+const REPLICA_BYTES: usize = 1200;
 
 pub(super) struct Metrics {
     started: SystemTime,
     runtime: RuntimeMetrics,
     /// The start of the window, and that of the next one.
     windows: Mutex<[Totals; 2]>,
+    /// The last text. The next one uses its memory again, because the kernel must clear new memory first.
+    last: Mutex<Bytes>,
 }
 
 #[derive(Clone, Copy)]
@@ -53,14 +58,17 @@ impl Metrics {
             started: SystemTime::now(),
             runtime: Handle::current().metrics(),
             windows: Mutex::new([zero; 2]),
+            last: Mutex::default(),
         }
     }
 
     /// Without `has_names`, series that name a topic or a group are left out.
-    pub fn write(&self, config: &BrokerConfig, sample: &Sample, has_names: bool) -> String {
+    pub fn write(&self, config: &BrokerConfig, sample: &Sample, has_names: bool) -> Bytes {
         let (before, now) = self.window(sample);
         let span = now.at - before.at;
-        let mut text = Text::default();
+        let mut last = self.last.lock().expect("no holder of this lock panics");
+        let expected = usize::from(has_names) * sample.replicas.len() * REPLICA_BYTES;
+        let mut text = Text::reusing(std::mem::take(&mut last), expected);
         process::write(
             &mut text,
             self.started,
@@ -71,18 +79,20 @@ impl Metrics {
             quorum::write_replica(&mut text, quorum, &before.quorum, span);
             quorum::write_controller(&mut text, quorum, &sample.image);
         }
+        let partitions = partitions::of_node(sample);
         // Boards count the brokers by these series.
         if config.cluster.roles != Roles::Controller {
-            partitions::write_totals(&mut text, sample);
+            partitions::write_totals(&mut text, sample, &partitions);
         }
         if has_names {
-            partitions::write_each(&mut text, sample);
+            partitions::write_each(&mut text, sample, &partitions);
             groups::write(&mut text, &sample.groups);
             clients::write(&mut text, &sample.pushes);
         } else {
             text.0.push_str("# Topics and groups are left out, because clients need a login or rights to see them. Set ottla.http.listener to show them here.\n");
         }
-        text.0
+        *last = text.0.into();
+        last.clone()
     }
 
     fn window(&self, sample: &Sample) -> (Totals, Totals) {

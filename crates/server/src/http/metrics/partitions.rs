@@ -1,68 +1,76 @@
 //! Metrics of topics, partitions and replicas.
 
 use broker::monitor::{LogSample, ReplicaSample, Sample};
-use metadata::{PartitionRegistration, TopicImage};
+use metadata::TopicImage;
 
 use super::text::{Labels, Text};
+use crate::http::overview::is_under_replicated;
 
-#[derive(Clone, Copy)]
-struct Partition<'a> {
+/// A copy of what the metrics need. Each metric goes through all partitions, and their states lie far apart in memory.
+pub(super) struct Partition {
+    /// The place of its topic in the image.
+    topic: usize,
     index: i32,
-    state: &'a PartitionRegistration,
+    leader: i32,
+    replicas: usize,
+    in_sync: usize,
     min_isr: usize,
+    is_under_replicated: bool,
+    is_leader_preferred: bool,
     is_hosted: bool,
     is_led: bool,
-    log: Option<&'a LogSample>,
+    log: Option<LogSample>,
 }
 
-impl Partition<'_> {
-    /// A replica that a reassignment adds is not missed.
-    fn is_under_replicated(&self) -> bool {
-        self.state.isr.len() + self.state.adding_replicas.len() < self.state.replicas.len()
-    }
-
-    fn is_under_min_isr(&self) -> bool {
-        self.state.isr.len() < self.min_isr
-    }
-}
-
-fn partitions<'a>(
-    sample: &'a Sample,
-    topic: &'a TopicImage,
-) -> impl Iterator<Item = Partition<'a>> {
+/// The partitions that have a replica on this node, or no leader.
+pub(super) fn of_node(sample: &Sample) -> Vec<Partition> {
     let me = sample.image.node_id();
-    topic
-        .partitions
-        .iter()
-        .map(move |(index, state)| Partition {
-            index: *index,
-            state,
-            min_isr: (topic.config.min_insync_replicas as usize).min(state.replication_factor()),
-            is_hosted: state.replicas.contains(&me),
-            is_led: state.leader == me,
-            log: match sample.replicas.get(&topic.id_of(*index)) {
-                Some(ReplicaSample::Open(log)) => Some(log),
-                _ => None,
-            },
-        })
+    let mut all = Vec::with_capacity(sample.replicas.len());
+    for (place, topic) in sample.image.topics().enumerate() {
+        let mut replicas = sample.replicas.range(topic.id_of(0)..).peekable();
+        for (index, state) in topic.partitions.iter() {
+            let id = topic.id_of(*index);
+            // The shards can be ahead of the image, or behind it.
+            while replicas.next_if(|it| *it.0 < id).is_some() {}
+            let is_hosted = state.replicas.contains(&me);
+            if !is_hosted && state.has_leader() {
+                continue;
+            }
+            all.push(Partition {
+                topic: place,
+                index: *index,
+                leader: state.leader.0,
+                replicas: state.replicas.len(),
+                in_sync: state.isr.len(),
+                min_isr: (topic.config.min_insync_replicas as usize)
+                    .min(state.replication_factor()),
+                is_under_replicated: is_under_replicated(state),
+                is_leader_preferred: state.replicas.first() == Some(&state.leader),
+                is_hosted,
+                is_led: state.leader == me,
+                log: match replicas.next_if(|it| *it.0 == id) {
+                    Some((_, ReplicaSample::Open(log))) => Some(*log),
+                    _ => None,
+                },
+            });
+        }
+    }
+    all
 }
 
-pub(super) fn write_totals(text: &mut Text, sample: &Sample) {
-    let all = sample.image.topics().flat_map(|it| partitions(sample, it));
-    let hosted: Vec<_> = all.filter(|it| it.is_hosted).collect();
-    let led = || hosted.iter().filter(|it| it.is_led);
+pub(super) fn write_totals(text: &mut Text, sample: &Sample, all: &[Partition]) {
+    let hosted = || all.iter().filter(|it| it.is_hosted);
+    let led = || all.iter().filter(|it| it.is_led);
     let offline = sample
         .replicas
         .values()
         .filter(|it| **it == ReplicaSample::Offline);
-    let damaged = hosted
-        .iter()
-        .filter(|it| it.log.is_some_and(|log| log.is_damaged));
+    let damaged = hosted().filter(|it| it.log.is_some_and(|log| log.is_damaged));
     text.gauge(
         "kafka_server_replicamanager_partitioncount",
         "Replicas on this broker.",
     )
-    .set(hosted.len());
+    .set(hosted().count());
     text.gauge(
         "kafka_server_replicamanager_leadercount",
         "Partitions that this broker leads.",
@@ -72,12 +80,12 @@ pub(super) fn write_totals(text: &mut Text, sample: &Sample) {
         "kafka_server_replicamanager_underreplicatedpartitions",
         "Led partitions with replicas that are not in sync.",
     )
-    .set(led().filter(|it| it.is_under_replicated()).count());
+    .set(led().filter(|it| it.is_under_replicated).count());
     text.gauge(
         "kafka_server_replicamanager_underminisrpartitioncount",
         "Led partitions that refuse writes with acks=all.",
     )
-    .set(led().filter(|it| it.is_under_min_isr()).count());
+    .set(led().filter(|it| it.in_sync < it.min_isr).count());
     text.gauge(
         "kafka_server_replicamanager_offlinereplicacount",
         "Replicas whose log cannot be used.",
@@ -87,7 +95,7 @@ pub(super) fn write_totals(text: &mut Text, sample: &Sample) {
         .set(damaged.count());
 }
 
-pub(super) fn write_each(text: &mut Text, sample: &Sample) {
+pub(super) fn write_each(text: &mut Text, sample: &Sample, all: &[Partition]) {
     let is_controller = sample
         .quorum
         .as_ref()
@@ -101,12 +109,10 @@ pub(super) fn write_each(text: &mut Text, sample: &Sample) {
         text.gauge("kafka_topic_partitions", "Partitions of the topic.")
             .of(&topics, |it| it.partitions.len());
     }
-    let is_reported = |it: &Partition| it.is_led || (is_controller && !it.state.has_leader());
-    let mut rows = Vec::new();
-    for (labels, topic) in &topics {
-        let own = partitions(sample, topic).filter(|it| it.is_hosted || is_reported(it));
-        rows.extend(own.map(|it| (labels.and("partition", &it.index.to_string()), it)));
-    }
+    let is_reported = |it: &Partition| it.is_led || (is_controller && it.leader < 0);
+    let own = all.iter().filter(|it| it.is_hosted || is_reported(it));
+    let labelled = |it: &Partition| topics[it.topic].0.and_partition(it.index);
+    let mut rows: Vec<_> = own.map(|it| (labelled(it), it)).collect();
     text.gauge("kafka_log_log_size", "Bytes of the replica.")
         .of_known(&rows, |it| Some(it.log?.size_bytes));
     rows.retain(|(_, it)| is_reported(it));
@@ -114,7 +120,7 @@ pub(super) fn write_each(text: &mut Text, sample: &Sample) {
     write_traffic(text, sample, topics);
 }
 
-fn write_states(text: &mut Text, rows: &[(Labels, Partition)]) {
+fn write_states(text: &mut Text, rows: &[(Labels, &Partition)]) {
     text.gauge(
         "kafka_topic_partition_current_offset",
         "The high watermark.",
@@ -126,38 +132,36 @@ fn write_states(text: &mut Text, rows: &[(Labels, Partition)]) {
     )
     .of_known(rows, |it| Some(it.log.filter(|_| it.is_led)?.log_start.0));
     text.gauge("kafka_topic_partition_leader", "The leader, or -1.")
-        .of(rows, |it| it.state.leader.0);
+        .of(rows, |it| it.leader);
     text.gauge(
         "kafka_topic_partition_leader_is_preferred",
         "1 if the first replica leads.",
     )
-    .of(rows, |it| {
-        u8::from(it.state.replicas.first() == Some(&it.state.leader))
-    });
+    .of(rows, |it| u8::from(it.is_leader_preferred));
     for name in [
         "kafka_topic_partition_replicas",
         "kafka_cluster_partition_replicascount",
     ] {
         text.gauge(name, "Replicas of the partition.")
-            .of(rows, |it| it.state.replicas.len());
+            .of(rows, |it| it.replicas);
     }
     text.gauge("kafka_topic_partition_in_sync_replica", "Replicas in sync.")
-        .of(rows, |it| it.state.isr.len());
+        .of(rows, |it| it.in_sync);
     text.gauge(
         "kafka_topic_partition_under_replicated_partition",
         "1 if a replica is not in sync.",
     )
-    .of(rows, |it| u8::from(it.is_under_replicated()));
+    .of(rows, |it| u8::from(it.is_under_replicated));
     text.gauge(
         "kafka_cluster_partition_atminisr",
         "1 if exactly min.insync.replicas are in sync.",
     )
-    .of(rows, |it| u8::from(it.state.isr.len() == it.min_isr));
+    .of(rows, |it| u8::from(it.in_sync == it.min_isr));
     text.gauge(
         "kafka_cluster_partition_underminisr",
         "1 if fewer than min.insync.replicas are in sync.",
     )
-    .of(rows, |it| u8::from(it.is_under_min_isr()));
+    .of(rows, |it| u8::from(it.in_sync < it.min_isr));
 }
 
 fn write_traffic(text: &mut Text, sample: &Sample, topics: Vec<(Labels, &TopicImage)>) {

@@ -2,6 +2,9 @@
 
 use std::fmt::{Display, Write as _};
 
+use bytes::Bytes;
+use itoa::Integer;
+
 #[derive(Default)]
 pub(super) struct Text(pub String);
 
@@ -16,6 +19,15 @@ pub(super) struct Family<'a> {
 }
 
 impl Text {
+    /// An empty text in the memory of `old`, unless that is still being sent.
+    pub fn reusing(old: Bytes, expected_bytes: usize) -> Text {
+        let mut memory = old.try_into_mut().map(Vec::from).unwrap_or_default();
+        memory.shrink_to(expected_bytes.max(2 * memory.len()));
+        memory.clear();
+        memory.reserve(expected_bytes);
+        Text(String::from_utf8(memory).expect("it is empty"))
+    }
+
     pub fn gauge<'a>(&'a mut self, name: &'a str, help: &str) -> Family<'a> {
         self.family("gauge", name, help)
     }
@@ -58,26 +70,33 @@ impl Family<'_> {
     }
 
     /// A series for each row.
-    pub fn of<R, V: Display>(self, rows: &[(Labels, R)], value: impl Fn(&R) -> V) {
+    pub fn of<R, V: Integer>(self, rows: &[(Labels, R)], value: impl Fn(&R) -> V) {
         self.of_known(rows, |row| Some(value(row)));
     }
 
-    pub fn of_known<R, V: Display>(
+    pub fn of_known<R, V: Integer>(
         mut self,
         rows: &[(Labels, R)],
         value: impl Fn(&R) -> Option<V>,
     ) {
         for (labels, row) in rows {
             if let Some(value) = value(row) {
-                self.add(labels, value);
+                self.begin(labels);
+                self.out.push_str(itoa::Buffer::new().format(value));
+                self.out.push('\n');
             }
         }
     }
 
     pub fn add(&mut self, labels: &Labels, value: impl Display) {
+        self.begin(labels);
+        let _ = writeln!(self.out, "{value}");
+    }
+
+    fn begin(&mut self, labels: &Labels) {
         self.out.push_str(self.name);
         self.out.push_str(&labels.0);
-        let _ = writeln!(self.out, " {value}");
+        self.out.push(' ');
     }
 }
 
@@ -89,6 +108,10 @@ impl Labels {
 
     pub fn of(name: &str, value: &str) -> Labels {
         Labels::default().and(name, value)
+    }
+
+    pub fn and_partition(&self, index: i32) -> Labels {
+        self.and("partition", itoa::Buffer::new().format(index))
     }
 
     pub fn and(&self, name: &str, value: &str) -> Labels {
