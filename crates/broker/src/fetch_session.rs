@@ -20,6 +20,9 @@ use crate::shard::{News, Reader};
 /// Sessions of one connection. Clients have one; whoever opens more loses the one that was not used for longest, and
 /// cannot have those of all others.
 const SESSIONS_MAX: usize = 8;
+/// Partitions that a session has forgotten still remember it. That memory counts nowhere, so after this many more than
+/// it has, the session gets new [`News`].
+const FORGOTTEN_MAX: usize = 1_000;
 /// Each resting partition is asked once in this time anyway, a few with each fetch.
 const REST_MS: u128 = 5_000;
 
@@ -79,6 +82,8 @@ pub(crate) struct Session {
     partitions: BTreeMap<u64, Cached>,
     next_turn: u64,
     pub news: Arc<News>,
+    /// How many partitions it has forgotten since it got `news`.
+    forgotten: usize,
     /// What the answers of the resting partitions depend on.
     view: Option<View>,
     /// When resting partitions were last asked anyway, and the number of the next one.
@@ -227,6 +232,7 @@ impl Sessions {
                 partitions: BTreeMap::new(),
                 next_turn: 0,
                 news: Arc::default(),
+                forgotten: 0,
                 view: None,
                 round: (Mono(0), 0),
                 places,
@@ -327,14 +333,18 @@ impl Session {
         if let Some(number) = self.numbers.remove(key) {
             self.partitions.remove(&number);
             self.news.awake().remove(&number);
+            self.forgotten += 1;
         }
     }
 
     /// The partitions that a fetch asks first, in the order to serve them. They rest from now on, unless
     /// their shard or [`Session::must_answer`] says otherwise.
     pub fn take_awake(&mut self, mut view: View, now: Mono) -> Vec<Wanted> {
-        let mut awake = std::mem::take(&mut *self.news.awake());
         let count = self.partitions.len();
+        if self.forgotten > count + FORGOTTEN_MAX {
+            (self.news, self.forgotten, self.view) = (Arc::default(), 0, None);
+        }
+        let mut awake = std::mem::take(&mut *self.news.awake());
         let (last, next) = self.round;
         let mut due = count as u128 * now.since(last).as_millis() / REST_MS;
         if self.view.as_ref() != Some(&view) {
@@ -504,6 +514,18 @@ mod tests {
         assert_eq!(fetch(0, 15), [7, 500]);
         assert_eq!(fetch(1, 15).len(), 1_000, "the metadata have changed");
         assert_eq!(fetch(1, 15), [7]);
+    }
+
+    #[test]
+    fn forgotten_partitions_lose_their_link_to_the_session() {
+        let (mut sessions, kind) = opened(2_000);
+        awake(&kind, 0, 0);
+        let link = Arc::downgrade(&kind.session().unwrap().news);
+        let forgotten = (2..2_000).map(|it| (Str::from("t"), Uuid::ZERO, it));
+        let kind = sessions.begin(42, 1, false, vec![], forgotten.collect(), || 0);
+        // The others must get the new link.
+        assert_eq!(partitions(&awake(&kind.unwrap(), 0, 0)), [0, 1]);
+        assert_eq!(link.strong_count(), 0);
     }
 
     #[test]

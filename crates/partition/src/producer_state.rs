@@ -142,6 +142,17 @@ impl ProducerState {
         rows
     }
 
+    /// What [`ProducerState::rows`] leaves out.
+    pub fn unreplicated(&self) -> impl Iterator<Item = CompletedTransaction> {
+        self.unreplicated.values().copied()
+    }
+
+    /// Takes back in what [`ProducerState::unreplicated`] has returned.
+    pub fn add_unreplicated(&mut self, transaction: CompletedTransaction) {
+        self.unreplicated
+            .insert(transaction.first_offset, transaction);
+    }
+
     /// The newest `rows_max` remembered batches before `start`, the oldest first. The rows say nothing
     /// about transactions and markers, because those can depend on records that are not committed.
     pub(crate) fn rows_before(&self, start: Offset, rows_max: usize) -> Vec<ProducerRow> {

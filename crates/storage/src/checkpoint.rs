@@ -9,8 +9,8 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use env::Disk;
-use partition::{EpochCache, EpochEntry, LogState, ProducerState};
-use types::{LeaderEpoch, Mono, Offset, mutant};
+use partition::{CompletedTransaction, EpochCache, EpochEntry, LogState, Marker, ProducerState};
+use types::{LeaderEpoch, Mono, Offset, ProducerId, mutant};
 
 use crate::expectation::Expectation;
 use crate::index::{IndexBuilder, SegmentIndex};
@@ -71,19 +71,28 @@ impl Checkpoints {
 impl<D: Disk> Log<D> {
     /// Notes a checkpoint at the end of the log, if the last one is at least `distance` bytes back.
     /// A job writes it when the log is durable up to there. `state` is the current state of the log.
-    pub fn checkpoint(&mut self, state: &LogState, distance: u32) {
+    /// Returns whether it has noted one.
+    pub fn checkpoint(&mut self, state: &LogState, distance: u32) -> bool {
         let end = self.tail.mark();
         let last = (self.checkpoints.newest).filter(|it| it.segment == end.segment);
         let since = end.position - last.map_or(0, |last| last.position);
         let is_closed = self.housekeeping.has_clean_marker();
         if since < distance.max(1) || is_closed || self.health != Health::Online {
-            return;
+            return false;
         }
         let block_crc = crc_fast::crc32_iscsi(self.tail.last_block());
         self.checkpoints = Checkpoints {
             newest: Some(end),
             waiting: Some(self.encode_checkpoint(state, block_crc)),
         };
+        true
+    }
+
+    /// About the size that a checkpoint has now.
+    #[must_use]
+    pub fn checkpoint_bytes(&self) -> usize {
+        // An entry of the offset index has 8 bytes, one of the time index 12, and a tag 4.
+        3 * self.segments.active().builder().index_bytes()
     }
 
     fn encode_checkpoint(&self, state: &LogState, block_crc: u32) -> Bytes {
@@ -97,6 +106,13 @@ impl<D: Disk> Log<D> {
                 epochs.put_i64(entry.start.0);
             }
         }
+        let mut ended = Vec::new();
+        for transaction in state.producers.unreplicated() {
+            ended.put_i64(transaction.producer_id.0);
+            ended.put_i64(transaction.first_offset.0);
+            ended.put_i64(transaction.last_offset.0);
+            ended.put_u8(u8::from(transaction.marker == Marker::Commit));
+        }
         let mut out = Vec::new();
         out.put_u32(MAGIC);
         out.put_u32(block_crc);
@@ -104,6 +120,7 @@ impl<D: Disk> Log<D> {
             Bytes::from(marker.encode()),
             Bytes::from(epochs),
             producer_snapshot::encode(&state.producers.rows()),
+            Bytes::from(ended),
             index.encode_offsets(),
             index.encode_times(),
             index.encode_txns(),
@@ -132,7 +149,19 @@ impl<D: Disk> Log<D> {
             epoch: LeaderEpoch(entry.get_i32()),
             start: Offset(entry.get_i64()),
         });
-        let producers = producer_snapshot::decode(part()?)?;
+        let rows = producer_snapshot::decode(part()?)?;
+        let mut producers = ProducerState::from_rows(Mono::default(), rows);
+        for mut ended in part()?.chunks_exact(25) {
+            producers.add_unreplicated(CompletedTransaction {
+                producer_id: ProducerId(ended.get_i64()),
+                first_offset: Offset(ended.get_i64()),
+                last_offset: Offset(ended.get_i64()),
+                marker: match ended.get_u8() {
+                    0 => Marker::Abort,
+                    _ => Marker::Commit,
+                },
+            });
+        }
         let mark = marker.end.mark;
         let seed = self.dir.index_seed(mark.chain);
         let index = SegmentIndex::decode(part()?, part()?, part()?, part()?, seed, mark.position)?;
@@ -143,7 +172,7 @@ impl<D: Disk> Log<D> {
             builder: IndexBuilder::resume(mark.segment, seed, interval, index, marker.end.index)?,
             state: LogState {
                 epochs: EpochCache::from_entries(epochs),
-                producers: ProducerState::from_rows(Mono::default(), producers),
+                producers,
             },
             block_crc,
         })

@@ -351,6 +351,7 @@ impl Tail {
         if self.chunks.is_empty() && self.filling.is_none() {
             self.chunks = VecDeque::new();
             self.batches = VecDeque::new();
+            self.chunk_hint = 0;
         }
     }
 

@@ -79,7 +79,7 @@ fn a_checkpoint_of_other_batches_is_not_used() {
     run.log = now(run.log.take().truncate(NextOffset(3))).unwrap().0;
     // Only one batch differs, so the block of the checkpoint is the same.
     run.append(1, 1000, 0);
-    for (_, _, batch) in run.story.appended[4..20].to_vec() {
+    for (_, _, batch) in run.story.appended.drain(4..20) {
         run.log.append_replicated(&batch.into()).unwrap();
     }
     for _ in 0..2 {

@@ -548,6 +548,27 @@ proptest! {
     }
 }
 
+/// The marker may not be committed, so the transaction must still hold back the last stable offset.
+#[test]
+fn a_checkpoint_remembers_ended_transactions() {
+    let mut run = Run::new();
+    let (data, end) = (Action::Data(1, true, 10), Action::End(1, true));
+    for action in [
+        data,
+        end,
+        Action::Checkpoint,
+        Action::Job(true),
+        Action::Kill,
+    ] {
+        run.act(&action);
+    }
+    assert!(run.disk.read(&common::checkpoints::file()).is_some());
+    assert_eq!(
+        run.log.state.producers.first_unstable_offset(),
+        Some(Offset(0))
+    );
+}
+
 /// After a power loss at any operation, the index must agree with the remaining log.
 #[test]
 fn the_index_agrees_after_a_loss_of_power_anywhere() {

@@ -1,14 +1,10 @@
-//! Periodic tasks of a partition: retention, expired producers, checkpoints, unused files, and
-//! delayed syncs.
+//! Periodic tasks of a partition: retention, expired producers, unused files, and delayed syncs.
 
 use env::Env;
 use partition::{Durability, Input};
 
 use super::partition::Partition;
 use super::work::Work;
-
-/// A slow log gets a checkpoint with each check of retention, if it has grown by this much.
-const SLOW_CHECKPOINT_BYTES: u32 = 1 << 20;
 
 impl<E: Env> Partition<E> {
     /// Deletes old segments, closes a segment that is too old, and removes expired producers.
@@ -27,16 +23,6 @@ impl<E: Env> Partition<E> {
             false => self.replica.log_start().end_before(),
         };
         (self.driver.log).apply_retention(self.replica.log_state(), upto, now.wall);
-        self.checkpoint(SLOW_CHECKPOINT_BYTES);
-    }
-
-    /// Notes a checkpoint for recovery, if the last one is at least `distance` bytes back.
-    pub fn checkpoint(&mut self, distance: u32) {
-        // Otherwise the state of the replica may not be that of the log.
-        let is_in_step = self.driver.is_sound() && self.cut.is_none() && !self.replica.is_offline();
-        if is_in_step {
-            (self.driver.log).checkpoint(self.replica.log_state(), distance);
-        }
     }
 
     /// Returns whether the log has more than `bytes`.

@@ -12,6 +12,7 @@ mod slots;
 mod partition;
 
 mod appends;
+mod checkpoints;
 mod compaction;
 mod following;
 mod housekeeping;
@@ -55,6 +56,7 @@ pub use sample::{LogSample, ReplicaSample};
 pub(crate) use transactions::WriteMarker;
 pub(crate) use waiting::News;
 
+use checkpoints::Checkpoints;
 use compaction::Compactions;
 use coordinator::Event;
 use open::OpenFailures;
@@ -117,6 +119,7 @@ pub(crate) struct Shard<E: Env> {
     /// The last partition that was told to close unused files.
     asked_to_close: Option<TopicPartition>,
     compactions: Compactions,
+    checkpoints: Checkpoints,
     tails: Tails,
 }
 
@@ -147,6 +150,7 @@ impl<E: Env> Shard<E> {
             check_alarm: Alarm::default(),
             asked_to_close: None,
             compactions: Compactions::default(),
+            checkpoints: Checkpoints::default(),
         }
     }
 
@@ -291,9 +295,11 @@ impl<E: Env> Shard<E> {
                         }
                     }
                     self.work.logs.release_idle();
+                    self.begin_checkpoints();
                     let next = now.mono.after_ms(self.work.config.retention_check_ms);
                     self.work.timers.add(next, Timer::Housekeeping);
                 }
+                Timer::Checkpoint => self.next_checkpoint(),
                 Timer::Compaction => self.check_compaction(),
             }
         }

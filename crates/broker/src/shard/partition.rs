@@ -32,9 +32,6 @@ const SYNC_DELAY_MS: i64 = 25;
 /// The sync also starts when this many bytes wait.
 const SYNC_BYTES: u32 = 4 << 20;
 
-/// After a crash, recovery reads about this much of a log at most.
-const CHECKPOINT_BYTES: u32 = 64 << 20;
-
 /// An open partition.
 pub(crate) struct Partition<E: Env> {
     pub id: TopicPartition,
@@ -341,8 +338,7 @@ impl<E: Env> Partition<E> {
             // Nobody reads from this replica.
             self.driver.log.shrink_cache(0);
         }
-        let is_early = work.env.buggify("early checkpoint");
-        self.checkpoint(if is_early { 0 } else { CHECKPOINT_BYTES });
+        self.checkpoint_if_far(work);
         work.dirty.push(self.id);
     }
 

@@ -21,6 +21,8 @@ pub(crate) enum Timer {
     Open(TopicPartition),
     /// Delete old records and producers.
     Housekeeping,
+    /// Let the next slow log write a checkpoint.
+    Checkpoint,
     /// Look for logs to compact.
     Compaction,
 }

@@ -1,0 +1,66 @@
+//! Decides when logs write a checkpoint for recovery (docs/decisions/0051-many-and-large-logs.md).
+
+use env::Env;
+use types::TopicPartition;
+
+use super::partition::Partition;
+use super::timers::{Alarm, Timer};
+use super::work::Work;
+use super::{Shard, Slot};
+
+/// After a crash, recovery reads about this much of a log at most.
+const DISTANCE_MAX: u32 = 64 << 20;
+/// A slow log gets a checkpoint after each check of retention, if it has grown by this much, and by
+/// some times the size of the checkpoint.
+const DISTANCE_MIN: u32 = 1 << 20;
+const GROWTH_MIN: usize = 8;
+/// A checkpoint can have megabytes, so the slow logs of a shard take turns.
+const PAUSE_MS: i64 = 100;
+
+/// The logs that have not had their turn since the last check of retention.
+#[derive(Default)]
+pub(super) struct Checkpoints {
+    waiting: Vec<TopicPartition>,
+    alarm: Alarm,
+}
+
+impl<E: Env> Shard<E> {
+    pub(super) fn begin_checkpoints(&mut self) {
+        if self.checkpoints.waiting.is_empty() {
+            self.checkpoints.waiting = self.slots.keys().copied().collect();
+            self.next_checkpoint();
+        }
+    }
+
+    pub(super) fn next_checkpoint(&mut self) {
+        let (now, Checkpoints { waiting, alarm }) = (self.work.now().mono, &mut self.checkpoints);
+        alarm.rang(now);
+        while let Some(id) = waiting.pop() {
+            let Some(Slot::Open(hosted)) = self.slots.get_mut(&id) else {
+                continue;
+            };
+            let growth = GROWTH_MIN * hosted.partition.driver.log.checkpoint_bytes();
+            let distance = growth.clamp(DISTANCE_MIN as usize, DISTANCE_MAX as usize);
+            if hosted.partition.checkpoint(distance as u32) {
+                self.work.dirty.push(id);
+                let next = Some(now.after_ms(PAUSE_MS));
+                return self.work.timers.set(alarm, next, Timer::Checkpoint);
+            }
+        }
+    }
+}
+
+impl<E: Env> Partition<E> {
+    /// Called after each disk operation.
+    pub fn checkpoint_if_far(&mut self, work: &Work<E>) {
+        let is_early = work.env.buggify("early checkpoint");
+        self.checkpoint(if is_early { 0 } else { DISTANCE_MAX });
+    }
+
+    /// Returns whether the last one was at least `distance` bytes back, and a new one is noted.
+    fn checkpoint(&mut self, distance: u32) -> bool {
+        // Otherwise the state of the replica may not be that of the log.
+        let is_in_step = self.driver.is_sound() && self.cut.is_none() && !self.replica.is_offline();
+        is_in_step && (self.driver.log).checkpoint(self.replica.log_state(), distance)
+    }
+}
