@@ -49,7 +49,7 @@ conformance() {
     echo "conformance: $(find tests/conformance -name '*.session' | wc -l) passed, 0 failed, 0 skipped"
 }
 
-parts="conformance kill log-dirs clients groups transactions queues tools scripts cluster security monitoring console packages viewer backup quick-start telemetry"
+parts="conformance kill log-dirs clients groups transactions queues tools scripts cluster security monitoring console packages viewer backup quick-start launchers telemetry"
 for name in ${*:-$parts}; do
     case $name in
         conformance) part conformance conformance ;;
@@ -69,6 +69,7 @@ for name in ${*:-$parts}; do
         viewer) part viewer python_part viewer tests/viewer/viewer.py ;;
         backup) part backup python_part backup tests/backup/backup.py ;;
         quick-start) part quick-start python_part quick-start tests/clients/quick_start.py ;;
+        launchers) part launchers python_part launchers tests/launchers/launchers.py ;;
         telemetry) part telemetry python_part telemetry tests/clients/telemetry.py ;;
         ecosystem) part ecosystem python_part ecosystem tests/ecosystem/ecosystem.py ;;
         *)

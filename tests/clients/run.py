@@ -137,7 +137,7 @@ def go():
     return [cached("go", sources, build) / "client"], {}
 
 
-def java(source=HERE / "java" / "Client.java"):
+def java(source=HERE / "java" / "Client.java", *more):
     """kafka-clients. tests/peers/kafka.sh downloads the jars."""
     path = program("java", "openjdk-17-jdk-headless")
     compiler = program("javac", "openjdk-17-jdk-headless")
@@ -147,9 +147,9 @@ def java(source=HERE / "java" / "Client.java"):
     jars = f"{KAFKA_LIBS}/*"
 
     def build(folder):
-        run([compiler, "-d", folder, "-cp", jars, source])
+        run([compiler, "-d", folder, "-cp", jars, source, *more])
 
-    folder = cached(f"java-{source.stem}", [source], build)
+    folder = cached(f"java-{source.stem}", [source, *more], build)
     logging = f"-Dlog4j2.configurationFile={ROOT / 'tests' / 'peers' / 'log4j2.xml'}"
     flags = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", logging]
     return [path, *flags, "-cp", f"{folder}:{jars}", source.stem], {}
