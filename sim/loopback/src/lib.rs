@@ -6,6 +6,8 @@
 //! let address = cluster.bootstrap(); // For `bootstrap.servers`.
 //! cluster.crash(1);
 //! cluster.restart(1)?;
+//! # use ottla_loopback::{ApiKey, ErrorCode};
+//! let hook = cluster.on(ApiKey::PRODUCE).times(2).fail(ErrorCode::NOT_ENOUGH_REPLICAS);
 //! # Ok(())
 //! # }
 //! ```
@@ -20,7 +22,10 @@
     reason = "native: threads, sockets and directories of the operating system"
 )]
 
+mod hooks;
 mod node;
+mod refusals;
+mod relay;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,9 +37,20 @@ use client::Client;
 use client::admin::NewTopic;
 use types::BrokerId;
 
+use self::hooks::Hooks;
 use self::node::Node;
+use self::relay::Relay;
+
+pub use self::hooks::{Hook, Requests};
+pub use protocol::ApiKey;
+pub use types::ErrorCode;
 
 const CLUSTER_ID: &str = "b3R0bGEtbG9vcGJhY2sAAA";
+
+/// Node N has the address `127.0.X.N`, with one of these as X. Clients see only the relay.
+const RELAY: u8 = 1;
+const CLIENTS: u8 = 2;
+const NODES: u8 = 3;
 
 /// Settings that make a small cluster start and fail over quickly.
 const SETTINGS: [(&str, &str); 8] = [
@@ -63,7 +79,9 @@ pub struct Builder {
 pub struct Cluster {
     /// A node that has crashed has only its settings.
     nodes: Vec<(BrokerConfig, Option<Node>)>,
+    hooks: Hooks,
     dir: PathBuf,
+    port: u16,
     /// Holds a port on 127.0.0.1, so that no other cluster gets it. The nodes listen on the same
     /// port of 127.0.1.1, 127.0.1.2, and so on, and find it free after a crash.
     _reservation: TcpListener,
@@ -108,15 +126,16 @@ impl Builder {
         std::fs::create_dir(&dir)?;
         let mut cluster = Cluster {
             nodes: Vec::new(),
+            hooks: Hooks::default(),
             dir,
+            port,
             _reservation: reservation,
         };
         // No node is ready before a majority runs.
         for id in 1..=self.nodes {
             let config = self.config(id, port, cluster.dir.join(format!("node-{id}")));
-            cluster
-                .nodes
-                .push((config.clone(), Some(Node::start(config)?)));
+            let node = Node::start(config.clone(), cluster.relay(id.into()))?;
+            cluster.nodes.push((config, Some(node)));
         }
         (cluster.nodes.iter().flat_map(|it| &it.1)).try_for_each(Node::wait_until_ready)?;
         if !self.topics.is_empty() {
@@ -126,7 +145,13 @@ impl Builder {
     }
 
     fn config(&self, id: u8, port: u16, log_dir: PathBuf) -> BrokerConfig {
-        let address = |id: u8| (format!("127.0.1.{id}"), port);
+        let address = |network, id: u8| (host(network, id.into()), port);
+        let listener = |name: &str, network, advertised| ListenerConfig {
+            name: name.to_owned(),
+            host: host(network, id.into()),
+            port,
+            advertised: Some(address(advertised, id)),
+        };
         let voters = (1..=self.nodes).filter(|_| self.nodes > 1);
         let copies = self.nodes.min(3).to_string();
         let copies = ["default", "offsets.topic", "transaction.state.log"]
@@ -137,17 +162,16 @@ impl Builder {
         BrokerConfig {
             node_id: BrokerId(id.into()),
             rack: None,
-            listeners: vec![ListenerConfig {
-                name: "PLAINTEXT".to_owned(),
-                host: address(id).0,
-                port,
-                advertised: Some(address(id)),
-            }],
+            listeners: vec![
+                listener("PLAINTEXT", CLIENTS, RELAY),
+                listener("NODES", NODES, NODES),
+            ],
             cluster_id: Some(CLUSTER_ID.parse().expect("the text of an id")),
             cluster: ClusterConfig {
                 voters: voters
-                    .map(|id| (BrokerId(id.into()), address(id)))
+                    .map(|id| (BrokerId(id.into()), address(NODES, id)))
                     .collect(),
+                inter_broker_listener: Some("NODES".to_owned()),
                 ..ClusterConfig::default()
             },
             security: Default::default(),
@@ -163,6 +187,10 @@ impl Builder {
             static_configs,
         }
     }
+}
+
+fn host(network: u8, id: i32) -> String {
+    format!("127.0.{network}.{id}")
 }
 
 fn create_topics(bootstrap: &str, topics: &[NewTopic]) -> io::Result<()> {
@@ -192,11 +220,17 @@ impl Cluster {
     /// The addresses of all nodes, with commas between them.
     #[must_use]
     pub fn bootstrap(&self) -> String {
-        let listeners = self.nodes.iter().flat_map(|(config, _)| &config.listeners);
-        let addresses: Vec<_> = listeners
-            .map(|it| format!("{}:{}", it.host, it.port))
+        let ids = self.nodes.iter().map(|(config, _)| config.node_id.0);
+        let addresses: Vec<_> = ids
+            .map(|id| format!("{}:{}", host(RELAY, id), self.port))
             .collect();
         addresses.join(",")
+    }
+
+    /// Begins a hook for the next requests of clients with this API. The requests between nodes pass
+    /// all hooks. If several hooks want a request, the oldest gets it. Hooks outlast a restart.
+    pub fn on(&self, api: ApiKey) -> Requests {
+        Requests::new(self.hooks.clone(), self.nodes.len(), api)
     }
 
     /// Ends a node at once. It closes its connections, tells nobody, and syncs nothing.
@@ -211,8 +245,10 @@ impl Cluster {
     /// The node cannot start, or is not ready within a minute. In the second case it keeps trying.
     pub fn restart(&mut self, id: i32) -> io::Result<()> {
         self.crash(id);
+        let relay = self.relay(id);
         let (config, node) = self.node(id);
-        node.insert(Node::start(config.clone())?).wait_until_ready()
+        node.insert(Node::start(config.clone(), relay)?)
+            .wait_until_ready()
     }
 
     /// Makes a running node stand still. Its connections stay open, and get no answers.
@@ -223,6 +259,16 @@ impl Cluster {
     /// Lets a paused node go on.
     pub fn resume(&mut self, id: i32) {
         self.node(id).1.iter_mut().for_each(Node::resume);
+    }
+
+    fn relay(&self, node_id: i32) -> Relay {
+        Relay {
+            node_id,
+            host: host(RELAY, node_id),
+            node_host: host(CLIENTS, node_id),
+            port: self.port,
+            hooks: self.hooks.clone(),
+        }
     }
 
     fn node(&mut self, id: i32) -> &mut (BrokerConfig, Option<Node>) {

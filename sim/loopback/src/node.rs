@@ -9,6 +9,8 @@ use broker::BrokerConfig;
 use env_tokio::{Runtime, RuntimeOptions, TokioEnv, Workers};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
+use crate::relay::Relay;
+
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Dropping it ends the node.
@@ -35,12 +37,12 @@ pub(crate) fn runtime() -> io::Result<Runtime> {
 }
 
 impl Node {
-    pub(crate) fn start(config: BrokerConfig) -> io::Result<Node> {
+    pub(crate) fn start(config: BrokerConfig, relay: Relay) -> io::Result<Node> {
         let id = config.node_id.0;
         let ((tell, ready), (pauses, orders)) = (mpsc::channel(), unbounded_channel());
         let run = move || match runtime() {
             Ok(runtime) => {
-                let serving = serve(runtime.env(), config, &tell);
+                let serving = serve(runtime.env(), config, relay, &tell);
                 runtime.block_on(env::race(serving, obey(orders)));
                 runtime.shutdown(PATIENCE);
             }
@@ -86,7 +88,10 @@ impl Drop for Node {
     }
 }
 
-async fn serve(env: &TokioEnv, config: BrokerConfig, ready: &Sender<io::Result<()>>) {
+async fn serve(env: &TokioEnv, config: BrokerConfig, relay: Relay, ready: &Sender<io::Result<()>>) {
+    if let Err(error) = relay.start(env).await {
+        return drop(ready.send(Err(error)));
+    }
     let mut tries = 0;
     let node = loop {
         match broker::Node::start(env.clone(), config.clone()).await {
