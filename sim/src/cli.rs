@@ -18,6 +18,7 @@ use world::meta::{self, Ask, MetaError, Verdict};
 
 use crate::campaign::{Campaign, Report, merge, run_with};
 use crate::failure::{Failed, write};
+use crate::flight::{self, Flight};
 use crate::gate::{self, Gate};
 use crate::hunt::{self, Hunt, Hunted};
 use crate::progress::Progress;
@@ -70,14 +71,16 @@ Examples:
 `run` and `hunt` shrink with the defaults. More runs and schedules help with a failure that depends on timing.
 The exit code is 1 if the scenario does not fail.")]
     Shrink(Shrink),
-    /// Run a failure again, from its file.
+    /// Run a failure again, from its file. Or replay the flight recording of a real node.
     #[command(after_help = "\
 Examples:
   ottla sim replay failures/1eb.toml
   ottla sim replay failures/1eb.toml --trace
   ottla sim replay failures/1eb.toml --trace --tail 100 --log ottla_broker=debug
 
-The exit code is 1 if the scenario fails again.")]
+A node with ottla.flight.recorder.bytes writes failure.flight and last.flight into its data directory. With such a \
+file, the replicas get the recorded inputs again, and must give the recorded effects.
+The exit code is 1 if the scenario fails again, or if a recorded step fails or differs.")]
     Replay(Replay),
     /// Print the scenario of a seed: its load and its faults.
     #[command(after_help = "\
@@ -167,6 +170,7 @@ pub struct Shrink {
 /// The options of `replay`.
 #[derive(Debug, Args)]
 pub struct Replay {
+    /// A scenario, or a flight recording.
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Print the last events, and the broker's log on stderr.
@@ -175,7 +179,13 @@ pub struct Replay {
     /// Number of events that `--trace` prints.
     #[arg(long, value_name = "N", default_value_t = 2_000, requires = "trace")]
     tail: usize,
+    /// Print the steps of this partition of a flight recording, such as orders-0.
+    #[arg(long, value_name = "NAME")]
+    partition: Option<String>,
 }
+
+/// How many steps of a flight recording are printed without `--trace`.
+const FLIGHT_STEPS: usize = 20;
 
 /// The options of `draw`.
 #[derive(Debug, Args)]
@@ -269,6 +279,8 @@ pub enum Done {
     Shrink(Option<Box<Failed>>),
     /// The result of `replay`.
     Replay(Replayed),
+    /// The result of `replay` for a flight recording.
+    Flight(Flight),
     /// The result of `draw`.
     Draw(Box<Scenario>),
     /// The result of `meta`.
@@ -304,6 +316,8 @@ pub enum SimError {
     File(PathBuf, io::Error),
     /// A file is not a scenario.
     Scenario(PathBuf, String),
+    /// A flight recording cannot be replayed.
+    Recording(PathBuf, String),
     /// The last seed would be above the largest one.
     Seeds,
     /// The log filter is invalid.
@@ -322,6 +336,9 @@ impl fmt::Display for SimError {
             SimError::File(path, error) => write!(f, "{}: {error}", path.display()),
             SimError::Scenario(path, error) => {
                 write!(f, "{} is not a scenario: {error}", path.display())
+            }
+            SimError::Recording(path, error) => {
+                write!(f, "{} cannot be replayed: {error}", path.display())
             }
             SimError::Seeds => f.write_str("the last seed would be above 2^64-1"),
             SimError::Log(error) => write!(f, "--log: {error}"),
@@ -432,7 +449,7 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
         Command::Hunt(args) => hunt::hunt(args).map(|it| Done::Hunt(Box::new(it))),
         Command::View(args) => view(args),
         Command::Shrink(args) => shrink(args),
-        Command::Replay(args) => replay(&args.file, args.trace.then_some(args.tail), log),
+        Command::Replay(args) => replay(args, log),
         Command::Draw(args) => Ok(Done::Draw(Box::new(swarm::draw_with(
             args.seed, args.given,
         )))),
@@ -531,6 +548,7 @@ impl Done {
                 report, no_holes, ..
             } => report.failed.is_empty() && (!*no_holes || report.holes().is_empty()),
             Done::Replay(replayed) => replayed.failure.is_none(),
+            Done::Flight(flight) => flight.failure.is_none(),
             Done::Hunt(hunted) => hunted.findings.is_empty(),
             Done::Shrink(failed) => failed.is_some(),
             Done::View { .. } | Done::Draw(_) | Done::Child(_) => true,
@@ -549,6 +567,7 @@ impl Done {
                 no_holes,
             } => report_text(report, *seconds, *no_holes),
             Done::Replay(replayed) => replayed.text(),
+            Done::Flight(flight) => flight.to_string(),
             Done::Draw(scenario) => scenario.to_toml(),
             Done::Meta { seed, verdict } => verdict_text(*seed, verdict),
             Done::Scoreboard(board) => board.to_markdown(),
@@ -656,7 +675,18 @@ impl FormatTime for WorldTime {
     }
 }
 
-fn replay(file: &Path, tail: Option<usize>, log: &str) -> Result<Done, SimError> {
+fn replay(args: &Replay, log: &str) -> Result<Done, SimError> {
+    let (file, tail) = (&args.file, args.trace.then_some(args.tail));
+    let content = std::fs::read(file).map_err(|error| SimError::File(file.clone(), error))?;
+    let replayed = match (flight::is_recording(&content), args.partition.as_deref()) {
+        (true, only) => flight::replay(&content.into(), only, tail.unwrap_or(FLIGHT_STEPS)),
+        (false, Some(_)) => Err("it is no flight recording, so leave `--partition` out".to_owned()),
+        (false, None) => return replay_scenario(file, tail, log),
+    };
+    (replayed.map(Done::Flight)).map_err(|error| SimError::Recording(file.clone(), error))
+}
+
+fn replay_scenario(file: &Path, tail: Option<usize>, log: &str) -> Result<Done, SimError> {
     let scenario = read_scenario(file)?;
     let trace = TraceOptions {
         lines: None,

@@ -19,6 +19,7 @@
 //! | [`failure`], [`junit`] | the description and the files of a failure; a report for CI services |
 //! | [`shrink`] | removes what a failure does not need |
 //! | [`recording`], [`view`] | writes down a run; shows it as a page or as text |
+//! | [`flight`] | replays the flight recording of a real node |
 //! | [`coverage`], [`hunt`] | what runs have reached; looks for new failures with its help |
 //! | [`mutants`], [`scoreboard`] | planted bugs, and which of them are found |
 #![warn(missing_docs)]
@@ -37,6 +38,7 @@ pub mod coverage;
 pub mod damage;
 pub mod failure;
 pub mod faults;
+pub mod flight;
 pub mod gate;
 pub mod history;
 pub mod hunt;

@@ -38,6 +38,11 @@ pub fn quiet_panics() {
     }));
 }
 
+/// Where the last panic was, to append to its message.
+pub(crate) fn panic_place() -> String {
+    (PANIC_PLACE.take()).map_or(String::new(), |place| format!(" (at {place})"))
+}
+
 /// A broken invariant, and the time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunFailure {
@@ -154,10 +159,7 @@ fn judge_failure(failure: &Failure, history: &History) {
         | Failure::TimedOut
         | Failure::Stopped(_) => "V1",
     };
-    let place = PANIC_PLACE
-        .take()
-        .map_or(String::new(), |place| format!(" (at {place})"));
-    history.violated(invariant, format!("{failure}{place}"));
+    history.violated(invariant, format!("{failure}{}", panic_place()));
 }
 
 /// Adds all machines. The nodes come first, so a node and its machine have the same index.

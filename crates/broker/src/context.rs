@@ -14,6 +14,7 @@ use crate::config::BrokerConfig;
 use crate::connection::Peer;
 use crate::fetch_session::Slots;
 use crate::first_batches::FirstBatches;
+use crate::flight::FlightRecorder;
 use crate::forward::ControllerHandle;
 use crate::guard::{Guard, SaslConfig};
 use crate::log_dirs::moves::Moves;
@@ -64,6 +65,7 @@ pub(crate) struct Context<E: Env> {
     pub counters: Counters,
     pub pushes: Pushes,
     pub tracer: OnceLock<Arc<dyn Tracer>>,
+    pub flight_recorder: Option<FlightRecorder>,
     pub surplus_reports: SurplusReports,
     pub suspects: Suspects,
     pub stopping: Stopping,

@@ -22,11 +22,13 @@
 //! | `forward`, `peers` | requests to the active controller |
 //! | `membership` | joining, registration, heartbeats, and evidence of dead brokers |
 //! | `monitor` | what the node shows about itself |
+//! | `flight` | keeps the newest steps of the replicas, for a replay |
 //!
 //! There are no locks held across an await, and hardly any state shared between tasks.
 
 pub mod config;
 pub mod findings;
+pub mod flight;
 pub mod monitor;
 pub mod node;
 

@@ -36,6 +36,7 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.durability",
     "ottla.disk.direct",
     "ottla.disk.reserve.bytes",
+    "ottla.flight.recorder.bytes",
     "ottla.http.listener",
     "ottla.log.cache.bytes",
     "ottla.log.level",

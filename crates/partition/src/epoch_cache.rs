@@ -2,6 +2,8 @@
 
 use types::{LeaderEpoch, NextOffset, Offset, mutant};
 
+use crate::pack::packed;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EpochEntry {
     pub epoch: LeaderEpoch,
@@ -23,6 +25,8 @@ pub struct EpochEnd {
 pub struct EpochCache {
     entries: Vec<EpochEntry>,
 }
+
+packed! { struct EpochCache { entries } }
 
 impl EpochCache {
     /// Later entries replace earlier ones that contradict them.

@@ -11,6 +11,7 @@ use types::{BrokerId, LeaderEpoch, NextOffset, Offset, PartitionEpoch, mutant};
 
 use crate::effect::Effect;
 use crate::follower::FetchPosition;
+use crate::pack::packed;
 use crate::read::{Isolation, Readable};
 use crate::replica::Replica;
 
@@ -46,6 +47,8 @@ pub(crate) struct Progress {
     /// under steady load it could never reach a moving high watermark.
     is_close: bool,
 }
+
+packed! { struct Progress { broker_epoch, log_start, log_end, aim, is_close } }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct InSync {

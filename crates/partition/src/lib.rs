@@ -30,6 +30,7 @@ mod input;
 mod isr;
 mod leader;
 mod log_state;
+pub mod pack;
 mod producer_entry;
 mod producer_state;
 mod read;

@@ -4,6 +4,7 @@ use types::{LeaderEpoch, Mono, Offset, mutant};
 
 use crate::batch::BatchMeta;
 use crate::epoch_cache::{EpochCache, EpochEntry};
+use crate::pack::packed;
 use crate::producer_state::{AbortedTransaction, ProducerState, Undo};
 
 /// State that depends only on the batches of the log.
@@ -25,12 +26,16 @@ pub struct Applied {
     producer: Option<Undo>,
 }
 
+packed! { struct Applied { aborted, epoch, producer } }
+
 /// The batch was the first of its leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct NewEpoch {
     /// An empty epoch that it replaced.
     replaced: Option<EpochEntry>,
 }
+
+packed! { struct NewEpoch { replaced } }
 
 impl LogState {
     /// Adds the batch at `base_offset`.

@@ -2,6 +2,8 @@
 
 use types::{Mono, Offset, ProducerEpoch, Sequence, TimestampMs};
 
+use crate::pack::packed;
+
 /// The number of batches per producer that are remembered to recognise duplicates. Producers have
 /// at most as many requests in flight.
 pub const SEQUENCES_KEPT: usize = 5;
@@ -51,6 +53,11 @@ pub struct ProducerEntry {
     recent: [BatchSpan; SEQUENCES_KEPT],
     recent_len: u8,
 }
+
+packed! { struct ProducerEntry {
+    producer_epoch, coordinator_epoch, last_timestamp, current_txn_first_offset, last_used, recent,
+    recent_len
+} }
 
 impl ProducerEntry {
     pub(crate) fn new(now: Mono) -> ProducerEntry {

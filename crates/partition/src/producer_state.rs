@@ -13,6 +13,7 @@ use types::{
 };
 
 use crate::batch::{BatchMeta, Control, Marker, Origin};
+use crate::pack::packed;
 use crate::producer_entry::{BatchSpan, ProducerEntry};
 
 /// A transaction that has ended.
@@ -76,6 +77,8 @@ pub struct ProducerState {
     unreplicated: BTreeMap<Offset, CompletedTransaction>,
 }
 
+packed! { struct ProducerState { producers, ongoing, unreplicated } }
+
 /// How to undo an `apply`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Undo {
@@ -84,6 +87,8 @@ pub(crate) struct Undo {
     began: Option<Offset>,
     completed: Option<CompletedTransaction>,
 }
+
+packed! { struct Undo { producer_id, before, began, completed } }
 
 impl ProducerState {
     /// Reads a snapshot. All producers count as active at `now`.

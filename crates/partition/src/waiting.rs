@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{ErrorCode, NextOffset, Offset};
 
 use crate::effect::{Appended, Effect};
+use crate::pack::packed;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Until {
@@ -19,6 +20,8 @@ enum Wait {
     Produce(Until, Appended),
     Delete(Offset),
 }
+
+packed! { enum Wait { 0 Produce(until, appended), 1 Delete(before), } }
 
 impl Wait {
     fn refused(self, token: u64, error: ErrorCode) -> Effect {
@@ -43,6 +46,8 @@ pub(crate) struct Waiting {
     committed: BTreeSet<(NextOffset, u64)>,
     deletes: BTreeSet<(Offset, u64)>,
 }
+
+packed! { struct Waiting { waits, written, committed, deletes } }
 
 impl Waiting {
     pub(crate) fn produce(&mut self, token: u64, until: Until, appended: Appended) {

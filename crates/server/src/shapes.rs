@@ -89,7 +89,9 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
         #[cfg(feature = "simulator")]
         ["sim", "shrink"] => simulator::SimShrink::shape(),
         #[cfg(feature = "simulator")]
-        ["sim", "replay"] => simulator::SimReplay::shape(),
+        ["sim", "replay"] => {
+            json!({ "anyOf": [simulator::SimReplay::shape(), simulator::SimFlight::shape()] })
+        }
         ["sim", "draw"] => {
             json!({ "type": "object", "description": "A scenario, with the fields of its TOML file." })
         }

@@ -45,6 +45,7 @@ use self::lag::Lags;
 use crate::config::{BrokerConfig, ListenerConfig, Roles};
 use crate::context::Context;
 use crate::coordinators;
+use crate::flight::FlightRecorder;
 use crate::forward::{describe_request, partition_of};
 use crate::guard::{Access, Cluster, Describe, Group, Identity, Topic};
 use crate::shard::ShardMessage;
@@ -117,6 +118,12 @@ impl<E: Env> Monitor<E> {
     /// Gives the spans of requests to `tracer`. A node keeps its first one.
     pub fn trace(&self, tracer: Arc<dyn Tracer>) {
         self.context.tracer.get_or_init(|| tracer);
+    }
+
+    /// `None` unless `ottla.flight.recorder.bytes` is set.
+    #[must_use]
+    pub fn flight_recorder(&self) -> Option<FlightRecorder> {
+        self.context.flight_recorder.clone()
     }
 
     #[must_use]

@@ -1,5 +1,6 @@
 //! The shards of a node.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 
 use env::{Clock, Either, Env, Spawner, Task, race, watch};
@@ -13,6 +14,7 @@ use crate::cleaner::Cleaner;
 use crate::config::BrokerConfig;
 use crate::errands::Errands;
 use crate::first_batches::FirstBatches;
+use crate::flight::{FlightRecorder, ShardRecorder};
 use crate::replication::Replication;
 use crate::shard::{Shard, ShardConfig, ShardMessage};
 
@@ -22,6 +24,7 @@ const QUEUE: usize = 1024;
 pub(super) struct Shards<E: Env> {
     pub queues: Vec<mpsc::Sender<ShardMessage<E::Disk>>>,
     pub first_batches: Arc<FirstBatches>,
+    pub flight_recorder: Option<FlightRecorder>,
     tasks: Vec<<E::Spawner as Spawner>::Task>,
 }
 
@@ -63,17 +66,30 @@ impl<E: Env> Shards<E> {
             replication: replication.clone(),
             followers_serve: settings.replica_selector_is_rack_aware,
         };
-        let (queues, tasks) = (0..config.shards.max(1))
-            .map(|_| {
+        let count = config.shards.max(1);
+        let flight_recorder = (usize::try_from(settings.flight_recorder_bytes).ok())
+            .filter(|bytes| *bytes > 0)
+            .map(|bytes| FlightRecorder::new(bytes, count));
+        let (queues, tasks) = (0..count)
+            .map(|index| {
                 let is_short = env.buggify("shard has a short queue");
                 let (queue, mailbox) = mpsc::channel(if is_short { 1 } else { QUEUE });
-                let shard = Shard::new(env.clone(), logs.clone(), shard_config.clone(), mailbox);
-                (queue, env.spawner().spawn("shard", shard.run()))
+                let mut shard =
+                    Shard::new(env.clone(), logs.clone(), shard_config.clone(), mailbox);
+                let recorder = flight_recorder.as_ref().map(|it| it.shard(index));
+                shard.record_with(recorder.clone());
+                let mut run = Box::pin(shard.run());
+                let watched = poll_fn(move |cx| {
+                    let _watch = recorder.as_ref().map(ShardRecorder::watch);
+                    run.as_mut().poll(cx)
+                });
+                (queue, env.spawner().spawn("shard", watched))
             })
             .unzip();
         Shards {
             queues,
             first_batches: shard_config.first_batches,
+            flight_recorder,
             tasks,
         }
     }

@@ -233,6 +233,7 @@ impl<E: Env> Node<E> {
             counters: Counters::default(),
             pushes: Default::default(),
             tracer: Default::default(),
+            flight_recorder: shards.flight_recorder.clone(),
             surplus_reports: SurplusReports::default(),
             stopping: tasks.stopping.clone(),
             bound_ports,

@@ -69,6 +69,7 @@ use work::{Job, JobFuture, Work};
 use crate::cleaner::Cleaner;
 use crate::errands::Errands;
 use crate::first_batches::FirstBatches;
+use crate::flight::ShardRecorder;
 use crate::log_driver::next_job;
 use crate::replication::Replication;
 
@@ -152,6 +153,10 @@ impl<E: Env> Shard<E> {
             compactions: Compactions::default(),
             checkpoints: Checkpoints::default(),
         }
+    }
+
+    pub fn record_with(&mut self, recorder: Option<ShardRecorder>) {
+        self.work.recorder = recorder;
     }
 
     /// Runs until it is stopped or all senders are dropped.

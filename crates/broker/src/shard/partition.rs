@@ -201,7 +201,16 @@ impl<E: Env> Partition<E> {
         if batch.is_some_and(|(_, header)| log.must_roll(header, now.wall) || rolls_early()) {
             log.roll(self.replica.log_state(), now.wall);
         }
-        self.replica.step(now.mono, input, &mut effects);
+        match &work.recorder {
+            None => self.replica.step(now.mono, input, &mut effects),
+            Some(it) => it.step(
+                &self.topic,
+                &mut self.replica,
+                now.mono,
+                input,
+                &mut effects,
+            ),
+        }
         if !is_routine || !effects.is_empty() {
             work.dirty.push(self.id);
         }

@@ -15,6 +15,7 @@ use super::coordinator::ReadLog;
 use super::open::OpenLog;
 use super::recovery::Tally;
 use super::timers::{Timer, Timers};
+use crate::flight::ShardRecorder;
 use crate::log_driver::Done;
 use crate::replication::{Fetched, Fetchers};
 
@@ -63,6 +64,7 @@ pub(crate) struct Work<E: Env> {
     pub ahead: BTreeSet<TopicPartition>,
     /// Reused memory for the effects of a step.
     pub effects: Vec<partition::Effect>,
+    pub recorder: Option<ShardRecorder>,
     fences: u64,
     sleep: Option<(Mono, BoxFuture<'static, ()>)>,
 }
@@ -81,6 +83,7 @@ impl<E: Env> Work<E> {
             dirty: Vec::new(),
             ahead: BTreeSet::new(),
             effects: Vec::new(),
+            recorder: None,
             fences: 0,
             sleep: None,
         }

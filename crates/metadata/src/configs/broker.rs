@@ -36,6 +36,7 @@ pub struct BrokerConfig {
     pub log_retention_check_interval_ms: i64,
     pub disk_reserve_bytes: i64,
     pub log_cache_bytes: i64,
+    pub flight_recorder_bytes: i64,
     pub producer_id_expiration_ms: i32,
     pub producer_id_expiration_check_interval_ms: i32,
     pub transactional_id_expiration_ms: i64,
@@ -118,6 +119,7 @@ impl BrokerConfig {
             log_retention_check_interval_ms: long("log.retention.check.interval.ms"),
             disk_reserve_bytes: long("ottla.disk.reserve.bytes"),
             log_cache_bytes: long("ottla.log.cache.bytes"),
+            flight_recorder_bytes: long("ottla.flight.recorder.bytes"),
             producer_id_expiration_ms: int("producer.id.expiration.ms"),
             producer_id_expiration_check_interval_ms: int(
                 "producer.id.expiration.check.interval.ms",

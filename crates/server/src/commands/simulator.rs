@@ -116,6 +116,23 @@ rows! {
         /// The last events, with `--trace`.
         trace: Vec<String>,
     }
+    /// The replay of a flight recording.
+    struct SimFlight {
+        /// Whether no step has failed or differed.
+        passed: bool,
+        /// What went wrong, and in which step.
+        failure: Option<String>,
+        /// Which node has written the recording, when, and why.
+        description: String,
+        /// Number of steps.
+        steps: u64,
+        /// Number of partitions that have steps.
+        partitions: usize,
+        /// What the recording lacks, and failures of the node that the replay does not repeat.
+        notes: Vec<String>,
+        /// The last steps.
+        trace: Vec<String>,
+    }
     /// The comparison of two runs of one seed.
     struct SimMeta {
         /// The seed.
@@ -227,6 +244,18 @@ pub(crate) fn run(args: &SimArgs, log: Option<&str>, output: Output) -> Result<E
             };
             output::value(output, &shown, &done.text())?;
         }
+        Done::Flight(flight) => {
+            let shown = SimFlight {
+                passed: flight.failure.is_none(),
+                failure: flight.failure.clone(),
+                description: flight.description.clone(),
+                steps: flight.steps,
+                partitions: flight.partitions,
+                notes: flight.notes.clone(),
+                trace: flight.tail.clone(),
+            };
+            output::value(output, &shown, &done.text())?;
+        }
         Done::Draw(scenario) => output::value(output, scenario, &done.text())?,
         Done::Meta { seed, verdict } => {
             output::value(output, &compared(*seed, verdict), &done.text())?;
@@ -312,7 +341,9 @@ fn failure(error: SimError) -> anyhow::Error {
         SimError::Scenario(..) => Failure::usage(text)
             .next("`ottla sim draw --seed 1` prints a valid scenario")
             .into(),
-        SimError::Seeds | SimError::Log(_) | SimError::NoSuchBug(_) => Failure::usage(text).into(),
+        SimError::Recording(..) | SimError::Seeds | SimError::Log(_) | SimError::NoSuchBug(_) => {
+            Failure::usage(text).into()
+        }
         SimError::NotBuiltIn => Failure::new(Exit::Precondition, text)
             .next("build `ottla-sim` with `--features mutants`")
             .into(),

@@ -1,6 +1,7 @@
 //! `ottla serve`
 
 pub(crate) mod configure;
+mod flight;
 mod nodes;
 
 use std::io::Write;
@@ -15,6 +16,7 @@ use env_tokio::{Runtime, RuntimeOptions, Signals, Workers};
 use storage::StorageError;
 
 use self::configure::{Checked, Reloader};
+use self::flight::Flight;
 use crate::cli::Serve;
 use crate::exit::{self, Exit, Failure};
 use crate::http::{self, Http};
@@ -107,11 +109,14 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     let exporter = exporter.transpose()?;
     let listeners = config.listeners.clone();
     let data = config.log_dir.clone();
+    let flight = Flight::new(runtime.env(), &config);
     let end = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
+        flight.listen().context("cannot listen for signals")?;
         let panicked = runtime.env().spawner().panicked(DISPENSABLE_TASKS);
         let http = Http::start(runtime.env(), &http_port, console).await?;
         let starting = Node::start_monitored(runtime.env().clone(), config, |monitor| {
+            flight.follow(monitor.flight_recorder());
             if let Some(exporter) = &exporter {
                 exporter.follow(&monitor);
             }
@@ -187,6 +192,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         Ok(exit)
     });
     runtime.shutdown(Duration::from_secs(5));
+    flight.write_at_end(!matches!(end, Ok(Exit::Ok)));
     end
 }
 
