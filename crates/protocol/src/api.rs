@@ -42,14 +42,24 @@ impl ApiInfo {
     }
 }
 
+const KEY_MAX: usize = API_TABLE[API_TABLE.len() - 1].key.0 as usize;
+
+static BY_KEY: [Option<&ApiInfo>; KEY_MAX + 1] = {
+    let mut by_key = [None; KEY_MAX + 1];
+    let mut i = 0;
+    while i < API_TABLE.len() {
+        by_key[API_TABLE[i].key.0 as usize] = Some(&API_TABLE[i]);
+        i += 1;
+    }
+    by_key
+};
+
 impl ApiKey {
     /// `None` if the API does not exist or was removed.
     #[must_use]
+    #[inline]
     pub fn info(self) -> Option<&'static ApiInfo> {
-        API_TABLE
-            .binary_search_by_key(&self, |info| info.key)
-            .ok()
-            .map(|i| &API_TABLE[i])
+        *BY_KEY.get(usize::try_from(self.0).ok()?)?
     }
 
     /// `UNKNOWN` if the API does not exist.

@@ -78,8 +78,23 @@ impl Sequence {
 ///
 /// Its text form is Kafka's: 22 characters of URL-safe base64 without padding. Like Kafka, parsing
 /// ignores the last four bits, which belong to no byte.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Uuid(pub [u8; 16]);
+
+// The order of the bytes. Most maps have an id in their key, and the derived order calls `memcmp`.
+impl Ord for Uuid {
+    #[inline]
+    fn cmp(&self, other: &Uuid) -> std::cmp::Ordering {
+        u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
+    }
+}
+
+impl PartialOrd for Uuid {
+    #[inline]
+    fn partial_cmp(&self, other: &Uuid) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// A partition, identified by the id of its topic. Topic ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

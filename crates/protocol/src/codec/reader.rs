@@ -96,6 +96,7 @@ impl Reader {
 
     /// The number of unread bytes.
     #[must_use]
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.end - self.pos
     }
@@ -118,6 +119,7 @@ impl Reader {
         }
     }
 
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         #[cfg(any(test, feature = "testing"))]
         if let Some(dice) = &mut self.dice {
@@ -156,10 +158,12 @@ impl Reader {
         Ok(self.array::<1>()? != [0])
     }
 
+    #[inline]
     pub fn i8(&mut self) -> Result<i8, DecodeError> {
         self.array().map(i8::from_be_bytes)
     }
 
+    #[inline]
     pub fn i16(&mut self) -> Result<i16, DecodeError> {
         self.array().map(i16::from_be_bytes)
     }
@@ -168,6 +172,7 @@ impl Reader {
         self.array().map(u16::from_be_bytes)
     }
 
+    #[inline]
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
         self.array().map(i32::from_be_bytes)
     }
@@ -176,6 +181,7 @@ impl Reader {
         self.array().map(u32::from_be_bytes)
     }
 
+    #[inline]
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
         self.array().map(i64::from_be_bytes)
     }
@@ -444,6 +450,9 @@ impl Reader {
     /// Skips all tagged fields of a struct.
     pub fn skip_tags(&mut self) -> Result<(), DecodeError> {
         let mut tags = self.tags()?;
+        if tags.left == 0 {
+            return Ok(());
+        }
         while tags.next(self)?.is_some() {
             self.skip_tag();
         }

@@ -35,6 +35,7 @@ impl Str {
     }
 
     #[must_use]
+    #[inline]
     pub fn as_str(&self) -> &str {
         #[allow(
             unsafe_code,
@@ -48,6 +49,7 @@ impl Str {
     }
 
     #[must_use]
+    #[inline]
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
@@ -62,6 +64,7 @@ impl Str {
 impl Deref for Str {
     type Target = str;
 
+    #[inline]
     fn deref(&self) -> &str {
         self.as_str()
     }
@@ -74,6 +77,7 @@ impl AsRef<str> for Str {
 }
 
 impl Borrow<str> for Str {
+    #[inline]
     fn borrow(&self) -> &str {
         self
     }
@@ -110,6 +114,7 @@ impl From<Str> for Bytes {
 }
 
 impl PartialEq for Str {
+    #[inline]
     fn eq(&self, other: &Str) -> bool {
         self.0 == other.0
     }
@@ -154,12 +159,14 @@ impl PartialEq<Str> for String {
 }
 
 impl PartialOrd for Str {
+    #[inline]
     fn partial_cmp(&self, other: &Str) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 impl Ord for Str {
+    #[inline]
     fn cmp(&self, other: &Str) -> Ordering {
         self.as_str().cmp(other.as_str())
     }

@@ -1,6 +1,6 @@
 //! Writes messages. Large byte strings are not copied.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use types::Uuid;
 
 use super::chunks::Records;
@@ -57,7 +57,7 @@ impl Writer {
     /// Returns the message as chunks to be sent in order. None of them is empty.
     #[must_use]
     pub fn finish(self) -> Vec<Bytes> {
-        let buf = Bytes::from(self.buf);
+        let mut buf = Bytes::from(self.buf);
         let mut chunks = Vec::with_capacity(2 * self.spliced.len() + 1);
         let mut from = 0;
         for (position, chunk) in self.spliced {
@@ -68,7 +68,8 @@ impl Writer {
             chunks.push(chunk);
         }
         if from < buf.len() {
-            chunks.push(buf.slice(from..));
+            buf.advance(from);
+            chunks.push(buf);
         }
         chunks
     }
@@ -146,6 +147,9 @@ impl Writer {
 
     /// Writes a variable-length integer: seven bits per byte, the lowest first.
     pub fn uvarint(&mut self, value: u32) {
+        if value < 0x80 {
+            return self.buf.push(value as u8);
+        }
         let (bytes, len) = uvarint_bytes(value);
         self.buf.extend_from_slice(&bytes[..len]);
     }
