@@ -44,7 +44,7 @@ impl Image {
                 let id = BrokerId(r.broker_id);
                 self.change_broker(id, r.broker_epoch, |_| ())?;
                 self.brokers.remove(&id);
-                self.resolve_all();
+                self.resolve_topic_defaults();
                 Ok(())
             }
             MetadataRecord::RegisterControllerRecord(r) => {
@@ -110,7 +110,7 @@ impl Image {
         let had_several = self.has_several_brokers();
         self.brokers.insert(id, Arc::new(registration));
         if had_several != self.has_several_brokers() {
-            self.resolve_all();
+            self.resolve_topic_defaults();
         }
         Ok(())
     }
@@ -246,8 +246,13 @@ impl Image {
         }
         match resource_type {
             ResourceType::Topic => self.resolve_topic(&name),
-            ResourceType::Broker => self.resolve_all(),
-            ResourceType::BrokerLogger | ResourceType::ClientMetrics | ResourceType::Group => {}
+            ResourceType::Broker if name.is_empty() || name == self.node_id().to_string() => {
+                self.resolve_all()
+            }
+            ResourceType::Broker
+            | ResourceType::BrokerLogger
+            | ResourceType::ClientMetrics
+            | ResourceType::Group => {}
         }
         Ok(())
     }

@@ -306,6 +306,11 @@ impl Image {
     /// Updates all settings after those of a broker have changed.
     pub(crate) fn resolve_all(&mut self) {
         self.broker_config = Arc::new(BrokerConfig::resolve(&self.layers()));
+        self.resolve_topic_defaults();
+    }
+
+    /// Updates the settings of all topics, if their defaults have changed.
+    pub(crate) fn resolve_topic_defaults(&mut self) {
         let defaults = TopicConfig::resolve(&self.layers(), &Configs::new());
         if defaults == *self.topic_defaults {
             return;

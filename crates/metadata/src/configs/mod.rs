@@ -30,7 +30,7 @@ pub use key::{ConfigKey, Importance, Kind, Status, Update, Valid, Value};
 pub use suggest::{distance, suggest};
 
 /// Broker keys on which the controller and all leaders must agree. With several brokers, only the
-/// value of a topic and the value for all brokers count.
+/// value of a topic and the value for all brokers count. All are defaults of topics.
 pub const AGREED_KEYS: [&str; 3] = [
     MIN_INSYNC_REPLICAS,
     "ottla.durability",
@@ -57,8 +57,8 @@ pub fn keys(scope: Scope) -> &'static [&'static ConfigKey] {
 
 #[must_use]
 pub fn find(scope: Scope, name: &str) -> Option<&'static ConfigKey> {
-    let keys = keys(scope);
-    keys.binary_search_by(|key| key.name.cmp(name))
+    let keys = table::keys_by_length(scope);
+    keys.binary_search_by(|key| (key.name.len(), key.name).cmp(&(name.len(), name)))
         .ok()
         .map(|i| keys[i])
 }

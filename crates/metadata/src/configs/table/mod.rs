@@ -84,15 +84,24 @@ const fn count(parts: &[&[ConfigKey]]) -> usize {
     sum
 }
 
-/// Every key of `parts`, sorted by name when the program is built.
-const fn sorted<const N: usize>(parts: &'static [&'static [ConfigKey]]) -> [&'static ConfigKey; N] {
+#[derive(Clone, Copy)]
+enum Order {
+    Name,
+    LengthThenName,
+}
+
+/// Every key of `parts`, sorted when the program is built.
+const fn sorted<const N: usize>(
+    parts: &'static [&'static [ConfigKey]],
+    order: Order,
+) -> [&'static ConfigKey; N] {
     let mut out = [&parts[0][0]; N];
     let (mut n, mut i) = (0, 0);
     while i < parts.len() {
         let mut j = 0;
         while j < parts[i].len() {
             let mut at = n;
-            while at > 0 && is_less(parts[i][j].name, out[at - 1].name) {
+            while at > 0 && is_less(parts[i][j].name, out[at - 1].name, order) {
                 out[at] = out[at - 1];
                 at -= 1;
             }
@@ -105,7 +114,10 @@ const fn sorted<const N: usize>(parts: &'static [&'static [ConfigKey]]) -> [&'st
     out
 }
 
-const fn is_less(a: &str, b: &str) -> bool {
+const fn is_less(a: &str, b: &str, order: Order) -> bool {
+    if matches!(order, Order::LengthThenName) && a.len() != b.len() {
+        return a.len() < b.len();
+    }
     let (a, b) = (a.as_bytes(), b.as_bytes());
     let mut i = 0;
     while i < a.len() && i < b.len() {
@@ -117,22 +129,29 @@ const fn is_less(a: &str, b: &str) -> bool {
     a.len() < b.len()
 }
 
-macro_rules! scope {
-    ($name:ident, $parts:expr) => {
-        static $name: [&ConfigKey; count($parts)] = sorted($parts);
+macro_rules! table {
+    ($parts:expr, $order:expr) => {{
+        static KEYS: [&ConfigKey; count($parts)] = sorted($parts, $order);
+        &KEYS
+    }};
+}
+
+macro_rules! table_of_scope {
+    ($scope:expr, $order:expr) => {
+        match $scope {
+            Scope::Broker => table!(BROKER, $order),
+            Scope::Topic => table!(&[topic::KEYS], $order),
+            Scope::Group => table!(&[group::KEYS], $order),
+            Scope::ClientMetrics => table!(&[client_metrics::KEYS], $order),
+        }
     };
 }
 
-scope!(BROKER_KEYS, BROKER);
-scope!(TOPIC_KEYS, &[topic::KEYS]);
-scope!(GROUP_KEYS, &[group::KEYS]);
-scope!(CLIENT_METRICS_KEYS, &[client_metrics::KEYS]);
-
 pub(super) fn keys(scope: Scope) -> &'static [&'static ConfigKey] {
-    match scope {
-        Scope::Broker => &BROKER_KEYS,
-        Scope::Topic => &TOPIC_KEYS,
-        Scope::Group => &GROUP_KEYS,
-        Scope::ClientMetrics => &CLIENT_METRICS_KEYS,
-    }
+    table_of_scope!(scope, Order::Name)
+}
+
+/// For searches. Many names begin alike, but few have the same length.
+pub(super) fn keys_by_length(scope: Scope) -> &'static [&'static ConfigKey] {
+    table_of_scope!(scope, Order::LengthThenName)
 }
