@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Clock, Env};
+use futures_util::future::BoxFuture;
 use protocol::frame::decode_request_header;
 use protocol::{ApiKey, Message, Reader, Request};
 
@@ -47,9 +48,11 @@ macro_rules! apis {
             needs: protocol::$request::NEEDS,
         }),*];
 
-        async fn route<E: Env>(mut call: Call<'_, E>, reader: Reader) -> Reply {
+        /// Each API has a future of its own. One future for all would have the size of the largest, and each
+        /// request would copy that much.
+        fn route<E: Env>(mut call: Call<'_, E>, reader: Reader) -> BoxFuture<'_, Reply> {
             match call.to.key {
-                $(protocol::$request::KEY => {
+                $(protocol::$request::KEY => Box::pin(async move {
                     if let Some(refusal) = protocol::$request::refusal(&call.access) {
                         return call.to.now(&refusal);
                     }
@@ -57,7 +60,7 @@ macro_rules! apis {
                         Ok(request) => api::$($handler)::+(call, request).await,
                         Err(refused) => refused,
                     }
-                })*
+                }),)*
                 key => unreachable!("{key} was found in SERVED"),
             }
         }
@@ -161,14 +164,16 @@ apis! {
 /// How long the request of a client waits for a node that is starting. Then the client should try another.
 const STARTING_MS: i64 = 10_000;
 
-/// Whether the listener of `peer` serves an API. One that is both for clients and for the quorum looks to clients like
+/// Says whether the listener of `peer` serves an API. One that is both for clients and for the quorum looks to clients like
 /// that of a Kafka broker.
-pub(crate) fn is_offered(config: &BrokerConfig, peer: &Peer, key: ApiKey) -> bool {
+pub(crate) fn offers(config: &BrokerConfig, peer: &Peer) -> impl Fn(ApiKey) -> bool + use<> {
     let listener = &config.listeners[peer.listener];
     let as_broker = config.serves_clients(listener);
     let as_controller = config.serves_quorum(listener) && (peer.is_node || !as_broker);
-    key.info()
-        .is_some_and(|api| (api.broker && as_broker) || (api.controller && as_controller))
+    move |key| {
+        key.info()
+            .is_some_and(|api| (api.broker && as_broker) || (api.controller && as_controller))
+    }
 }
 
 /// Holds the request of a client back until the node is ready. Returns whether it may go on.
@@ -232,7 +237,7 @@ pub(crate) async fn dispatch<E: Env>(
         api::sasl::fail(context, peer, why.into()).await;
         return reply.unwrap_or(Reply::Now(Outcome::Nothing));
     }
-    let Some(served) = find(key.0).filter(|_| is_offered(&context.config, peer, key)) else {
+    let Some(served) = find(key.0).filter(|_| offers(&context.config, peer)(key)) else {
         let detail = format!("API key {} is not served here", key.0);
         return close(Reason::UnknownApi, detail);
     };

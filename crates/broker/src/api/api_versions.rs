@@ -10,7 +10,7 @@ use types::ErrorCode;
 use super::Call;
 use crate::answer::{Reply, Responder};
 use crate::context::Context;
-use crate::dispatch::{SERVED, is_offered};
+use crate::dispatch::{SERVED, offers};
 use crate::guard::needs;
 
 needs!(ApiVersionsRequest: nothing);
@@ -33,9 +33,10 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ApiVersionsReques
         call.peer.software = Some(software);
     }
     let mut response = answer(call.context, call.to.version);
+    let is_offered = offers(&call.context.config, call.peer);
     response
         .api_keys
-        .retain(|api| is_offered(&call.context.config, call.peer, ApiKey(api.api_key)));
+        .retain(|api| is_offered(ApiKey(api.api_key)));
     // Like Kafka without a receiver of metrics, a cluster without subscriptions spares its clients these requests.
     if call.context.image().client_metrics().next().is_none() {
         let telemetry = [
@@ -77,7 +78,7 @@ fn answer<E: Env>(context: &Arc<Context<E>>, version: i16) -> ApiVersionsRespons
             // Versions before 4 cannot say that a feature may be off (KAFKA-17011).
             .filter(|feature| version >= 4 || feature.level_min > 0)
             .map(|feature| SupportedFeatureKey {
-                name: Str::from(feature.name),
+                name: Str::from_static(feature.name),
                 min_version: feature.level_min,
                 max_version: feature.level_max,
             })
@@ -87,7 +88,7 @@ fn answer<E: Env>(context: &Arc<Context<E>>, version: i16) -> ApiVersionsRespons
             .iter()
             .filter(|(_, level)| **level > 0)
             .map(|(name, level)| FinalizedFeatureKey {
-                name: Str::from(&**name),
+                name: name.clone(),
                 max_version_level: *level,
                 min_version_level: *level,
             })

@@ -124,7 +124,7 @@ pub(super) async fn read_loop<E: Env>(
         if let Some(span) = &peer.span {
             span.received();
         }
-        // Boxed, because most connections are idle most of the time, and a handler's future is large.
+        // Boxed, because most connections are idle most of the time, and this future is large.
         let handled = Box::pin(dispatch::dispatch(&context, &mut peer, frame, &mut held));
         let mut reply = handled.await;
         let span = peer.span.take();
