@@ -113,7 +113,8 @@ impl<D: Disk> ReadAhead<D> {
             return Ok(chunks);
         }
         let ahead = plan.max_bytes.saturating_mul(4).min(AHEAD_BYTES_MAX) as u32;
-        for number in end / self.piece_bytes..=end.saturating_add(ahead) / self.piece_bytes {
+        let until = end.saturating_add(ahead).min(plan.row.size);
+        for number in end / self.piece_bytes..=until / self.piece_bytes {
             self.begin(plan, &index, number);
         }
         Ok(chunks)
