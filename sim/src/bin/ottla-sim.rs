@@ -1,9 +1,16 @@
 //! The simulator as a program of its own. `ottla sim` does the same.
 
-// mimalloc reads the clock, and the tripwire would report that.
+use mimalloc::MiMalloc;
+#[cfg(feature = "tripwire")]
+use ottla_sim::tripwire::Unwatched;
+
 #[cfg(not(feature = "tripwire"))]
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: MiMalloc = MiMalloc;
+
+#[cfg(feature = "tripwire")]
+#[global_allocator]
+static ALLOCATOR: Unwatched<MiMalloc> = Unwatched(MiMalloc);
 
 fn main() -> std::process::ExitCode {
     // The tests of the workspace build `world` with its tripwire, also for this program.

@@ -35,6 +35,7 @@ impl Mixer {
 
     /// Adds a value.
     #[must_use]
+    #[inline]
     pub fn with(mut self, value: impl Hash) -> Mixer {
         value.hash(&mut self);
         self

@@ -99,6 +99,7 @@ impl Core {
     }
 
     /// A random number from 0 to `max`. Uses no random number if `max` is 0.
+    #[inline]
     pub(crate) fn jitter(&mut self, max: u64) -> u64 {
         if max == 0 {
             0

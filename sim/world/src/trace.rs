@@ -39,11 +39,13 @@ pub fn current_poll() -> Option<(u64, usize)> {
 }
 
 /// Called when a poll and the observation of its events are over.
+#[inline]
 pub(crate) fn end_moment() {
     IS_POLLING.set(false);
 }
 
 /// Called before a task is polled.
+#[inline]
 pub(crate) fn begin_moment(now: u64, ordinal: u64, node: u32) {
     IS_POLLING.set(true);
     NODE.set(node);

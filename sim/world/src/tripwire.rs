@@ -10,6 +10,7 @@
 
 #[cfg(feature = "tripwire")]
 mod wired {
+    use std::alloc::{GlobalAlloc, Layout};
     use std::backtrace::Backtrace;
     use std::cell::{Cell, RefCell};
     use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,6 +42,42 @@ mod wired {
     impl Drop for Armed {
         fn drop(&mut self) {
             POLLING.set(self.0);
+        }
+    }
+
+    /// An allocator whose own calls are not detected. mimalloc reads the clock to decide when it
+    /// returns memory, and no task can see that.
+    pub struct Unwatched<A>(pub A);
+
+    #[inline(always)]
+    fn unwatched<T>(call: impl FnOnce() -> T) -> T {
+        let was_polling = POLLING.with(|polling| polling.replace(false));
+        let result = call();
+        POLLING.with(|polling| polling.set(was_polling));
+        result
+    }
+
+    #[allow(unsafe_code, reason = "the trait is unsafe")]
+    // SAFETY: each call goes to `A`, with the same arguments and the same result.
+    unsafe impl<A: GlobalAlloc> GlobalAlloc for Unwatched<A> {
+        unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+            // SAFETY: the caller keeps the rules of this function.
+            unwatched(|| unsafe { self.0.alloc(layout) })
+        }
+
+        unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+            // SAFETY: as above.
+            unwatched(|| unsafe { self.0.alloc_zeroed(layout) })
+        }
+
+        unsafe fn realloc(&self, memory: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+            // SAFETY: as above.
+            unwatched(|| unsafe { self.0.realloc(memory, layout, size) })
+        }
+
+        unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
+            // SAFETY: as above.
+            unwatched(|| unsafe { self.0.dealloc(memory, layout) })
         }
     }
 
@@ -80,7 +117,7 @@ mod wired {
 }
 
 #[cfg(feature = "tripwire")]
-pub use wired::{Armed, switch_off, take};
+pub use wired::{Armed, Unwatched, switch_off, take};
 
 // The unit tests link this crate a second time, as a dependency. Each symbol may exist only once.
 #[cfg(all(feature = "tripwire", not(test)))]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Component, Path};
+use std::path::Path;
 use std::sync::Arc;
 
 use env::{DiskEntry, EntryKind};
@@ -83,16 +83,14 @@ fn not_found() -> io::Error {
     io::Error::from_raw_os_error(libc::ENOENT)
 }
 
-fn split(path: &Path) -> io::Result<Vec<&str>> {
-    path.components()
-        .filter_map(|part| match part {
-            Component::Normal(name) => {
-                Some(name.to_str().ok_or(io::ErrorKind::InvalidInput.into()))
-            }
-            Component::ParentDir => Some(Err(io::ErrorKind::InvalidInput.into())),
-            Component::RootDir | Component::CurDir | Component::Prefix(_) => None,
-        })
-        .collect()
+/// The names in a path.
+fn split(path: &Path) -> io::Result<impl DoubleEndedIterator<Item = &str>> {
+    let text = path.to_str().ok_or(io::ErrorKind::InvalidInput)?;
+    let names = text.split('/').filter(|name| !matches!(*name, "" | "."));
+    if text.contains("..") && names.clone().any(|name| name == "..") {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    Ok(names)
 }
 
 impl Tree {
@@ -155,7 +153,11 @@ impl Tree {
     }
 
     pub(crate) fn lookup(&self, path: &Path) -> io::Result<Ino> {
-        split(path)?.into_iter().try_fold(ROOT, |dir, name| {
+        self.walk(split(path)?)
+    }
+
+    fn walk<'p>(&self, mut names: impl Iterator<Item = &'p str>) -> io::Result<Ino> {
+        names.try_fold(ROOT, |dir, name| {
             self.dir(dir)?
                 .visible
                 .get(name)
@@ -166,15 +168,9 @@ impl Tree {
 
     /// The directory of a path, and its last name.
     fn parent<'p>(&self, path: &'p Path) -> io::Result<(Ino, &'p str)> {
-        let names = split(path)?;
-        let (last, above) = names.split_last().ok_or(io::ErrorKind::InvalidInput)?;
-        let dir = above.iter().try_fold(ROOT, |dir, name| {
-            self.dir(dir)?
-                .visible
-                .get(*name)
-                .copied()
-                .ok_or_else(not_found)
-        })?;
+        let mut names = split(path)?;
+        let last = names.next_back().ok_or(io::ErrorKind::InvalidInput)?;
+        let dir = self.walk(names)?;
         self.dir(dir)?;
         Ok((dir, last))
     }
@@ -361,10 +357,8 @@ impl Tree {
 
     /// Makes the changes of a directory up to `upto` durable.
     pub(crate) fn sync_dir(&mut self, dir: Ino, upto: u64) {
-        let (done, rest) = std::mem::take(&mut self.changes)
-            .into_iter()
-            .partition(|change| change.dir == dir && change.sequence <= upto);
-        self.changes = rest;
+        let is_synced = |change: &mut DirChange| change.dir == dir && change.sequence <= upto;
+        let done = self.changes.extract_if(.., is_synced).collect();
         self.settle(done, |_| true);
     }
 

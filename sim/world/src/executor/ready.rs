@@ -91,6 +91,7 @@ impl Scheduler {
         Some(self.ready.swap_remove(index))
     }
 
+    #[inline]
     pub(crate) fn rng_chance(&mut self, ppm: u32) -> bool {
         self.rng.chance(ppm)
     }

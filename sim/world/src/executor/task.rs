@@ -114,6 +114,7 @@ impl Tasks {
         key
     }
 
+    #[inline]
     fn running(&mut self, key: TaskKey) -> Option<&mut Running> {
         let slot = self.slots.get_mut(key.slot as usize)?;
         if slot.generation == key.generation {
@@ -123,12 +124,14 @@ impl Tasks {
         }
     }
 
+    #[inline]
     pub(crate) fn node_of(&self, key: TaskKey) -> Option<u32> {
         let slot = self.slots.get(key.slot as usize)?;
         (slot.generation == key.generation).then_some(slot.running.as_ref()?.node)
     }
 
     /// Takes the future of a task to poll it. Returns `None` if the task has ended.
+    #[inline]
     pub(crate) fn begin_poll(&mut self, key: TaskKey) -> Option<Polling> {
         let running = self.running(key)?;
         running.wake.queued.store(false, Ordering::Relaxed);
@@ -144,6 +147,7 @@ impl Tasks {
 
     /// Puts the future back. If its process has ended meanwhile, returns it, and the caller must
     /// drop it.
+    #[inline]
     pub(crate) fn end_poll(&mut self, key: TaskKey, future: BoxedTask) -> Option<BoxedTask> {
         match self.running(key) {
             None => Some(future),

@@ -82,6 +82,7 @@ impl Timers {
     }
 
     /// The time of the next timer.
+    #[inline]
     pub(crate) fn next_at(&mut self) -> Option<u64> {
         while let Some(Reverse((at, sequence, slot))) = self.heap.peek() {
             if self.slots[*slot as usize]
@@ -96,6 +97,7 @@ impl Timers {
     }
 
     /// Removes and returns the next timer that is due.
+    #[inline]
     pub(crate) fn pop_due(&mut self, now: u64) -> Option<Due> {
         if self.next_at()? > now {
             return None;
