@@ -16,6 +16,7 @@ use tracing_subscriber::fmt::time::FormatTime;
 use world::TraceOptions;
 use world::meta::{self, Ask, MetaError, Verdict};
 
+use crate::bench::{self, Bench};
 use crate::campaign::{Campaign, Report, merge, run_with};
 use crate::failure::{Failed, write};
 use crate::flight::{self, Flight};
@@ -368,7 +369,7 @@ enum Output {
 #[derive(Debug, Parser)]
 #[command(name = "ottla-sim", no_binary_name = true)]
 struct Alone {
-    /// Format of the result of `run`.
+    /// Format of the result of `run` and `bench`.
     #[arg(long, global = true, value_enum, default_value_t = Output::Text)]
     output: Output,
     /// Log level of `replay --trace`, or levels of modules.
@@ -388,6 +389,8 @@ enum Own {
     Shared(Command),
     /// Run the seeds that each change must pass. Known bugs are reported, and do not fail.
     Gate(Gate),
+    /// Run the micro-benchmarks, and print their CPU time. `cargo xtask bench` counts their instructions.
+    Bench(Bench),
 }
 
 /// Runs the command line of `ottla-sim`. Returns the exit code: 0 for success, 1 for a failure that was found, 2 for wrong
@@ -413,6 +416,7 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
             (text, done.is_good())
         }),
         Own::Gate(args) => gate::gate(args),
+        Own::Bench(args) => Ok((bench::run(args, alone.output == Output::Json), true)),
     });
     match result {
         Ok((text, is_good)) => {

@@ -16,6 +16,7 @@
 //! | [`campaign`], [`cli`] | runs many seeds; the command line |
 //! | [`gate`], [`known`] | the seeds that each change must pass, and known bugs |
 //! | [`rig`] | tests your own application beside real brokers |
+//! | `bench` | micro-benchmarks of the broker and the simulator |
 //! | [`failure`], [`junit`] | the description and the files of a failure; a report for CI services |
 //! | [`shrink`] | removes what a failure does not need |
 //! | [`recording`], [`view`] | writes down a run; shows it as a page or as text |
@@ -31,6 +32,7 @@
 
 pub use ::world::*;
 
+mod bench;
 pub mod campaign;
 pub mod cli;
 pub mod cluster;

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Result, bail};
 
-use crate::{cargo, codegen, command, hunt, layers, licences, tidy};
+use crate::{bench, cargo, codegen, command, layers, licences, simulator, tidy};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
@@ -66,13 +66,10 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
     })?;
     if extent == Extent::Full {
         steps.run("mutants", || mutants(root))?;
-        let simulate = |args: &str| {
-            let sim =
-                "run --quiet --profile sim -p ottla-sim --features tripwire --bin ottla-sim --";
-            words(root, &format!("{sim} {args}"))
-        };
+        let simulate = |line: &str| simulator::run(root, &line.split(' ').collect::<Vec<_>>());
         steps.run("simulator", || simulate("gate --threads 2"))?;
         steps.run("determinism", || simulate("meta --seed 7"))?;
+        steps.run("benchmarks", || bench::in_ci(root))?;
         steps.run("turmoil and madsim", || {
             // Cargo reads the compiler flags from the folder in which it runs.
             let guest = root.join("sim/guest");
@@ -88,7 +85,7 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         steps.run("outside", || command(root, "bash", &["tests/run.sh"]))?;
         steps.run("hunt", || {
             // What it finds was there before: it is reported, and decides nothing.
-            if let Err(error) = hunt::run(root, &["--for", "1m", "--threads", "2"]) {
+            if let Err(error) = simulate("hunt --for 1m --threads 2") {
                 eprintln!("   new failures, see above; CI does not fail for them: {error:#}");
             }
             Ok(())

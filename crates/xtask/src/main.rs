@@ -7,14 +7,15 @@
     reason = "native: this crate is where the program meets the operating system"
 )]
 
+mod bench;
 mod ci;
 mod codegen;
 mod conformance;
 mod dist;
-mod hunt;
 mod layers;
 mod licences;
 mod settings;
+mod simulator;
 mod tidy;
 mod workspaces;
 
@@ -30,6 +31,7 @@ usage: cargo xtask COMMAND
   ci quick              the same up to the tests: no mutants, simulator, release build, foreign clients
   ci from STEP          go on after a failure, from the step of this name
   hunt [--for 10m]      build the simulator and run `ottla sim hunt`, which looks for new failures
+  bench [--save]        count the instructions of the micro-benchmarks; --save makes them the baseline
   dist [--arch amd64|arm64 | --binary FILE] [--out DIR]
                         static program: archive, Debian package, image and chart, in target/packages
   fix                   format, regenerate, fix what lints can fix
@@ -58,7 +60,9 @@ fn run(args: &[&str]) -> Result<()> {
         ["ci"] => ci::run(&root, ci::Extent::Full, None),
         ["ci", "from", step] => ci::run(&root, ci::Extent::Full, Some(step)),
         ["ci", "quick"] => ci::run(&root, ci::Extent::Quick, None),
-        ["hunt", options @ ..] => hunt::run(&root, options),
+        ["hunt", ..] => simulator::run(&root, args),
+        ["bench"] => bench::run(&root, false),
+        ["bench", "--save"] => bench::run(&root, true),
         ["dist", options @ ..] => dist::run(&root, options),
         ["fix"] => fix(&root),
         ["codegen"] => codegen::run(&root, false),

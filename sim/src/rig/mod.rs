@@ -125,7 +125,7 @@ pub struct Rig {
 }
 
 impl Rig {
-    fn new(seed: u64) -> Rig {
+    pub(crate) fn new(seed: u64) -> Rig {
         crate::run::draw_hash_keys();
         let mut world = World::new(seed, Profile::calm());
         Rig {
