@@ -16,6 +16,8 @@
 //!   that the job did not finish, so incomplete batches are torn. Without a missing sector the job
 //!   may have finished, so garbage is damage.
 //!
+//! The metadata log writes a claim only after its data is durable, so both marks are the same.
+//!
 //! Each mark contains a checksum chain over all batches of the segment and the identity of the log.
 //! The waypoints have earlier values of the chain ([`crate::proof`]).
 //!

@@ -23,6 +23,12 @@ impl LogIdentity {
         }
     }
 
+    /// Whether this is the log of the metadata quorum.
+    #[must_use]
+    pub fn is_metadata(&self) -> bool {
+        self.topic_id == Uuid::METADATA_TOPIC
+    }
+
     /// `topic-partition`.
     #[must_use]
     pub fn dir_name(&self) -> String {

@@ -2,7 +2,7 @@
 //! from the next segment.
 
 use records::BatchHeader;
-use types::{LeaderEpoch, NextOffset};
+use types::{LeaderEpoch, NextOffset, mutant};
 
 use crate::claims::{Claim, Claims};
 use crate::proof::Waypoint;
@@ -12,6 +12,7 @@ use crate::torn_tail::Claimed;
 pub(crate) struct Expectation<'a> {
     pub(crate) base: i64,
     pub(crate) seed: u32,
+    pub(crate) is_metadata: bool,
     pub(crate) interval: u32,
     pub(crate) claims: &'a Claims,
     /// Everything up to here was durable and checked when `log-state` was written.
@@ -105,6 +106,13 @@ impl Expectation<'_> {
         mark.segment == self.base
             && *self.claims != Claims::Damaged
             && next.is_some_and(|next| next.position > mark.position || next == mark.into())
+    }
+
+    /// Whether the batch has a control record of the quorum, and this is another log. The metadata
+    /// log begins with such a batch, at the same position and offset as every other log.
+    pub(crate) fn is_stray_metadata(&self, header: &BatchHeader) -> bool {
+        let is_of_quorum = header.attributes.is_control() && !header.attributes.is_transactional();
+        is_of_quorum && !self.is_metadata && !mutant!("OWN-acae1")
     }
 
     /// Whether the offsets of the batch can be in this segment. The checksum does not cover them.

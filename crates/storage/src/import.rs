@@ -84,6 +84,7 @@ impl<D: Disk> Log<D> {
             let expected = Expectation {
                 base,
                 seed: self.dir.seed(),
+                is_metadata: self.identity().is_metadata(),
                 interval: self.config.index_interval_bytes,
                 claims: &Claims::Damaged,
                 recovery: claim.map_or(reached, |it| it.intended),

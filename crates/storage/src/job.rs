@@ -11,7 +11,7 @@
 //! 3. Close a segment (truncate it, sync it, write its indexes, replace `log-state`) before
 //!    creating the next one. So only the last segment can be torn.
 //! 4. Write the claim after the data, and sync both together. If there are new files, sync the
-//!    directory, too.
+//!    directory, too. The metadata log syncs all that first, and then writes the claim.
 //! 5. Delete files after the new `log-state`, which does not need them, is durable.
 
 use std::io;
@@ -654,17 +654,11 @@ pub(crate) struct Syncing<D: Disk> {
 
 impl<D: Disk> Syncing<D> {
     pub(crate) async fn run(&mut self) -> Result<(), Failure> {
-        if let Some(claim) = &self.claim {
-            if self.claims_file.is_none() {
-                let path = self.dir.file(names::CLAIMS);
-                let file = self.dir.disk().open(&path, OpenOptions::CREATE).await;
-                self.claims_file = Some(file.map_err(step("opening the claims"))?);
+        if self.claim.is_some() {
+            if self.dir.identity().is_metadata() && !types::mutant!("OWN-6637e") {
+                return self.sync_before_claim().await;
             }
-            let claims = self.claims_file.clone().expect("opened above");
-            claims
-                .write_at(claim.slot_offset(), vec![claim.encode(self.dir.seed())])
-                .await
-                .map_err(step("writing a claim"))?;
+            let claims = self.write_claim().await?;
             let data = self.data.clone().expect("a claim is about a file");
             if !types::mutant!("STO-08") {
                 let (data, claims) =
@@ -677,6 +671,37 @@ impl<D: Disk> Syncing<D> {
             sync_dir(&self.dir).await?;
         }
         Ok(())
+    }
+
+    /// Takes a second round trip, and leaves recovery no doubt: what a claim names was durable, and
+    /// everything else was not acknowledged. A node cannot start with a doubt about its metadata.
+    async fn sync_before_claim(&mut self) -> Result<(), Failure> {
+        let data = self.data.clone().expect("a claim is about a file");
+        let synced = data.sync(SyncKind::Data).await;
+        synced.map_err(sync("syncing batches"))?;
+        if self.dir_dirty {
+            sync_dir(&self.dir).await?;
+        }
+        if let Some(claim) = &mut self.claim {
+            claim.confirmed = claim.intended;
+        }
+        let synced = self.write_claim().await?.sync(SyncKind::Data).await;
+        synced.map_err(sync("syncing a claim"))
+    }
+
+    /// Returns the file of the claims.
+    async fn write_claim(&mut self) -> Result<D::File, Failure> {
+        if self.claims_file.is_none() {
+            let path = self.dir.file(names::CLAIMS);
+            let file = self.dir.disk().open(&path, OpenOptions::CREATE).await;
+            self.claims_file = Some(file.map_err(step("opening the claims"))?);
+        }
+        let file = self.claims_file.clone().expect("opened above");
+        let claim = self.claim.as_ref().expect("there is a claim to write");
+        file.write_at(claim.slot_offset(), vec![claim.encode(self.dir.seed())])
+            .await
+            .map_err(step("writing a claim"))?;
+        Ok(file)
     }
 }
 

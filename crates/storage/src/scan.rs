@@ -320,13 +320,14 @@ impl<D: Disk> Scan<'_, D> {
         }
     }
 
-    /// Whether the offsets and the leader epoch of the batch can be the next ones.
+    /// Whether the batch can be the next one, by its offsets, its leader epoch and its kind.
     fn continues(&self, header: &BatchHeader) -> bool {
         let next = self.out.end.position();
         let may_skip = !self.expected.dense || self.out.hole.is_some();
         (header.base_offset == next || may_skip && header.base_offset > next)
             && self.expected.can_hold(header)
             && header.leader_epoch >= self.out.epoch
+            && !self.expected.is_stray_metadata(header)
     }
 
     /// What is at the next position: its header if there is one, and its effect if it is valid.

@@ -146,3 +146,13 @@ fn no_damaged_sector_is_taken_for_a_torn_tail() {
     let first = wrong.first();
     assert!(wrong.is_empty(), "{} times; {first:?}", wrong.len());
 }
+
+#[test]
+fn garbage_from_a_power_loss_is_no_damage_of_the_metadata_log() {
+    common::metadata_log::power_losses_are_no_damage();
+}
+
+#[test]
+fn the_metadata_log_never_loses_its_last_write_in_silence() {
+    common::metadata_log::a_lost_last_write_is_damage();
+}

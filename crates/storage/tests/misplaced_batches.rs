@@ -351,3 +351,8 @@ fn damaged_records_cost_one_batch_also_after_the_state_is_lost() {
     disk.remove(&dir().join("log-state"));
     assert_eq!(open(&disk, &config()).unwrap().1.faulty, first.faulty);
 }
+
+#[test]
+fn no_topic_serves_the_first_block_of_the_metadata_log() {
+    common::metadata_log::no_topic_serves_its_first_block();
+}

@@ -11,11 +11,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use common::compaction::{self, Model};
 use common::enumerator::{Run, enumerate};
-use common::follower;
 use common::{
     Fail, Log, MemDisk, Op, append, batch, config, create, dir, flush, identity, now, open,
     read_all,
 };
+use common::{follower, metadata_log};
 use env::{Disk, File, OpenOptions, Wall};
 use futures_util::FutureExt;
 use ottla_storage::dir::LogDir;
@@ -56,7 +56,9 @@ const MUTANTS: &[(&str, Check)] = &[
     ("OWN-256", a_deleted_topic_is_not_opened_late),
     ("OWN-4a8e4", a_failed_write_gets_more_of_the_reserve),
     ("OWN-4baa7", a_half_created_log_is_deleted),
+    ("OWN-6637e", metadata_log::power_losses_are_no_damage),
     ("OWN-854", a_vote_that_is_being_written_stays),
+    ("OWN-acae1", metadata_log::no_topic_serves_its_first_block),
     (
         "OWN-replay",
         a_transaction_whose_marker_is_skipped_is_not_served,
