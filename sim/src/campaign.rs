@@ -12,6 +12,7 @@ use crate::faults::Fault;
 use crate::oracles::{INVARIANTS, NO_PANIC};
 use crate::run::{Outcome, record, run_scenario};
 use crate::shrink::{Effort, shrink};
+use crate::sometimes::Reached;
 use crate::swarm;
 
 /// The seeds to run, and what to do with failures.
@@ -64,6 +65,8 @@ pub struct Report {
     pub exercised_in: BTreeMap<String, u64>,
     /// How often each invariant was checked.
     pub evaluations: BTreeMap<String, u64>,
+    /// How many seeds reached each point of `sometimes!`.
+    pub sometimes: Reached,
     /// The number of events.
     pub events: u64,
     /// Simulated seconds.
@@ -74,7 +77,8 @@ pub struct Report {
 }
 
 impl Report {
-    /// Faults that never occurred and invariants that were never checked.
+    /// Faults that never occurred, invariants that were never checked, and common points that were
+    /// never reached.
     #[must_use]
     pub fn holes(&self) -> Vec<String> {
         let faults = (Fault::ACTED.iter())
@@ -85,11 +89,13 @@ impl Report {
             .iter()
             .filter(|known| known.id != NO_PANIC && !self.evaluations.contains_key(known.id))
             .map(|known| format!("invariant {} {}", known.id, known.name));
-        faults.chain(invariants).collect()
+        let points = self.sometimes.holes();
+        faults.chain(invariants).chain(points).collect()
     }
 
     fn take(&mut self, outcome: &Outcome) {
         self.seeds += 1;
+        self.sometimes.add(&outcome.reached);
         self.events += outcome.events;
         self.simulated_s += outcome.simulated_ns as f64 / 1e9;
         for (what, times) in &outcome.exercised {
@@ -153,6 +159,7 @@ pub fn merge(into: &mut Report, part: Report) {
     into.events += part.events;
     into.simulated_s += part.simulated_s;
     into.coverage.merge(part.coverage);
+    into.sometimes.merge(part.sometimes);
     into.failed.extend(part.failed);
     add(&mut into.exercised, part.exercised);
     add(&mut into.exercised_in, part.exercised_in);

@@ -130,7 +130,7 @@ pub struct Run {
     /// Do not remove what a failure does not need.
     #[arg(long)]
     no_shrink: bool,
-    /// Fail if a kind of fault never occurred or an invariant was never checked, and list them.
+    /// Fail if a kind of fault, an invariant or a common point was never exercised, and list them.
     #[arg(long)]
     no_holes: bool,
     /// Count what the runs reach, and write all points to this file.
@@ -260,7 +260,7 @@ pub enum Done {
         report: Report,
         /// Real time in seconds.
         seconds: f64,
-        /// Whether faults and invariants that were never exercised count as a failure.
+        /// Whether faults, invariants and common points that were never exercised count as a failure.
         no_holes: bool,
     },
     /// The result of `hunt`.
@@ -652,6 +652,7 @@ fn report_text(report: &Report, seconds: f64, lists_holes: bool) -> String {
     if report.coverage.runs > 0 {
         text.push_str(&report.coverage.summary());
     }
+    text.push_str(&report.sometimes.summary());
     let holes = report.holes();
     if lists_holes {
         for hole in holes {
@@ -660,7 +661,7 @@ fn report_text(report: &Report, seconds: f64, lists_holes: bool) -> String {
     } else if !holes.is_empty() {
         let _ = writeln!(
             text,
-            "{} faults and invariants were never exercised: run more seeds; `--no-holes` lists them",
+            "{} faults, invariants and common points were never exercised: run more seeds; `--no-holes` lists them",
             holes.len()
         );
     }

@@ -1,7 +1,8 @@
 //! Counts what runs have reached, and estimates how much more there is.
 //!
-//! A point is a line of text that begins with its family. All points are observed from outside the
-//! nodes, so there is no list of those that are possible.
+//! A point is a line of text that begins with its family. Only the points of
+//! [`crate::sometimes`] are declared. The others are observed from outside the nodes, so there is no
+//! list of those that are possible.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -11,9 +12,11 @@ use serde::{Deserialize, Serialize};
 use crate::history::METADATA;
 use crate::recording::{Message, Recording, Replica, Replicas, What};
 use crate::run::Outcome;
+use crate::sometimes::Reached;
 
 /// The families of points, and what they count.
-const FAMILIES: [(&str, &str); 6] = [
+const FAMILIES: [(&str, &str); 7] = [
+    ("branch", "places in the code that `sometimes!` marks"),
     ("answer", "API, version and error code of responses"),
     ("step", "two events of a replica in a row, by its role"),
     (
@@ -31,6 +34,8 @@ pub fn points(outcome: &Outcome, recording: &Recording) -> BTreeSet<String> {
     let mut points = BTreeSet::new();
     points.extend(outcome.exercised.keys().map(|name| format!("event {name}")));
     points.extend(outcome.evaluations.keys().map(|id| format!("check {id}")));
+    let branches = outcome.reached.iter();
+    points.extend(branches.map(|point| format!("branch {}", point.name)));
     let (mut answers, mut steps, mut sites) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     let (mut replicas, mut last) = (Replicas::new(recording), BTreeMap::new());
     for entry in &recording.entries {
@@ -163,7 +168,15 @@ impl Coverage {
         text
     }
 
-    /// The summary, the APIs that never answered, and each point with the number of its runs.
+    /// How many runs reached each point of `sometimes!`.
+    #[must_use]
+    pub fn branches(&self) -> Reached {
+        let runs = |name: &str| Some(self.points.get(&format!("branch {name}"))?.0);
+        Reached::from_fn(runs)
+    }
+
+    /// The summary, the APIs that never answered, the branches that no run reached, and each point
+    /// with the number of its runs.
     #[must_use]
     pub fn table(&self) -> String {
         let mut text = self.summary();
@@ -178,6 +191,7 @@ impl Coverage {
             "\nKafka's APIs without an answer: {}\n",
             silent.join(", ")
         );
+        let _ = writeln!(text, "{}", self.branches().table());
         for (point, (runs, _)) in &self.points {
             let _ = writeln!(text, "{runs:>8}  {point}");
         }

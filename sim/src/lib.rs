@@ -56,6 +56,7 @@ pub mod run;
 pub mod scenario;
 pub mod scoreboard;
 pub mod shrink;
+pub mod sometimes;
 pub mod swarm;
 pub mod view;
 pub mod watch;

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use types::coverage::{self, Point};
 use world::seed::Draw;
 use world::{Failure, Fingerprint, TraceOptions, World};
 
@@ -63,6 +64,8 @@ pub struct Outcome {
     pub exercised: BTreeMap<&'static str, u64>,
     /// How often each invariant was checked.
     pub evaluations: BTreeMap<&'static str, u64>,
+    /// The points of `sometimes!` that were reached.
+    pub reached: Vec<&'static Point>,
     /// The number of events.
     pub events: u64,
     /// The simulated time in nanoseconds.
@@ -119,6 +122,7 @@ fn new_world(scenario: &Scenario, trace: TraceOptions) -> World {
 }
 
 fn run(mut world: World, scenario: &Scenario, history: &History) -> (Outcome, World) {
+    coverage::watch();
     let end = drive(&mut world, scenario, history);
     if let Err(failure) = end {
         judge_failure(&failure, history);
@@ -132,6 +136,7 @@ fn run(mut world: World, scenario: &Scenario, history: &History) -> (Outcome, Wo
         fingerprint: world.fingerprint(),
         exercised: BTreeMap::new(),
         evaluations: inner.judge.evaluations.clone(),
+        reached: coverage::reached(),
         events: world.events(),
         simulated_ns: world.now_ns(),
         tail: world.with_trace(|trace| trace.tail().map(str::to_owned).collect()),

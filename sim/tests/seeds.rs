@@ -1,14 +1,18 @@
 //! Runs the whole simulator: a few dozen seeds, all seeds that ever failed, and one seed twice.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
 use ottla_sim::TraceOptions;
+use ottla_sim::campaign::Report;
 use ottla_sim::faults::{Fault, Planned, Target};
 use ottla_sim::known::Known;
 use ottla_sim::run::run_scenario;
 use ottla_sim::scenario::{Ending, WorldFaults};
 use ottla_sim::{Scenario, run, swarm};
+use types::coverage::{self, POINTS};
+use types::sometimes;
 
 /// Seeds that fail because of a known bug.
 fn known() -> Known {
@@ -130,4 +134,38 @@ fn a_seed_is_the_same_twice() {
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}");
     assert!(text.contains("the same twice"), "{text}");
+}
+
+#[test]
+fn points_are_known_without_a_run_and_counted_for_each_run() {
+    let names: BTreeSet<_> = POINTS.iter().map(|point| point.name).collect();
+    assert_eq!(names.len(), POINTS.len(), "two points have one name");
+    assert!(names.len() >= 300, "the linker has dropped points");
+    let reached = |faults| {
+        let (outcome, _) = run_scenario(&with_faults(faults), TraceOptions::default());
+        outcome.reached
+    };
+    let restarted = reached(vec![Planned {
+        at_ms: 500,
+        on: Target::All,
+        fault: Fault::Kill { down_ms: 10 },
+    }]);
+    let calm = reached(Vec::new());
+    let name = "a broker registers again before it was fenced";
+    assert!(restarted.iter().any(|point| point.name == name));
+    assert!(calm.iter().all(|point| point.name != name));
+}
+
+#[test]
+fn a_common_point_is_a_hole_until_it_is_reached() {
+    let holes_after = |condition: bool| {
+        coverage::watch();
+        sometimes!(Common: "a test reaches a common point" if condition);
+        sometimes!(Rare: "a test reaches a rare point" if condition);
+        let mut report = Report::default();
+        report.sometimes.add(&coverage::reached());
+        let holes = report.holes().into_iter();
+        holes.filter(|it| it.contains("a test reaches")).count()
+    };
+    assert_eq!([true, false].map(holes_after), [0, 1]);
 }

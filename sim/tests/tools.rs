@@ -76,7 +76,7 @@ fn a_recording_changes_nothing_and_pairs_the_messages() {
     }
     assert_eq!(
         Vec::from_iter(families),
-        ["answer", "check", "event", "fault", "log", "step"]
+        ["answer", "branch", "check", "event", "fault", "log", "step"]
     );
 }
 

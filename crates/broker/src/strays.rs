@@ -14,7 +14,7 @@ use protocol::MetadataRecord;
 use storage::error::StorageError;
 use storage::log_dir::{is_anothers, partitions, set_aside};
 use storage::{LogIdentity, Logs, PartitionDir};
-use types::{BrokerId, Uuid};
+use types::{BrokerId, Uuid, sometimes};
 
 use crate::log_dirs::assignments::hosted;
 
@@ -84,10 +84,12 @@ async fn try_sweep<D: Disk>(
             continue;
         }
         if let Some(log) = history.removed(&dir, image) {
+            sometimes!(Uncommon: "a start deletes a replica that has moved away");
             logs.delete_closed(&log).await?;
             tracing::info!(log = %dir.path.display(), "deleted a replica that this node no longer has");
             continue;
         }
+        sometimes!(Uncommon: "a start sets a log without a topic aside");
         let to = set_aside(disk, &dir.path, dir.topic_id).await?;
         tracing::error!(
             event = "leftover_log",

@@ -6,7 +6,7 @@ use partition::{Extent, Health, Report};
 use protocol::alter_partition_request::PartitionData as Asked;
 use protocol::alter_partition_response::{PartitionData, TopicData};
 use protocol::{AlterPartitionRequest, AlterPartitionResponse};
-use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, PartitionEpoch, Uuid};
+use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, PartitionEpoch, Uuid, sometimes};
 
 use crate::Controller;
 use crate::decided::RECORDS_MAX;
@@ -25,6 +25,7 @@ impl Controller {
         let sender = BrokerId(request.broker_id);
         let mut response = AlterPartitionResponse::default();
         if let Err(code) = self.check_broker_epoch(sender, request.broker_epoch) {
+            sometimes!(Uncommon: "a change of the ISR comes from an old broker epoch");
             response.error_code = code.0;
             return response;
         }
@@ -96,6 +97,7 @@ fn alter_isr<'a>(
     };
     let after = draft.change(topic_id, asked.partition_index, |it| it.alter_isr(&request))?;
     if after.leader_epoch != request.leader_epoch {
+        sometimes!(Common: "a change of the ISR elects another leader");
         // The new ISR has completed a reassignment, or relieved a drained leader.
         return Err(ErrorCode::NEW_LEADER_ELECTED);
     }

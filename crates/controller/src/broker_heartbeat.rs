@@ -6,7 +6,7 @@
 
 use metadata::BrokerRegistration;
 use protocol::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationChangeRecord};
-use types::{BrokerId, ErrorCode, Mono};
+use types::{BrokerId, ErrorCode, Mono, sometimes};
 
 use crate::Controller;
 use crate::draft::Draft;
@@ -28,6 +28,7 @@ impl Controller {
         let broker = match self.check_broker_epoch(id, request.broker_epoch) {
             Ok(broker) => broker,
             Err(code) => {
+                sometimes!(Common: "a heartbeat comes from an old broker epoch");
                 return BrokerHeartbeatResponse {
                     error_code: code.0,
                     ..Default::default()
@@ -40,6 +41,7 @@ impl Controller {
         let should_shut_down =
             request.want_shut_down || broker.in_controlled_shutdown || log_dirs.is_empty();
         if !log_dirs.is_empty() && log_dirs != broker.log_dirs {
+            sometimes!(Uncommon: "a broker reports a failed log directory");
             tracing::warn!(
                 event = "log_dir_failed",
                 broker = id.0,
@@ -56,9 +58,12 @@ impl Controller {
         }
         let is_caught_up = sessions.is_caught_up(broker, request.current_metadata_offset);
         self.renew_session(sessions, id, now);
+        sometimes!(Uncommon: "all log directories of a broker have failed"
+            if request.offline_log_dirs.len() >= broker.log_dirs.len());
         if should_shut_down {
             self.shut_down(broker, draft, sessions);
         } else if request.want_fence {
+            sometimes!(Uncommon: "a serving broker asks to be fenced" if !broker.fenced);
             self.fence(draft, sessions, &[id], "it has asked for it");
         } else if broker.fenced && is_caught_up {
             draft.push(
@@ -81,6 +86,7 @@ impl Controller {
 
     fn shut_down(&self, broker: &BrokerRegistration, draft: &mut Draft, sessions: &mut Sessions) {
         if !broker.in_controlled_shutdown {
+            sometimes!(Common: "a broker shuts down in a controlled way");
             draft.push(
                 BrokerRegistrationChangeRecord {
                     in_controlled_shutdown: 1,

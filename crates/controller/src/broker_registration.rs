@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use metadata::{BrokerEndpoint, BrokerRegistration, Durability, topic};
 use protocol::{BrokerRegistrationRequest, BrokerRegistrationResponse, PartitionChangeRecord};
-use types::{BrokerId, ErrorCode, Mono, mutant};
+use types::{BrokerId, ErrorCode, Mono, mutant, sometimes};
 
 use crate::Controller;
 use crate::decided::is_small;
@@ -48,15 +48,19 @@ impl Controller {
         let old = self.image.broker(new.id);
         if let Some(old) = old {
             if old.incarnation_id == new.incarnation_id && !mutant!("CTL-01") {
+                sometimes!(Common: "a registration is repeated");
                 return Ok(old.epoch);
             }
             // At another address it may be a copy of the directory. The controller's own node is no copy.
             let is_successor = old.log_dirs.iter().any(|dir| new.log_dirs.contains(dir))
                 && (old.endpoints == new.endpoints || new.id == self.image.node_id());
             if has_session && !is_successor {
+                sometimes!(Common: "a registration meets the session of another process");
                 return Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION);
             }
         }
+        sometimes!(Common: "a broker registers again before it was fenced"
+            if old.is_some_and(|it| !it.fenced));
         let record = new.to_record().into();
         let is_wildcard = |it: &BrokerEndpoint| matches!(&*it.host, "" | "0.0.0.0" | "::");
         if !is_small(&record) || new.endpoints.iter().any(is_wildcard) {
@@ -81,11 +85,14 @@ impl Controller {
     ) {
         let has_all_directories = old.log_dirs.iter().all(|dir| new.log_dirs.contains(dir));
         if has_all_directories && new.log_dirs.len() > old.log_dirs.len() {
+            sometimes!(Uncommon: "a broker comes back with another log directory more");
             draft.change_all(
                 |it| !it.has_leader(),
                 |change| change.regained_a_directory(new.id),
             );
         }
+        sometimes!(Common: "a broker comes back without one of its directories"
+            if !has_all_directories);
         if has_all_directories && self.is_single_node(new.id) {
             return self.restart_single_node(new.id, draft);
         }

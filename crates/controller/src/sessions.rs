@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use metadata::BrokerRegistration;
 use protocol::BrokerRegistrationChangeRecord;
-use types::{BrokerId, Mono};
+use types::{BrokerId, Mono, sometimes};
 
 use crate::Controller;
 use crate::draft::Draft;
@@ -61,6 +61,7 @@ impl Controller {
         // A single node that was suspended does not fence itself.
         expired.retain(|id| !sessions.is_alive(*id, now) && !self.is_single_node(*id));
         sessions.ends.retain(|_, end| now < *end);
+        sometimes!(Common: "the session of a broker expires" if !expired.is_empty());
         self.fence(
             draft,
             sessions,
@@ -80,6 +81,7 @@ impl Controller {
             .check_broker_epoch(request.broker, request.epoch)
             .is_ok()
         {
+            sometimes!(Common: "the controller has evidence that a broker is gone");
             sessions.end(request.broker);
             self.fence(draft, sessions, &[request.broker], "its process is gone");
         }
@@ -112,6 +114,7 @@ impl Controller {
                 leaving.push(broker.id);
             }
         }
+        sometimes!(Uncommon: "several brokers are fenced at once" if leaving.len() > 1);
         if !leaving.is_empty() {
             draft.change_all(|it| it.isr.iter().any(|id| leaving.contains(id)), |_| ());
         }

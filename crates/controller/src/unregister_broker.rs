@@ -5,7 +5,7 @@
 
 use metadata::{ConfigResource, ResourceType};
 use protocol::{UnregisterBrokerRecord, UnregisterBrokerRequest, UnregisterBrokerResponse};
-use types::{BrokerId, ErrorCode};
+use types::{BrokerId, ErrorCode, sometimes};
 
 use crate::Controller;
 use crate::draft::Draft;
@@ -37,6 +37,7 @@ impl Controller {
                 "Broker {id} is the only node of the cluster."
             )));
         }
+        sometimes!(Rare: "a broker is unregistered");
         draft.push(
             UnregisterBrokerRecord {
                 broker_id: id.0,

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::Str;
-use types::{ProducerId, mutant};
+use types::{ProducerId, mutant, sometimes};
 
 use crate::record::{OffsetAndMetadata, Record};
 
@@ -42,6 +42,8 @@ impl PendingOffsets {
             .or_default()
             .insert(key.clone());
         let staged = self.offsets.entry(key).or_default();
+        sometimes!(Rare: "two transactions have an offset for one partition"
+            if staged.iter().any(|it| it.0 != producer));
         staged.retain(|(other, _)| *other != producer);
         let metadata = value.metadata.detached();
         staged.push((
@@ -65,6 +67,8 @@ impl PendingOffsets {
             && !mutant!("GRP-17")
         {
             let key = (group_id.clone(), topic.clone(), *partition);
+            sometimes!(Uncommon: "a plain commit overtakes a pending offset"
+                if self.offsets.contains_key(&key));
             match (value, self.offsets.get_mut(&key)) {
                 (Some(_), Some(staged)) => staged.iter_mut().for_each(|(_, it)| *it = None),
                 _ => self.forget(&key, ..),
@@ -79,6 +83,9 @@ impl PendingOffsets {
             let staged = self.offsets.get_mut(&key).expect("the index lists it");
             let at = staged.iter().position(|(other, _)| *other == producer);
             let at = at.expect("the index lists only staged offsets");
+            sometimes!(Uncommon: "a transaction commits an overtaken offset"
+                if is_commit && staged[at].1.is_none());
+            sometimes!(Common: "a pending offset is aborted" if !is_commit);
             if is_commit && staged[at].1.is_some() {
                 let value = staged[at].1.take();
                 staged[..at].iter_mut().for_each(|(_, it)| *it = None);

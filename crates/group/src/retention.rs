@@ -13,7 +13,7 @@ use protocol::Str;
 use protocol::delete_groups_response::DeletableGroupResult;
 use state_machine::ReplyTo;
 use tracing::{debug, info};
-use types::{ErrorCode, Mono, Now, TimestampMs, Uuid};
+use types::{ErrorCode, Mono, Now, TimestampMs, Uuid, sometimes};
 
 use crate::classic::Turn;
 use crate::coordinator::{GroupCoordinator, Soft};
@@ -131,6 +131,7 @@ impl GroupCoordinator {
                 *examined += 1;
                 let is_pending =
                     self.pending.contains(group_id, topic, *partition) && !types::mutant!("GRP-16");
+                sometimes!(Uncommon: "a pending offset is kept from expiry" if is_pending);
                 if is_pending || !self.is_expired(offset, &unused_since, now) {
                     is_left_with_none = false;
                 } else if !write(offset_tombstone(group_id, topic, *partition), room, out) {
@@ -139,6 +140,7 @@ impl GroupCoordinator {
             }
         }
         if is_left_with_none && !group.has_members() && !soft.groups.contains_key(group_id) {
+            sometimes!(Uncommon: "an unused group expires");
             info!(%group_id, "a group without members and offsets is removed");
             return write_all(stored.deletion(group_id), room, out);
         }
@@ -251,6 +253,7 @@ impl GroupCoordinator {
                         begun: true,
                     });
                 }
+                sometimes!(Uncommon: "a group is deleted");
                 info!(%group_id, "a group is deleted");
                 ErrorCode::NONE
             }
@@ -268,6 +271,7 @@ impl GroupCoordinator {
     fn write_group_tombstones(&self, group_id: &Str, room: &mut usize, out: &mut Out) -> bool {
         // Otherwise the end of a transaction would bring the group back.
         for (topic, partition) in self.pending.of_group(group_id) {
+            sometimes!(Uncommon: "a deleted group has pending offsets");
             if !types::mutant!("GRP-15")
                 && !write(offset_tombstone(group_id, topic, partition), room, out)
             {
@@ -319,6 +323,7 @@ impl GroupCoordinator {
                     {
                         continue;
                     }
+                    sometimes!(Rare: "the offset of a deleted topic is deleted");
                     debug!(%group_id, %topic, partition, "the offset of a deleted topic is deleted");
                     if !write(offset_tombstone(group_id, topic, *partition), room, out) {
                         let from = Some(group_id.clone());

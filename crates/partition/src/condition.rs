@@ -8,7 +8,7 @@
 //! *trial* comes first: the replica fetches all that it would cut, and throws it away. If the leader
 //! cannot read it, nothing is cut.
 
-use types::{BrokerId, LeaderEpoch, NextOffset, Offset};
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset, sometimes};
 
 use crate::defect::{Defect, Membership, Remedy, Standing};
 use crate::effect::Cut;
@@ -108,6 +108,7 @@ impl Condition {
             return Defect::Unusable.report(now, None);
         }
         if !self.allows_role_in(now.leader_epoch) {
+            sometimes!(Uncommon: "a replica has dropped appends of its epoch");
             return Defect::DroppedAppends.report(now, None);
         }
         let first = self.first_damaged(faulty, replica.log_start());
@@ -118,6 +119,7 @@ impl Condition {
             high_watermark: replica.high_watermark(),
         });
         if let Some(damage) = self.damage {
+            sometimes!(Uncommon: "a replica reports damage");
             return Defect::Damaged(damage.found_in).report(now, extent);
         }
         let can_return = now.standing == Standing::LastKnown

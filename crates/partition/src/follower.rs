@@ -15,7 +15,8 @@
 //! **Source** KIP-101, KIP-279, KIP-320; the check of the last fetched epoch is from KIP-595.
 
 use types::{
-    BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionEpoch, mutant,
+    BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionEpoch,
+    mutant, sometimes,
 };
 
 use crate::batch::BatchMeta;
@@ -106,6 +107,11 @@ impl Replica {
         if self.has_ended() || (leader_epoch, partition_epoch) <= self.registration() {
             return;
         }
+        sometimes!(Common: "a leader steps down while requests wait" if self.waiting.len() > 0);
+        sometimes!(Common: "a leader steps down during a change of the ISR"
+            if self.in_sync.is_changing);
+        sometimes!(Common: "a leader steps down without a record in its epoch"
+            if self.is_leader() && self.epoch_start == self.log_end);
         let keeps_agreement = self.role == (Role::Follower { leader }) && mutant!("REP-06");
         if leader_epoch != self.leader_epoch && !keeps_agreement {
             self.agreed = None;
@@ -136,10 +142,12 @@ impl Replica {
     ) {
         let is_current = self.fetch_position() == Some(asked);
         if !(is_current || mutant!("REP-08") && self.is_follower()) {
+            sometimes!(Common: "a follower drops an outdated answer of its leader");
             return;
         }
         match answer {
             LeaderAnswer::Agreed(offsets) if self.has_unchecked_end(offsets) => {
+                sometimes!(Uncommon: "a follower's log ends where its leader's starts");
                 let at = offsets.log_start;
                 self.end_with(Cut::Restart { at }, out);
             }
@@ -151,6 +159,9 @@ impl Replica {
                 let own = self.log.epochs.end_offset_for(leader.epoch, self.log_end);
                 let to = own.map_or(leader.end, |own| own.end.min(leader.end));
                 if (NextOffset(0)..self.log_end).contains(&to) {
+                    sometimes!(Common: "a follower's log differs from its leader's");
+                    sometimes!(Uncommon: "a follower cuts before the leader's end of the epoch"
+                        if to < leader.end);
                     self.cut(to, out);
                 }
             }
@@ -160,6 +171,7 @@ impl Replica {
                     self.log_end.position() < log_start || self.is_empty() || mutant!("REP-28");
                 let is_news = log_start >= Offset(0) && log_start != self.log_start;
                 if is_useless && is_news && !mutant!("REP-29") {
+                    sometimes!(Uncommon: "a follower is out of the leader's range and starts anew");
                     self.end_with(Cut::Restart { at: log_start }, out);
                 }
             }
@@ -191,15 +203,20 @@ impl Replica {
         };
         let epochs = self.last_epoch().unwrap_or(LeaderEpoch::NONE)..=self.leader_epoch;
         if (!epochs.contains(&leader_epoch) && !mutant!("REP-32")) || !batch.fits_at(base_offset) {
+            sometimes!(Rare: "a follower refuses a batch for its epoch or offset");
             return;
         }
         // The leader's log can start inside its first batch.
         let start = base_offset.min(leader.log_start);
         if base_offset.is_before(self.log_end) {
+            sometimes!(Uncommon: "a batch of the leader overlaps the follower's end");
             self.cut(base_offset.end_before(), out);
         } else if self.log_end.position() < start {
+            sometimes!(Uncommon: "the first batch of the leader is after a gap");
             self.end_with(Cut::Restart { at: start }, out);
         } else {
+            sometimes!(Uncommon: "a follower copies a gap of a compacted log"
+                if self.log_end.position() < base_offset);
             self.place(now, NO_TOKEN, leader_epoch, base_offset, batch, out);
             self.want_sync(out);
         }
@@ -216,12 +233,15 @@ impl Replica {
 
     fn cut(&mut self, to: NextOffset, out: &mut Vec<Effect>) {
         if to < self.high_watermark {
+            sometimes!(Uncommon: "a follower drops committed records");
             tracing::warn!(
                 event = "committed_records_lost",
                 partition = ?self.config.partition, from = to.0, to = self.high_watermark.0,
                 "committed records are dropped, because the leader does not have them"
             );
         }
+        sometimes!(Uncommon: "a follower cuts before its log start"
+            if to.position() < self.log_start);
         let cut = match to.position() < self.log_start {
             true => Cut::Restart { at: to.position() },
             false => Cut::Truncate { to },

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, mutant};
+use types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, mutant, sometimes};
 
 use crate::replica::Replica;
 
@@ -58,12 +58,14 @@ impl<W> Gate<W> {
         write: W,
     ) -> Admission<W> {
         if let Err(error) = check(replica, id, epoch) {
+            sometimes!(Common: "a transactional write is refused at once");
             return Admission::Refuse(write, error);
         }
         let is_open = open_epoch(replica, id).is_some_and(|it| it == epoch || mutant!("TXN-10"));
         match self.waiting.entry((id, epoch)) {
             Entry::Occupied(_) if mutant!("TXN-09") => Admission::Pass(write),
             Entry::Occupied(queue) => {
+                sometimes!(Common: "a second write waits for a verification");
                 queue.into_mut().writes.push(write);
                 Admission::Wait
             }
@@ -98,6 +100,9 @@ impl<W> Gate<W> {
             // The producer may have added the partition after the first write, and before the others.
             Err(error) => error == ErrorCode::TRANSACTION_ABORTABLE && writes.len() > 1,
         };
+        sometimes!(Uncommon: "a verification is outdated when it arrives" if is_outdated);
+        sometimes!(Uncommon: "a verification is from an earlier leader epoch"
+            if guard.is_some_and(|it| it != replica.leader_epoch()));
         let answer = if is_outdated {
             Err(ErrorCode::CONCURRENT_TRANSACTIONS)
         } else {
@@ -125,11 +130,13 @@ impl<W> Gate<W> {
                 return Err(ErrorCode::INVALID_TXN_STATE);
             }
             if open_epoch(replica, id) == Some(epoch) && !mutant!("TXN-12") {
+                sometimes!(Uncommon: "a late marker meets the next transaction");
                 return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
             }
         } else if let Some(queue) = self.waiting.get_mut(&(id, epoch))
             && !mutant!("TXN-08")
         {
+            sometimes!(Uncommon: "a marker overtakes a verification");
             queue.guard = None;
         }
         Ok(())

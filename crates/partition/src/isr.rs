@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{BrokerId, LeaderEpoch, NextOffset, Offset, PartitionEpoch, mutant};
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset, PartitionEpoch, mutant, sometimes};
 
 use crate::effect::Effect;
 use crate::follower::FetchPosition;
@@ -155,6 +155,7 @@ impl Replica {
     ) {
         let before = self.in_sync.followers.get(&follower.id).copied();
         let is_old_process = before.is_some_and(|it| follower.broker_epoch < it.broker_epoch);
+        sometimes!(Rare: "an earlier process of a follower fetches" if is_old_process);
         if is_old_process || !at.is_claim() || !self.counts(follower.id, &at) {
             return;
         }
@@ -170,6 +171,9 @@ impl Replica {
         };
         self.in_sync.followers.insert(follower.id, progress);
         if may_join && !self.in_sync.is_changing && self.has_caught_up(follower.id, &at) {
+            sometimes!(Common: "a follower is proposed for the ISR");
+            sometimes!(Common: "a follower joins the ISR behind the leader's end"
+                if at.log_end < self.log_end);
             self.in_sync.joining = Some(follower.id);
             self.propose(Some((follower.id, follower.broker_epoch)), out);
         }
@@ -186,6 +190,9 @@ impl Replica {
             Ok(Readable::Diverging(_)) => mutant!("REP-10"),
             Err(_) => false,
         };
+        sometimes!(Common: "a follower with another log is not counted" if !agrees);
+        sometimes!(Common: "a fetch from another epoch is not counted" if !epoch_is_current);
+        sometimes!(Uncommon: "an empty follower must start anew" if self.must_start_anew(id, at));
         let is_replica = self.in_sync.replicas.contains(&id) || mutant!("REP-25");
         epoch_is_current
             && agrees
@@ -214,6 +221,7 @@ impl Replica {
             follower.is_close = false;
         }
         if !self.in_sync.is_changing && self.staying().count() < self.in_sync.isr.len() {
+            sometimes!(Common: "a leader proposes to drop a follower from the ISR");
             self.propose(None, out);
         }
         self.advance_high_watermark(out);
@@ -223,6 +231,9 @@ impl Replica {
     /// doubt, so the leader proposes a change that the controller has no reason to refuse.
     pub(crate) fn isr_change_failed(&mut self, epoch: PartitionEpoch, out: &mut Vec<Effect>) {
         if self.is_leader() && epoch == self.partition_epoch && self.in_sync.is_changing {
+            sometimes!(Common: "a change of the ISR fails and is proposed again");
+            sometimes!(Common: "a change that adds to the ISR fails"
+                if self.in_sync.joining.is_some());
             if mutant!("REP-16") {
                 self.in_sync.joining = None;
             }

@@ -7,6 +7,7 @@
 
 use types::{
     ErrorCode, LeaderEpoch, LogPosition, Mono, Offset, PartitionEpoch, TimestampMs, mutant,
+    sometimes,
 };
 
 use crate::batch::{Acks, BatchMeta, Origin};
@@ -31,6 +32,10 @@ impl Replica {
             return;
         }
         let new_epoch = leader_epoch != self.leader_epoch || !self.is_leader();
+        sometimes!(Common: "a leader gets a new epoch without a pause"
+            if new_epoch && self.is_leader());
+        sometimes!(Common: "a follower is elected with unsynced records"
+            if self.is_follower() && self.durable_end < self.log_end);
         self.role = Role::Leader;
         self.agreed = None;
         self.leader_epoch = leader_epoch;
@@ -50,6 +55,10 @@ impl Replica {
             ..members
         };
         if new_epoch {
+            sometimes!(Common: "a new leader has uncommitted records"
+                if self.high_watermark < self.log_end);
+            sometimes!(Common: "a new leader has an open transaction"
+                if self.last_stable_offset() < self.high_watermark);
             self.epoch_start = self.log_end;
             let start = self.log_end.position();
             if !mutant!("REP-07") {
@@ -70,6 +79,8 @@ impl Replica {
             return;
         }
         if !self.has_min_isr() {
+            sometimes!(Common: "the ISR gets too small while requests wait"
+                if self.waiting.len() > 0);
             // The high watermark cannot advance, so these requests would time out (as in Kafka).
             // Instead, answer now that the outcome is unknown.
             let error = ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND;
@@ -115,6 +126,7 @@ impl Replica {
         let expected = expected.filter(|_| !mutant!("GRP-19"));
         self.check_leader(expected.map(|expected| expected.leader_epoch))?;
         if expected.is_some_and(|expected| expected.log_end != self.log_end) {
+            sometimes!(Rare: "a coordinator appends at an outdated position");
             // Another record was appended since the decision, so it may be wrong now.
             return Err(ErrorCode::OPERATION_NOT_ATTEMPTED);
         }
@@ -127,6 +139,7 @@ impl Replica {
             self.log.apply(now, epoch, self.log_end.position(), batch);
         }
         if acks == Acks::All && !self.has_min_isr() {
+            sometimes!(Common: "a write is refused because the ISR is too small");
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }
         verdict
@@ -135,6 +148,14 @@ impl Replica {
     /// Answers a duplicate with the position of the original, when the original is as safe as
     /// `acks` requires.
     fn repeat(&mut self, token: u64, span: BatchSpan, acks: Acks, out: &mut Vec<Effect>) {
+        sometimes!(Common: "a retry finds its batch committed"
+            if span.last_offset.is_before(self.high_watermark));
+        sometimes!(Common: "a retry finds its batch uncommitted"
+            if !span.last_offset.is_before(self.high_watermark));
+        sometimes!(Common: "a retry finds its batch in an earlier epoch"
+            if span.last_offset.is_before(self.epoch_start));
+        sometimes!(Uncommon: "a retry finds its batch deleted"
+            if span.last_offset < self.log_start);
         if mutant!("TXN-28") && span.last_offset.next() > self.high_watermark {
             out.push(Effect::Appended {
                 token,
@@ -232,6 +253,7 @@ impl Replica {
             self.go_offline(OfflineReason::AppendOutOfTurn, out);
             return;
         };
+        sometimes!(Common: "the log refuses an append, and it is taken back");
         self.log.take_back(last.applied);
         self.log_end = last.log_end_before;
         self.waiting.refuse(token, error, out);
@@ -262,6 +284,7 @@ impl Replica {
             before
         };
         if to < Offset(0) || to.end_before() > self.high_watermark {
+            sometimes!(Uncommon: "records beyond the high watermark are to be deleted");
             return out.push(refuse(ErrorCode::OFFSET_OUT_OF_RANGE));
         }
         self.waiting.delete(token, to);

@@ -10,6 +10,7 @@ use std::collections::btree_map::Entry;
 
 use types::{
     ErrorCode, Mono, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, mutant,
+    sometimes,
 };
 
 use crate::batch::{BatchMeta, Control, Marker, Origin};
@@ -249,8 +250,11 @@ impl ProducerState {
         let Some(entry) = self.producers.get(&batch.producer_id) else {
             let overtakes = origin == Origin::ClientFromZero && batch.base_sequence != Sequence(0);
             if overtakes && !mutant!("OTT-overtake") {
+                sometimes!(Uncommon: "a later batch of a new producer overtakes the first");
                 return Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
             }
+            sometimes!(Common: "an unknown producer starts after sequence 0"
+                if is_client && batch.base_sequence.0 > 0);
             // The producer is new, or retention has deleted all of its records. Accept any
             // sequence.
             return Ok(Verdict::New);
@@ -263,6 +267,7 @@ impl ProducerState {
             return Ok(Verdict::Duplicate(*span));
         }
         if batch.producer_epoch < entry.producer_epoch {
+            sometimes!(Rare: "a batch has an old producer epoch");
             return Err(ErrorCode::INVALID_PRODUCER_EPOCH);
         }
         match batch.control {
@@ -270,6 +275,7 @@ impl ProducerState {
                 coordinator_epoch, ..
             }) => {
                 if coordinator_epoch < entry.coordinator_epoch && !mutant!("TXN-old-coordinator") {
+                    sometimes!(Uncommon: "a marker comes from a replaced coordinator");
                     return Err(ErrorCode::TRANSACTION_COORDINATOR_FENCED);
                 }
             }
@@ -279,6 +285,7 @@ impl ProducerState {
                     check_sequence(entry, batch)?;
                 }
                 if entry.current_txn_first_offset.is_some() && !batch.transactional {
+                    sometimes!(Rare: "a plain batch comes inside a transaction");
                     return Err(ErrorCode::INVALID_TXN_STATE);
                 }
             }
@@ -316,6 +323,8 @@ impl ProducerState {
                 marker,
                 coordinator_epoch,
             }) => {
+                sometimes!(Common: "a marker finds no open transaction"
+                    if entry.current_txn_first_offset.is_none());
                 entry.coordinator_epoch = coordinator_epoch;
                 // Without an open transaction, a marker changes nothing.
                 if let Some(first_offset) = entry.current_txn_first_offset.take() {
@@ -325,6 +334,8 @@ impl ProducerState {
                         last_offset: batch.last_offset(base_offset),
                         marker,
                     };
+                    sometimes!(Common: "a transaction ends while an older one is open"
+                        if self.ongoing.keys().next() < Some(&first_offset));
                     self.ongoing.remove(&first_offset);
                     self.unreplicated.insert(first_offset, completed);
                     undo.completed = Some(completed);
@@ -379,9 +390,11 @@ impl ProducerState {
             None => self.producers.remove(&undo.producer_id),
         };
         if let Some(first) = undo.began {
+            sometimes!(Uncommon: "the first batch of a transaction is taken back");
             self.ongoing.remove(&first);
         }
         if let Some(completed) = undo.completed {
+            sometimes!(Rare: "a marker is taken back");
             self.unreplicated.remove(&completed.first_offset);
             self.ongoing
                 .insert(completed.first_offset, completed.producer_id);
@@ -470,6 +483,7 @@ fn check_sequence(entry: &ProducerEntry, batch: &BatchMeta) -> Result<(), ErrorC
     if in_order {
         Ok(())
     } else {
+        sometimes!(Common: "a batch has a wrong sequence number");
         Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
     }
 }

@@ -1,6 +1,6 @@
 //! Checks which records a reader can read.
 
-use types::{ErrorCode, LeaderEpoch, NextOffset, Offset};
+use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, sometimes};
 
 use crate::epoch_cache::EpochEnd;
 use crate::producer_state::ProducerRow;
@@ -42,9 +42,11 @@ impl Replica {
         }
         if let Some(expected) = expected_epoch.filter(|epoch| *epoch != LeaderEpoch::NONE) {
             if expected < self.leader_epoch {
+                sometimes!(Common: "a request has an old leader epoch");
                 return Err(ErrorCode::FENCED_LEADER_EPOCH);
             }
             if expected > self.leader_epoch {
+                sometimes!(Common: "a request has a later leader epoch than the replica");
                 return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
             }
         }
@@ -74,9 +76,12 @@ impl Replica {
                 .end_offset_for(epoch, self.log_end)
                 .is_none()
             {
+                sometimes!(Rare: "a fetch names an epoch that the leader does not know");
                 return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
             }
             if let Some(end) = self.divergence(Some(epoch), from) {
+                sometimes!(Rare: "a consumer learns of a truncation"
+                    if isolation != Isolation::LogEnd);
                 return Ok(Readable::Diverging(end));
             }
         }
@@ -159,6 +164,7 @@ impl Replica {
     ) -> Result<NextOffset, ErrorCode> {
         self.check_leader(current_leader_epoch)?;
         if isolation != Isolation::LogEnd && self.high_watermark < self.epoch_start {
+            sometimes!(Uncommon: "a new leader does not know the latest offset yet");
             return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
         }
         Ok(self.end_for(isolation))

@@ -7,7 +7,7 @@
 
 use types::{
     BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, PartitionEpoch,
-    TopicPartition, mutant,
+    TopicPartition, mutant, sometimes,
 };
 
 use crate::batch::BatchMeta;
@@ -120,6 +120,7 @@ impl Replica {
         if let Some(checkpointed) = high_watermark
             && checkpointed > log_end
         {
+            sometimes!(Rare: "a log opens below its stored high watermark");
             tracing::error!(
                 event = "committed_records_lost",
                 partition = ?config.partition,
@@ -228,6 +229,7 @@ impl Replica {
                 batch,
             } => self.replicate(now, at, (leader_epoch, base_offset), &batch, out),
             Input::TimedOut { token } => {
+                sometimes!(Common: "a request times out in a replica");
                 let error = ErrorCode::REQUEST_TIMED_OUT;
                 self.waiting.refuse(token, error, out);
             }
@@ -312,6 +314,7 @@ impl Replica {
         if !self.has_ended() {
             self.role = Role::Idle;
             self.in_sync = InSync::default();
+            sometimes!(Uncommon: "a replica stops while requests wait" if self.waiting.len() > 0);
             // The batches are in the log and will be written. So do not report that they are
             // missing.
             self.waiting.refuse_all(ErrorCode::REQUEST_TIMED_OUT, out);
@@ -320,6 +323,7 @@ impl Replica {
 
     fn written(&mut self, fence: Fence, upto: NextOffset, out: &mut Vec<Effect>) {
         if !self.heeds(fence) || self.claims_past_end(upto, out) {
+            sometimes!(Rare: "a finished write is from before a cut" if fence != self.fence);
             return;
         }
         self.written_end = self.written_end.max(upto);
@@ -333,6 +337,7 @@ impl Replica {
 
     fn synced(&mut self, fence: Fence, upto: NextOffset, out: &mut Vec<Effect>) {
         if !self.heeds(fence) || self.claims_past_end(upto, out) {
+            sometimes!(Rare: "a finished sync is from before a cut" if fence != self.fence);
             return;
         }
         // Syncs can finish in another order than they started.
@@ -380,6 +385,7 @@ impl Replica {
             self.go_offline(reason, out);
             return;
         }
+        sometimes!(Common: "the log start of a follower moves" if self.is_follower());
         self.log_start = to;
         self.log.epochs.truncate_from_start(to);
         out.push(Effect::LogStartMoved {
@@ -393,6 +399,9 @@ impl Replica {
         if self.is_offline() {
             return;
         }
+        sometimes!(Common: "a leader goes offline" if self.is_leader());
+        sometimes!(Common: "a replica goes offline while requests wait"
+            if self.waiting.len() > 0);
         tracing::error!(event = "replica_offline",
             partition = ?self.config.partition, %reason, "the replica goes offline");
         if !mutant!("STO-13") {

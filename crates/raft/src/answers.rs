@@ -1,6 +1,6 @@
 //! Answers requests of other replicas: votes, and announcements of leaders.
 
-use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant, sometimes};
 
 use crate::election::Role;
 use crate::message::{Effect, Outcome, Refusal, Reply, Request};
@@ -29,6 +29,7 @@ impl QuorumReplica {
         out: &mut Vec<Effect>,
     ) {
         if self.role == Role::Resigned {
+            sometimes!(Uncommon: "a request reaches a voter that has resigned");
             let reply = stopped();
             return out.push(Effect::Answer { token, reply });
         }
@@ -111,9 +112,11 @@ impl QuorumReplica {
         out: &mut Vec<Effect>,
     ) -> Outcome {
         if epoch < self.election.leader_epoch {
+            sometimes!(Common: "a candidate asks in an old epoch");
             return Outcome::Refused(Refusal::FencedEpoch);
         }
         if voter != self.config.me && !mutant!("CON-51/c") {
+            sometimes!(Uncommon: "a candidate asks a voter that has a new disk");
             return Outcome::Refused(Refusal::WrongVoter);
         }
         self.observe_epoch(now, epoch, BrokerId::NONE, out);
@@ -136,6 +139,11 @@ impl QuorumReplica {
                     is_pre_vote || voted.is_none_or(|voted| voted == candidate)
                 }
             };
+        sometimes!(Common: "a voter refuses a candidate with a shorter log" if !is_up_to_date);
+        sometimes!(Common: "a voter has already voted for another"
+            if is_up_to_date && !granted && !is_pre_vote);
+        sometimes!(Common: "a node votes before it knows that it is a voter"
+            if granted && !self.is_voter());
         if granted && !is_pre_vote && self.election.voted != Some(candidate) {
             self.role = Role::Unattached;
             self.election.voted = Some(candidate);
@@ -158,6 +166,7 @@ impl QuorumReplica {
         out: &mut Vec<Effect>,
     ) -> Outcome {
         if epoch < self.election.leader_epoch {
+            sometimes!(Uncommon: "a replaced quorum leader announces itself");
             return Outcome::Refused(Refusal::FencedEpoch);
         }
         if voter != self.config.me {
@@ -183,6 +192,7 @@ impl QuorumReplica {
         let followed =
             matches!(self.role, Role::Follower { leader: followed, .. } if followed == leader);
         if followed {
+            sometimes!(Common: "a quorum leader hands over to its followers");
             self.ended_epoch = epoch;
             self.step_down(out);
             self.fetch(out);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use types::{BrokerId, LeaderEpoch, Mono, mutant};
+use types::{BrokerId, LeaderEpoch, Mono, mutant, sometimes};
 
 use crate::election::{Ballot, Role};
 use crate::message::{Effect, Request, Timer};
@@ -18,9 +18,12 @@ impl QuorumReplica {
             | Role::Candidate(_)
             | Role::Follower { .. } => {}
         }
+        sometimes!(Uncommon: "a candidate's time runs out"
+            if matches!(self.role, Role::Candidate(_)));
         if self.may_lead() || mutant!("CON-20") {
             self.start_pre_vote(now, out);
         } else {
+            sometimes!(Common: "an observer loses its leader");
             self.step_down(out);
             self.fetch(out);
         }
@@ -128,6 +131,7 @@ impl QuorumReplica {
             _ => return,
         };
         if epoch != self.election.leader_epoch {
+            sometimes!(Uncommon: "a vote arrives from an earlier epoch");
             return;
         }
         if granted {
@@ -150,6 +154,8 @@ impl QuorumReplica {
             if matches!(self.role, Role::Prospective { .. }) {
                 return self.campaign(now, out);
             }
+            sometimes!(Rare: "a candidate wins before its own vote is durable"
+                if !ballot.granted.contains(&self.config.me));
             // There is a majority, but the own vote is not durable yet. This replica leads when it
             // is.
             if ballot.granted.contains(&self.config.me) {
@@ -157,6 +163,7 @@ impl QuorumReplica {
                 self.lead(now, granted, out);
             }
         } else if voters.is_majority(&ballot.refused) {
+            sometimes!(Common: "a majority refuses to vote for a candidate");
             // The election is lost. If no other candidate wins, the next round starts soon.
             let rest = self.random_ms(self.config.election_timeout_ms);
             self.set_timer(Timer::Election, now, rest, out);
@@ -167,6 +174,7 @@ impl QuorumReplica {
         if let Role::Follower { leader, has_heard } = &mut self.role
             && *leader == gone
         {
+            sometimes!(Common: "a voter has evidence that its leader is gone");
             *has_heard = false;
             if std::mem::replace(&mut self.suspects_leader, true) {
                 return;
@@ -191,6 +199,7 @@ impl QuorumReplica {
             Role::Candidate(_) if !is_pre_vote => 5,
             _ => return,
         };
+        sometimes!(Uncommon: "a voter with a better log breaks a tie");
         self.set_timer(
             Timer::Election,
             now,

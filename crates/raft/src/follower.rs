@@ -3,7 +3,7 @@
 //! There is one fetch at a time. It starts at the end of the log, and only when the whole log is
 //! durable, because the leader takes this offset for the match index of the replica (Raft).
 
-use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant, sometimes};
 
 use crate::election::Role;
 use crate::message::{Batch, Effect, Fence, Outcome, Refusal, Reply, Request, SnapshotId, Timer};
@@ -58,6 +58,7 @@ impl QuorumReplica {
         let is_old_news = epoch == self.election.leader_epoch
             && !is_leaders_own
             && matches!(self.role, Role::Prospective { lost, .. } if lost == leader);
+        sometimes!(Common: "a voter hears of the leader that it has given up" if is_old_news);
         let is_awaited = self.asked.as_ref() == Some(&request) || mutant!("CON-40");
         if is_awaited {
             self.asked = None;
@@ -103,6 +104,7 @@ impl QuorumReplica {
             return self.retry_later(now, out);
         };
         if epoch != self.election.leader_epoch {
+            sometimes!(Uncommon: "an answer of the quorum leader is from an old epoch");
             return self.retry_later(now, out);
         }
         let has_moved = match outcome {
@@ -160,6 +162,7 @@ impl QuorumReplica {
                 && batch.epoch >= self.last_epoch()
                 && batch.epoch <= self.election.leader_epoch;
             if !follows {
+                sometimes!(Rare: "fetched metadata do not continue the log");
                 // A correct leader does not send this. Keep the batches before it.
                 break;
             }
@@ -202,6 +205,9 @@ impl QuorumReplica {
             self.resign(Some(reason), out);
             return false;
         }
+        sometimes!(Uncommon: "a truncation takes back a change of voters"
+            if self.voters.latest_offset() >= Some(to.position()));
+        sometimes!(Common: "the metadata log is truncated");
         // Ignore disk operations that were started before. They concern removed records (CON-12).
         self.fence = Fence(self.fence.0 + 1);
         self.log_end = to;
@@ -223,9 +229,12 @@ impl QuorumReplica {
         out: &mut Vec<Effect>,
     ) {
         if snapshot.end <= self.high_watermark && !mutant!("CON-32") {
+            sometimes!(Rare: "a fetched snapshot has nothing new");
             // The log has already passed this snapshot.
             return self.fetch(out);
         }
+        sometimes!(Common: "a snapshot replaces uncommitted metadata"
+            if self.high_watermark < self.log_end);
         self.fence = Fence(self.fence.0 + 1);
         self.asked = None;
         self.is_founding = false;

@@ -7,7 +7,7 @@
 //! A majority of the founders is not enough: two nodes with emptied disks would found a second
 //! cluster while the third is down.
 
-use types::{BrokerId, LeaderEpoch, Mono, NextOffset};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, sometimes};
 
 use crate::message::Effect;
 use crate::quorum::QuorumReplica;
@@ -36,6 +36,7 @@ impl QuorumReplica {
             let keys = self.founders_met.values().copied();
             let endpoints = self.config.founders.values().cloned();
             self.voters = VoterHistory::new(VoterSet::with_endpoints(keys.zip(endpoints)), []);
+            sometimes!(Common: "several nodes found a cluster" if self.founders_met.len() > 1);
             self.is_founding = true;
             self.campaign(now, out);
         }

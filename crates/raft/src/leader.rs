@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{LeaderEpoch, Mono, NextOffset, mutant};
+use types::{LeaderEpoch, Mono, NextOffset, mutant, sometimes};
 
 use crate::election::{Leadership, Role};
 use crate::follower::check_epoch;
@@ -26,6 +26,10 @@ const REPLICAS_MAX: usize = 10_000;
 
 impl QuorumReplica {
     pub(crate) fn lead(&mut self, now: Mono, granted: BTreeSet<ReplicaKey>, out: &mut Vec<Effect>) {
+        sometimes!(Uncommon: "a quorum leader is elected with unsynced records"
+            if self.durable_end < self.log_end);
+        sometimes!(Uncommon: "a quorum leader is elected after its own removal"
+            if !self.is_voter());
         let epoch = self.election.leader_epoch;
         let epoch_start = self.log_end;
         let granting = granted.iter().copied().collect();
@@ -106,6 +110,7 @@ impl QuorumReplica {
             (records == 0).then_some(Rejection::Empty)
         };
         if let Some(reason) = reason {
+            sometimes!(Rare: "a proposal to the quorum is rejected");
             out.push(Effect::Rejected { token, reason });
             return;
         }
@@ -147,24 +152,30 @@ impl QuorumReplica {
             return Err(ChangeRefusal::NotLeader);
         };
         if !leadership.is_confirmed {
+            sometimes!(Rare: "a change of voters comes before the first commit");
             return Err(ChangeRefusal::NotLeader);
         }
         let last_change = self.voters.latest_offset();
         let is_committed = last_change.is_none_or(|at| at.is_before(self.high_watermark));
         if !is_committed && !mutant!("CON-18") {
+            sometimes!(Common: "a change of voters comes during another");
             return Err(ChangeRefusal::ChangeUnderWay);
         }
         if let VoterChange::Add(voter, _) = change {
             let held = leadership.held.get(voter);
             if held.is_none_or(|held| *held < self.high_watermark) {
+                sometimes!(Common: "a new voter has not caught up");
                 return Err(ChangeRefusal::NotCaughtUp);
             }
         }
         let latest = self.voters.latest();
         let voters = (latest.changed(change)).ok_or(ChangeRefusal::DoesNotApply)?;
         if voters.is_empty() {
+            sometimes!(Rare: "the last voter is to be removed");
             return Err(ChangeRefusal::LastVoter);
         }
+        sometimes!(Common: "a voter is added" if matches!(change, VoterChange::Add(..)));
+        sometimes!(Uncommon: "a quorum leader removes itself" if !voters.contains(self.config.me));
         leadership.changing = Some((token, self.log_end.position().next()));
         self.append_voters(voters, out);
         self.request_sync(out);
@@ -199,6 +210,7 @@ impl QuorumReplica {
             self.meet_founder(now, replica, epoch, out);
         }
         if let Some(refusal) = check_epoch(epoch, self.election.leader_epoch) {
+            sometimes!(Common: "a fetch of the quorum has another epoch");
             return self.answer_request(token, Outcome::Refused(refusal), out);
         }
         let Role::Leader(leadership) = &mut self.role else {
@@ -226,6 +238,7 @@ impl QuorumReplica {
             high_watermark,
         };
         if let Some(older) = self.parked.insert(replica, parked) {
+            sometimes!(Common: "a replica of the quorum has two fetches waiting");
             // The replica sends a new fetch, so it no longer waits for the old one.
             self.answer_records(older, out);
         }
@@ -239,6 +252,7 @@ impl QuorumReplica {
     fn log_difference(&self, from: NextOffset, last_epoch: LeaderEpoch) -> Option<Outcome> {
         let SnapshotId { end, epoch } = self.snapshot;
         if from < end || last_epoch < epoch || (from == end && last_epoch != epoch) {
+            sometimes!(Common: "a replica of the quorum needs a snapshot" if end > NextOffset(0));
             return Some(Outcome::Snapshot(self.snapshot)).filter(|_| end > NextOffset(0));
         }
         if from == end || mutant!("CON-46") {
@@ -325,11 +339,14 @@ impl QuorumReplica {
         };
         let news = committed > self.high_watermark || mutant!("CON-27");
         if !own_epoch || !news {
+            sometimes!(Common: "only records of older epochs are on a majority" if news);
             return;
         }
         self.high_watermark = committed;
         let is_first = !std::mem::replace(&mut leadership.is_confirmed, true);
         let changed = leadership.changing.take_if(|(_, end)| *end <= committed);
+        sometimes!(Common: "the quorum commits before its leader has synced"
+            if own_end < committed);
         out.push(Effect::CommittedUpto(committed));
         if is_first {
             out.push(Effect::BecameLeader {
@@ -343,6 +360,7 @@ impl QuorumReplica {
             out.push(Effect::VotersChanged { token, result });
         }
         if !self.may_lead() {
+            sometimes!(Common: "a removed quorum leader steps down");
             // This replica was removed from the voters, and the removal is committed now.
             self.announce_resignation(out);
             self.step_down(out);
@@ -374,6 +392,7 @@ impl QuorumReplica {
     pub(crate) fn check_quorum(&mut self, now: Mono, out: &mut Vec<Effect>) {
         let only_me = self.voters.latest().is_only(self.config.me);
         if matches!(self.role, Role::Leader(_)) && !only_me && !mutant!("CON-37") {
+            sometimes!(Common: "a quorum leader hears no majority and steps down");
             self.step_down(out);
             self.wait_for_leader(now, out);
         }
@@ -406,6 +425,7 @@ impl QuorumReplica {
             self.answer_request(parked.token, Outcome::Refused(Refusal::NotLeader), out);
         }
         if let Some((token, _)) = leadership.changing {
+            sometimes!(Uncommon: "a quorum leader is replaced during a change of voters");
             let result = Err(ChangeRefusal::NotLeader);
             out.push(Effect::VotersChanged { token, result });
         }

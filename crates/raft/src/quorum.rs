@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use partition::EpochCache;
-use types::{BrokerId, LeaderEpoch, Mono, NextOffset, Offset, mutant};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, Offset, mutant, sometimes};
 
 use crate::election::{ElectionState, Leadership, Role};
 use crate::leader::Parked;
@@ -102,6 +102,7 @@ impl QuorumReplica {
         };
         let last_epoch = replica.last_epoch();
         if replica.election.leader_epoch < last_epoch {
+            sometimes!(Rare: "the metadata log has a later epoch than the vote");
             // The log contains an epoch in which this replica did not vote. It copied the records
             // from that epoch's leader.
             replica.election = ElectionState {
@@ -181,6 +182,7 @@ impl QuorumReplica {
             self.persisted = state;
         }
         if !self.is_vote_durable() {
+            sometimes!(Common: "a vote is durable, and a newer one is not yet");
             return;
         }
         out.extend(self.held_back.drain(..));
@@ -198,6 +200,7 @@ impl QuorumReplica {
         if self.is_vote_durable() || mutant!("CON-51/b") {
             out.push(effect);
         } else {
+            sometimes!(Common: "a message of the quorum waits for a durable vote");
             self.held_back.push_back(effect);
         }
     }
@@ -214,6 +217,9 @@ impl QuorumReplica {
             return;
         }
         if epoch > self.election.leader_epoch {
+            sometimes!(Uncommon: "a quorum leader learns of a later epoch" if self.is_leader());
+            sometimes!(Uncommon: "a candidate learns of a later epoch"
+                if matches!(self.role, Role::Candidate(_)));
             self.enter_epoch(epoch, None, out);
             if leader == BrokerId::NONE || leader == self.config.me.id {
                 return self.wait_for_leader(now, out);
@@ -245,6 +251,8 @@ impl QuorumReplica {
         );
         self.step_down(out);
         if epoch > self.election.leader_epoch {
+            sometimes!(Uncommon: "an epoch ends while its messages wait"
+                if !self.held_back.is_empty());
             // Drop requests of the old epoch, but keep answers.
             let is_answer = |effect: &Effect| !matches!(effect, Effect::Send { .. });
             self.held_back.retain(is_answer);
@@ -286,6 +294,8 @@ impl QuorumReplica {
         out: &mut Vec<Effect>,
     ) {
         if (fence != self.fence && !mutant!("CON-12")) || self.role == Role::Resigned {
+            sometimes!(Rare: "a sync of the quorum is from before a cut"
+                if fence != self.fence);
             return;
         }
         if upto > self.log_end {
@@ -318,6 +328,9 @@ impl QuorumReplica {
         if self.role == Role::Resigned {
             return;
         }
+        sometimes!(Common: "a replica of the quorum resigns for an error" if reason.is_some());
+        sometimes!(Uncommon: "a voter resigns before its vote is durable"
+            if !self.is_vote_durable());
         if reason.is_none() && self.is_vote_durable() {
             self.announce_resignation(out);
         }

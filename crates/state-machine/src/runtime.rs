@@ -25,6 +25,7 @@ use bytes::Bytes;
 use records::TransactionResult;
 use types::{
     LeaderEpoch, LogPosition, LookupMap, Mono, NextOffset, Now, Offset, ProducerId, mutant,
+    sometimes,
 };
 
 use crate::batch::{Entry, batch_of, for_each_entry};
@@ -189,6 +190,12 @@ impl<M: StateMachine, W> Runtime<M, W> {
         if (!leads && !mutant!("GRP-18"))
             || (position.leader_epoch != self.epoch && !mutant!("GRP-04"))
         {
+            sometimes!(Uncommon: "a coordinator is dropped while orders wait"
+                if !self.orders.is_empty());
+            sometimes!(Common: "a coordinator is dropped while answers wait"
+                if !self.parked.is_empty());
+            sometimes!(Uncommon: "a coordinator is dropped while it loads"
+                if matches!(self.phase, Phase::Loading { .. }));
             // Another leader may have written in between.
             self.drop_core(Phase::Idle);
             self.epoch = position.leader_epoch;
@@ -225,6 +232,8 @@ impl<M: StateMachine, W> Runtime<M, W> {
             Phase::Loading { .. } => Unavailable::Loading,
             Phase::Failed { .. } => Unavailable::Failed,
         };
+        sometimes!(Common: "a request reaches a coordinator that loads"
+            if matches!(why, Unavailable::Loading));
         host.answer(waiter, Err(why));
     }
 
@@ -243,6 +252,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
         while self.commit_deadline().is_some_and(|at| at <= now.mono)
             && let Some((_, _, ticket, _)) = self.parked.pop_front()
         {
+            sometimes!(Uncommon: "an answer has waited too long for its commit");
             self.waiting.remove(&ticket);
         }
         if self.deadline().is_none_or(|at| at > now.mono) {
@@ -305,6 +315,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
                     }
                 }
                 _ => {
+                    sometimes!(Uncommon: "the log refuses the records of a coordinator");
                     tracing::warn!(event = "decision_refused",
                         name = %self.name, "the log refused an append: the core is loaded again");
                     let retry_at = now.mono.after_ms(REST_MS);
@@ -376,6 +387,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
             return;
         };
         if load != self.loads {
+            sometimes!(Rare: "a read arrives for an earlier load of a coordinator");
             return;
         }
         let replayed = batches.and_then(|batches| {
@@ -402,6 +414,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
             next.filter(|next| *next > *at)
                 .ok_or_else(|| format!("nothing can be read at offset {at}"))
         });
+        sometimes!(Uncommon: "a coordinator cannot read its log" if replayed.is_err());
         match replayed {
             Ok(next) => *at = next,
             Err(_) if mutant!("GRP-08") => *at = Offset(i64::MAX),
@@ -414,6 +427,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
     pub fn read_again(&mut self, now: Now, load: u64, host: &mut impl Host<M, Waiter = W>) {
         self.follow(now, host);
         if load == self.loads {
+            sometimes!(Rare: "the log changes under a coordinator that loads");
             self.read_on(now, host);
         }
     }

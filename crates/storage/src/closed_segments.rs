@@ -7,7 +7,7 @@ use env::{Disk, File, OpenOptions};
 use partition::{BatchMeta, ProducerState};
 use records::BatchHeader;
 use records::layout::verify_crc;
-use types::{NextOffset, Offset};
+use types::{NextOffset, Offset, sometimes};
 
 use crate::batch_meta;
 use crate::directory::Directory;
@@ -41,6 +41,7 @@ impl<D: Disk> Log<D> {
                 Err(error) => return Err(StorageError::io(&path)(error)),
             };
             if len < u64::from(row.size) {
+                sometimes!(Rare: "a closed segment is too short");
                 let from = Offset(row.base).max(self.start.offset());
                 let range = FaultyRange {
                     from,
@@ -58,6 +59,7 @@ impl<D: Disk> Log<D> {
                 && !self.rebuild_index(&row).await?
                 && !self.damage.meets(&row)
             {
+                sometimes!(Rare: "a closed segment has neither an index nor a proof");
                 alarms.push(format!(
                     "{}: its index is lost, and its batches are not all as they were written. Fetches of them get \
                      CORRUPT_MESSAGE. `ottla log repair --reread` accepts those that have a correct checksum",
@@ -70,6 +72,7 @@ impl<D: Disk> Log<D> {
         for (base, name) in &listing.side_files {
             let is_known = self.segments.get(*base).is_some() || *base == active;
             if *base < active && !is_known {
+                sometimes!(Uncommon: "recovery deletes a file of a deleted segment");
                 self.dir.remove(name).await?;
             }
         }
@@ -96,6 +99,7 @@ impl<D: Disk> Log<D> {
         if index.tags.is_empty() {
             return Ok(false);
         }
+        sometimes!(Uncommon: "recovery rebuilds an index");
         self.segments.set_index(row.base, index);
         let free = self.dir.disk().free_bytes(self.dir.path()).await;
         if !free.is_ok_and(|free| free < SPARE_BYTES) {
@@ -260,6 +264,7 @@ pub(crate) async fn each_batch<D: Disk>(
         let Some(header) = fits else {
             match source.find_batch(at + 1, expected).await {
                 Some((position, header)) if header.next_offset().0 <= row.next => {
+                    sometimes!(Rare: "an index is built across damage");
                     behind_hole = true;
                     at = position;
                     expected = header.base_offset;

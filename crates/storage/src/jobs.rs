@@ -4,7 +4,7 @@ use std::future::Future;
 
 use bytes::Bytes;
 use env::Disk;
-use types::{NextOffset, mutant};
+use types::{NextOffset, mutant, sometimes};
 
 use crate::checkpoint::Checkpoints;
 use crate::epochs;
@@ -232,6 +232,7 @@ impl<D: Disk> Log<D> {
         let error = match done.failure {
             None => {
                 if done.probe && self.health == Health::Full {
+                    sometimes!(Uncommon: "a full log has room again");
                     self.health = Health::Online;
                 }
                 None
@@ -295,6 +296,9 @@ impl<D: Disk> Log<D> {
         if target == self.tail.place() && !self.tail.has_pending() {
             return None;
         }
+        sometimes!(Common: "a full disk takes back appends");
+        sometimes!(Uncommon: "a full disk takes back a new segment"
+            if target.mark.segment != self.tail.mark().segment);
         let changed = target.mark.offset != self.tail.mark().offset;
         let interval = self.config.index_interval_bytes;
         self.segments.roll_back(target, self.dir.seed(), interval);

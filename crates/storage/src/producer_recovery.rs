@@ -6,7 +6,7 @@
 
 use env::Disk;
 use partition::{EpochCache, LogState, ProducerRow, ProducerState};
-use types::{Mono, NextOffset, Offset, mutant};
+use types::{Mono, NextOffset, Offset, mutant, sometimes};
 
 use crate::error::StorageError;
 use crate::log::Log;
@@ -52,6 +52,7 @@ impl<D: Disk> Log<D> {
                 }
                 range.from = range.from.max(self.start.offset());
                 if range.to > from && !mutant!("OWN-replay") && self.damage.add(range) {
+                    sometimes!(Uncommon: "the replay of producers meets damage");
                     let place = format!("{}: its producers cannot be restored", path.display());
                     alarms.push(damage(&range, &place));
                 }
@@ -78,9 +79,11 @@ impl<D: Disk> Log<D> {
             match meta {
                 _ if to <= from => {}
                 Some(meta) => {
+                    sometimes!(Common: "a batch is replayed for its producer");
                     state.apply(Mono::default(), header.leader_epoch, base, &meta);
                 }
                 None if header.attributes.is_control() => {
+                    sometimes!(Rare: "the replay of producers meets a damaged marker");
                     faulty.push(with_open_transactions(state, base, to))
                 }
                 None => faulty.push(FaultyRange { from: base, to }),
@@ -115,6 +118,8 @@ impl<D: Disk> Log<D> {
             if found.is_some() {
                 kept.push(at);
             } else {
+                sometimes!(Common: "a snapshot of producers is after the log's end" if at > end);
+                sometimes!(Uncommon: "a snapshot of producers is damaged" if at <= end);
                 self.housekeeping.remove([self.dir.file(&name)]);
             }
         }

@@ -19,7 +19,7 @@ use env::{Disk, EntryKind, File, OpenMode, OpenOptions, SyncKind, Wall};
 use partition::{EpochCache, LogState};
 use records::BatchHeader;
 use records::layout;
-use types::{LeaderEpoch, NextOffset, Offset, Uuid, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, Uuid, mutant, sometimes};
 
 use crate::checkpoint::Checkpoints;
 use crate::claims::{Claim, Claims};
@@ -193,6 +193,7 @@ impl<D: Disk> Log<D> {
         };
         check_identity(log.dir(), found_id, expected)?;
         for name in &listing.temporary {
+            sometimes!(Common: "recovery deletes a temporary file");
             log.dir.remove(name).await?;
         }
         if let Some(file) = &file {
@@ -215,6 +216,7 @@ impl<D: Disk> Log<D> {
         let clean = clean_state.is_some();
         let (mut state, mut torn_bytes) = (clean_state.unwrap_or_default(), 0);
         if clean {
+            sometimes!(Common: "a log opens after a clean stop");
             log.housekeeping.opened_clean();
         } else {
             // The directory's own name may not be durable yet.
@@ -304,6 +306,7 @@ impl<D: Disk> Log<D> {
                 Ok(Some(log.state_at(log.progress.durable())))
             }
             Err(reason) => {
+                sometimes!(Uncommon: "log-state is damaged");
                 alarms.push(format!(
                     "log-state is damaged ({reason}): the whole log is read"
                 ));
@@ -323,12 +326,14 @@ impl<D: Disk> Log<D> {
             // The file can still be good, so do not continue without it.
             Err(error) if error.is_starved() => return Err(error),
             Err(error) => {
+                sometimes!(Uncommon: "the claims cannot be read");
                 alarms.push(format!("the claims cannot be read: {error}"));
                 None
             }
         };
         let claims = Claims::decode(bytes.as_deref(), self.dir.seed(), floor);
         if claims == Claims::Damaged && listing.claims {
+            sometimes!(Uncommon: "both claims are damaged");
             alarms.push("the claims are damaged: nothing is taken for torn".to_owned());
         }
         Ok(claims)
@@ -414,6 +419,7 @@ impl<D: Disk> Log<D> {
             .iter()
             .all(|row| listing.segments.contains(&row.base));
         if state.recovery != mark || !no_later_claim || !all_there {
+            sometimes!(Uncommon: "the marker of a clean stop is outdated");
             return None;
         }
         let index = load_index(&self.dir, mark.segment, mark.position, mark.chain).await;
@@ -494,6 +500,7 @@ impl<D: Disk> Log<D> {
         let base = state.recovery.segment;
         self.check_closed_segments(listing, base, alarms).await?;
         for stray in listing.segments.iter().filter(|segment| **segment > base) {
+            sometimes!(Rare: "recovery sets a stray segment aside");
             // A segment is created only after `log-state` names it, so this one does not belong to
             // the log.
             let name = segment_file(*stray, names::LOG);
@@ -640,6 +647,7 @@ impl<D: Disk> Log<D> {
             .map(|(range, _)| range.from.end_before());
         let end = lost.filter(|_| mutant!("STO-28")).unwrap_or(end);
         if end > scanned.end || !scanned.faulty.is_empty() {
+            sometimes!(Rare: "recovery ends before the log start" if end > scanned.end);
             // Keep the damaged segment unchanged, and append to a new one. Write its index, because
             // only its tags prove the batches around the damage.
             let next = self.new_active(end.0, &state, now);

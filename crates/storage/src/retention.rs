@@ -7,7 +7,7 @@
 
 use env::{Disk, Wall};
 use partition::LogState;
-use types::{NextOffset, Offset, mutant};
+use types::{NextOffset, Offset, mutant, sometimes};
 
 use crate::log::Log;
 use crate::names;
@@ -49,6 +49,7 @@ impl<D: Disk> Log<D> {
             && self.log_end_offset() <= high_watermark
             && !self.running.has_job()
         {
+            sometimes!(Uncommon: "retention closes the active segment");
             self.roll(state, now);
         }
         let cap = u64::try_from(self.config.retention_bytes).ok();
@@ -64,9 +65,11 @@ impl<D: Disk> Log<D> {
             if !is_before_start(segment, self.start.wanted()) {
                 let too_many = cap.is_some_and(|cap| size - u64::from(row.size) >= cap);
                 let is_committed = row.next <= high_watermark.0 || mutant!("CMP-16");
+                sometimes!(Common: "retention stops at the high watermark" if !is_committed);
                 if !is_committed || !(too_old(row.latest()) || too_many) {
                     break;
                 }
+                sometimes!(Common: "retention deletes a segment");
                 start = start.max(Offset(row.next));
                 removed += 1;
             }

@@ -15,7 +15,7 @@ use env::Disk;
 use partition::{BatchMeta, LogState};
 use records::BatchHeader;
 use records::layout::HEADER_SIZE;
-use types::{LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, mutant};
+use types::{LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, mutant, sometimes};
 
 use crate::batch_meta;
 use crate::checkpoint::Checkpoint;
@@ -128,11 +128,13 @@ impl<D: Disk> Scan<'_, D> {
             if let Ok(Some(flaw)) | Err(flaw) = read
                 && self.is_torn(before.0.end, flaw).await
             {
+                sometimes!(Uncommon: "recovery cuts off a sync that did not finish");
                 self.restore(before);
                 self.out.torn = Some(from.position);
                 break;
             }
             if let Err(flaw) = read {
+                sometimes!(Uncommon: "recovery refuses a stretch of batches");
                 if !mutant!("STO-22/d") {
                     self.restore(before);
                 }
@@ -169,6 +171,7 @@ impl<D: Disk> Scan<'_, D> {
                 None if header.total_size() > left => return Err(first.unwrap_or(flaw)),
                 Some(meta) => self.keep(&header, &meta),
                 None => {
+                    sometimes!(Uncommon: "recovery finds damaged records behind a sound header");
                     self.keep_damaged(&header, flaw);
                     first.get_or_insert(flaw);
                 }
@@ -178,6 +181,7 @@ impl<D: Disk> Scan<'_, D> {
         if self.at == to.position && (chain == to.chain || mutant!("STO-22/c")) {
             return Ok(first);
         }
+        sometimes!(Uncommon: "recovery finds sound batches without their proof" if first.is_none());
         Err(first.unwrap_or(Flaw {
             position: from.position,
             found: Found::Foreign,
@@ -201,6 +205,8 @@ impl<D: Disk> Scan<'_, D> {
         loop {
             let (found, header, meta) = self.examine().await;
             let claimed = self.expected.claimed(self.out.end);
+            sometimes!(Rare: "recovery finds a foreign batch after the last sync"
+                if found == Found::Foreign);
             let later = match found {
                 Found::Valid | Found::Nothing => None,
                 _ if claimed == Claimed::Absent => None,
@@ -208,6 +214,7 @@ impl<D: Disk> Scan<'_, D> {
             };
             match verdict(claimed, found, later.is_some()) {
                 Verdict::Keep => {
+                    sometimes!(Common: "recovery keeps a batch that has no proof");
                     let (header, meta) = header.zip(meta).expect("a valid batch was read");
                     self.keep(&header, &meta);
                 }
@@ -216,13 +223,16 @@ impl<D: Disk> Scan<'_, D> {
                 Verdict::Truncate | Verdict::Refuse
                     if claimed == Claimed::Absent && damage.is_some() =>
                 {
+                    sometimes!(Uncommon: "damage reaches past the last claim");
                     break;
                 }
                 Verdict::Truncate => {
+                    sometimes!(Uncommon: "recovery cuts off a torn write after the last sync");
                     self.out.torn = Some(self.at);
                     break;
                 }
                 Verdict::Faulty => {
+                    sometimes!(Rare: "recovery finds damage and has no claims");
                     let flaw = Flaw {
                         position: self.at,
                         found,
@@ -275,6 +285,7 @@ impl<D: Disk> Scan<'_, D> {
             && latest.epoch > epoch
             && latest.start <= base
         {
+            sometimes!(Rare: "recovery drops a leader epoch without records");
             // This replica led an epoch without records, and then fetched records of an older one.
             let epochs = &mut out.state.epochs;
             epochs.truncate_from_end(latest.start.end_before(), header.next_offset());
@@ -375,6 +386,7 @@ impl<D: Disk> Scan<'_, D> {
             return false;
         };
         if self.source.len() == u64::from(self.at) {
+            sometimes!(Uncommon: "recovery finds the cut of an interrupted recovery");
             // An earlier recovery has cut the file here, and was interrupted.
             return true;
         }
@@ -437,6 +449,7 @@ impl Scanned {
         if let Some((first, _)) = self.state.producers.open_transactions().next()
             && let Some((range, _)) = self.faulty.last_mut()
         {
+            sometimes!(Rare: "damage may hide the marker of an open transaction");
             range.from = range.from.min(first);
         }
     }

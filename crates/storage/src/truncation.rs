@@ -16,7 +16,7 @@
 use bytes::Bytes;
 use env::{Disk, Wall};
 use partition::ProducerRow;
-use types::{NextOffset, Offset, mutant};
+use types::{NextOffset, Offset, mutant, sometimes};
 
 use crate::error::StorageError;
 use crate::index;
@@ -50,8 +50,11 @@ impl<D: Disk> Log<D> {
         let (end, waypoints) = log.find_end(to.min(log.log_end_offset())).await?;
         let start = log.log_start_offset();
         let state = if end.offset < start.end_before() {
+            sometimes!(Rare: "a truncation ends before the log start");
             log.state_after_restart(start.min(to.position()), Vec::new())
         } else {
+            sometimes!(Common: "a truncation reaches into a closed segment"
+                if end.segment < log.segments.active().base());
             log.state_after_truncation(end, waypoints)
         };
         log.reopen_with(&state, now).await
@@ -85,6 +88,7 @@ impl<D: Disk> Log<D> {
         assert!(self.running.is_idle(), "no job or sync is running");
         self.dir_for_reads.outdate();
         if self.health != Health::Online {
+            sometimes!(Rare: "a log that is full or offline is truncated");
             return Ok(self.reopen(now).await?.0);
         }
         self.flush().await?;
@@ -104,6 +108,7 @@ impl<D: Disk> Log<D> {
                 return Ok((end, waypoints));
             }
         }
+        sometimes!(Common: "a truncation ends at the start of a segment");
         // The log must not end in a gap between segments, because no reader could reach its end.
         let before = self.segments.rows().take(number).last();
         let first = row.base.min(to.0).min(self.log_start_offset().0);
@@ -134,6 +139,7 @@ impl<D: Disk> Log<D> {
         walked.await?;
         let mut waypoints = waypoints.before(end.position);
         if end.offset < to && first_removed != Some(end.position) {
+            sometimes!(Rare: "a truncation ends inside damage");
             // The records just before `to` are damaged, and damage never makes a log shorter.
             // Their bytes stay for a repair. At position 0, recovery would delete the segment.
             waypoints.push(end.into());
@@ -153,6 +159,7 @@ impl<D: Disk> Log<D> {
             epochs.retain(|entry| entry.start.is_before(end.offset));
         }
         state.faulty.retain_mut(|range| {
+            sometimes!(Uncommon: "a truncation cuts off damage" if range.to > end.offset);
             range.to = range.to.min(end.offset);
             range.from.is_before(range.to)
         });
@@ -221,11 +228,13 @@ impl<D: Disk> Log<D> {
         }
         for at in &listing.snapshots {
             if is_all || *at > end.offset.0 {
+                sometimes!(Common: "a truncation deletes a snapshot of producers");
                 let name = names::segment_file(*at, names::SNAPSHOT);
                 self.dir.remove(&name).await?;
             }
         }
         if !state.producers.is_empty() {
+            sometimes!(Uncommon: "a log starts anew with its leader's producers");
             let name = names::segment_file(end.offset.0, names::SNAPSHOT);
             let snapshot = producer_snapshot::encode(&state.producers);
             self.dir.replace(&name, snapshot).await?;

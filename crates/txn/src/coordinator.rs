@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::Str;
 use state_machine::{Decision, StateMachine, Ticket};
-use types::{Mono, Now, ProducerEpoch, mutant};
+use types::{Mono, Now, ProducerEpoch, mutant, sometimes};
 
 use crate::draft::Draft;
 use crate::record::Record;
@@ -56,6 +56,7 @@ impl TransactionCoordinator {
         for (id, txn) in &self.transactions {
             let idle_ms = now.wall.0.saturating_sub(txn.updated.0);
             if txn.state.is_idle() && idle_ms >= self.config.id_expiration_ms {
+                sometimes!(Rare: "a transactional id expires");
                 out.record(Record {
                     transactional_id: id.clone(),
                     value: None,
@@ -105,6 +106,7 @@ impl StateMachine for TransactionCoordinator {
             let mut draft = self.draft(&id, soft, now, out);
             match timer {
                 Timer::Timeout => {
+                    sometimes!(Common: "a transaction times out");
                     tracing::info!(
                         event = "transaction_timed_out",
                         transactional_id = &*id,
@@ -135,6 +137,7 @@ impl StateMachine for TransactionCoordinator {
         soft.expire_at = now.mono.after_ms(self.config.expiration_check_ms);
         for (id, txn) in &self.transactions {
             if txn.state == State::Ongoing && !mutant!("TXN-38") {
+                sometimes!(Common: "a new coordinator finds an open transaction");
                 // The clock of the last leader may have been ahead.
                 let used_ms = now.wall.0.saturating_sub(txn.started.0).max(0);
                 let at = now
@@ -142,6 +145,10 @@ impl StateMachine for TransactionCoordinator {
                     .after_ms(i64::from(txn.timeout_ms).saturating_sub(used_ms));
                 soft.timers.set(Timer::Timeout, id, at);
             } else if txn.state.is_prepared() && !mutant!("TXN-15") {
+                sometimes!(Common: "a new coordinator finds a prepared commit"
+                    if txn.state == State::PrepareCommit);
+                sometimes!(Uncommon: "a new coordinator finds a prepared abort"
+                    if txn.state == State::PrepareAbort);
                 self.draft(id, soft, now, out).begin_markers(txn.clone());
             }
         }

@@ -6,7 +6,7 @@
 
 use protocol::Str;
 use state_machine::Producer;
-use types::{ErrorCode, ProducerId, mutant};
+use types::{ErrorCode, ProducerId, mutant, sometimes};
 
 use crate::coordinator::With;
 use crate::record::Record;
@@ -71,6 +71,9 @@ impl<'a> Draft<'a> {
                     Timer::Brokers => self.with.core.config.wait_ms_max,
                     _ => PRODUCER_WAIT_MS,
                 };
+                sometimes!(Uncommon: "an EndTxn is repeated while its markers are written"
+                    if is_repeated);
+                sometimes!(Common: "a request waits for the markers of a transaction");
                 // Behind a request that opens the next transaction, it would end that one.
                 let at = if is_repeated { 0 } else { ending.waiting.len() };
                 ending.waiting.insert(at, change);
@@ -82,6 +85,7 @@ impl<'a> Draft<'a> {
     pub fn refuse_waiting(&mut self, timer: Timer) {
         if let Some(ending) = self.with.soft.ending.get_mut(&self.id) {
             for change in ending.waiting.extract_if(.., |it| it.timer() == timer) {
+                sometimes!(Uncommon: "a request has waited too long for markers");
                 change.refuse(self.with.out);
             }
         }
@@ -89,6 +93,7 @@ impl<'a> Draft<'a> {
 
     /// Aborts the ongoing transaction against the will of its producer.
     pub fn fence(&mut self) {
+        sometimes!(Common: "an open transaction is aborted and its producer fenced");
         let mut txn = self.current().expect("it is ongoing").clone();
         txn.state = State::PrepareAbort;
         if !mutant!("TXN-23") {
@@ -106,6 +111,7 @@ impl<'a> Draft<'a> {
 
     pub fn begin_markers(&mut self, txn: Transaction) {
         if txn.partitions.is_empty() {
+            sometimes!(Uncommon: "a transaction without partitions ends");
             return self.complete();
         }
         let ending = Ending {
@@ -141,6 +147,7 @@ impl<'a> Draft<'a> {
         };
         txn.partitions.clear();
         if let Some(id) = txn.next_id.take() {
+            sometimes!(Uncommon: "a transaction ends with a new producer id");
             txn.change_id(id);
         }
         let again = mutant!("TXN-16").then(|| txn.clone());
@@ -160,6 +167,7 @@ impl<'a> Draft<'a> {
     pub fn catch_up(&mut self, unused_id: Option<ProducerId>) -> Result<Producer, ErrorCode> {
         let mut txn = self.current()?.clone();
         if txn.is_exhausted() {
+            sometimes!(Rare: "a retry finds the epochs of its producer used up");
             // A timeout has used the last epoch.
             txn.change_id(unused_id.ok_or(ErrorCode::INVALID_REQUEST)?);
             self.write(txn.clone());

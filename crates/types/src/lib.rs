@@ -5,6 +5,7 @@
 //! repeats records.
 
 pub mod cluster_id;
+pub mod coverage;
 pub mod error_code;
 pub mod ids;
 pub mod lookup_map;

@@ -23,6 +23,7 @@ const PURE: &[&str] = &[
     "crc-fast",
     "flate2",
     "hmac",
+    "linkme",
     "lz4_flex",
     "pbkdf2",
     "rand_chacha",

@@ -304,6 +304,7 @@ impl fmt::Display for Hunted {
             )?;
         }
         f.write_str(&self.coverage.summary())?;
+        f.write_str(&self.coverage.branches().summary())?;
         writeln!(f, "kinds of failures: {}", self.findings.len())?;
         for Finding { runs, first } in &self.findings {
             let file = first.file.as_deref().unwrap_or("not saved");

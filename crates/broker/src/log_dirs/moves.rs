@@ -10,7 +10,7 @@ use metadata::Image;
 use storage::relocation::Relocation;
 use storage::{LogIdentity, StorageError};
 use tokio::sync::{Notify, oneshot};
-use types::TopicPartition;
+use types::{TopicPartition, sometimes};
 
 use super::assignments::hosted;
 use crate::context::Context;
@@ -135,9 +135,11 @@ async fn move_log<E: Env>(
     reported.await.ok_or(MoveError::Unreported)?;
     let mut relocation = context.logs.relocate(identity, to).await?;
     if let Err(error) = copy(context, id, to, &mut relocation).await {
+        sometimes!(Uncommon: "a move to another log directory is cancelled");
         relocation.cancel().await;
         return Err(error);
     }
+    sometimes!(Common: "a replica moves to another log directory");
     context.moves.switched.notify_one();
     assigned(context, id, to).await;
     Ok(relocation.finish().await?)
@@ -188,6 +190,7 @@ async fn copy_while_open<E: Env>(
         if is_much_left.await == Ok(false) {
             break;
         }
+        sometimes!(Uncommon: "a move copies segments while the log is open");
         pause(&context.env, roll_ms).await;
         relocation
             .copy_closed_segments(|bytes| pace(context, id, bytes))

@@ -11,7 +11,7 @@ use env::{Clock, Env, race, watch};
 use metadata::{BrokerRegistration, Image};
 use protocol::broker_registration_request::{Feature, Listener};
 use protocol::{BrokerHeartbeatRequest, BrokerRegistrationRequest, Str};
-use types::{ErrorCode, Uuid, mutant};
+use types::{ErrorCode, Uuid, mutant, sometimes};
 
 use super::clean_stop;
 use crate::context::Context;
@@ -43,6 +43,7 @@ impl<E: Env> Lifecycle<E> {
             let epoch = self.register(&request).await?;
             request.previous_broker_epoch = -1;
             self.send_heartbeats(epoch).await;
+            sometimes!(Uncommon: "a running broker loses its registration");
             // The image tells why the epoch has ended.
             let knows = |image: &Arc<Image>| match image.broker(me) {
                 Some(broker) => broker.epoch > epoch,
@@ -117,6 +118,7 @@ impl<E: Env> Lifecycle<E> {
                     ErrorCode::DUPLICATE_BROKER_REGISTRATION => {}
                     error => return Err(QuorumError::Registration(error)),
                 }
+                sometimes!(Common: "a broker waits for the session of its predecessor");
                 let leader = controller.quorum.status.borrow().leader.clone();
                 refused.take_if(|(by, _)| *by != leader);
                 let patience_ms = self.patience_ms(request);

@@ -15,7 +15,7 @@ use storage::error::{ReadError, StorageError};
 use storage::log::Log;
 use storage::recovery::Recovered;
 use storage::{LogConfig, LogIdentity, Logs};
-use types::{BrokerId, ClusterId, NextOffset, Offset, PartitionIndex, Uuid};
+use types::{BrokerId, ClusterId, NextOffset, Offset, PartitionIndex, Uuid, sometimes};
 
 use super::checkpoint::Snapshot;
 use super::identity::Identity;
@@ -73,6 +73,7 @@ impl<E: Env> Found<E> {
                     reason: reason.into(),
                 });
             }
+            sometimes!(Rare: "a node has lost its metadata log");
             renew(&mut identity, disk, logs.path(), fresh).await?;
         }
         let found = Found::read(env, logs, empty, identity.clone())
@@ -80,6 +81,7 @@ impl<E: Env> Found<E> {
             .and_then(|found| {
                 // A replica stores an epoch before it gets its first record.
                 if has_others && found.election == ElectionState::NONE && !found.is_empty() {
+                    sometimes!(Rare: "a voter has lost its vote");
                     let reason = "quorum-state is missing, so the vote of this node is lost".into();
                     return Err(StorageError::Damaged {
                         path: path.clone(),
@@ -90,6 +92,7 @@ impl<E: Env> Found<E> {
             });
         let found = match found {
             Err(error @ StorageError::Damaged { .. }) if has_others => {
+                sometimes!(Uncommon: "a damaged metadata log is set aside");
                 renew(&mut identity, disk, logs.path(), fresh).await?;
                 let to = storage::log_dir::set_aside(disk, &path, Some(fresh)).await?;
                 env.observe(Seen::Truncated {
@@ -132,6 +135,7 @@ impl<E: Env> Found<E> {
             && election.voted == Some(identity.key)
             && election.leader_epoch >= snapshot.id.epoch;
         if is_own && snapshot.id.end > recovered.log_end {
+            sometimes!(Rare: "the only voter's log ends before its snapshot");
             let reason = format!(
                 "the log ends at offset {}, before its snapshot: restore the directory from a copy",
                 recovered.log_end
@@ -238,11 +242,13 @@ impl<E: Env> Opened<E> {
                 && next < log.log_end_offset()
                 && !types::mutant!("OWN-435")
             {
+                sometimes!(Uncommon: "damage hides the epoch of a metadata snapshot");
                 return Err(damaged(format!(
                     "the records from offset {} to {} cannot be read: restore the directory from a copy",
                     range.from, range.to
                 )));
             }
+            sometimes!(Uncommon: "a start finds a snapshot that the log does not reach");
             (log, epochs) = run_cut(
                 Cut::Restart {
                     at: next.position(),
@@ -259,6 +265,7 @@ impl<E: Env> Opened<E> {
             let batches = match read(&log, next.position(), log.log_end_offset(), READ_BYTES).await
             {
                 Err(ReadError::Io { .. } | ReadError::Starved) if failures < READ_FAILURES_MAX => {
+                    sometimes!(Rare: "a start reads the metadata log again after an error");
                     failures += 1;
                     continue;
                 }

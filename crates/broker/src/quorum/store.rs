@@ -11,7 +11,7 @@ use records::BatchHeader;
 use storage::Logs;
 use storage::error::{AppendError, StorageError};
 use storage::log::Log;
-use types::{LeaderEpoch, NextOffset, Offset};
+use types::{LeaderEpoch, NextOffset, Offset, sometimes};
 
 use super::open::report_opened;
 use super::{Job, Jobs, METADATA_PARTITION};
@@ -92,6 +92,7 @@ impl<E: Env> Store<E> {
                     };
                     let appended = driver.append(env, (batch, &header), place, now);
                     if matches!(appended, Err(AppendError::Full | AppendError::Busy)) {
+                        sometimes!(Uncommon: "the metadata log refuses an append");
                         driver.reopen();
                     }
                     appended?;

@@ -12,7 +12,7 @@ use partition::Cut;
 use protocol::{FetchSnapshotRequest, FetchSnapshotResponse, Records, Str};
 use protocol::{fetch_snapshot_request as request, fetch_snapshot_response as response};
 use raft::{Input, Role, SnapshotId};
-use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset};
+use types::{BrokerId, ErrorCode, LeaderEpoch, Mono, NextOffset, sometimes};
 
 use super::checkpoint::{self, Snapshot};
 use super::open::{contains, directory};
@@ -94,6 +94,7 @@ impl<E: Env> Quorum<E> {
             self.step(Input::SnapshotProgress);
         }
         if !is_complete {
+            sometimes!(Common: "a metadata snapshot comes in several pieces");
             return self.fetch_piece(download);
         }
         let (env, dir, empty) = (
@@ -109,6 +110,7 @@ impl<E: Env> Quorum<E> {
     }
 
     pub(super) fn download_failed(&mut self, reason: &str) {
+        sometimes!(Uncommon: "the copy of a metadata snapshot fails");
         self.is_downloading = false;
         if self.network.may_warn(self.now().mono) {
             tracing::warn!(
@@ -130,8 +132,10 @@ impl<E: Env> Quorum<E> {
             || matches!(replica.role(), Role::Leader(_) | Role::Resigned)
             || id.epoch > replica.epoch()
         {
+            sometimes!(Rare: "a copied snapshot is no longer needed");
             return self.step(Input::SnapshotFailed);
         }
+        sometimes!(Common: "a copied snapshot replaces the metadata log");
         tracing::info!(
             end = id.end.0,
             "the leader's snapshot replaces the metadata log"

@@ -16,7 +16,7 @@ use protocol::fetch_request::ReplicaState;
 use protocol::fetch_response::PartitionData;
 use protocol::{FetchRequest, FetchResponse, Str};
 use tokio::sync::oneshot;
-use types::{BrokerId, Mono, PartitionIndex, TopicPartition};
+use types::{BrokerId, Mono, PartitionIndex, TopicPartition, sometimes};
 
 use super::session::{Ask, Session};
 use super::{Replication, backoff_ms, broker_epoch};
@@ -90,6 +90,8 @@ impl<E: Env> Fetchers<E> {
             fetcher.set(partition, Demand::Paused);
             fetcher.partitions.remove(&partition);
             if fetcher.partitions.is_empty() {
+                sometimes!(Common: "a fetcher ends while its fetch is under way"
+                    if fetcher.flight.is_some());
                 self.by_leader.remove(&leader);
             }
         }
@@ -165,6 +167,7 @@ impl<E: Env> Fetchers<E> {
             .take_if(|it| it.number == fetched.flight)
             .is_none()
         {
+            sometimes!(Rare: "an answer arrives for an earlier fetcher");
             return answers;
         }
         fetcher.ended = now;
@@ -297,6 +300,7 @@ impl<E: Env> Exchange<E> {
         let response = match race(answer, interrupted).await {
             Either::First(response) => response?,
             Either::Second(_) => {
+                sometimes!(Common: "a follower interrupts its waiting fetch");
                 link.send(&FetchRequest::default(), VERSION, deadline)
                     .await?;
                 let response = link.receive::<FetchRequest>(VERSION, deadline).await?;

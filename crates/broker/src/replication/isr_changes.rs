@@ -11,7 +11,7 @@ use partition::{Health, IsrChange, Report};
 use protocol::AlterPartitionRequest;
 use protocol::alter_partition_request::{BrokerState, OttlaLogReport, PartitionData, TopicData};
 use tokio::sync::Notify;
-use types::{BrokerId, PartitionEpoch, PartitionIndex, TopicPartition};
+use types::{BrokerId, PartitionEpoch, PartitionIndex, TopicPartition, sometimes};
 
 use super::{Replication, broker_epoch};
 use crate::context::Context;
@@ -106,6 +106,7 @@ pub(crate) async fn send_isr_changes<E: Env>(
         rare_pause(env, "isr change is late", 700).await;
         let response = context.controller.ask(request).await.ok();
         let response = response.filter(|_| !env.buggify("answer to isr change is lost"));
+        sometimes!(Common: "a change of the ISR gets no answer" if response.is_none());
         for topic in response.iter().flat_map(|response| &response.topics) {
             for accepted in topic.partitions.iter().filter(|it| it.error_code == 0) {
                 changes.remove(&TopicPartition {

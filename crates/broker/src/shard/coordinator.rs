@@ -13,7 +13,7 @@ use state_machine::{Host, Proposal, Refused, Runtime, Standing, StateMachine, Un
 use storage::error::ReadError;
 use tokio::sync::oneshot;
 use txn::TransactionCoordinator;
-use types::{ErrorCode, NextOffset, Offset, ProducerId, TopicPartition};
+use types::{ErrorCode, NextOffset, Offset, ProducerId, TopicPartition, sometimes};
 
 use super::partition::Partition;
 use super::recovery::Tally;
@@ -110,6 +110,7 @@ impl Coordinates for ShareCoordinator {
 
     fn carry_out<E: Env>(order: Self::Response, partition: &mut Partition<E>, work: &mut Work<E>) {
         if let share::coordinator::Response::Prune(before) = order {
+            sometimes!(Uncommon: "the share coordinator deletes old records");
             // Nobody waits for the result. If it fails, the next pruning deletes these records.
             let order = DeleteRecords {
                 partition: partition.id,

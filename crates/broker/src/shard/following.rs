@@ -6,7 +6,7 @@ use partition::{EpochEnd, FetchPosition, Input, LeaderAnswer, LeaderOffsets, Pro
 use protocol::fetch_response::PartitionData;
 use records::Batches;
 use storage::{batch_meta, producer_snapshot};
-use types::{BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset};
+use types::{BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Offset, sometimes};
 
 use super::partition::Partition;
 use super::work::Work;
@@ -45,6 +45,7 @@ impl<E: Env> Partition<E> {
         };
         let before = std::mem::replace(&mut self.following.leader, leader);
         if let Some(before) = before.filter(|before| Some(*before) != leader) {
+            sometimes!(Common: "a follower changes its leader");
             work.fetchers.remove(before, self.id);
         }
         if let Some(leader) = leader {
@@ -112,6 +113,7 @@ impl<E: Env> Partition<E> {
         work.dirty.push(self.id);
         let records = data.records.take().unwrap_or_default().into_bytes();
         if let Some(rate) = self.follower_rate(work) {
+            sometimes!(Common: "a follower is throttled");
             let throttle = &work.config.replication.follower_throttle;
             throttle.charge(work.now().mono, records.len(), rate);
         }
@@ -187,6 +189,7 @@ impl<E: Env> Partition<E> {
             self.step(work, input, Some((bytes, header)));
             at.log_end = self.replica.log_end();
             if at.log_end == before {
+                sometimes!(Common: "a follower's log does not take a fetched batch");
                 return self.cut.map(drop).ok_or(ErrorCode::KAFKA_STORAGE_ERROR);
             }
             if work.env.buggify("copy a part of the answer") {

@@ -7,7 +7,7 @@ use storage::error::StorageError;
 use storage::log::Log;
 use storage::recovery::Recovered;
 use storage::{LogConfig, LogIdentity};
-use types::{Mono, TopicPartition};
+use types::{Mono, TopicPartition, sometimes};
 
 use super::ShardConfig;
 use super::message::Install;
@@ -162,6 +162,7 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
             Source::Disk(Mode::OrReplace) => {
                 match logs.open(identity.clone(), settings.clone(), wall).await {
                     Err(error) if !error.is_full() && !error.is_starved() => {
+                        sometimes!(Uncommon: "a log that cannot be opened is replaced");
                         let to = types::NextOffset(0);
                         env.observe(env::Seen::Truncated { partition, to });
                         logs.replace(identity, settings, wall).await

@@ -8,7 +8,7 @@ use metadata::PartitionRegistration;
 use partition::{Defect, FetchPosition, LeaderAnswer, Membership, Remedy, Report, Standing};
 use records::Batches;
 use storage::error::ReadError;
-use types::{ErrorCode, NextOffset, TopicPartition};
+use types::{ErrorCode, NextOffset, TopicPartition, sometimes};
 
 use super::partition::Partition;
 use super::work::Work;
@@ -68,6 +68,7 @@ impl<E: Env> Partition<E> {
     pub fn leave_isr_for_room(&self, work: &Work<E>) {
         let stays = self.replica.is_leader() && types::mutant!("OWN-full-leader");
         if self.registration.isr.len() > self.min_isr() && !stays {
+            sometimes!(Common: "a replica with a full disk leaves the ISR");
             work.treat(self.id, &self.registration, Defect::Unusable);
         }
     }
@@ -90,6 +91,7 @@ impl<E: Env> Partition<E> {
     pub fn read_failed(&mut self, work: &mut Work<E>, error: &ReadError) {
         match *error {
             ReadError::Faulty { from, to, .. } => {
+                sometimes!(Uncommon: "a read finds damage");
                 self.driver.log.mark_faulty(from, to);
                 let partition = self.id;
                 work.env.observe(Seen::Faulty {
@@ -136,6 +138,7 @@ impl<E: Env> Partition<E> {
         let last = last.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
         let sent = last.map(|last| last.header().next_offset());
         if let Some(cut) = (self.condition).trial_answered(&self.replica, asked, answer, sent) {
+            sometimes!(Uncommon: "a damaged log is copied from the leader again");
             tracing::warn!(
                 event = "log_repairing",
                 topic = &*self.topic,

@@ -6,7 +6,7 @@ use records::control::end_transaction_batch;
 use records::{BatchHeader, EndTransactionMarker, TransactionResult};
 use storage::batch_meta;
 use txn::Producer;
-use types::{ErrorCode, TopicPartition};
+use types::{ErrorCode, TopicPartition, sometimes};
 
 use super::coordinator::{Event, Question};
 use super::message::{Produce, Reply};
@@ -91,6 +91,7 @@ impl<E: Env> Hosted<E> {
     ) {
         let partition = &mut self.partition;
         if asked.fence != partition.replica.fence() {
+            sometimes!(Rare: "a verification arrives after the log was opened again");
             return;
         }
         let Producer { id, epoch } = asked.writer.producer;
@@ -125,6 +126,7 @@ impl<E: Env> Hosted<E> {
                 .gate
                 .admit_marker(&partition.replica, id, epoch, order.is_bumped)
         {
+            sometimes!(Uncommon: "a leader refuses a marker");
             let _ = order.reply.send(Err(error));
             return;
         }

@@ -11,7 +11,7 @@ use protocol::write_txn_markers_response::{
 use protocol::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use tokio::sync::oneshot;
 use txn::{Markers, MarkersWritten, Partitions, Producer, by_topic};
-use types::{ErrorCode, LeaderEpoch, TopicPartition};
+use types::{ErrorCode, LeaderEpoch, TopicPartition, sometimes};
 
 use crate::context::Context;
 use crate::lanes::{Batched, COMMIT_MS, Lanes};
@@ -63,6 +63,7 @@ pub(crate) async fn deliver<E: Env>(
         .topic_by_id(coordinator.topic_id)
         .and_then(|it| it.partition(coordinator.partition.0));
     let is_current = own.is_some_and(|it| it.leader_epoch == coordinator_epoch);
+    sometimes!(Rare: "a replaced coordinator holds back its markers" if !is_current);
     let (mut results, mut by_leader) = (Vec::new(), BTreeMap::<_, Partitions>::new());
     for key in markers.partitions.into_iter().filter(|_| is_current) {
         match image.topic(&key.0).and_then(|it| it.partition(key.1)) {

@@ -16,7 +16,7 @@ use protocol::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, Str, TxnOffsetCommitRequest,
 };
 use txn::{AddPartitions, Partitions, Producer, VerifyPartitions, by_topic};
-use types::{ErrorCode, TopicPartition};
+use types::{ErrorCode, TopicPartition, sometimes};
 
 use crate::context::Context;
 use crate::coordinators;
@@ -140,6 +140,7 @@ pub(crate) async fn verify<E: Env>(
         Some(broker) => lanes.call(context, broker, question).await,
         None => None,
     };
+    sometimes!(Uncommon: "a verification gets no answer" if answer.is_none());
     rare_pause(&context.env, "verification is late", 50).await;
     let mut errors = BTreeMap::new();
     for topic in answer.unwrap_or_default().topic_results {
@@ -202,6 +203,7 @@ pub(crate) async fn serve<E: Env>(
         is_from_broker: matches!(sender, Sender::Broker),
     };
     let outside = if !refused.is_empty() {
+        sometimes!(Common: "a transaction names an unknown or forbidden partition");
         std::future::ready(Err(ErrorCode::OPERATION_NOT_ATTEMPTED)).boxed()
     } else if question.verify_only {
         super::ask(context, &id, VerifyPartitions(request))

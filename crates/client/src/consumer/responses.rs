@@ -3,7 +3,7 @@
 use env::Env;
 use protocol::Records;
 use protocol::fetch_response::PartitionData;
-use types::{ErrorCode, Offset, mutant};
+use types::{ErrorCode, Offset, mutant, sometimes};
 
 use super::decode::{Reading, decode};
 use super::{Asked, Chunk, Consumer, Fetched, LogState, Reset, Start};
@@ -27,6 +27,7 @@ impl<E: Env> Consumer<E> {
         };
         let code = ErrorCode(response.error_code);
         if !code.is_none() {
+            sometimes!(Uncommon: "a consumer's fetch session is refused");
             let mended = broker.session.refused(code);
             let pause = self.cluster.pause_ms(broker.tries);
             broker.tries += 1;
@@ -82,16 +83,19 @@ impl<E: Env> Consumer<E> {
     ) -> Result<()> {
         let current = self.partitions.get_mut(at);
         let Some(assigned) = current.filter(|a| a.waits_for(asked)) else {
+            sometimes!(Common: "a consumer drops an answer for an old position");
             return Ok(());
         };
         let mut code = ErrorCode(data.error_code);
         let refuses_position =
             code == ErrorCode::OFFSET_OUT_OF_RANGE || data.diverging_epoch.end_offset >= 0;
         if refuses_position && asked.is_leader_outdated && !mutant!("OWN-7a62e") {
+            sometimes!(Rare: "a consumer doubts out of range of an old leader");
             // Its log lacks what its successor has committed. A reset would repeat or skip records.
             code = ErrorCode::UNKNOWN_LEADER_EPOCH;
         }
         if !asked.is_leader && (!code.is_none() || data.diverging_epoch.end_offset >= 0) {
+            sometimes!(Uncommon: "a consumer returns from a follower to the leader");
             // A follower can lag. Only the leader can say that a position is wrong.
             assigned.preferred = None;
             self.hold_back(at, None);
@@ -104,6 +108,7 @@ impl<E: Env> Consumer<E> {
             let hint = data.current_leader;
             let metadata = self.cluster.metadata_mut();
             if metadata.set_leader(at, hint.leader_id, hint.leader_epoch) {
+                sometimes!(Common: "a consumer follows a hint to the new leader");
                 return Ok(());
             }
             let error = Error::server_with(code, Some(&format!("{at}: {}", code.message())));
@@ -118,6 +123,7 @@ impl<E: Env> Consumer<E> {
             };
         }
         if data.diverging_epoch.end_offset >= 0 {
+            sometimes!(Rare: "a consumer finds its position truncated");
             // The leader's log does not contain the last record that was read: it was truncated.
             let end = Offset(data.diverging_epoch.end_offset).min(asked.position);
             tracing::warn!(%at, position = asked.position.0, end = end.0, "the log was truncated");
@@ -135,6 +141,7 @@ impl<E: Env> Consumer<E> {
             return self.seek(at, Start::Offset(end, None));
         }
         if data.preferred_read_replica >= 0 && !mutant!("OTT-n") {
+            sometimes!(Uncommon: "a consumer is sent to a follower");
             let until = self
                 .cluster
                 .now()
@@ -193,6 +200,7 @@ impl<E: Env> Consumer<E> {
             return Err(Error::protocol("the leader", text));
         };
         if decoded.records.is_empty() {
+            sometimes!(Common: "a consumer gets only markers and aborted records");
             let epoch = (next.1.0 >= 0).then_some(next.1);
             assigned.start = Start::Offset(next.0, epoch);
             return Ok(());
@@ -216,6 +224,7 @@ impl<E: Env> Consumer<E> {
                 Some(&text),
             ));
         };
+        sometimes!(Uncommon: "a consumer resets its position");
         tracing::debug!(%at, %position, ?place, "position out of range");
         self.seek(at, Start::Place(place))
     }

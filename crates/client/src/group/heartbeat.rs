@@ -10,7 +10,7 @@ use env::{Clock, Env, Spawner, Task};
 use protocol::leave_group_request::MemberIdentity;
 use protocol::{HeartbeatRequest, LeaveGroupRequest, Str};
 use tokio::sync::mpsc;
-use types::{ErrorCode, Mono};
+use types::{ErrorCode, Mono, sometimes};
 
 use super::last_poll::LastPoll;
 use super::offsets::GroupMetadata;
@@ -79,6 +79,7 @@ async fn run<E: Env>(
         next = now.after(beat.interval);
         let since = beat.last_poll.age(now);
         if since > beat.poll_max {
+            sometimes!(Uncommon: "a consumer leaves because it does not poll");
             let deadline = now.after(beat.timeout);
             // If this fails, the session still times out later.
             let _ = leave(&connection, &member, "poll timeout has expired", deadline).await;

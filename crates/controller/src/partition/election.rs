@@ -1,6 +1,6 @@
 //! Chooses the leader of a partition.
 
-use types::{BrokerId, ErrorCode};
+use types::{BrokerId, ErrorCode, sometimes};
 
 use super::{Change, Status};
 
@@ -18,6 +18,7 @@ impl Change<'_> {
         {
             return Err(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE);
         }
+        sometimes!(Common: "the preferred replica is elected");
         self.after.leader = preferred;
         Ok(())
     }
@@ -30,6 +31,7 @@ impl Change<'_> {
         if self.after.has_leader() {
             return Err(ErrorCode::ELECTION_NOT_NEEDED);
         }
+        sometimes!(Uncommon: "an operator asks for an unclean election");
         self.rules.allows_unclean_election = true;
         self.unclean_leader()
             .filter(|_| !self.has_hidden_log())
@@ -44,9 +46,11 @@ impl Change<'_> {
             return;
         }
         if let Some(eligible) = self.best(|id| after.elr.contains(&id)) {
+            sometimes!(Common: "an eligible replica is elected from outside the ISR");
             return self.set_isr(vec![eligible]);
         }
         if let Some(chosen) = self.unclean_leader() {
+            sometimes!(Common: "a replica is elected that may lack records");
             self.set_isr(vec![chosen]);
             // From now on, the log of this replica says what is committed.
             self.after.elr.clear();

@@ -1,6 +1,6 @@
 //! Changes of the ISR that the leader asks for (KIP-497, KIP-841, KIP-903).
 
-use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, mutant};
+use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, mutant, sometimes};
 
 use super::Change;
 
@@ -34,6 +34,7 @@ impl Change<'_> {
             .iter()
             .filter(|(id, _)| !before.isr.contains(id));
         if !joining.all(|(id, epoch)| self.may_join(*id, *epoch)) {
+            sometimes!(Uncommon: "the controller keeps a replica out of the ISR");
             return Err(ErrorCode::INELIGIBLE_REPLICA);
         }
         self.set_isr(isr);
@@ -49,11 +50,14 @@ impl Change<'_> {
     ) -> Result<(), ErrorCode> {
         let now = self.before;
         if leader_epoch > now.leader_epoch || partition_epoch > now.partition_epoch {
+            sometimes!(Rare: "a leader knows a later epoch than the controller");
             // The sender has heard from a newer controller.
             Err(ErrorCode::NOT_CONTROLLER)
         } else if leader_epoch < now.leader_epoch {
+            sometimes!(Common: "a replaced leader asks the controller for a change");
             Err(ErrorCode::FENCED_LEADER_EPOCH)
         } else if partition_epoch < now.partition_epoch && !mutant!("CTL-02") {
+            sometimes!(Common: "a change of the ISR has an old partition epoch");
             Err(ErrorCode::INVALID_UPDATE_VERSION)
         } else {
             Ok(())

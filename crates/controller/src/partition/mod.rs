@@ -21,7 +21,7 @@ use metadata::topic::{DIRECTORY_LOST, NO_LEADER_CHANGE, numbers};
 use metadata::{Durability, PartitionRegistration, TopicConfig};
 use partition::Report;
 use protocol::PartitionChangeRecord;
-use types::{BrokerId, Uuid, mutant};
+use types::{BrokerId, Uuid, mutant, sometimes};
 
 pub use crate::brokers::{Broker, Brokers, Status};
 pub use isr::IsrRequest;
@@ -112,6 +112,7 @@ impl<'a> Change<'a> {
             self.set_directory(id, DIRECTORY_LOST);
         }
         if self.lacks_directory(id) {
+            sometimes!(Common: "a replica has lost its directory");
             self.doubt(id);
             // A running broker keeps its epoch, so its earlier fetches would still count.
             self.needs_leader_epoch = true;
@@ -132,6 +133,7 @@ impl<'a> Change<'a> {
             return;
         }
         if self.lacks_directory(id) {
+            sometimes!(Uncommon: "a replica that had lost its directory gets another");
             // This is a new, empty copy.
             self.disqualify(id);
         }
@@ -148,6 +150,8 @@ impl<'a> Change<'a> {
         let replicas = self.after.replication_factor();
         self.needs_partition_epoch |= self.rules.min_isr(replicas) > old.min_isr(replicas);
         if (old.durability, self.rules.durability) == (Durability::Replicated, Durability::Synced) {
+            sometimes!(Rare: "a topic gets syncs while it has eligible replicas"
+                if !self.after.elr.is_empty());
             // These may have crashed already. From now on that would not count as a loss.
             self.after.elr.clear();
             self.after.last_known_elr.clear();
@@ -181,6 +185,8 @@ impl<'a> Change<'a> {
         if before == after && !is_renewed && !self.needs_partition_epoch {
             return None;
         }
+        sometimes!(Common: "a partition loses its last leader"
+            if before.has_leader() && !after.has_leader());
         let changed = |old: &[BrokerId], new: &[BrokerId]| (old != new).then(|| numbers(new));
         let has_moved =
             before.replicas != after.replicas || before.directories != after.directories;
@@ -230,6 +236,7 @@ impl<'a> Change<'a> {
     /// The replica may have lost committed records.
     fn doubt(&mut self, id: BrokerId) {
         if self.complete_replicas().any(|it| it == id) {
+            sometimes!(Common: "a complete replica is only last known from now on");
             self.disqualify(id);
             self.after.last_known_elr.push(id);
         }

@@ -3,7 +3,7 @@
 //! During a reassignment, the replicas are the target followed by those to remove. Nothing is
 //! removed before the new replicas are in the ISR (R15).
 
-use types::{BrokerId, ErrorCode};
+use types::{BrokerId, ErrorCode, sometimes};
 
 use super::Change;
 
@@ -36,8 +36,10 @@ impl Change<'_> {
         let is_safe = self.after.isr.iter().any(stays)
             || self.after.candidates().all(|id| original.contains(&id));
         if !is_safe && !self.rules.allows_unclean_election {
+            sometimes!(Rare: "a reassignment cannot be cancelled safely");
             return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
         }
+        sometimes!(Uncommon: "a reassignment is cancelled");
         self.end_reassignment(original);
         Ok(())
     }
@@ -57,6 +59,9 @@ impl Change<'_> {
         let old = (after.isr.iter()).filter(|id| !after.adding_replicas.contains(id));
         let needed = (old.count().min(target.len())).max(self.rules.min_isr(target.len()));
         if new.all(|id| is_in_sync(&id)) && in_sync >= needed {
+            sometimes!(Common: "a reassignment is complete");
+            sometimes!(Common: "a reassignment removes the leader"
+                if !target.contains(&after.leader));
             self.end_reassignment(target);
         }
     }

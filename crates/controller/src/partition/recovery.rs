@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use metadata::Durability;
 use metadata::topic::DIRECTORY_LOST;
 use partition::{Extent, Health, Report};
-use types::{BrokerId, ErrorCode, LeaderEpoch, mutant};
+use types::{BrokerId, ErrorCode, LeaderEpoch, mutant, sometimes};
 
 use super::Change;
 
@@ -23,6 +23,8 @@ impl Change<'_> {
         }
         let can_succeed = |id| id != sender && !self.brokers.is_fenced(id);
         let has_successor = self.complete_replicas().any(can_succeed);
+        sometimes!(Common: "a replica reports a defect, and none can succeed it"
+            if report.health != Health::Sound && !has_successor);
         match report.health {
             Health::Sound => self.reinstate(sender),
             Health::Lost => self.lose_log(sender),
@@ -51,6 +53,7 @@ impl Change<'_> {
             && self.rules.durability == Durability::Synced
             && (!self.lacks_directory(id) || mutant!("OTT-d/c"));
         if is_complete {
+            sometimes!(Common: "a last known replica is eligible again");
             self.after.last_known_elr.retain(|it| *it != id);
             self.after.elr.push(id);
         }
@@ -61,6 +64,7 @@ impl Change<'_> {
         let mut replicas = self.after.replicas.iter();
         let may_have_log = |id| !self.lacks_directory(id) || self.after.awaits_disk_of(id);
         if replicas.any(|other| *other != id && may_have_log(*other)) {
+            sometimes!(Common: "a replica reports that its log is lost");
             self.disqualify(id);
             self.set_directory(id, DIRECTORY_LOST);
         }
@@ -78,6 +82,9 @@ impl Change<'_> {
         }
         let has_reported = |id: &BrokerId| self.reports.contains_key(id);
         let is_due = running.iter().all(has_reported) && (is_allowed || self.is_waiting_useless());
+        sometimes!(Common: "an election waits for reports of logs"
+            if !is_due && !running.is_empty());
+        sometimes!(Common: "an election compares several logs" if is_due && running.len() > 1);
         self.best_log(&running).filter(|_| is_due)
     }
 

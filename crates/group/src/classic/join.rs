@@ -6,7 +6,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 use state_machine::ReplyTo;
 use tracing::{debug, info};
-use types::ErrorCode;
+use types::{ErrorCode, sometimes};
 
 use super::member::{
     ClassicMember, MemberProtocol, ParkedJoin, member_protocols, rebalance_timeout_ms,
@@ -107,6 +107,7 @@ impl ClassicGroup {
             turn.reply_join(join.parked(), response);
         };
         if !self.accepts(turn, member_id) {
+            sometimes!(Uncommon: "a classic group is full");
             let response =
                 refused_join(join.version, ErrorCode::GROUP_MAX_SIZE_REACHED, Str::new());
             turn.reply_join(join.parked(), response);
@@ -115,6 +116,7 @@ impl ClassicGroup {
             // Perhaps the group was waiting only for this member.
             self.maybe_complete_join_phase(turn);
         } else if !self.supports(&request.protocol_type, &protocols) {
+            sometimes!(Uncommon: "a member joins with protocols that the group lacks");
             refuse(turn, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         } else if member_id.is_empty() {
             self.join_new_member(turn, rng, join, protocols);
@@ -126,6 +128,7 @@ impl ClassicGroup {
         } else if let Err(error) =
             self.validate_member(member_id, request.group_instance_id.as_ref())
         {
+            sometimes!(Common: "a join comes from an unknown or fenced member");
             refuse(turn, error);
         } else {
             self.join_existing_member(turn, join, protocols);
@@ -224,16 +227,19 @@ impl ClassicGroup {
         match self.state {
             // The answer to the first JoinGroup got lost.
             GroupState::CompletingRebalance if repeats => {
+                sometimes!(Rare: "a join is repeated before the assignment");
                 turn.reply_join(join.parked(), self.current_generation(member_id));
             }
             // Nothing has changed, so a follower can continue with the current generation.
             GroupState::Stable if repeats && !is_leader => {
+                sometimes!(Common: "a join is repeated in a stable group");
                 turn.reply_join(join.parked(), self.current_generation(member_id));
             }
             GroupState::Empty => unreachable!("an empty group has no members"),
             // If the leader joins again, it wants a new assignment. Its metadata need not change,
             // for example if a topic got more partitions.
             GroupState::Stable if repeats => {
+                sometimes!(Common: "the leader of a stable group joins again");
                 self.rejoin(turn, join, protocols, "joined again as the leader")
             }
             _ => self.rejoin(turn, join, protocols, "joined again with new metadata"),
@@ -273,6 +279,7 @@ impl ClassicGroup {
             .get_mut(member_id)
             .expect("the caller has looked it up");
         if let Some(earlier) = member.awaiting_join.replace(parked) {
+            sometimes!(Rare: "a join replaces one that waits");
             let error = ErrorCode::REBALANCE_IN_PROGRESS;
             let response = refused_join(earlier.version, error, member_id.clone());
             turn.reply_join(earlier, response);
@@ -303,6 +310,8 @@ impl ClassicGroup {
             "a static member comes back");
         let old_leader = self.leader.clone();
         let is_complete = self.state == GroupState::Stable && !self.owes_a_second_round(old_id);
+        sometimes!(Uncommon: "a static member returns between two rounds"
+            if self.state == GroupState::Stable && !is_complete);
         let mut member = self
             .take(turn, old_id, ErrorCode::FENCED_INSTANCE_ID, true)
             .expect("a static member is a member");
@@ -319,6 +328,7 @@ impl ClassicGroup {
         member.is_new = false;
         self.insert(member);
         if self.leader.as_ref() == Some(old_id) {
+            sometimes!(Common: "the static leader of a group comes back");
             self.leader = Some(new_id.clone());
         }
         if self.pending_sync.remove(old_id) {
@@ -331,6 +341,7 @@ impl ClassicGroup {
             GroupState::Stable
                 if is_complete && self.protocol.as_ref() == Some(&self.select_protocol()) =>
             {
+                sometimes!(Common: "a static member comes back without a rebalance");
                 // Nothing changes for the other members. The new id must be in the log. Otherwise
                 // the next coordinator would fence the wrong client.
                 self.compute_subscribed_topics();
@@ -343,12 +354,15 @@ impl ClassicGroup {
                 turn.reply_join(join.parked(), response);
             }
             GroupState::Stable | GroupState::CompletingRebalance => {
+                sometimes!(Uncommon: "a static member comes back before the assignment"
+                    if self.state == GroupState::CompletingRebalance);
                 // In CompletingRebalance, the leader would assign partitions to the old id. So all
                 // members must join again (KAFKA-9801).
                 self.park_join(turn, &new_id, join.parked());
                 self.prepare_rebalance(turn, &join.cause(&new_id, "came back"));
             }
             GroupState::PreparingRebalance => {
+                sometimes!(Uncommon: "a static member comes back during a rebalance");
                 self.park_join(turn, &new_id, join.parked());
                 self.maybe_complete_join_phase(turn);
             }

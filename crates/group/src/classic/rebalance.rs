@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use protocol::Str;
 use tracing::info;
-use types::{ErrorCode, Mono};
+use types::{ErrorCode, Mono, sometimes};
 
 use super::{ClassicGroup, GroupState, Turn};
 use crate::cause::Cause;
@@ -44,6 +44,7 @@ impl ClassicGroup {
         info!(group_id = %self.group_id, generation_id = self.generation_id,
             state = self.state.name(), cause = %cause.text, "the group rebalances");
         if self.state == GroupState::CompletingRebalance {
+            sometimes!(Common: "a rebalance begins before the last one has ended");
             self.drop_assignment(turn, ErrorCode::REBALANCE_IN_PROGRESS);
         }
         self.disarm_sync(turn);
@@ -101,6 +102,7 @@ impl ClassicGroup {
             .map(|m| m.member_id.clone())
             .collect();
         for member_id in absent {
+            sometimes!(Uncommon: "a member does not join again in time");
             info!(group_id = %self.group_id, %member_id, "a member did not rejoin in time");
             self.remove(turn, &member_id);
         }
@@ -109,6 +111,7 @@ impl ClassicGroup {
         } else if self.elect_leader_that_joined() {
             self.form_generation(turn);
         } else {
+            sometimes!(Uncommon: "only absent static members are left in a rebalance");
             // Only static members are left, and none has rejoined. Wait until they rejoin or
             // expire.
             let timeout_ms = self.rebalance_timeout_ms().max(RETRY_MS_MIN);
@@ -133,6 +136,7 @@ impl ClassicGroup {
         let Some(joined) = joined.map(|member| member.member_id.clone()) else {
             return false;
         };
+        sometimes!(Uncommon: "a group gets another leader");
         info!(group_id = %self.group_id, leader = %joined, "a new leader is elected");
         self.leader = Some(joined);
         true

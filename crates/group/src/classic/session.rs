@@ -4,7 +4,7 @@ use protocol::leave_group_request::MemberIdentity;
 use protocol::leave_group_response::MemberResponse;
 use protocol::{HeartbeatRequest, Str};
 use tracing::{debug, info};
-use types::ErrorCode;
+use types::{ErrorCode, sometimes};
 
 use super::{ClassicGroup, GroupState, Turn};
 use crate::cause::with_reason;
@@ -18,6 +18,7 @@ impl ClassicGroup {
             .map(|m| (m.member_id.clone(), m.session_timeout_ms))
             .collect();
         for (member_id, session_timeout_ms) in members {
+            sometimes!(Common: "a new coordinator takes over a classic member");
             self.arm_session(turn, &member_id, session_timeout_ms);
         }
     }
@@ -28,6 +29,7 @@ impl ClassicGroup {
             return error;
         }
         if request.generation_id != self.generation_id {
+            sometimes!(Uncommon: "a classic heartbeat has an old generation");
             return ErrorCode::ILLEGAL_GENERATION;
         }
         self.keep_alive(turn, member_id);
@@ -53,6 +55,7 @@ impl ClassicGroup {
     /// The session timer has fired.
     pub fn session_timer_fired(&mut self, turn: &mut Turn<'_>, member_id: &Str) {
         if self.pending_members.remove(member_id).is_some() {
+            sometimes!(Uncommon: "the id of a new member expires");
             debug!(group_id = %self.group_id, %member_id, "a new member id has expired");
             if self.state == GroupState::PreparingRebalance && self.has_all_members_joined() {
                 self.complete_join(turn);
@@ -68,6 +71,7 @@ impl ClassicGroup {
             // The timer starts again when the member gets its answer.
             return;
         }
+        sometimes!(Common: "the session of a classic member expires");
         info!(group_id = %self.group_id, %member_id, "the session of a member has expired");
         self.remove(turn, member_id);
         if self.state != GroupState::PreparingRebalance {
@@ -76,6 +80,7 @@ impl ClassicGroup {
                 &format!("member {member_id} sent no heartbeat in time"),
             );
         } else if self.has_all_members_joined() {
+            sometimes!(Common: "an expired session completes a rebalance");
             self.complete_join(turn);
         }
     }
@@ -95,6 +100,7 @@ impl ClassicGroup {
             })
             .collect();
         if self.state == GroupState::PreparingRebalance {
+            sometimes!(Common: "a member leaves during a rebalance");
             self.maybe_complete_join_phase(turn);
         } else if self.members.len() < size
             && let Some((first, _)) = leaving

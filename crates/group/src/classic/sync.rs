@@ -6,7 +6,7 @@ use bytes::Bytes;
 use protocol::{Str, SyncGroupRequest, SyncGroupResponse};
 use state_machine::ReplyTo;
 use tracing::{info, warn};
-use types::ErrorCode;
+use types::{ErrorCode, sometimes};
 
 use super::{ClassicGroup, GroupState, Turn};
 use crate::requests::{SyncGroup, refused_sync};
@@ -25,6 +25,7 @@ impl ClassicGroup {
         match self.state {
             GroupState::Empty => unreachable!("an empty group has no members"),
             GroupState::PreparingRebalance => {
+                sometimes!(Common: "a SyncGroup meets the next rebalance");
                 turn.out
                     .answer(to, refused_sync(ErrorCode::REBALANCE_IN_PROGRESS));
             }
@@ -36,6 +37,7 @@ impl ClassicGroup {
                 }
             }
             GroupState::Stable => {
+                sometimes!(Common: "a SyncGroup comes after the leader's");
                 self.sync_received(turn, member_id);
                 let response = self.assignment_of(member_id);
                 turn.out.answer(to, response);
@@ -46,6 +48,7 @@ impl ClassicGroup {
     fn validate_sync(&self, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
         self.validate_member(&request.member_id, request.group_instance_id.as_ref())?;
         if request.generation_id != self.generation_id {
+            sometimes!(Rare: "a SyncGroup has an old generation");
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
         let differs = |said: &Option<Str>, known: &Option<Str>| matches!((said, known), (Some(said), Some(known)) if said != known);
@@ -64,6 +67,7 @@ impl ClassicGroup {
             .get_mut(member_id)
             .expect("the member was validated");
         if let Some(earlier) = member.awaiting_sync.replace(to) {
+            sometimes!(Rare: "a SyncGroup replaces one that waits");
             turn.out
                 .answer(earlier, refused_sync(ErrorCode::REBALANCE_IN_PROGRESS));
         }
@@ -94,6 +98,7 @@ impl ClassicGroup {
         }
         let record = self.record();
         if record.size_max() > turn.config.batch_bytes_max {
+            sometimes!(Rare: "an assignment is too large for the log");
             warn!(event = "group_too_large", group_id = %self.group_id, bytes = record.size_max(),
                 "the assignment is too large for the log");
             self.drop_assignment(turn, ErrorCode::UNKNOWN_SERVER_ERROR);
@@ -135,6 +140,7 @@ impl ClassicGroup {
         self.sync_deadline = None;
         let late: Vec<Str> = self.pending_sync.iter().cloned().collect();
         for member_id in &late {
+            sometimes!(Uncommon: "a member sends no SyncGroup in time");
             info!(group_id = %self.group_id, %member_id, "a member did not sync in time");
             self.remove(turn, member_id);
         }

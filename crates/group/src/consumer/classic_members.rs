@@ -13,7 +13,7 @@ use protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupResponse,
     Message, Reader, Str, SyncGroupRequest, SyncGroupResponse,
 };
-use types::ErrorCode;
+use types::{ErrorCode, sometimes};
 
 use super::{Consumer, Member, topic_names};
 use crate::classic::ClassicMember;
@@ -50,6 +50,7 @@ impl Draft<'_, Consumer> {
             // with which it could commit for them.
             self.identify(caller)?;
         }
+        sometimes!(Uncommon: "a classic member joins a consumer group");
         let old = self.join(caller, true)?;
         self.subscribe(member_id, old.as_deref(), new);
         self.update_targets();
@@ -111,6 +112,7 @@ impl Draft<'_, Consumer> {
             || self.group.next(member_id, &current, None).is_some()
         {
             self.keep_alive(member_id, Rebalance::Continues);
+            sometimes!(Uncommon: "a classic member of a consumer group must join again");
             return Ok(ErrorCode::REBALANCE_IN_PROGRESS);
         }
         self.keep_alive(member_id, Rebalance::Unchanged);
@@ -122,6 +124,7 @@ impl Draft<'_, Consumer> {
         match protocols(&*self.identify(caller)?).first() {
             None => refuse(ErrorCode::UNKNOWN_MEMBER_ID, ""),
             Some(_) if self.group.current(caller.member_id).epoch != caller.epoch => {
+                sometimes!(Rare: "a classic member of a consumer group is behind");
                 refuse(ErrorCode::ILLEGAL_GENERATION, "")
             }
             Some(protocol) => Ok(protocol.name.clone()),

@@ -2,7 +2,7 @@
 
 use protocol::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
-use types::ErrorCode;
+use types::{ErrorCode, sometimes};
 
 use super::assignor::Assignor;
 use super::{Consumer, Member, patterns, racks, topic_names};
@@ -60,6 +60,7 @@ impl Draft<'_, Consumer> {
         if let Some(pattern) = &pattern
             && old.as_deref().and_then(Consumer::shared_key) != Some(pattern)
         {
+            sometimes!(Uncommon: "a member subscribes to a regular expression");
             patterns::compile(pattern)?;
             // Kafka matches in the background, so named topics are assigned first. librdkafka's
             // tests rely on that order.
@@ -70,6 +71,8 @@ impl Draft<'_, Consumer> {
             || pattern.is_some_and(|pattern| self.scan(&pattern, &heartbeat.may_describe));
         self.update_targets();
         let is_behind = caller.epoch != self.group.current(member_id).epoch;
+        sometimes!(Uncommon: "a member has missed the answer with its epoch"
+            if is_behind && caller.epoch != JOIN_EPOCH);
         let has_changed = self.reconcile(member_id, owned.as_ref());
         let current = self.group.current(member_id);
         // A client sends all fields after an error, because it may have missed an answer.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use protocol::{ConsumerProtocolAssignment, Str};
 use state_machine::With;
-use types::{ErrorCode, mutant};
+use types::{ErrorCode, mutant, sometimes};
 
 use super::Consumer;
 use super::classic_members::{by_id, convert, protocols};
@@ -58,6 +58,7 @@ impl Draft<'_, Consumer> {
             .collect();
         let protocol = logged.and_then(|it| it.protocol.as_deref());
         let is_custom = protocol.is_some_and(|it| !PLAIN_ASSIGNORS.contains(&it));
+        sometimes!(Uncommon: "a classic group becomes a consumer group");
         self.create();
         let epoch = classic.generation_id();
         let mut claims = Vec::new();
@@ -100,6 +101,7 @@ impl Draft<'_, Consumer> {
         for (id, claimed) in claims {
             let revoking = self.unowned(claimed, epoch);
             if !revoking.is_empty() && !mutant!("GRP-24/c") {
+                sometimes!(Uncommon: "a group is upgraded while a member gives up partitions");
                 let current = Current {
                     state: MemberState::Unrevoked,
                     revoking,
@@ -189,6 +191,7 @@ impl Consumer {
         else {
             return false;
         };
+        sometimes!(Uncommon: "a consumer group becomes a classic group");
         let group = ClassicGroup::from_log(group_id.detached(), Some(&metadata));
         with.soft.groups.insert(group_id.detached(), group);
         with.core

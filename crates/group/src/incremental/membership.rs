@@ -6,7 +6,7 @@ use protocol::Str;
 use protocol::leave_group_request::MemberIdentity;
 use protocol::leave_group_response::MemberResponse;
 use state_machine::With;
-use types::{ErrorCode, Mono, mutant};
+use types::{ErrorCode, Mono, mutant, sometimes};
 
 use super::{
     Change, Current, Draft, Group, MemberState, Protocol, Rebalance, Refusal, Units, refuse,
@@ -109,6 +109,7 @@ impl<P: Protocol> Draft<'_, P> {
         if caller.epoch == current.epoch || missed_answer {
             return Ok(Some(member));
         }
+        sometimes!(Uncommon: "a member is fenced for its epoch");
         let message = format!(
             "The member has epoch {}, but the coordinator has {}. The member must give up its assignment and join again.",
             caller.epoch, current.epoch
@@ -124,6 +125,7 @@ impl<P: Protocol> Draft<'_, P> {
         is_classic: bool,
     ) -> Result<Option<Arc<P::Member>>, Refusal> {
         if self.group.members.contains_key(caller.member_id) {
+            sometimes!(Common: "a known member joins again");
             return self.identify(caller).map(Some);
         }
         let old_id = caller
@@ -135,6 +137,7 @@ impl<P: Protocol> Draft<'_, P> {
             if self.group.members.len() < usize::try_from(size_max).unwrap_or(0) {
                 return Ok(None);
             }
+            sometimes!(Rare: "a group of the new protocols is full");
             let message = format!(
                 "The group is full: group.{}.max.size is {size_max}.",
                 P::NAME
@@ -149,10 +152,12 @@ impl<P: Protocol> Draft<'_, P> {
         // The classic protocol has no way to release an instance id.
         let may_fence = is_classic || P::classic_session_timeout_ms(&member).is_some();
         if current.epoch != STATIC_LEAVE_EPOCH && (!may_fence || mutant!("GRP-12/c")) {
+            sometimes!(Uncommon: "an instance id is still in use");
             let message =
                 format!("Member {old_id} still has this instance id. It must leave first.");
             return refuse(ErrorCode::UNRELEASED_INSTANCE_ID, message);
         }
+        sometimes!(Uncommon: "a static member takes over its assignment");
         let new_id = caller.member_id;
         tracing::info!(group_id = %self.group_id, %old_id, %new_id, "a static member comes back");
         if !mutant!("GRP-09/b") {
@@ -188,6 +193,7 @@ impl<P: Protocol> Draft<'_, P> {
     pub fn leave(&mut self, caller: Caller<'_>) -> Result<(), Refusal> {
         self.identify(caller)?;
         if caller.epoch == STATIC_LEAVE_EPOCH {
+            sometimes!(Uncommon: "a static member leaves for a while");
             let away = resting(&self.group.current(caller.member_id), STATIC_LEAVE_EPOCH);
             self.write(Change::Current(caller.member_id.clone(), Some(away)));
             self.keep_alive(caller.member_id, Rebalance::Done);
@@ -198,6 +204,8 @@ impl<P: Protocol> Draft<'_, P> {
     }
 
     pub fn remove(&mut self, member_id: &Str, why: &str) {
+        sometimes!(Uncommon: "a member is removed while it gives up partitions"
+            if !self.group.current(member_id).revoking.is_empty());
         let member = self.group.members.get(member_id).cloned();
         self.erase(member_id);
         self.release_shared(member.as_deref());

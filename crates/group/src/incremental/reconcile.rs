@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::{OffsetCommitRequest, Str};
-use types::{ErrorCode, mutant};
+use types::{ErrorCode, mutant, sometimes};
 
 use super::{Change, Current, Draft, Group, MemberState, Protocol, Rebalance, Units};
 use crate::requests::Commit;
@@ -55,6 +55,7 @@ impl<P: Protocol> Group<P> {
         let (mut assigned, revoking): (BTreeMap<_, _>, BTreeMap<_, _>) =
             (old.assigned.clone().into_iter()).partition(|(unit, _)| target.contains(unit));
         if owns_any(&revoking) {
+            sometimes!(Common: "a member must give up partitions");
             let too_early = mutant!("GRP-33") && old.state == MemberState::Unrevoked;
             return Some(Current {
                 epoch: if too_early { epoch } else { old.epoch },
@@ -70,6 +71,8 @@ impl<P: Protocol> Group<P> {
                 assigned.insert(unit.clone(), epoch);
             }
         }
+        sometimes!(Common: "a member waits for partitions of another"
+            if assigned.len() < target.len());
         let new = Current {
             epoch,
             previous_epoch: old.epoch,
@@ -107,6 +110,7 @@ impl<P: Protocol> Group<P> {
         };
         let current = self.current(&request.member_id);
         if !(0..=current.epoch).contains(&epoch) {
+            sometimes!(Rare: "a commit has a member epoch out of range");
             return Err(stale);
         }
         if epoch == current.epoch || mutant!("GRP-31/b") {
@@ -121,10 +125,12 @@ impl<P: Protocol> Group<P> {
                 let since = unit
                     .and_then(|unit| current.assigned.get(&unit).or(current.revoking.get(&unit)));
                 if since.is_none_or(|since| *since > epoch) {
+                    sometimes!(Uncommon: "a commit with an old epoch names a moved partition");
                     return Err(stale);
                 }
             }
         }
+        sometimes!(Uncommon: "a commit with an old epoch is accepted");
         Ok(())
     }
 
@@ -139,6 +145,7 @@ impl<P: Protocol> Group<P> {
         } else if P::classic_session_timeout_ms(member).is_some() {
             Err(ErrorCode::ILLEGAL_GENERATION)
         } else {
+            sometimes!(Rare: "an OffsetFetch has an old member epoch");
             Err(ErrorCode::STALE_MEMBER_EPOCH)
         }
     }

@@ -3,7 +3,7 @@
 use protocol::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use protocol::{OffsetCommitRequest, OffsetCommitResponse, Str};
 use state_machine::{Ask, ReplyTo};
-use types::{ErrorCode, LeaderEpoch, Now, Offset, TimestampMs, Uuid};
+use types::{ErrorCode, LeaderEpoch, Now, Offset, TimestampMs, Uuid, sometimes};
 
 use super::{GroupRequest, Out, With};
 use crate::classic::{GroupState, Turn};
@@ -165,6 +165,7 @@ impl GroupCoordinator {
             })
             .collect();
         if !self.fits(&records) {
+            sometimes!(Rare: "a commit is too large for the log");
             return refused(request, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
         }
         if types::mutant!("GRP-02") {

@@ -9,7 +9,7 @@ use protocol::offset_fetch_response::{
 };
 use protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 use state_machine::{Ask, ReplyTo};
-use types::{ErrorCode, Uuid};
+use types::{ErrorCode, Uuid, sometimes};
 
 use super::{GroupRequest, With};
 use crate::coordinator::GroupCoordinator;
@@ -109,6 +109,7 @@ impl GroupCoordinator {
                     .pending
                     .is_unstable(&request.group_id, topic, partition)
             {
+                sometimes!(Uncommon: "an OffsetFetch meets a pending offset");
                 OffsetFetchResponsePartitions {
                     error_code: ErrorCode::UNSTABLE_OFFSET_COMMIT.0,
                     ..fetched(partition, None)

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use protocol::{AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse, Str};
 use state_machine::{Ask, ReplyTo};
-use types::{ErrorCode, Now, Offset, TopicPartition, Uuid};
+use types::{ErrorCode, Now, Offset, TopicPartition, Uuid, sometimes};
 
 use super::Share;
 use crate::coordinator::GroupCoordinator;
@@ -100,6 +100,7 @@ impl Ask<GroupCoordinator> for StateWorkDone {
         let (jobs, group_id) = (&mut with.soft.share_jobs, &self.work.group_id);
         // Otherwise an earlier coordinator has ordered it.
         if jobs.get(group_id).is_none_or(|it| it.work != self.work) {
+            sometimes!(Rare: "work on share state is reported too late");
             return;
         }
         let job = jobs.remove(group_id).expect("it was found");
@@ -107,6 +108,7 @@ impl Ask<GroupCoordinator> for StateWorkDone {
             .map(|(id, error)| (id.topic_id, *error))
             .collect();
         if let Some(error) = errors.values().next() {
+            sometimes!(Rare: "work on share state fails");
             tracing::warn!(event = "share_state_failed",
                 %group_id, %error, "the state of a share group cannot be changed");
         }

@@ -2,7 +2,7 @@
 
 use metadata::names::SHARE_GROUP_ID_BYTES_MAX;
 use state_machine::{Ask, ReplyTo, With};
-use types::{ErrorCode, LeaderEpoch, Now, Offset, mutant};
+use types::{ErrorCode, LeaderEpoch, Now, Offset, mutant, sometimes};
 
 use super::{NO_START, Out, Progress, Record, ShareCoordinator, Snapshot};
 use crate::state::{ShareKey, StateBatch, merge};
@@ -61,6 +61,7 @@ impl Initialize {
         let stored = core.stored(&self.key);
         match stored.filter(|_| self.state_epoch != ANY_EPOCH) {
             Some(it) if self.state_epoch < it.state_epoch => {
+                sometimes!(Rare: "a late initialization of share state is fenced");
                 return Err(ErrorCode::FENCED_STATE_EPOCH);
             }
             Some(it) if self.state_epoch == it.state_epoch && !mutant!("SHR-06") => return Ok(()),
@@ -109,6 +110,7 @@ impl Read {
         let progress = &stored.progress;
         check_leader(progress, self.leader_epoch)?;
         if self.leader_epoch > progress.leader_epoch && !mutant!("SHR-01") {
+            sometimes!(Uncommon: "a new leader reads share state");
             let update = Progress {
                 leader_epoch: self.leader_epoch,
                 batches: Vec::new(),
@@ -142,6 +144,7 @@ impl Write {
         let stored = (core.stored(&self.key)).ok_or(ErrorCode::FENCED_STATE_EPOCH)?;
         check_leader(&stored.progress, self.leader_epoch)?;
         if ![ANY_EPOCH, stored.state_epoch].contains(&self.state_epoch) {
+            sometimes!(Uncommon: "a write of share state has an old state epoch");
             return Err(ErrorCode::FENCED_STATE_EPOCH);
         }
         let update = Progress {
@@ -179,6 +182,7 @@ impl Delete {
             return core.check_partition(&self.key);
         };
         if self.state_epoch != ANY_EPOCH && self.state_epoch < stored.state_epoch {
+            sometimes!(Rare: "a late deletion of share state is fenced");
             return Err(ErrorCode::FENCED_STATE_EPOCH);
         }
         out.record(Record::Snapshot(self.key, None));
@@ -220,6 +224,8 @@ impl Summarize {
 }
 
 fn check_leader(stored: &Progress, leader_epoch: LeaderEpoch) -> Result<(), ErrorCode> {
+    sometimes!(Rare: "a replaced leader uses share state"
+        if (LeaderEpoch(0)..stored.leader_epoch).contains(&leader_epoch));
     match leader_epoch != LeaderEpoch::NONE && leader_epoch < stored.leader_epoch {
         true => Err(ErrorCode::FENCED_LEADER_EPOCH),
         false => Ok(()),
@@ -248,6 +254,7 @@ impl ShareCoordinator {
                 update,
             };
         }
+        sometimes!(Uncommon: "the share coordinator writes a snapshot");
         let snapshot = Snapshot {
             snapshot_epoch: stored.snapshot_epoch.wrapping_add(1),
             state_epoch: stored.state_epoch,

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use protocol::Str;
-use types::{ErrorCode, Mono, mutant};
+use types::{ErrorCode, Mono, mutant, sometimes};
 
 use super::window::{Run, State};
 use super::{Cause, SharePartition};
@@ -144,6 +144,7 @@ impl SharePartition {
                     Verdict::Renew if mutant!("SHR-renew") => {}
                     Verdict::Renew => {
                         if let State::Acquired(lock) = &mut run.state {
+                            sometimes!(Uncommon: "a lock is renewed");
                             lock.until = now.after_ms(settings.lock_ms);
                         }
                     }
@@ -157,6 +158,7 @@ impl SharePartition {
         let Acknowledgement { offsets, verdict } = acknowledgement;
         let refuse = |error, message| Err(Refusal { error, message });
         if offsets.end > self.window.end() {
+            sometimes!(Rare: "an acknowledgement is past the window");
             return match self.window.runs() {
                 [] => Err(Refusal::NOT_ACQUIRED),
                 _ => refuse(
@@ -167,10 +169,12 @@ impl SharePartition {
         }
         for run in self.window.overlapping(offsets.clone()) {
             let State::Acquired(lock) = &run.state else {
+                sometimes!(Uncommon: "an acknowledgement finds its record not acquired");
                 return Err(Refusal::NOT_ACQUIRED);
             };
             let error = ErrorCode::INVALID_RECORD_STATE;
             if lock.member != *member && !mutant!("SHR-09") {
+                sometimes!(Rare: "an acknowledgement finds its record with another member");
                 return refuse(error, "Another member has acquired the record.");
             }
             if *verdict == Verdict::Renew && !self.settings.may_renew {
@@ -187,6 +191,7 @@ impl SharePartition {
                 lock.until = Mono(u64::MAX);
             }
             State::Acquired(lock) if lock.member == *member => {
+                sometimes!(Uncommon: "a member leaves with acquired records");
                 run.give_back(settings, settings.backoff_end(now, run.count));
                 *has_changes = true;
             }
@@ -200,6 +205,7 @@ impl SharePartition {
         for offsets in &selection.offsets {
             self.window.update(offsets.clone(), |run| {
                 if selection.has(run) {
+                    sometimes!(Rare: "an operator releases a shared record");
                     // Only a first delivery is delayed, so the stored count ends the delay for good.
                     run.count = run.count.max(1);
                     run.give_back(&self.settings, None);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use protocol::Str;
-use types::{Now, Offset, mutant};
+use types::{Now, Offset, mutant, sometimes};
 
 use super::window::{Lock, Run, State, Stored};
 use super::{Content, LogBatch, LogRead, RecordFacts, SharePartition};
@@ -101,6 +101,8 @@ impl SharePartition {
             }
             for delivery in chosen {
                 self.window.update(delivery.offsets.clone(), |run| {
+                    sometimes!(Uncommon: "a shared record is delivered again"
+                        if delivery.count > 1);
                     run.count = delivery.count;
                     run.state = State::Acquired(Lock {
                         member: demand.member.clone(),
@@ -113,6 +115,7 @@ impl SharePartition {
             }
             at = batch.offsets.end;
             if self.window.end() < at {
+                sometimes!(Rare: "the window of a share partition ends inside a batch");
                 break;
             }
         }
@@ -143,6 +146,7 @@ impl SharePartition {
                 // Records that have failed often are not mixed with others.
                 last => {
                     if self.throttled(last.unwrap_or(0).max(count), size).is_some() {
+                        sometimes!(Rare: "a record with many deliveries is kept apart");
                         limit.throttle(Some(0));
                     }
                 }
@@ -202,6 +206,7 @@ impl SharePartition {
         for record in &records[records.partition_point(|it| it.offset < at)..] {
             self.skip(at..record.offset);
             if record.offset >= self.window.end() && !self.has_room() {
+                sometimes!(Rare: "the window fills while records are inspected");
                 return;
             }
             at = record.offset + 1;
@@ -213,6 +218,7 @@ impl SharePartition {
                 (run.key, run.is_inspected) = (record.key, true);
                 let wait_ms = record.not_before.0.saturating_sub(now.wall.0);
                 if wait_ms > 0 && run.count == 0 && !mutant!("SHR-delay") {
+                    sometimes!(Uncommon: "a shared record is delayed");
                     run.state = State::Available(Some(now.mono.after_ms(wait_ms)));
                 }
             });
@@ -228,6 +234,7 @@ impl SharePartition {
         self.window.extend(offsets.end);
         self.window.update(offsets, |run| {
             if let State::Available(_) = run.state {
+                sometimes!(Uncommon: "a share partition skips a gap or a marker");
                 run.finish(DeliveryState::Archived);
                 self.has_changes = true;
             }

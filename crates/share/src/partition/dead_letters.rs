@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use records::Header;
-use types::{NextOffset, Offset, PartitionIndex};
+use types::{NextOffset, Offset, PartitionIndex, sometimes};
 
 use super::window::{State, Stored};
 use super::{Effect, SharePartition};
@@ -83,6 +83,7 @@ impl SharePartition {
         self.is_writing_dead_letters = false;
         self.window.update(i64::MIN..end.0, |run| {
             if let State::Archiving { is_sent: true, .. } = run.state {
+                sometimes!(Uncommon: "a dead letter is written");
                 run.finish(DeliveryState::Archived);
                 self.has_changes = true;
             }

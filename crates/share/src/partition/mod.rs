@@ -29,7 +29,7 @@ mod writes;
 mod window;
 
 use protocol::Str;
-use types::{ErrorCode, Mono, NextOffset, Now, Offset, mutant};
+use types::{ErrorCode, Mono, NextOffset, Now, Offset, mutant, sometimes};
 
 pub use acknowledge::{Acknowledgements, Refusal, Selection};
 pub use acquire::{Acquired, Delivery, Demand};
@@ -106,6 +106,8 @@ impl SharePartition {
     ) -> SharePartition {
         let mut window = Window::new(start_offset.0);
         for batch in batches {
+            sometimes!(Uncommon: "a share partition loads an unwritten dead letter"
+                if batch.delivery_state == DeliveryState::Archiving);
             let offsets = batch.first_offset.0..batch.last_offset.0.saturating_add(1);
             let count = match mutant!("SHR-count") {
                 true => 0,
@@ -239,6 +241,7 @@ impl SharePartition {
         if start <= self.window.start() || mutant!("SHR-08") {
             return;
         }
+        sometimes!(Uncommon: "the log start passes the start of a share partition");
         self.window.extend(start);
         let is_kept = |run: &Run| matches!(run.state, State::Archiving { .. });
         let kept = self.window.runs().iter().find(|run| is_kept(run));
@@ -247,6 +250,7 @@ impl SharePartition {
         self.window.cut_before(first);
         self.window.update(first..start, |run| {
             if !is_kept(run) && !run.is_finished() {
+                sometimes!(Rare: "a shared record is deleted beside a dead letter");
                 run.finish(DeliveryState::Archived);
                 self.has_changes = true;
             }
@@ -263,6 +267,7 @@ impl SharePartition {
             State::Available(_) => run.state = State::Available(None),
             _ if mutant!("SHR-expiry") => run.finish(DeliveryState::Archived),
             _ => {
+                sometimes!(Uncommon: "a lock expires");
                 run.give_back(settings, settings.backoff_end(now, run.count));
                 *has_changes = true;
             }
@@ -282,6 +287,7 @@ impl SharePartition {
             }
             match run.state {
                 State::Available(_) if run.count >= settings.delivery_limit => {
+                    sometimes!(Rare: "a loaded record is at its delivery limit");
                     run.give_up(&settings, Cause::DeliveryLimit);
                 }
                 State::Available(_) if run.count == 0 && has_new_rules => {

@@ -1,6 +1,6 @@
 //! Writes changes to the share coordinator, and answers the requests that wait for them.
 
-use types::{ErrorCode, Offset, mutant};
+use types::{ErrorCode, Offset, mutant, sometimes};
 
 use super::window::{Run, State, Stored};
 use super::{Effect, Refusal, SharePartition};
@@ -27,6 +27,8 @@ impl SharePartition {
     /// Begins a write, if there are changes and none is under way.
     pub(super) fn write(&mut self, effects: &mut Vec<Effect>) {
         if self.is_writing || !self.has_changes {
+            sometimes!(Uncommon: "share state changes while it is written"
+                if self.is_writing && self.has_changes);
             return;
         }
         (self.is_writing, self.has_changes) = (true, false);
@@ -61,6 +63,7 @@ impl SharePartition {
             self.advance(Stored::Writing, Stored::Yes);
             self.window.drop_finished();
         } else {
+            sometimes!(Rare: "a write of share state is not confirmed");
             self.advance(Stored::Writing, Stored::No);
             self.has_changes = true;
             // A new leader would repeat all work that is not stored, so no more is begun.

@@ -26,7 +26,9 @@ use bytes::Bytes;
 use partition::ProducerRow;
 use records::filter::{Filtered, emptied, retain};
 use records::{Batch, BatchHeader, ControlRecord, RecordView};
-use types::{LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, TimestampMs, mutant};
+use types::{
+    LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, TimestampMs, mutant, sometimes,
+};
 
 use super::key_map::KeyMap;
 use super::outcomes::Outcomes;
@@ -76,6 +78,7 @@ impl Filter {
             let offset = header.offset_of(record.offset_delta);
             let key = record.key.filter(|_| offset >= from);
             if key.is_some_and(|key| !self.keys.put(key, offset)) {
+                sometimes!(Uncommon: "the keys of a compaction pass do not fit");
                 self.mapped = offset;
                 self.is_full = true;
                 return;
@@ -95,6 +98,7 @@ impl Filter {
                 return Decision::Keep;
             }
             if self.is_past_horizon(header) {
+                sometimes!(Uncommon: "compaction removes a marker");
                 Some(Filtered::Empty)
             } else {
                 self.retain(batch, |_, _| true)
@@ -105,10 +109,13 @@ impl Filter {
                 return Decision::Keep;
             }
             if self.outcomes.is_aborted(header) {
+                sometimes!(Common: "compaction removes an aborted batch");
                 Some(Filtered::Empty)
             } else {
                 let is_past_horizon = self.is_past_horizon(header) && !self.has_skipped;
                 self.retain(batch, |offset, record| {
+                    sometimes!(Common: "compaction meets a tombstone past its horizon"
+                        if record.value.is_none() && is_past_horizon);
                     self.is_wanted(offset, record, is_past_horizon)
                 })
             }

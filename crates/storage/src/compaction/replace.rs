@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use env::{Disk, Wall};
 use partition::ProducerRow;
-use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant, sometimes};
 
 use super::CompactionError;
 use super::draft::Limits;
@@ -198,12 +198,14 @@ impl<D: Disk> Log<D> {
         let is_current = !read_from.is_outdated() || mutant!("STO-30");
         let is_done = is_current && self.segments.replace(&sources, new);
         if !is_done && !mutant!("CMP-18") {
+            sometimes!(Rare: "a log changes under a compaction pass");
             let unused = row.map(|row| self.dir.file(&names::of_compacted(&row)));
             self.housekeeping.remove(unused);
             return false;
         }
         let gone = sources.iter().skip(usize::from(row.is_some()));
         for old in gone {
+            sometimes!(Common: "compaction merges or drops segments");
             let files = names::SEGMENT_FILES.map(|suffix| self.dir.segment_file(old.base, suffix));
             self.housekeeping.remove(files);
         }
@@ -227,6 +229,7 @@ impl<D: Disk> Log<D> {
                 self.housekeeping.state_changed();
             }
             Err(CompactionError::Damaged { segment, .. }) if suspect == Some(*segment) => {
+                sometimes!(Rare: "compaction gives up a damaged segment");
                 self.compacted.damaged.insert(*segment);
             }
             Err(CompactionError::Damaged { segment, .. }) => {
@@ -250,9 +253,11 @@ impl<D: Disk> Log<D> {
         for name in &listing.compacted {
             let row = rows.iter().find(|row| names::of_compacted(row) == *name);
             let Some(SegmentRow { base, .. }) = row else {
+                sometimes!(Uncommon: "recovery deletes an unfinished compacted segment");
                 self.dir.remove(name).await?;
                 continue;
             };
+            sometimes!(Rare: "recovery moves a compacted segment into place");
             let (from, to) = (
                 self.dir.file(name),
                 self.dir.segment_file(*base, names::LOG),

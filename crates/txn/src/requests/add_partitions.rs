@@ -2,7 +2,7 @@
 
 use protocol::Str;
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, mutant};
+use types::{ErrorCode, mutant, sometimes};
 
 use super::Change;
 use crate::coordinator::{TransactionCoordinator, With};
@@ -34,6 +34,7 @@ impl AddPartitions {
         last.check(self.producer)?;
         let is_ongoing = last.state == State::Ongoing;
         if is_ongoing && (self.partitions.is_subset(&last.partitions) || mutant!("TXN-31")) {
+            sometimes!(Uncommon: "the partitions are already in the transaction");
             return Ok(());
         }
         let mut txn = last.clone();
@@ -64,8 +65,11 @@ impl Ask<TransactionCoordinator> for VerifyPartitions {
             txn.check(self.0.producer)?;
             // The batch is late. If it waited, it could slip into the next transaction.
             if txn.state.is_prepared() {
+                sometimes!(Uncommon: "a verification meets a prepared transaction");
                 return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
             }
+            sometimes!(Uncommon: "a verification finds a partition outside the transaction"
+                if !self.0.partitions.is_subset(&txn.partitions));
             Ok(&self.0.partitions - &txn.partitions)
         });
         draft.with.out.answer(to, answer);

@@ -2,7 +2,7 @@
 
 use protocol::Str;
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, ProducerId, mutant};
+use types::{ErrorCode, ProducerId, mutant, sometimes};
 
 use super::Change;
 use crate::coordinator::{TransactionCoordinator, With};
@@ -37,6 +37,8 @@ impl EndTransaction {
             false => (State::PrepareAbort, State::CompleteAbort),
         };
         if self.bumps && last.was_bumped_from(self.producer) {
+            sometimes!(Common: "an EndTxn is repeated after its bump");
+            sometimes!(Uncommon: "an EndTxn finds another outcome" if last.state != complete);
             return match last.state {
                 state if state == complete && !mutant!("TXN-34") => draft.catch_up(self.unused_id),
                 State::CompleteCommit => Err(ErrorCode::INVALID_TXN_STATE),
@@ -48,6 +50,8 @@ impl EndTransaction {
         if !mutant!("TXN-33") {
             last.check(self.producer)?;
         }
+        sometimes!(Uncommon: "an EndTxn of version 1 is repeated"
+            if last.state == complete && !self.bumps);
         let mut txn = last.clone();
         match last.state {
             State::Ongoing => {}
@@ -56,12 +60,15 @@ impl EndTransaction {
             state if state == complete && !self.bumps => return Ok(last.producer),
             _ => return Err(ErrorCode::INVALID_TXN_STATE),
         }
+        sometimes!(Uncommon: "a transaction that has not begun is aborted"
+            if last.state != State::Ongoing);
         txn.state = prepared;
         txn.is_bumped = self.bumps && !mutant!("TXN-06");
         if txn.is_bumped {
             txn.bump();
         }
         if txn.is_exhausted() {
+            sometimes!(Uncommon: "the epochs of a producer run out in EndTxn");
             txn.next_id = Some(self.unused_id.ok_or(ErrorCode::INVALID_REQUEST)?);
         }
         let next = txn

@@ -2,7 +2,7 @@
 
 use protocol::Str;
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, ProducerId, mutant};
+use types::{ErrorCode, ProducerId, mutant, sometimes};
 
 use super::Change;
 use crate::coordinator::{TransactionCoordinator, With};
@@ -49,15 +49,19 @@ impl InitProducer {
         if let Ok(last) = draft.current() {
             match self.current {
                 Some(it) if last.was_bumped_from(it) => {
+                    sometimes!(Uncommon: "an InitProducerId is repeated after its bump");
                     return draft.catch_up(Some(self.unused_id));
                 }
                 Some(it) => last.check(it).or(Err(ErrorCode::PRODUCER_FENCED))?,
                 None => {}
             }
+            sometimes!(Uncommon: "a producer asks for its own next epoch"
+                if self.current.is_some());
             (txn.producer, txn.previous_id) = (last.producer, last.previous_id);
             txn.is_bumped = self.current.is_some() || (last.is_bumped && mutant!("TXN-11"));
             txn.bump();
             if txn.is_exhausted() {
+                sometimes!(Uncommon: "a new producer finds the epochs used up");
                 txn.change_id(self.unused_id);
             }
         }

@@ -2,7 +2,7 @@
 
 use protocol::Str;
 use state_machine::{Ask, Producer, ReplyTo};
-use types::{ErrorCode, mutant};
+use types::{ErrorCode, mutant, sometimes};
 
 use crate::coordinator::{TransactionCoordinator, With};
 use crate::draft::Draft;
@@ -42,6 +42,7 @@ impl Ask<TransactionCoordinator> for MarkersWritten {
         with.out.answer(to, Ok(()));
         // The report to an earlier coordinator can be about an earlier transaction.
         if self.load != with.core.load && !mutant!("TXN-14") {
+            sometimes!(Uncommon: "markers are reported to a coordinator that loaded again");
             return;
         }
         let mut draft = Draft::new(with, &self.transactional_id);
@@ -57,6 +58,7 @@ impl Ask<TransactionCoordinator> for MarkersWritten {
         if ending.missing.is_empty() || mutant!("TXN-lost-marker") {
             return draft.complete();
         }
+        sometimes!(Common: "some markers are missing and are sent again");
         ending.failures = ending.failures.saturating_add(1);
         if ending.failures == FAILURES_TO_REPORT {
             tracing::warn!(event = "transaction_waiting",

@@ -28,7 +28,13 @@ const WAITING: &[&str] = &[
     "async", "await", "Condvar", "HashMap", "HashSet", "LazyLock", "Mutex", "OnceLock", "RwLock",
 ];
 /// Exceptions and their reasons.
-const EXEMPT: &[(&str, &str)] = &[("types/src/lookup_map.rs", "a hash map without iteration")];
+const EXEMPT: &[(&str, &str)] = &[
+    (
+        "types/src/coverage.rs",
+        "only the simulator reads its notes",
+    ),
+    ("types/src/lookup_map.rs", "a hash map without iteration"),
+];
 
 pub(super) fn check(root: &Path, package: &Package) -> Result<Vec<String>> {
     let stated = package.metadata.as_ref().and_then(|m| m.layer.as_deref());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use env::{Clock, Env};
 use protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::{ProduceRequest, ProduceResponse, Records, Str};
-use types::{ErrorCode, Mono, Offset, TimestampMs, Uuid};
+use types::{ErrorCode, Mono, Offset, TimestampMs, Uuid, sometimes};
 
 use super::{Event, Sender, Sent};
 use crate::cluster::pause_ms;
@@ -56,6 +56,8 @@ impl<E: Env> Sender<E> {
         }
         // Wait until all batches of the broken connection have a result.
         if broker.in_flight > 0 || !broker.connecting.may_start(now) {
+            sometimes!(Common: "a producer waits for answers of a closed connection"
+                if broker.in_flight > 0);
             return false;
         }
         let Some(address) = self.metadata.node(node) else {
@@ -188,11 +190,13 @@ impl<E: Env> Sender<E> {
         match result {
             Err(error) => {
                 for (at, number) in sent.batches {
+                    sometimes!(Common: "a producer gets no answer for a batch");
                     self.batch_failed(&at, number, error.clone());
                 }
             }
             Ok(response) => {
                 if response.throttle_time_ms > 0 {
+                    sometimes!(Uncommon: "a producer is throttled");
                     let now = self.now();
                     let end = now.after_ms(response.throttle_time_ms.into());
                     self.queues.throttled(now, end);
@@ -226,6 +230,7 @@ impl<E: Env> Sender<E> {
                             continue;
                         };
                         if !p.record_errors.is_empty() && !error.is_retriable() {
+                            sometimes!(Uncommon: "a leader refuses single records of a batch");
                             let messages = p.record_errors.into_iter().filter_map(|record| {
                                 let index = usize::try_from(record.batch_index).ok()?;
                                 Some((index, record.batch_index_error_message?.to_string()))
@@ -239,6 +244,7 @@ impl<E: Env> Sender<E> {
                         let has_moved = metadata.set_leader(&at, hint.leader_id, hint.leader_epoch);
                         self.batch_failed(&at, number, error);
                         if has_moved {
+                            sometimes!(Common: "a producer follows a hint to the new leader");
                             self.queues.end_pause(&at);
                         }
                     }
@@ -259,6 +265,7 @@ impl<E: Env> Sender<E> {
         let (client, rng) = (&self.client, &mut self.rng);
         let pause = |tries| pause_ms(client, tries, rng);
         if self.queues.failed(at, number, error, now, pause) == Failed::ForGood {
+            sometimes!(Common: "a producer gives up a batch");
             tracing::debug!(%at, number, "gave up a batch");
         }
     }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use env::Env;
 use tokio::sync::{mpsc, oneshot};
-use types::ErrorCode;
+use types::{ErrorCode, sometimes};
 
 use super::requests::{Coordinators, Identity};
 use super::{Failure, Open, TransactionError, task_ended};
@@ -123,6 +123,7 @@ impl<E: Env> Driver<E> {
     ) -> Result<(Identity, Failure), TransactionError> {
         let mut ready = self.abort().await;
         if matches!(self.state, State::Stale) {
+            sometimes!(Uncommon: "a producer renews its epoch before a transaction");
             ready = self.renew().await;
         }
         ready.map_err(|error| self.unless_fenced(TransactionError::NotBegun(error)))?;
@@ -148,6 +149,7 @@ impl<E: Env> Driver<E> {
             .add_partitions(self.identity, partitions)
             .await
         {
+            sometimes!(Uncommon: "a producer cannot add partitions");
             failure.get_or_init(|| error);
         }
     }
@@ -179,6 +181,7 @@ impl<E: Env> Driver<E> {
                 Ok(()) => return Ok(()),
                 // An `Ending` transaction is tried again, so it can still commit.
                 Err(error) if self.coordinators.doubts() > doubts || error.is_retriable() => {
+                    sometimes!(Uncommon: "the outcome of a commit is unknown");
                     return Err(TransactionError::Unknown(error));
                 }
                 Err(error) => {
@@ -189,6 +192,7 @@ impl<E: Env> Driver<E> {
                 }
             },
         };
+        sometimes!(Common: "a commit turns into an abort");
         // If this fails, it is tried again in the background.
         let _ = self.end().await;
         Err(self.unless_fenced(TransactionError::Aborted(cause)))
@@ -235,6 +239,7 @@ impl<E: Env> Driver<E> {
             Ok(next) => {
                 let is_spent = self.has_lost_batch || self.coordinators.doubts() > self.old_doubts;
                 self.state = if is_spent && next == self.identity {
+                    sometimes!(Uncommon: "a transaction ends with a request in doubt");
                     State::Stale
                 } else {
                     State::Ready
@@ -273,6 +278,7 @@ impl<E: Env> Driver<E> {
             | ErrorCode::INVALID_PRODUCER_ID_MAPPING,
         ) = error.code()
         {
+            sometimes!(Uncommon: "a producer learns that it is fenced");
             self.state = State::Fenced(error.clone());
         }
         error
