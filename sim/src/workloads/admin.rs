@@ -128,9 +128,10 @@ pub async fn clean_up(client: Client) {
                     let at = partition_of(topic.id, partition);
                     let known = client.history.lock().known_end(&at);
                     // A power loss can take the end of a topic without syncs.
-                    if let Some(before) = known.map(|it| it.min(client.history.committed_end(at))) {
-                        delete_before(&client, &mut admin, &topic, partition, before).await;
-                    }
+                    let committed = client.history.committed_end(at);
+                    // With `acks=0` and without a consumer, no client knows of any record.
+                    let before = known.map_or(committed, |it| it.min(committed));
+                    delete_before(&client, &mut admin, &topic, partition, before).await;
                 }
             }
         }
