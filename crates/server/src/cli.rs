@@ -192,7 +192,7 @@ pub(crate) fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             let is_error = error.use_stderr();
-            let _ = with_plain_usage(error, &args).print();
+            let _ = with_plain_usage(with_tip(error, &args), &args).print();
             return if is_error {
                 Exit::Usage.into()
             } else {
@@ -263,6 +263,25 @@ pub(crate) fn connection_options_after_command(original: Vec<OsString>) -> Vec<O
     }
     // There is no command.
     original
+}
+
+/// Says what takes the place of an option of Kafka's scripts.
+fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
+    let has = |word: &str| words.iter().any(|it| it == word);
+    let tip = match error.get(ContextKind::InvalidArg) {
+        Some(ContextValue::String(arg)) => match arg.as_str() {
+            "--partitions" if has("alter") => "use `ottla topic add-partitions`",
+            "--to-earliest" => "use `--to start`",
+            "--to-latest" => "use `--to end`",
+            _ => return error,
+        },
+        _ => return error,
+    };
+    error.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(vec![tip.into()]),
+    );
+    error
 }
 
 /// In the usage line of an error, clap shows an option that is set by a variable as if it were required. This puts

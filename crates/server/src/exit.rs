@@ -152,7 +152,7 @@ impl Failure {
                 (Exit::Failed, Some(next.to_owned()))
             }
             Error::Protocol { .. } => {
-                let next = "check that a Kafka-compatible broker listens at this address; for TLS, add `--command-config FILE` with security.protocol";
+                let next = "check that a Kafka-compatible broker listens at this address; for TLS, add `--command-config FILE` with security.protocol; `ottla doctor connect` finds out which";
                 (Exit::Failed, Some(next.to_owned()))
             }
             Error::Invalid(_) => (Exit::Usage, None),

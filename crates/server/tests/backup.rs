@@ -801,3 +801,92 @@ fn the_newest_backup_is_the_last_one_made() {
     );
     expect_said(created, 1, "needs a newer version");
 }
+
+#[test]
+fn restored_defaults_do_not_reach_a_mirrored_topic() {
+    let site = Site::new();
+    let write = r"ottla topic create t; echo 4000000000 x | ottla produce t -f '%d %v\n'";
+    let keep = "ottla config set --all-brokers log.retention.ms=-1";
+    site.on_old(&format!("{keep}; {write}; ottla backup create b"));
+    site.on_new(&write.replace("create t", "create t -c retention.ms=-1"));
+    let restored = site.run(&site.new, "ottla backup restore b");
+    expect_said(restored, 3, "they can change t");
+}
+
+#[test]
+fn a_compacted_topic_keeps_its_history_under_other_defaults() {
+    let site = Site::new();
+    site.on_old(
+        "ottla config set --all-brokers log.cleaner.min.compaction.lag.ms=7654321 log.cleaner.delete.retention.ms=987654321
+        ottla topic create t -c cleanup.policy=compact; ottla backup create b",
+    );
+    site.on_new(
+        "ottla backup restore b --topic t
+        ottla config get --topic t min.compaction.lag.ms | grep 7654321
+        ottla config get --topic t delete.retention.ms | grep 987654321",
+    );
+}
+
+#[test]
+fn prune_keeps_the_last_backup_that_has_all_its_files() {
+    let site = Site::new();
+    site.on_old(
+        "ottla topic create t; seq 5 | ottla produce t; ottla backup create b; first=$(ls b/records)
+        seq 6 10 | ottla produce t; ottla backup create b; rm b/records/$(ls b/records | grep -v $first)",
+    );
+    let pruned = site.run(&site.old, "ottla backup prune b --keep 1 --yes");
+    expect_said(pruned, 1, "lacks a file");
+    assert_eq!(site.files("backups").len(), 2);
+}
+
+#[test]
+fn a_restore_does_not_silently_give_fewer_replicas() {
+    let site = Site {
+        old: Node::start_with(small),
+        new: Node::start_three(),
+        dir: TempDir::new(),
+    };
+    site.on_old("ottla topic create t; seq 3 | ottla produce t; ottla backup create b");
+    let restore = |more| site.run(&site.new, &format!("ottla backup restore b {more}"));
+    expect_said(restore("--dry-run"), 0, "add `--replicas 3`");
+    site.on_new(
+        "ottla topic create t -r 1
+        for node in ${OTTLA_BOOTSTRAP//,/ }; do eventually \"ottla topic describe t -b $node\"; done",
+    );
+    expect_said(restore("-r 3"), 7, "has 1 of the 3 replicas");
+}
+
+#[test]
+fn a_broker_that_is_behind_does_not_give_an_old_backup() {
+    let controller = Node::start_with(|command| {
+        small(command);
+        command.arg("-Xprocess.roles=controller");
+    });
+    let broker = |id| {
+        Node::start_with(|command| {
+            small(command);
+            command.args(["-Xprocess.roles=broker", "--node-id", id]);
+            command.args(["--join", &controller.bootstrap]);
+        })
+    };
+    let site = Site {
+        old: broker("2"),
+        new: broker("3"),
+        dir: TempDir::new(),
+    };
+    let (controller, behind, address) = (controller.pid(), site.new.pid(), &site.new.bootstrap);
+    // The first change answers the fetch that broker 3 has sent. It gets no later one, such as the topic on broker 2.
+    let created = site.on_old(&format!(
+        "kill -STOP {behind}
+        trap 'kill -CONT {controller} {behind}' EXIT
+        ottla config set --all-brokers log.retention.ms=-1
+        for n in $(seq 99); do
+            ottla topic create t$n -r 1
+            ottla cluster partitions list t$n | awk 'NR == 2 {{ exit $3 != 2 }}' && break
+        done
+        seq 7 | ottla produce t$n
+        kill -STOP {controller}; kill -CONT {behind}
+        ottla backup create b --topic t$n -b {address}"
+    ));
+    assert!(created.contains("7 records of 1 topic"), "{created}");
+}

@@ -328,3 +328,21 @@ fn zsh_and_fish_get_names_with_descriptions() {
         assert_eq!(complete("1ms", "-b 127.0.0.1:1 topic describe o"), "");
     }
 }
+
+#[test]
+fn options_of_kafka_that_are_refused_get_a_tip() {
+    let alter = run(&["topic", "alter", "t", "--partitions", "6"]);
+    assert_error(&alter, 2, &["ottla topic add-partitions"]);
+    let seek = run(&["group", "seek", "g", "--to-earliest"]);
+    assert_error(&seek, 2, &["--to start"]);
+}
+
+#[test]
+fn a_lag_says_which_partitions_it_leaves_out() {
+    let node = Node::start();
+    node.ask(&["topic", "create", "t", "-p", "3"]).expect(0);
+    let seek = ["group", "seek", "g", "--to", "end", "-t", "t:0", "--yes"];
+    node.ask(&seek).expect(0);
+    let described = node.ask(&["group", "describe", "g"]);
+    assert_error(&described, 0, &["leaves out 2 partitions"]);
+}

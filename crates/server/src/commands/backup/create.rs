@@ -38,6 +38,12 @@ pub(super) const OF_GROUP: i8 = 8;
 /// These decide which records stay. They become settings of the topic even if it has only the defaults, because
 /// the cluster of a restore can have other defaults.
 const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+/// The same for compacted topics.
+const COMPACTION_KEYS: [&str; 3] = [
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "min.compaction.lag.ms",
+];
 
 /// Make a backup of a running cluster.
 ///
@@ -66,7 +72,7 @@ pub(super) struct Create {
     /// Copy all records again, so that this backup has no damaged file of an earlier one.
     #[arg(long)]
     full: bool,
-    /// How long to wait for open transactions, behind which applications may have written their results.
+    /// How long to wait for open transactions to end. The records after an open one cannot be copied.
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = connect::timeout)]
     wait: Duration,
     /// Go on although the newest backup in the location is of another cluster.
@@ -127,7 +133,7 @@ async fn create(
         created_ms: jiff::Timestamp::now().as_millisecond(),
         ..Manifest::default()
     };
-    let all = list(admin).await?;
+    let all = moment::topics(admin).await?;
     if let Some(previous) = previous.as_ref().filter(|_| !args.new_cluster) {
         check_same_cluster(store, previous, &manifest.cluster_id, &all)?;
     }
@@ -190,7 +196,7 @@ async fn topics_and_ends(
     args: &Create,
     held_back: &mut Vec<String>,
 ) -> Result<(Vec<Described>, BTreeMap<TopicPartition, i64>)> {
-    let all = list(admin).await?;
+    let all = moment::topics(admin).await?;
     let mut topics = chosen(admin, all, args).await?;
     topics.sort_by_key(|(_, it)| !it.is_compacted());
     let until = admin.cluster().now().after(args.wait);
@@ -200,13 +206,6 @@ async fn topics_and_ends(
         ends.extend(moment::ends(admin, alike, until, held_back).await?);
     }
     Ok((topics, ends))
-}
-
-pub(super) async fn list(admin: &mut Admin<TokioEnv>) -> Result<Vec<client::Topic>> {
-    let all = admin.list_topics().await;
-    let mut all = all.map_err(|it| Failure::client("listing topics", &it))?;
-    all.retain(|it| !it.internal);
-    Ok(all)
 }
 
 async fn newest(store: &Store, ids: &[String], skips_damaged: bool) -> Result<Option<Manifest>> {
@@ -312,11 +311,15 @@ pub(super) async fn describe(
 
 fn saved(topic: &client::Topic, entries: &[ConfigEntry]) -> Topic {
     let replicas = topic.partitions.values().map(|it| it.replicas.len()).min();
+    let is_compacted = entries.iter().any(|it| {
+        *it.name == *"cleanup.policy" && it.value.as_ref().is_some_and(|it| it.contains("compact"))
+    });
     Topic {
         id: topic.id.to_string(),
         replicas: replicas.and_then(|it| it.try_into().ok()).unwrap_or(1),
         configs: values(entries, |it| {
-            let is_retention = RETENTION_KEYS.contains(&&*it.name);
+            let is_retention = RETENTION_KEYS.contains(&&*it.name)
+                || (is_compacted && COMPACTION_KEYS.contains(&&*it.name));
             // Throttles name brokers of this cluster.
             (it.config_source == OF_TOPIC || is_retention) && !it.name.contains(".throttled.")
         }),

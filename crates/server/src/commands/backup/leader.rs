@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::cluster::Backoff;
+use client::cluster::{Backoff, Topics};
 use client::{Admin, Error, Isolation, Lane, OffsetSpec, Result, TopicPartition};
 use env_tokio::TokioEnv;
 use protocol::fetch_request::{FetchPartition, FetchTopic};
 use protocol::fetch_response::PartitionData;
+use protocol::metadata_response::MetadataResponseTopic;
 use protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::produce_response::PartitionProduceResponse;
-use protocol::{FetchRequest, ProduceRequest, Request, Str};
+use protocol::{FetchRequest, MetadataRequest, ProduceRequest, Request, Str};
 use records::{Batch, Batches};
 use types::{ErrorCode, Uuid};
 
@@ -124,9 +125,31 @@ pub(super) async fn offsets(
     Ok(offsets)
 }
 
-/// Whether a broker says that this topic no longer exists. Another one may have its name.
+/// The topics as each broker knows them, one broker after the other. All brokers must answer.
+pub(super) async fn topics_of_all_brokers(
+    admin: &mut Admin<TokioEnv>,
+) -> Result<Vec<MetadataResponseTopic>> {
+    let cluster = admin.cluster();
+    let deadline = cluster.deadline();
+    cluster.refresh(Topics::None, deadline).await?;
+    let brokers: Vec<i32> = cluster.metadata().nodes().map(|it| it.id).collect();
+    let request = MetadataRequest {
+        topics: None,
+        ..MetadataRequest::default()
+    };
+    let mut topics = Vec::new();
+    for id in brokers {
+        let limit = deadline.min(cluster.now().after(cluster.options().request_timeout));
+        let connection = cluster.node(Lane::Main, id, limit).await?;
+        let answer = connection.call(|_| request.clone(), limit).await?;
+        topics.extend(answer.topics);
+    }
+    Ok(topics)
+}
+
+/// Whether all brokers say that this topic no longer exists. Another one may have its name.
 pub(super) async fn is_deleted(admin: &mut Admin<TokioEnv>, name: &Str, id: Uuid) -> bool {
-    match admin
+    let seems_deleted = match admin
         .describe_topics(std::slice::from_ref(name))
         .await
         .as_deref()
@@ -134,7 +157,10 @@ pub(super) async fn is_deleted(admin: &mut Admin<TokioEnv>, name: &Str, id: Uuid
         Ok([(_, Ok(topic))]) => topic.id != id,
         Ok([(_, Err(error))]) => error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         _ => false,
-    }
+    };
+    seems_deleted
+        && (topics_of_all_brokers(admin).await)
+            .is_ok_and(|all| all.iter().all(|it| it.topic_id != id))
 }
 
 /// How many records the partition has from `offset` to `end`. Only reading them shows what compaction has removed.

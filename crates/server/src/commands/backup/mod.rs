@@ -81,6 +81,8 @@ async fn in_parallel<I, T>(
     let next = || queue.borrow_mut().next();
     let worker = async || {
         let mut admin = Admin::new(cluster.env(), cluster.options().clone());
+        // A client never goes back to an older leader, whichever broker it asks.
+        *admin.cluster().metadata_mut() = cluster.metadata().clone();
         let mut done = Vec::new();
         while let Some((place, item)) = next() {
             done.push((place, work(&mut admin, item).await?));

@@ -1,4 +1,4 @@
-//! Reads what changes while a backup begins: which groups there are, and where the partitions end.
+//! Reads what changes while a backup begins: which topics and groups there are, and where the partitions end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,12 +12,54 @@ use metadata::names::OFFSETS_TOPIC;
 use protocol::list_groups_response::ListedGroup;
 use types::{ErrorCode, Mono};
 
-use super::{create, leader};
+use super::leader;
+use crate::exit::Failure;
 use crate::output::{some, tell};
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// Most transactions end before that.
 const QUIET_WAIT: Duration = Duration::from_secs(1);
+
+/// Lists the topics but the internal ones, from a broker that knows all topics and leaders that the others know.
+///
+/// A broker that is cut off from the controller goes on answering, also as the leader that it was. Its ends would be
+/// older than the offsets of the groups.
+pub(super) async fn topics(admin: &mut Admin<TokioEnv>) -> Result<Vec<Topic>> {
+    let failed = |error| Failure::client("comparing the topics of all brokers", &error);
+    let mut backoff = Backoff::new(admin.cluster().deadline());
+    loop {
+        let error = match topics_unless_behind(admin).await {
+            Ok(topics) => return Ok(topics),
+            Err(error) if error.is_retriable() => error,
+            Err(error) => return Err(failed(error).into()),
+        };
+        let paused = admin.cluster().pause(&mut backoff, error).await;
+        paused.map_err(failed)?;
+    }
+}
+
+async fn topics_unless_behind(admin: &mut Admin<TokioEnv>) -> client::Result<Vec<Topic>> {
+    let others = leader::topics_of_all_brokers(admin).await?;
+    let mut topics = admin.list_topics().await?;
+    let cluster = admin.cluster();
+    for other in others {
+        let name = other.name.unwrap_or_default();
+        let own = cluster.metadata().topic(&name);
+        let own = own.filter(|own| own.id == other.topic_id);
+        let is_known = other.partitions.iter().all(|it| {
+            let own = own.and_then(|own| own.partitions.get(&it.partition_index));
+            own.is_some_and(|own| own.leader_epoch >= it.leader_epoch)
+        });
+        if !is_known {
+            cluster.change_broker();
+            let why = format!("The brokers disagree about topic {name}.");
+            let code = ErrorCode::LEADER_NOT_AVAILABLE;
+            return Err(Error::server_with(code, Some(&why)));
+        }
+    }
+    topics.retain(|it| !it.internal);
+    Ok(topics)
+}
 
 /// Lists all groups, or fails.
 ///
@@ -91,7 +133,7 @@ async fn latest(
             leader::offsets(admin, partitions.collect(), OffsetSpec::Latest, isolation).await;
         let count = topics.len();
         if found.is_err() {
-            let left = create::list(admin).await?;
+            let left = self::topics(admin).await?;
             topics.retain(|topic| left.iter().any(|it| it.id == topic.id));
         }
         if topics.len() == count {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
-use super::manifest::{CHUNKS, Chunk, Manifest, Partition, records};
+use super::manifest::{CHUNKS, Chunk, Manifest, Partition, check_present, records};
 use super::store::{Location, Store};
 use crate::confirm::Consent;
 use crate::connect;
@@ -189,6 +189,7 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
         let mut unused = BTreeSet::from_iter(store.list(CHUNKS).await?);
         // Without any backup, the files are those of a first `create` that can still go on.
         unused.retain(|name| Chunk::is_name(name) && !kept.is_empty());
+        let mut is_safe = old.is_empty();
         for id in kept {
             let manifest = Manifest::load(&store, id).await;
             let manifest = manifest
@@ -196,7 +197,12 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
             for chunk in manifest.chunks() {
                 unused.remove(&chunk.name());
             }
+            is_safe = is_safe || check_present(&store, manifest.chunks()).await.is_ok();
         }
+        ensure!(
+            is_safe,
+            "nothing is deleted, because each backup that stays lacks a file\nnext: make a new backup first"
+        );
         let mut rows = Vec::new();
         for id in old {
             match Manifest::load(&store, id).await {

@@ -449,7 +449,10 @@ pub(crate) fn judge(
 }
 
 fn text(health: &Health) -> String {
-    let mut text = format!("{}\n", health.status);
+    let mut text = match health.findings.len() {
+        count @ 1.. if health.status == OK => format!("{OK}, with {}\n", counted(count, "warning")),
+        _ => format!("{}\n", health.status),
+    };
     for finding in &health.findings {
         text.push_str(&format!("* {}\n  next: {}\n", finding.what, finding.next));
     }

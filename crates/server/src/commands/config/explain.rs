@@ -6,6 +6,7 @@ use metadata::configs::resolve::{broker_key_of_topic_key, family};
 use metadata::configs::validate::GROUP_BOUNDS;
 use metadata::configs::{self, ConfigKey, Importance, Scope, Status, Update};
 
+use crate::commands::serve::configure::is_reloadable;
 use crate::completion;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, rows};
@@ -311,6 +312,12 @@ pub(crate) fn text(key: &KeyExplained) -> String {
     }
     line("importance", &key.importance);
     line("update", &key.update);
+    if key.scope == "broker" && is_reloadable(&key.key) {
+        line(
+            "reload",
+            "a new value in the node's file takes effect at SIGHUP",
+        );
+    }
     match &key.status_reason {
         None => line("status", &key.status),
         Some(why) => line("status", &format!("{}: {why}", key.status)),

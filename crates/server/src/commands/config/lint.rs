@@ -20,7 +20,8 @@ use crate::settings::{Settings, Sources};
 /// Check the configuration of a node without starting it.
 ///
 /// It makes the checks of `ottla serve`: keys, values, listeners, certificates, and what is open to the network. It
-/// changes nothing and opens no port. The exit code is 2 if a node would refuse the configuration.
+/// changes nothing, opens no port and asks no cluster. The exit code is 2 if a node would refuse the configuration, and
+/// 4 if the file is missing.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

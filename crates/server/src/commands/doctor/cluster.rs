@@ -56,6 +56,8 @@ pub(super) fn run(args: &Examine) -> Result<Checks> {
         let is_reachable = steps
             .iter()
             .any(|it| it.check == "metadata" && it.status == OK);
+        let has_broker =
+            (steps.iter()).any(|it| it.check.starts_with("broker ") && it.status == OK);
         let mut checks = Checks(steps.into_iter().filter(|it| it.status == FAILED).collect());
         if !is_reachable {
             return Ok(checks);
@@ -71,7 +73,10 @@ pub(super) fn run(args: &Examine) -> Result<Checks> {
         if misses_broker {
             // If the broker is among the addresses of --bootstrap, it has failed there, too.
             checks.0.retain(|it| it.check != "port");
-            let next = "`ottla cluster health` says what this means for the partitions";
+            let next = match has_broker && health(admin, &mut checks).await.is_ok() {
+                true => "start the broker or correct its address, and run this again",
+                false => "`ottla cluster health` says what this means for the partitions",
+            };
             checks.warn(
                 "others",
                 "not checked, because they need every broker",
@@ -186,7 +191,7 @@ async fn leaders(admin: &mut Admin<TokioEnv>, checks: &mut Checks) -> Result<()>
         (it.replicas.first()).is_some_and(|id| *id != it.leader && it.isr.contains(id))
     };
     let electable = partitions().filter(could_lead).count();
-    let next = "some brokers do more than their share: run `ottla cluster partitions elect`";
+    let next = "some brokers do more than their share: run `ottla cluster partitions elect`, or wait: by default, leaders move back within 5 minutes";
     checks.advise("leaders", what, (electable > all / 10).then_some(next));
     Ok(())
 }

@@ -29,7 +29,7 @@ pub(super) const EVENTS: &[Event] = events! {
     "compaction_failed" "A pass of compaction ended early, or could not read a batch. No record is lost."
         "If it repeats, check the free space, and the log with `ottla log verify DIR`.";
     "config_needs_restart" "After SIGHUP: a key has a new value, but the node reads this key only at its start."
-        "Restart the node.";
+        "Restart the node, or use `ottla config set --all-brokers` if the message names it.";
     "config_reload_failed" "After SIGHUP: the configuration is invalid. The node goes on with the old one."
         "Correct it before the next restart. `ottla config lint` checks it.";
     "config_reloaded" "After SIGHUP: the node has read its configuration, and uses the keys in `changed`."

@@ -166,6 +166,24 @@ pub(super) async fn describe(
     }
     let text: Vec<String> = described.iter().map(|group| text(group, output)).collect();
     output::list_as(output, &described, &text.join("\n"))?;
+    for group in described.iter().filter(|_| output.is_text()) {
+        let committed = group.partitions.iter().filter(|it| it.committed.is_some());
+        let topics = group.partitions.iter().map(|it| Str::from(&it.topic));
+        let topics = Vec::from_iter(topics.collect::<BTreeSet<_>>());
+        if topics.is_empty() {
+            continue;
+        }
+        let found = admin.describe_topics(&topics).await.unwrap_or_default();
+        let found = found.iter().filter_map(|(_, it)| it.as_ref().ok());
+        let all: usize = found.map(|it| it.partitions.len()).sum();
+        if let count @ 1.. = all.saturating_sub(committed.count()) {
+            tell!(
+                "the lag of group {} leaves out {} without a committed offset; `ottla topic offsets` shows their records",
+                output::printable(&group.group),
+                output::counted(count, "partition")
+            );
+        }
+    }
     if output.is_text() && described.iter().any(|it| it.group_type == SHARE) {
         tell!(
             "in a share group, records after COMMITTED can be finished; `ottla group share describe` shows the others"

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Result;
 use broker::{BrokerConfig, Node};
@@ -17,6 +18,9 @@ use crate::settings::cluster::{AUTO_JOIN, BOOTSTRAP_SERVERS, is_loopback};
 use crate::settings::machine::Machine;
 use crate::settings::{Settings, is_stray, node, security};
 use crate::traces::TracesConfig;
+
+/// Whether the last reload of this process has failed.
+pub(crate) static HAS_RELOAD_FAILED: AtomicBool = AtomicBool::new(false);
 
 pub(crate) struct Checked {
     pub config: BrokerConfig,
@@ -128,9 +132,13 @@ impl<'a> Reloader<'a> {
                 && std::mem::take(&mut self.is_due)
                 && let Err(error) = self.reload(node).await
             {
+                HAS_RELOAD_FAILED.store(true, Ordering::Relaxed);
+                let error = format!("{error:#}")
+                    .replace("\n  ", " ")
+                    .replace('\n', "; ");
                 tracing::error!(
                     event = "config_reload_failed",
-                    "the configuration is not reloaded, and nothing has changed: {error:#}"
+                    "the configuration is not reloaded, and nothing has changed: {error}"
                 );
             }
             let signal = signals.next().await;
@@ -156,11 +164,15 @@ impl<'a> Reloader<'a> {
                 continue;
             }
             if !is_reloadable(&key) {
+                let or_now = match is_agreed(&key) {
+                    true => "; `ottla config set --all-brokers` changes it now",
+                    false => "",
+                };
                 // The values can be secrets.
                 tracing::warn!(
                     event = "config_needs_restart",
                     key,
-                    "the new value counts after a restart"
+                    "the new value counts after a restart{or_now}"
                 );
                 continue;
             }
@@ -175,6 +187,7 @@ impl<'a> Reloader<'a> {
         if !changed.is_empty() {
             node.reconfigure(self.static_configs.clone()).await;
         }
+        HAS_RELOAD_FAILED.store(false, Ordering::Relaxed);
         let changed = changed.join(",");
         tracing::info!(
             event = "config_reloaded",
@@ -186,12 +199,15 @@ impl<'a> Reloader<'a> {
 }
 
 /// Keys that can be changed at runtime, except those on which the controller and the leaders must agree.
-fn is_reloadable(key: &str) -> bool {
+pub(crate) fn is_reloadable(key: &str) -> bool {
     // `log.retention.hours` is another name of `log.retention.ms`.
     let name = family(key).first().map_or(key, |(name, _)| name);
     let is_dynamic = configs::find(Scope::Broker, name)
         .is_some_and(|it| it.update != Update::ReadOnly && it.status == Status::Implemented);
+    key == LEVEL_KEY || (is_dynamic && !is_agreed(key))
+}
+
+fn is_agreed(key: &str) -> bool {
     // With the value 1, this key changes `ottla.durability`.
-    let is_agreed = AGREED_KEYS.contains(&key) || key == "log.flush.interval.messages";
-    key == LEVEL_KEY || (is_dynamic && !is_agreed)
+    AGREED_KEYS.contains(&key) || key == "log.flush.interval.messages"
 }

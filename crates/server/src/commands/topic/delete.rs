@@ -155,6 +155,9 @@ pub(super) async fn delete(
         }
     }
     args.consent.report(output, &deleted, &tally)?;
+    if args.consent.yes && output.is_text() && !deleted.is_empty() {
+        tell!("deleted {}", counted(deleted.len(), "topic"));
+    }
     Ok(tally.exit())
 }
 

@@ -61,7 +61,7 @@ pub(super) fn write(text: &mut Text, all: &[GroupLag]) {
     });
     text.gauge(
         "kafka_consumergroup_lag_sum",
-        "The sum of the lags, if all are known.",
+        "The sum of the lags of the partitions with a committed offset, if all are known.",
     )
     .of_known(&topics, |lags| {
         lags.iter().map(|it| it.records).sum::<Option<i64>>()

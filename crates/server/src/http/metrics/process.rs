@@ -1,11 +1,13 @@
 //! Metrics of the process. What `/proc` does not tell is left out.
 
 use std::fs::{read_dir, read_to_string};
+use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::process::{Resource, getrlimit};
 
 use super::text::Text;
+use crate::commands::serve::configure::HAS_RELOAD_FAILED;
 use crate::usage::{cpu_seconds, field};
 
 /// `busy` is the part of the time in which the threads ran tasks.
@@ -37,6 +39,11 @@ pub(super) fn write(text: &mut Text, started: SystemTime, busy: f64) {
         "Bytes written to disks.",
     )
     .set_known(field(&io, "write_bytes:"));
+    text.gauge(
+        "ottla_config_last_reload_successful",
+        "0 if the configuration was invalid at the last SIGHUP.",
+    )
+    .set(usize::from(!HAS_RELOAD_FAILED.load(Ordering::Relaxed)));
     // The same threads serve sockets and handle requests.
     for name in [
         "kafka_network_socketserver_networkprocessoravgidle_percent",

@@ -209,6 +209,7 @@ fn sasl(listener: &Properties) -> Result<SaslConfig> {
 }
 
 fn check_unread(settings: &Settings, properties: &Properties, config: &BrokerConfig) -> Result<()> {
+    let mut errors = String::new();
     for key in properties.unread() {
         let base = base_name(key);
         let promise = PROMISES.iter().find(|(start, _)| base.starts_with(start));
@@ -227,20 +228,26 @@ fn check_unread(settings: &Settings, properties: &Properties, config: &BrokerCon
                 .any(|it| it.to_uppercase().starts_with(&start))
         };
         let default = configs::find(Scope::Broker, base).and_then(|it| it.default);
-        match (listener, promise) {
+        let why = match (listener, promise) {
             // Nodes with different listeners can share a file.
-            (Some(name), _) if !is_own(name) && is_mapped(name) => {}
+            (Some(name), _) if !is_own(name) && is_mapped(name) => continue,
             (Some(name), _) if !is_own(name) || name != name.to_lowercase() => {
-                bail!("{key} would have no effect: write the name of a listener, in lower case")
+                "write the name of a listener, in lower case".to_owned()
             }
-            (_, Some((_, needs))) if default != settings.get(key) => {
-                bail!("{key} would have no effect: it needs {needs}")
-            }
+            (_, Some((_, needs))) if default != settings.get(key) => format!("it needs {needs}"),
             (Some(_), None) if base.starts_with("max.connection") => {
-                bail!("{key} would have no effect: only the whole node has this limit")
+                "only the whole node has this limit".to_owned()
             }
-            _ => {}
+            _ => continue,
+        };
+        errors += &format!("\n  {key} would have no effect: {why}");
+        if let Some((origin, _)) = settings.layers(key).next() {
+            errors += &format!(" (from {origin})");
         }
     }
+    ensure!(
+        errors.is_empty(),
+        "invalid configuration:{errors}\nnext: remove the key, or add what it needs; a node does not ignore a key that promises protection"
+    );
     Ok(())
 }

@@ -22,8 +22,9 @@ use super::manifest::{Manifest, Partition};
 use super::offset_map::OffsetMap;
 use super::store::{Location, Store};
 use super::upload::{Target, Upload};
-use super::{Part, create, in_parallel};
+use super::{Part, in_parallel};
 use crate::cli::key_value;
+use crate::commands::topic;
 use crate::connect::Connect;
 use crate::exit::{Exit, Tally};
 use crate::output::{self, Output, rows, tell};
@@ -31,7 +32,7 @@ use crate::output::{self, Output, rows, tell};
 /// Restore a backup into a running cluster.
 ///
 /// A topic must be missing, be empty, or have only records of the backup. It gets the settings of the backup, unless
-/// it has got all its records before. No record, committed offset or quota is overwritten. The defaults of all brokers
+/// it already has all these records. No record, committed offset or quota is overwritten. The defaults of all brokers
 /// are not restored if they could change other topics: the exit code is then 3.
 ///
 /// Offsets in a partition count from 0 without gaps, so they change if records were deleted, compacted or written in
@@ -80,9 +81,11 @@ rows! {
         source: String,
         /// Number of partitions.
         partitions: usize => "PARTITIONS",
+        /// Number of replicas of each partition.
+        replicas: i16 => "REPLICAS",
         /// Number of records.
         records: u64 => "RECORDS",
-        /// How many of them were not written, because the topic had got them before.
+        /// How many of them were not written, because the topic already had them.
         already_there: i64 => "ALREADY-THERE",
         /// Whether each record has the offset that it had.
         same_offsets: bool => "SAME-OFFSETS",
@@ -105,15 +108,23 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
         let admin = &mut Admin::new(&env, options);
         let (id, manifest) = Manifest::choose(&store, args.id.as_deref()).await?;
         tell!("backup {id}");
-        let mut others = create::list(admin).await?;
+        let mut others = topic::list(admin).await?;
+        others.retain(|it| !it.internal);
         let topics = topics::plan(admin, &store, &manifest, &others, args).await?;
-        others.retain(|other| !topics.iter().any(|it| it.name == other.name && it.has_own_retention()));
+        others.retain(|other| !topics.iter().any(|it| it.name == other.name && !it.is_intact));
         manifest.warning().inspect(|it| tell!("{it}"));
         let rows: Vec<_> = topics.iter().map(row).collect();
         if manifest.topics.is_empty() {
             tell!("this backup has no topics: `ottla backup list {store}` shows the others");
         } else if !rows.is_empty() && rows.iter().all(|it| it.already_there.unsigned_abs() == it.records) {
-            tell!("the topics have got all records before, so none is written");
+            tell!("the topics already have all records of the backup, so none is written");
+        }
+        let brokers = admin.cluster().metadata().nodes().count();
+        if args.replicas.is_none() && brokers >= 3 && topics.iter().any(|it| it.replicas == 1 && !it.is_intact) {
+            tell!(
+                "some topics get only 1 replica, as in the backup: add `--replicas 3`, or run \
+                 `ottla cluster partitions reassign --replicas 3` afterwards"
+            );
         }
         let mut tally = Tally::default();
         tally.done();
@@ -186,6 +197,7 @@ fn row(topic: &Planned<'_>) -> Restored {
         topic: topic.name.to_string(),
         source: topic.source.to_owned(),
         partitions: topic.targets.len(),
+        replicas: topic.replicas,
         records: saved().map(Partition::records).sum(),
         already_there: topic.targets.iter().map(|it| it.end).sum(),
         same_offsets: saved().all(Partition::keeps_offsets),

@@ -39,14 +39,14 @@ pub(super) struct Planned<'a> {
     /// Its name in the backup.
     pub source: &'a str,
     pub targets: Vec<Target<'a>>,
-    replicas: i16,
+    pub replicas: i16,
     configs: Configs,
     /// The settings of the topic, if it exists.
     present: Option<Configs>,
     /// It is the topic that the backup was made of.
     is_original: bool,
-    /// It has got all records, and no restore is under way. So it keeps its settings: they may have changed for a reason.
-    is_intact: bool,
+    /// It already has all records, and no restore is under way. So it keeps its settings: they may have changed for a reason.
+    pub is_intact: bool,
 }
 
 /// Changes nothing. Fails if one of the topics cannot be restored.
@@ -101,6 +101,18 @@ pub(super) async fn plan<'a>(
             topic.is_intact = !is_loading
                 && topic.targets.iter().all(is_whole)
                 && (topic.is_original || saved.chunks().next().is_some());
+            let (has, needs) = (present.replicas, topic.replicas);
+            if has < needs && !topic.is_intact {
+                let what = format!(
+                    "nothing was restored: topic {} has {has} of the {needs} replicas that it needs",
+                    topic.name
+                );
+                let next = format!(
+                    "add replicas with `ottla cluster partitions reassign`, or accept it with `--replicas {has}`"
+                );
+                bail!(Failure::new(Exit::Precondition, what).next(next));
+            }
+            topic.replicas = has;
         }
         if topic.is_intact {
             let set = if args.set.is_empty() {
@@ -109,7 +121,7 @@ pub(super) async fn plan<'a>(
                 " despite --set: `ottla topic alter` changes them"
             };
             tell!(
-                "topic {} has got all records, and keeps its settings{set}",
+                "topic {} already has all records of the backup, and keeps its settings{set}",
                 topic.name
             );
         } else {
@@ -164,11 +176,6 @@ fn warn_of_retention(topic: &Planned<'_>, saved: &Topic) {
 }
 
 impl Planned<'_> {
-    /// Whether a restore gives it, or has given it, a retention that no default changes.
-    pub fn has_own_retention(&self) -> bool {
-        !(self.is_intact && self.is_original)
-    }
-
     /// Finds how many records each partition has. They must be those of the backup.
     async fn find_progress(
         &mut self,
@@ -184,7 +191,8 @@ impl Planned<'_> {
                 format!("nothing was restored: topic {name} {why}"),
             )
             .next(format!(
-                "delete it, or choose another name with `--topic {source}=NAME`"
+                "name the other topics with `--topic`, or restore a copy with `--topic {source}=NAME --skip groups`; \
+                 delete the topic only if you do not need its records"
             ))
         };
         let (has, needs) = (found.partitions.len(), self.targets.len());
@@ -216,9 +224,12 @@ impl Planned<'_> {
             let is_emptied = starts[&target.at] == target.end
                 && target.end.unsigned_abs() == target.saved.records();
             if !is_emptied && !is_continuable(admin, store, target, found.id).await? {
-                bail!(refuse(
-                    "has other records than a restore would write".to_owned()
-                ));
+                bail!(refuse(format!(
+                    "has other records than a restore would write: {} ends at offset {}, and the backup has {} for it",
+                    target.at,
+                    target.end,
+                    counted(target.saved.records(), "record")
+                )));
             }
         }
         // The settings of an unfinished restore allow no compaction.
