@@ -208,7 +208,7 @@ fn failures_say_why() {
 fn the_memory_of_a_node_does_not_grow_with_its_busy_partitions() {
     let node = Node::start();
     let fill = "consume -p 256 --fill 640MiB --record-size 32KiB";
-    let report = bench(&node, &format!("{fill} --timeout 60s --pid {}", node.pid()));
+    let report = bench(&node, &format!("{fill} --pid {}", node.pid()));
     let bytes = report["broker"]["memory_bytes"].as_u64().unwrap();
     assert!(bytes < 550 << 20, "{bytes}");
 }
