@@ -15,7 +15,7 @@
 //! These checks used to allow the loss of a whole log after any damaged sector or misdirected
 //! write. So the simulator did not find that recovery treated a damaged last sector as a torn tail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use world::{Harm, HarmKind, HarmLog};
 
@@ -118,6 +118,8 @@ pub struct Damage {
     heard: usize,
     /// The files of the log directory itself. Everything depends on them.
     whole: Marks,
+    /// The journals with damage.
+    journals: BTreeSet<String>,
     metadata: LogDamage,
     offsets: LogDamage,
     others: BTreeMap<String, LogDamage>,
@@ -152,6 +154,9 @@ impl Damage {
             (_, Some(dir), Some(file)) => (dir, file),
             // A file without a name cannot be opened any more.
             (None, _, _) | (_, Some("disk-reserve"), _) => return,
+            (_, Some(file), _) if file.starts_with(storage::names::JOURNAL_PREFIX) => {
+                return self.note_in_journal(harm);
+            }
             _ => {
                 self.whole.any = true;
                 return;
@@ -163,6 +168,14 @@ impl Damage {
             .and_then(|it| it.rsplit_once('.'))
             .map_or(dir, |(log, _)| log);
         self.log_in(dir).add(file, harm.kind);
+    }
+
+    /// A journal has two copies of everything, so the first damage allows nothing. Garbage from a
+    /// power loss is only in a group that was not acknowledged.
+    fn note_in_journal(&mut self, harm: &Harm) {
+        if harm.kind != HarmKind::TailGarbage && !self.journals.insert(harm.path.clone()) {
+            (self.whole.any, self.whole.hides) = (true, Hidden::Anything);
+        }
     }
 
     /// A power loss has left garbage that recovery cannot tell from damage.

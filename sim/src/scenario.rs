@@ -107,6 +107,9 @@ pub struct Cluster {
     pub shards: usize,
     /// Whether logs use direct I/O.
     pub direct: bool,
+    /// The size of the journal. Zero: none.
+    #[serde(default)]
+    pub journal_bytes: u64,
     /// Settings in `server.properties`.
     pub configs: std::collections::BTreeMap<String, String>,
     /// How many requests of a connection are read before the first is answered.

@@ -85,6 +85,8 @@ pub struct Limits {
     /// Disk space that is kept back and given up when the disk is full: then produce is refused and everything
     /// else goes on in it (`ottla.disk.reserve.bytes`).
     pub disk_reserve_bytes: u64,
+    /// The size of the journal in each log directory, or zero for none (`ottla.disk.journal.bytes`).
+    pub journal_bytes: u64,
     /// Largest segment, whatever a topic's settings say. Kafka lets no topic have small ones; tests of
     /// what happens between segments want them.
     pub segment_bytes_max: u32,
@@ -110,6 +112,7 @@ impl Default for Limits {
             auto_create_partitions_max: 10_000,
             decompressed_bytes_max: 128 * 1024 * 1024,
             disk_reserve_bytes: 64 * 1024 * 1024,
+            journal_bytes: 32 * 1024 * 1024,
             segment_bytes_max: u32::MAX,
         }
     }

@@ -42,23 +42,30 @@ impl<E: Env> DiskWatch<E> {
     }
 
     pub async fn run(self) {
-        let (env, dirs) = (&self.env, self.logs.placement().dirs());
+        let (env, logs) = (&self.env, &self.logs);
         let reserves = self.reserves.into_iter();
-        join_all(reserves.map(|(index, reserve)| watch(env, &dirs[index], reserve))).await;
+        join_all(reserves.map(|(index, reserve)| watch(env, logs, index, reserve))).await;
     }
 }
 
-async fn watch<E: Env>(env: &E, dir: &DataDir, mut reserve: Reserve<E::Disk>) {
-    let mut told_full = false;
+async fn watch<E: Env>(env: &E, logs: &Logs<E::Disk>, index: usize, mut reserve: Reserve<E::Disk>) {
+    let (dir, mut told_full) = (&logs.placement().dirs()[index], false);
     while dir.is_online() {
-        check(dir, &mut reserve, told_full).await;
+        if let Some(is_full) = check(dir, &mut reserve, told_full).await {
+            logs.set_full(index, is_full);
+        }
         told_full = within(env, INTERVAL_MS, dir.ran_out.notified())
             .await
             .is_some();
     }
 }
 
-async fn check<D: Disk>(watched: &DataDir, reserve: &mut Reserve<D>, told_full: bool) {
+/// Returns whether the disk is full, if that has changed.
+async fn check<D: Disk>(
+    watched: &DataDir,
+    reserve: &mut Reserve<D>,
+    told_full: bool,
+) -> Option<bool> {
     let dir = watched.path.display();
     let room = match reserve.look(told_full).await {
         Ok(room) => room,
@@ -66,11 +73,11 @@ async fn check<D: Disk>(watched: &DataDir, reserve: &mut Reserve<D>, told_full: 
             tracing::warn!(event = "disk_reserve_failed",
                 %dir, %error, "the disk does not say how much room it has, or the reserve \
                 could not be changed");
-            return;
+            return None;
         }
     };
     if room.is_low == watched.is_full() {
-        return;
+        return None;
     }
     if room.is_low {
         tracing::error!(
@@ -82,5 +89,5 @@ async fn check<D: Disk>(watched: &DataDir, reserve: &mut Reserve<D>, told_full: 
     } else {
         tracing::info!(event = "disk_has_room", %dir, free = room.free, "the disk has room again");
     }
-    watched.set_full(room.is_low);
+    Some(room.is_low)
 }

@@ -12,7 +12,7 @@ use env::Disk;
 use metadata::Image;
 use protocol::MetadataRecord;
 use storage::error::StorageError;
-use storage::log_dir::{is_anothers, partitions, set_aside};
+use storage::log_dir::{is_anothers, partitions};
 use storage::{LogIdentity, Logs, PartitionDir};
 use types::{BrokerId, Uuid, sometimes};
 
@@ -90,7 +90,7 @@ async fn try_sweep<D: Disk>(
             continue;
         }
         sometimes!(Uncommon: "a start sets a log without a topic aside");
-        let to = set_aside(disk, &dir.path, dir.topic_id).await?;
+        let to = logs.set_aside(&dir.path, dir.topic_id).await?;
         tracing::error!(
             event = "leftover_log",
             from = %dir.path.display(), to = %to.display(),

@@ -207,6 +207,19 @@ pub enum SectorState {
 }
 
 impl Claim {
+    /// Says that everything up to `mark` is durable.
+    pub(crate) fn confirming(number: u64, mark: Mark, waypoints: Vec<Waypoint>) -> Claim {
+        Claim {
+            number,
+            confirmed: mark,
+            intended: mark,
+            digests_from: 0,
+            digests: Vec::new(),
+            partial: Vec::new(),
+            waypoints,
+        }
+    }
+
     /// The position of the claim's slot in the file.
     #[must_use]
     pub fn slot_offset(&self) -> u64 {

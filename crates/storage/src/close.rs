@@ -35,6 +35,7 @@ impl<D: Disk> Log<D> {
         let dir = self.dir.clone();
         let _turn = dir.turn().await;
         self.flush().await?;
+        dir.settle().await.map_err(|it| it.at(dir.path()))?;
         let sound = self.health() == Health::Online && self.progress.durable() == self.tail.mark();
         if !sound && !mutant!("STO-07") {
             let kind = std::io::ErrorKind::Other;

@@ -14,6 +14,8 @@ use crate::config::LogIdentity;
 use crate::error::StorageError;
 use crate::file_budget::FileBudget;
 use crate::files;
+use crate::job::Failure;
+use crate::journal::Journal;
 use crate::leases::Lease;
 use crate::logs::Logs;
 use crate::names;
@@ -29,12 +31,16 @@ pub(crate) struct Directory<D> {
     lease: Option<Lease>,
     budget: Arc<FileBudget>,
     buffers: Buffers,
+    /// `None` for the metadata log, and for reads.
+    journal: Option<Arc<Journal>>,
     is_outdated: AtomicBool,
 }
 
 impl<D: Disk> Directory<D> {
     pub(crate) fn new(disk: D, path: PathBuf, identity: LogIdentity) -> Directory<D> {
         let seed = identity.seed();
+        let parent = path.parent().filter(|_| !identity.is_metadata());
+        let journal = parent.map(|parent| Journal::new(parent.into()));
         Directory {
             disk,
             path,
@@ -43,6 +49,7 @@ impl<D: Disk> Directory<D> {
             lease: None,
             budget: FileBudget::new(usize::MAX),
             buffers: Buffers::default(),
+            journal,
             is_outdated: AtomicBool::new(false),
         }
     }
@@ -51,6 +58,8 @@ impl<D: Disk> Directory<D> {
     pub(crate) fn owned(mut self, lease: Lease, logs: &Logs<D>) -> Directory<D> {
         self.lease = Some(lease);
         (self.budget, self.buffers) = (logs.budget.clone(), logs.buffers.clone());
+        self.journal =
+            (self.journal.and(self.path.parent())).map(|dir| logs.journal_of(dir).clone());
         self
     }
 
@@ -60,6 +69,7 @@ impl<D: Disk> Directory<D> {
         Directory {
             budget: self.budget.clone(),
             buffers: self.buffers.clone(),
+            journal: None,
             ..Directory::new(disk, path, self.identity.clone())
         }
     }
@@ -85,6 +95,26 @@ impl<D: Disk> Directory<D> {
 
     pub(crate) fn buffers(&self) -> &Buffers {
         &self.buffers
+    }
+
+    pub(crate) fn journal(&self) -> Option<&Journal> {
+        self.journal.as_deref()
+    }
+
+    /// Syncs what is durable only in the journal. This must precede each change of the files other
+    /// than a write of batches.
+    pub(crate) async fn settle(&self) -> Result<(), Failure> {
+        match &self.journal {
+            Some(journal) => Box::pin(journal.settle(self.identity.topic_partition())).await,
+            None => Ok(()),
+        }
+    }
+
+    /// For a log that no longer needs its entries in the journal.
+    pub(crate) fn leave_journal(&self) {
+        if let Some(journal) = &self.journal {
+            journal.forget(self.identity.topic_partition(), &self.identity.dir_name());
+        }
     }
 
     /// Whether the directory exists and is not empty.

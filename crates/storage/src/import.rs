@@ -11,6 +11,7 @@ use crate::compaction::Compacted;
 use crate::error::StorageError;
 use crate::expectation::{Expectation, Trust};
 use crate::index::seed_of_tags;
+use crate::journal::first_claim;
 use crate::log::Log;
 use crate::log_start::LogStart;
 use crate::names::{self, segment_file};
@@ -123,7 +124,7 @@ impl<D: Disk> Log<D> {
             tracing::info!(dir = %self.dir().display(), segments = listing.segments.len(),
                 log_start = log_start.0, "took a log over that has no state");
         }
-        let last_claim = claim.map_or(0, |it| it.number);
+        let last_claim = claim.map_or(first_claim(now), |it| it.number);
         self.finish_recovery(last_claim, &state.epochs).await?;
         Ok(state)
     }

@@ -6,7 +6,8 @@
 //!
 //! Recovery depends on the order of the steps:
 //!
-//! 1. Delete the file `clean-shutdown` and sync the directory, before any other change.
+//! 1. Sync what is durable only in the [`crate::journal`], unless the job only writes. Delete the
+//!    file `clean-shutdown` and sync the directory, before any other change.
 //! 2. Cut off the rest of a failed write and sync, before writing there again.
 //! 3. Close a segment (truncate it, sync it, write its indexes, replace `log-state`) before
 //!    creating the next one. So only the last segment can be torn.
@@ -25,6 +26,7 @@ use types::{NextOffset, Offset};
 
 use crate::claims::Claim;
 use crate::directory::Directory;
+use crate::error::StorageError;
 use crate::files;
 use crate::housekeeping::Swap;
 use crate::index::SegmentIndex;
@@ -70,6 +72,8 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) segment_bytes: u32,
     pub(crate) writer: Option<Writer<D>>,
     pub(crate) claims_file: Option<D::File>,
+    /// The job does more than write, and no sync runs beside it.
+    pub(crate) is_alone: bool,
     pub(crate) remove_clean_marker: bool,
     /// The rest of a failed write must be cut off after this mark.
     pub(crate) cut: Option<Mark>,
@@ -193,6 +197,19 @@ impl Shortage {
 }
 
 impl Failure {
+    pub(crate) fn of_earlier_sync(kind: io::ErrorKind) -> Failure {
+        Failure {
+            fence: true,
+            error: io::Error::new(kind, "an earlier sync has failed: restart the node"),
+            what: "syncing batches",
+        }
+    }
+
+    /// The error for the log in `dir`.
+    pub(crate) fn at(self, dir: &std::path::Path) -> StorageError {
+        StorageError::io(dir)(self.error)
+    }
+
     /// The error of a step after which the log can continue.
     pub(crate) fn shortage(&self) -> JobError {
         let of = match &self.error {
@@ -274,6 +291,9 @@ pub(crate) async fn run<D: Disk>(plan: Plan<D>) -> JobDone<D> {
 
 async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Failure> {
     let (disk, dir) = (plan.dir.disk(), plan.dir.path());
+    if plan.is_alone && !(plan.state.is_some() && types::mutant!("JRN-settle")) {
+        plan.dir.settle().await?;
+    }
     if plan.remove_clean_marker && !types::mutant!("STO-06") {
         files::remove(disk, &dir.join(names::CLEAN))
             .await
@@ -661,10 +681,7 @@ impl<D: Disk> Syncing<D> {
             let claims = self.write_claim().await?;
             let data = self.data.clone().expect("a claim is about a file");
             if !types::mutant!("STO-08") {
-                let (data, claims) =
-                    future::join(data.sync(SyncKind::Data), claims.sync(SyncKind::Data)).await;
-                data.map_err(sync("syncing batches"))?;
-                claims.map_err(sync("syncing a claim"))?;
+                sync_both(data, claims).await?;
             }
         }
         if self.dir_dirty && !types::mutant!("STO-48") {
@@ -698,11 +715,20 @@ impl<D: Disk> Syncing<D> {
         }
         let file = self.claims_file.clone().expect("opened above");
         let claim = self.claim.as_ref().expect("there is a claim to write");
-        file.write_at(claim.slot_offset(), vec![claim.encode(self.dir.seed())])
-            .await
-            .map_err(step("writing a claim"))?;
+        write_claim(&file, claim, self.dir.seed()).await?;
         Ok(file)
     }
+}
+
+pub(crate) async fn write_claim(file: &impl File, claim: &Claim, seed: u32) -> Result<(), Failure> {
+    let written = file.write_at(claim.slot_offset(), vec![claim.encode(seed)]);
+    written.await.map_err(step("writing a claim"))
+}
+
+pub(crate) async fn sync_both<F: File>(data: F, claims: F) -> Result<(), Failure> {
+    let (data, claims) = future::join(data.sync(SyncKind::Data), claims.sync(SyncKind::Data)).await;
+    data.map_err(sync("syncing batches"))?;
+    claims.map_err(sync("syncing a claim"))
 }
 
 /// Checks for free space by allocating more space for the active segment.

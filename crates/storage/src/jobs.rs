@@ -110,6 +110,7 @@ impl<D: Disk> Log<D> {
             segment_bytes: self.config.segment_bytes,
             writer: write_files.writer().cloned(),
             claims_file: write_files.claims().cloned(),
+            is_alone: alone,
             remove_clean_marker: self.housekeeping.has_clean_marker(),
             cut: self.housekeeping.pending_cut(),
             start: self.progress.written(),

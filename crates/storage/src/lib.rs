@@ -11,6 +11,7 @@
 //! | [`tail`], `buffers` | the end of the log in memory |
 //! | `progress`, [`claims`] | what is written and durable, and the proof for recovery |
 //! | `jobs`, [`job`], [`sync`] | plan, run and sync disk operations |
+//! | [`journal`] | one sync for the small writes of many logs |
 //! | `housekeeping`, `snapshots`, `write_files`, `running` | other tasks of jobs, their open files, and which are running |
 //! | `damage`, `log_start`, `directory` | damaged records, the start of the log, its directory |
 //! | [`read`], [`read_ahead`], [`time_lookup`] | reads by offset, in advance, and by time |
@@ -48,6 +49,7 @@ mod progress;
 
 pub mod job;
 mod jobs;
+pub mod journal;
 pub mod sync;
 
 mod housekeeping;

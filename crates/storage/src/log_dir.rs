@@ -57,11 +57,18 @@ pub async fn partitions<D: Disk>(disk: &D, path: &Path) -> Result<Vec<PartitionD
 /// # Errors
 /// The disk fails.
 pub async fn id_by_state<D: Disk>(disk: &D, dir: &Path) -> Result<Option<Uuid>, StorageError> {
+    Ok(read_state(disk, dir).await?.map(|it| it.identity.topic_id))
+}
+
+/// `None` if `log-state` is missing or damaged.
+pub(crate) async fn read_state<D: Disk>(
+    disk: &D,
+    dir: &Path,
+) -> Result<Option<StateFile>, StorageError> {
     let path = dir.join(names::STATE);
     let bytes = files::read_whole(disk, &path).await;
     let bytes = bytes.map_err(StorageError::io(&path))?;
-    let state = bytes.and_then(|bytes| StateFile::decode(&bytes).ok());
-    Ok(state.map(|state| state.identity.topic_id))
+    Ok(bytes.and_then(|bytes| StateFile::decode(&bytes).ok()))
 }
 
 /// Whether the directory belongs to another topic. `found` is the topic id in `partition.metadata`.

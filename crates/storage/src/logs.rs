@@ -22,6 +22,7 @@ use crate::dir::remove_dir;
 use crate::directory::Directory;
 use crate::error::StorageError;
 use crate::file_budget::FileBudget;
+use crate::journal::Journal;
 use crate::leases::Leases;
 use crate::log::Log;
 use crate::log_dir::{is_anothers, set_aside, stray_name};
@@ -41,6 +42,8 @@ pub struct Logs<D> {
     opens: Arc<Semaphore>,
     pub(crate) budget: Arc<FileBudget>,
     pub(crate) buffers: Buffers,
+    /// One for each log directory.
+    pub(crate) journals: Arc<[Arc<Journal>]>,
     /// Held while a directory is checked and renamed.
     renames: Arc<Mutex<()>>,
     /// The topic that has each directory name now.
@@ -61,8 +64,10 @@ impl<D: Disk> Logs<D> {
     /// The same for several directories.
     #[must_use]
     pub fn in_dirs(disk: D, dirs: Vec<DataDir>, open_files_max: usize) -> Logs<D> {
+        let journal = |dir: &DataDir| Journal::new(dir.path.clone());
         Logs {
             disk,
+            journals: dirs.iter().map(journal).collect(),
             placement: Arc::new(Placement::new(dirs)),
             leases: Leases::default(),
             opens: Arc::new(Semaphore::new(OPENS_MAX)),
@@ -82,6 +87,17 @@ impl<D: Disk> Logs<D> {
     #[must_use]
     pub fn placement(&self) -> &Placement {
         &self.placement
+    }
+
+    pub(crate) fn journal_of(&self, dir: &Path) -> &Arc<Journal> {
+        let journal = self.journals.iter().find(|it| it.dir() == dir);
+        journal.expect("each log directory has a journal")
+    }
+
+    /// Notes whether the log directory with the index `dir` has too little room for records.
+    pub fn set_full(&self, dir: usize, is_full: bool) {
+        self.placement.dirs()[dir].set_full(is_full);
+        self.journals[dir].set_disk_full(is_full);
     }
 
     /// From now on, no other topic with this name can open the log. Call this and
@@ -161,6 +177,10 @@ impl<D: Disk> Logs<D> {
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let dir = self.lease(identity).await?;
         let _turn = dir.turn().await;
+        if let Some(journal) = dir.journal() {
+            // If the journal cannot be read, the log itself may be sound.
+            journal.load(&self.disk).await?;
+        }
         let renaming = self.renames.lock().await;
         if dir.exists().await? {
             let parent = self.placement.path_for(dir.identity().topic_partition())?;
@@ -276,7 +296,9 @@ impl<D: Disk> Logs<D> {
         let dir = log.into_directory();
         let (identity, path) = (dir.identity(), dir.path());
         self.placement.remove(identity.topic_partition());
-        remove_dir(&self.disk, path, &identity.dir_name(), identity.topic_id).await
+        remove_dir(&self.disk, path, &identity.dir_name(), identity.topic_id).await?;
+        dir.leave_journal();
+        Ok(())
     }
 
     /// Deletes the log of a deleted topic if it is not open. It may have been renamed.
@@ -293,7 +315,10 @@ impl<D: Disk> Logs<D> {
             }
             let path = dir.path.join(&name);
             match read_metadata(&self.disk, &path).await {
-                Ok(Some(found)) if found == id => remove_dir(&self.disk, &path, &name, id).await?,
+                Ok(Some(found)) if found == id => {
+                    remove_dir(&self.disk, &path, &name, id).await?;
+                    (self.journal_of(&dir.path)).forget(identity.topic_partition(), &name);
+                }
                 Ok(None) if !mutant!("OWN-4baa7") => {
                     self.delete_unfinished(&path, identity).await?
                 }

@@ -32,6 +32,9 @@ pub const CHECKPOINT: &str = "recovery-checkpoint";
 /// Exists while the log is cleanly closed. Kafka does not have this file.
 pub const CLEAN: &str = "clean-shutdown";
 
+/// A journal, followed by its id. It is in the log directory, beside the logs.
+pub const JOURNAL_PREFIX: &str = "journal.";
+
 /// The suffix of a file that is being written.
 pub const TEMPORARY: &str = "tmp";
 /// The suffix of a directory that is being deleted.

@@ -15,7 +15,7 @@ use types::{TopicPartition, Uuid};
 
 use crate::config::LogIdentity;
 use crate::error::StorageError;
-use crate::log_dir::{is_anothers, set_aside};
+use crate::log_dir::is_anothers;
 use crate::logs::Logs;
 use crate::recovery::read_metadata;
 
@@ -269,7 +269,9 @@ impl<D: Disk> Logs<D> {
         };
         for other in copies.into_iter().filter(|dir| *dir != home) {
             self.delete_stray(&dirs[other].path, identity).await?;
-            let to = set_aside(&self.disk, &path(other), Some(identity.topic_id)).await?;
+            let to = self
+                .set_aside(&path(other), Some(identity.topic_id))
+                .await?;
             tracing::warn!(event = "leftover_log", used = %path(home).display(), renamed = %to.display(),
                 "a log has a second copy, which is not used and can be deleted");
         }

@@ -2,7 +2,8 @@
 //!
 //! After a clean stop nothing is scanned. The marker and `log-state` have all information, and only
 //! the last batch is checked. Otherwise the active segment is read and checked from its last
-//! checkpoint on ([`crate::scan`], [`crate::checkpoint`]).
+//! checkpoint on ([`crate::scan`], [`crate::checkpoint`]), after it has got its newest batches back
+//! from the [`crate::journal`].
 //! For closed segments only the length is checked, because they were durable before the active one
 //! existed. Then the torn tail is cut off and the rest synced, the claims are written again, and
 //! `log-state` is replaced. After a crash at any point, the next start comes to the same result.
@@ -34,6 +35,7 @@ use crate::expectation::{Expectation, Trust};
 use crate::files;
 use crate::housekeeping::Housekeeping;
 use crate::index::{IndexBuilder, SegmentIndex};
+use crate::journal::first_claim;
 use crate::log::{Health, Log};
 use crate::log_start::LogStart;
 use crate::names::{self, parse_segment_file, segment_file};
@@ -128,9 +130,10 @@ impl<D: Disk> Log<D> {
             return Err(StorageError::damaged(path, "holds a log already"));
         }
         let mut log = Log::empty(dir, config, now);
+        log.dir.leave_journal();
         log.write_metadata().await?;
         log.write_start().await?;
-        log.reset_claims(0).await?;
+        log.reset_claims(first_claim(now)).await?;
         log.write_state(&EpochCache::default()).await?;
         log.dir.sync_parent().await?;
         Ok(log)
@@ -167,6 +170,7 @@ impl<D: Disk> Log<D> {
         trust: Trust,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
+        dir.settle().await.map_err(|it| it.at(dir.path()))?;
         let mut listing = list(dir.disk(), dir.path()).await?;
         let found_id = read_metadata(dir.disk(), dir.path()).await;
         let mut log = Log::empty(dir, config, now);
@@ -209,6 +213,7 @@ impl<D: Disk> Log<D> {
         }
         let floor = file.as_ref().map_or(0, |file| file.claims_floor);
         let claims = log.read_claims(&listing, floor, &mut alarms).await?;
+        let claims = log.replay_journal(file.as_ref(), claims).await?;
         let clean_state = match &file {
             Some(file) => log.open_clean(&listing, file, &claims).await,
             None => None,
@@ -233,6 +238,7 @@ impl<D: Disk> Log<D> {
                 ),
             };
         }
+        log.dir.leave_journal();
         log.guess_io_mode();
         // Damage that was found before and was not checked now.
         for range in file.iter().flat_map(|file| &file.faulty) {
@@ -348,15 +354,7 @@ impl<D: Disk> Log<D> {
         let file = self.dir.disk().open(&path, OpenOptions::CREATE).await;
         let file = file.map_err(io())?;
         for number in [last + 1, last + 2] {
-            let claim = Claim {
-                number,
-                confirmed: mark,
-                intended: mark,
-                digests_from: 0,
-                digests: Vec::new(),
-                partial: Vec::new(),
-                waypoints: self.progress.waypoints_before(mark),
-            };
+            let claim = Claim::confirming(number, mark, self.progress.waypoints_before(mark));
             file.write_at(claim.slot_offset(), vec![claim.encode(self.dir.seed())])
                 .await
                 .map_err(io())?;

@@ -107,6 +107,15 @@ impl<D: Disk> Relocation<D> {
     /// Without [`Relocation::lock`].
     pub async fn switch(&mut self) -> Result<(), StorageError> {
         assert!(self.lease.is_some(), "the log is closed");
+        let journal = self
+            .logs
+            .journal_of(self.source.parent().expect("a log has a parent"));
+        let settled = journal.settle(self.identity.topic_partition()).await;
+        settled.map_err(|it| it.at(&self.source))?;
+        if !(journal.old_entries(&self.logs.disk, &self.source).await?).is_empty() {
+            let reason = "has records only in the journal, so it must open before it can move";
+            return Err(StorageError::damaged(&self.source, reason));
+        }
         self.forget_changed_segments().await?;
         let (disk, placement) = (&self.logs.disk, self.logs.placement());
         let parent = &placement.dirs()[self.to].path;

@@ -1,7 +1,8 @@
 //! Syncs written records while jobs write more.
 //!
 //! During a sync, jobs that only write can run. So appends that must only be *written* do not wait
-//! for the disk. The next sync makes all their records durable together.
+//! for the disk. The next sync makes all their records durable together. If they are few, it uses
+//! the [`crate::journal`].
 //!
 //! # Why this is safe
 //! * A sync covers everything that was *written* when it started, and its claim says the same. A
@@ -12,13 +13,16 @@
 //! * [`AHEAD_BYTES_MAX`] limits the writes during a sync, so that the next claim has room for all
 //!   digests.
 
-use std::future::Future;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use env::Disk;
+use futures_util::future::BoxFuture;
 use types::mutant;
 
 use crate::claims::{Claim, DIGESTS_MAX, SECTOR};
-use crate::job::{Failure, JobOutcome, Syncing, is_full};
+use crate::job::{Failure, JobOutcome, Syncing, is_full, sync_both, write_claim};
+use crate::journal::{ENTRY_BYTES_MAX, Entry, SyncFiles};
 use crate::log::{Health, Log};
 use crate::state::Mark;
 use crate::tail::JOB_BYTES_MAX;
@@ -34,7 +38,8 @@ const _: () = assert!(
 /// The result of a sync. Pass it to [`Log::finish_sync`].
 pub struct SyncDone<D: Disk> {
     mark: Mark,
-    claim: Option<Claim>,
+    /// The number of its claim.
+    claim: Option<u64>,
     claims_file: Option<D::File>,
     dir_dirty: bool,
     failure: Option<Failure>,
@@ -52,9 +57,7 @@ impl<D: Disk> SyncDone<D> {
 impl<D: Disk> Log<D> {
     /// Syncs everything that is written now. Returns `None` if it is already durable, or if a job
     /// must run first. [`Log::start_job`] with `sync` does both.
-    pub fn start_sync(
-        &mut self,
-    ) -> Option<impl Future<Output = SyncDone<D>> + Send + 'static + use<D>> {
+    pub fn start_sync(&mut self) -> Option<BoxFuture<'static, SyncDone<D>>> {
         let (written, durable) = (self.progress.written().mark, self.progress.durable());
         let is_dir_changed = self.housekeeping.is_dir_changed();
         let is_possible = self.running.may_sync() && self.health == Health::Online;
@@ -65,24 +68,69 @@ impl<D: Disk> Log<D> {
         if writer.segment != written.segment {
             return None;
         }
-        let mut syncing = Syncing {
-            dir: self.dir.clone(),
-            data: Some(writer.file.clone()),
-            claims_file: self.write_files.claims().cloned(),
-            claim: (written != durable).then(|| self.progress.claim(durable, written, &[])),
-            dir_dirty: is_dir_changed,
+        let data = Some(writer.file.clone());
+        let sync = match self.sync_by_journal(durable, written) {
+            Some(sync) => sync,
+            None => Box::pin(sync_files(
+                written,
+                Syncing {
+                    dir: self.dir.clone(),
+                    data,
+                    claims_file: self.write_files.claims().cloned(),
+                    claim: (written != durable).then(|| self.progress.claim(durable, written, &[])),
+                    dir_dirty: is_dir_changed,
+                },
+            )),
         };
         self.running.start_sync(written);
-        Some(async move {
-            let failure = syncing.run().await.err();
+        Some(sync)
+    }
+
+    /// Gives the batches between the marks to the journal, if they are few and in memory.
+    fn sync_by_journal(&self, from: Mark, to: Mark) -> Option<BoxFuture<'static, SyncDone<D>>> {
+        let len = self.progress.unsynced_bytes();
+        let is_small = from.segment == to.segment && (1..=ENTRY_BYTES_MAX).contains(&len);
+        if !is_small || self.housekeeping.is_dir_changed() || !self.dir.journal()?.is_open() {
+            return None;
+        }
+        let batches = self.tail.bytes(to.segment, from.position, to.position);
+        if batches.iter().map(Bytes::len).sum::<usize>() != len as usize {
+            return None;
+        }
+        let files = self.write_files.share()?;
+        // The log can settle before its entry is durable, so the claim does not confirm `to`.
+        let claim = match mutant!("JRN-claim") {
+            true => Claim::confirming(self.progress.last_claim() + 1, to, Vec::new()),
+            false => self.progress.claim(from, to, &[]),
+        };
+        let (dir, number) = (self.dir.clone(), claim.number);
+        let (claims_file, seed) = (Some(files.1.clone()), dir.seed());
+        let settle: SyncFiles = Arc::new(move || {
+            let ((data, claims, permit), claim) = (files.clone(), claim.clone());
+            Box::pin(async move {
+                let _permit = permit;
+                write_claim(&claims, &claim, seed).await?;
+                sync_both(data, claims).await
+            })
+        });
+        Some(Box::pin(async move {
+            let (identity, name) = (dir.identity(), dir.path().file_name().unwrap_or_default());
+            let entry = Entry {
+                name: &*name.to_string_lossy(),
+                topic_id: identity.topic_id,
+                claim: number,
+                end: to,
+            };
+            let journal = dir.journal().expect("it is open");
+            let committed = journal.commit(identity.topic_partition(), entry, batches, settle);
             SyncDone {
-                mark: written,
-                claim: syncing.claim,
-                claims_file: syncing.claims_file,
-                dir_dirty: syncing.dir_dirty,
-                failure,
+                mark: to,
+                claim: Some(number),
+                claims_file,
+                dir_dirty: false,
+                failure: committed.await.err(),
             }
-        })
+        }))
     }
 
     /// Applies the result of a sync.
@@ -97,8 +145,8 @@ impl<D: Disk> Log<D> {
             // A job has failed meanwhile, so nothing counts as durable any more.
             None if self.health == Health::Offline => None,
             None => {
-                if let Some(claim) = done.claim {
-                    self.progress.claimed(claim.number);
+                if let Some(number) = done.claim {
+                    self.progress.claimed(number);
                 }
                 if done.dir_dirty {
                     self.housekeeping.dir_synced();
@@ -139,5 +187,19 @@ impl<D: Disk> Log<D> {
         let written = self.progress.written().mark.position;
         let ahead = (self.running.sync()).map_or(0, |mark| written.saturating_sub(mark.position));
         ahead < AHEAD_BYTES_MAX && !self.progress.unsynced().is_full()
+    }
+}
+
+async fn sync_files<D: Disk>(mark: Mark, mut syncing: Syncing<D>) -> SyncDone<D> {
+    let synced = match syncing.dir.settle().await {
+        Ok(()) => syncing.run().await,
+        failed => failed,
+    };
+    SyncDone {
+        mark,
+        claim: syncing.claim.map(|claim| claim.number),
+        claims_file: syncing.claims_file,
+        dir_dirty: syncing.dir_dirty,
+        failure: synced.err(),
     }
 }

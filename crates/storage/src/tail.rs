@@ -455,7 +455,8 @@ impl Tail {
         Some(out)
     }
 
-    fn bytes(&self, segment: i64, from: u32, to: u32) -> Vec<Bytes> {
+    /// The bytes of a segment between two positions, as far as they are in memory.
+    pub(crate) fn bytes(&self, segment: i64, from: u32, to: u32) -> Vec<Bytes> {
         let mut out: Vec<Bytes> = self
             .chunks
             .iter()

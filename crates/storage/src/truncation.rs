@@ -196,6 +196,7 @@ impl<D: Disk> Log<D> {
         state: &StateFile,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
+        self.dir.settle().await.map_err(|it| it.at(self.dir()))?;
         let state = Bytes::from(state.encode());
         self.dir.replace(names::STATE, state).await?;
         self.reopen(now).await

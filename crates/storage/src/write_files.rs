@@ -1,6 +1,8 @@
 //! The files that jobs of a log write to. They stay open between jobs. Also chooses between
 //! buffered and direct I/O.
 
+use std::sync::Arc;
+
 use env::{Disk, OpenMode};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -12,7 +14,7 @@ pub(crate) struct WriteFiles<D: Disk> {
     writer: Option<Writer<D>>,
     claims: Option<D::File>,
     /// Allows the two files to stay open.
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Arc<OwnedSemaphorePermit>>,
     /// The typical size of recent jobs.
     job_bytes: usize,
     /// The last segment that was, or may have been, written with direct I/O.
@@ -32,7 +34,10 @@ impl<D: Disk> WriteFiles<D> {
 
     /// Whether the files may stay open after the next job.
     pub(crate) fn may_stay_open(&mut self, budget: &FileBudget) -> bool {
-        self.permit = self.permit.take().or_else(|| budget.keep_writer());
+        self.permit = self
+            .permit
+            .take()
+            .or_else(|| budget.keep_writer().map(Arc::new));
         self.permit.is_some()
     }
 
@@ -43,6 +48,12 @@ impl<D: Disk> WriteFiles<D> {
 
     pub(crate) fn claims(&self) -> Option<&D::File> {
         self.claims.as_ref()
+    }
+
+    /// The open files with their permit, for somebody who keeps them open longer.
+    pub(crate) fn share(&self) -> Option<(D::File, D::File, Arc<OwnedSemaphorePermit>)> {
+        let data = self.writer.as_ref()?.file.clone();
+        Some((data, self.claims.clone()?, self.permit.clone()?))
     }
 
     pub(crate) fn set_writer(&mut self, writer: Option<Writer<D>>) {

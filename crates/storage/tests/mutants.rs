@@ -15,7 +15,7 @@ use common::{
     Fail, Log, MemDisk, Op, append, batch, config, create, dir, flush, identity, now, open,
     read_all,
 };
-use common::{follower, metadata_log};
+use common::{follower, journal, metadata_log};
 use env::{Disk, File, OpenOptions, Wall};
 use futures_util::FutureExt;
 use ottla_storage::dir::LogDir;
@@ -48,6 +48,22 @@ const MUTANTS: &[(&str, Check)] = &[
     ("CMP-18", what_was_deleted_is_not_replaced),
     ("CMP-19", compacted_histories),
     ("CMP-20", crashes_while_deleting),
+    ("JRN-claim", journal::crashes_while_the_journal_refuses),
+    (
+        "JRN-copy",
+        journal::each_block_of_the_journal_can_be_damaged,
+    ),
+    ("JRN-failed", journal::a_failed_sync_is_not_forgotten),
+    ("JRN-floor", journal::truncated_batches_do_not_come_back),
+    (
+        "JRN-new-log",
+        journal::a_new_log_does_not_get_the_batches_of_a_deleted_one,
+    ),
+    ("JRN-reuse", journal::crashes_while_the_ring_turns),
+    (
+        "JRN-settle",
+        journal::a_log_settles_before_its_state_changes,
+    ),
     ("OWN-19df9", a_log_in_a_failed_directory_gets_no_second_copy),
     (
         "OWN-1afff",

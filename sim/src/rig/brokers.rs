@@ -130,6 +130,7 @@ fn broker_config(
         open_mode: env::OpenMode::Buffered,
         limits: Limits {
             disk_reserve_bytes: 1 << 20,
+            journal_bytes: 1 << 20,
             ..Limits::default()
         },
         static_configs,

@@ -23,7 +23,7 @@ pub(super) fn round(search: &mut Search<'_>) {
     time(search);
 }
 
-const SWITCHES: [fn(&mut Scenario); 11] = [
+const SWITCHES: [fn(&mut Scenario); 12] = [
     |it| it.world.network = false,
     |it| it.world.disk_errors = false,
     |it| it.world.disk_slow = false,
@@ -39,6 +39,7 @@ const SWITCHES: [fn(&mut Scenario); 11] = [
     |it| it.cluster.shards = 1,
     |it| it.cluster.second_log_dir &= it.operator.is_some(),
     |it| it.cluster.open_files_max = None,
+    |it| it.cluster.journal_bytes = 0,
 ];
 
 fn clients(search: &mut Search<'_>) {

@@ -53,6 +53,11 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize, size: Size) -> Cluster {
         open_files_max: rng.chance(150_000).then(|| rng.magnitude(4, 30) as usize),
         begins_old: count > 1 && rng.chance(80_000),
         second_log_dir: count > 1 && rng.chance(200_000),
+        journal_bytes: if rng.coin() {
+            rng.magnitude(64 << 10, 1 << 20)
+        } else {
+            0
+        },
     }
 }
 

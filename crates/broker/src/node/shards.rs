@@ -3,13 +3,14 @@
 use std::future::poll_fn;
 use std::sync::Arc;
 
-use env::{Clock, Either, Env, Spawner, Task, race, watch};
+use env::{Clock, Either, Entropy, Env, Spawner, Task, race, watch};
 use group::GroupConfig;
 use metadata::Image;
 use storage::Logs;
 use tokio::sync::{mpsc, oneshot};
 use types::Mono;
 
+use super::fresh_id;
 use crate::cleaner::Cleaner;
 use crate::config::BrokerConfig;
 use crate::errands::Errands;
@@ -26,6 +27,8 @@ pub(super) struct Shards<E: Env> {
     pub first_batches: Arc<FirstBatches>,
     pub flight_recorder: Option<FlightRecorder>,
     tasks: Vec<<E::Spawner as Spawner>::Task>,
+    /// The writers of the journals. Each ends when its sender is dropped.
+    journals: Vec<(oneshot::Sender<()>, <E::Spawner as Spawner>::Task)>,
 }
 
 impl<E: Env> Shards<E> {
@@ -91,6 +94,7 @@ impl<E: Env> Shards<E> {
             first_batches: shard_config.first_batches,
             flight_recorder,
             tasks,
+            journals: start_journals(env, logs, config.limits.journal_bytes),
         }
     }
 
@@ -115,8 +119,28 @@ impl<E: Env> Shards<E> {
         for task in self.tasks {
             task.abort();
         }
+        for (keep_running, writer) in self.journals {
+            drop(keep_running);
+            race(writer.ended(), clock.sleep_until(deadline)).await;
+        }
         closed == Either::First(true)
     }
+}
+
+fn start_journals<E: Env>(
+    env: &E,
+    logs: &Logs<E::Disk>,
+    bytes: u64,
+) -> Vec<(oneshot::Sender<()>, <E::Spawner as Spawner>::Task)> {
+    let mut random = env.entropy().stream("journals", 0);
+    let dirs = logs.placement().dirs().iter().enumerate();
+    let start = |(index, _)| {
+        let writer = logs.journal_writer(index, env.clock().clone(), fresh_id(&mut random), bytes);
+        let (keep_running, stop) = oneshot::channel();
+        let run = Box::pin(writer.run(async { drop(stop.await) }));
+        (keep_running, env.spawner().spawn("journal", run))
+    };
+    dirs.filter(|(_, dir)| dir.is_online()).map(start).collect()
 }
 
 fn group_config(image: &Image) -> GroupConfig {

@@ -484,6 +484,11 @@ async fn verify_all(env: &TokioEnv, args: &Verify, output: Output) -> Result<Exi
     let is_running = has_notes && is_running(env, &dirs).await;
     if is_running {
         text.push_str("the node is running: notes are about files that it uses\n");
+    } else if has_notes && has_journal(env, &dirs).await {
+        text.push_str(
+            "the node did not stop cleanly: its newest records may be only in its journal, until \
+             it starts or `ottla log repair` runs\n",
+        );
     }
     let mut notes = 0;
     for row in &rows {
@@ -538,8 +543,7 @@ async fn repair_all(
     let dirs = logs(env, &args.dirs).await?;
     let mut plan = String::from("These logs will be repaired; damaged records stay damaged:\n");
     let mut rows = Vec::new();
-    let data_dirs = dirs.iter().filter_map(|dir| dir.parent());
-    for data_dir in data_dirs.collect::<BTreeSet<_>>() {
+    for data_dir in data_dirs(&dirs) {
         lock(env, data_dir).await?;
     }
     for dir in &dirs {
@@ -591,10 +595,23 @@ async fn repair_all(
     Ok(if damaged { Exit::Partial } else { Exit::Ok })
 }
 
+fn data_dirs(logs: &[PathBuf]) -> BTreeSet<&Path> {
+    logs.iter().filter_map(|dir| dir.parent()).collect()
+}
+
+async fn has_journal(env: &TokioEnv, logs: &[PathBuf]) -> bool {
+    for data_dir in data_dirs(logs) {
+        let entries = env.disk().list(data_dir).await.unwrap_or_default();
+        if (entries.iter()).any(|it| it.name.starts_with(names::JOURNAL_PREFIX)) {
+            return true;
+        }
+    }
+    false
+}
+
 /// Whether a node uses the data directory of one of these logs.
 async fn is_running(env: &TokioEnv, logs: &[PathBuf]) -> bool {
-    let data_dirs: BTreeSet<&Path> = logs.iter().filter_map(|dir| dir.parent()).collect();
-    for data_dir in data_dirs {
+    for data_dir in data_dirs(logs) {
         // A node has made the file. A directory without it must stay unchanged.
         if data_dir.join(LOCK).exists()
             && let Err(error) = env.disk().lock_dir(data_dir).await

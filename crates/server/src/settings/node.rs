@@ -108,6 +108,7 @@ pub(crate) fn broker_config(
             fetch_bytes_max: positive(broker.fetch_max_bytes),
             fetch_sessions_max: positive(broker.max_incremental_fetch_session_cache_slots),
             decompressed_bytes_max: positive(broker.max_decompressed_message_bytes),
+            journal_bytes: u64::try_from(broker.disk_journal_bytes).unwrap_or(0),
             disk_reserve_bytes: u64::try_from(broker.disk_reserve_bytes).unwrap_or(0),
             ..Limits::default()
         },

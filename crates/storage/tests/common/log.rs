@@ -24,7 +24,7 @@ pub struct Log<D: Disk> {
 }
 
 impl<D: Disk> Log<D> {
-    fn new(log: storage::Log<D>, state: LogState) -> Log<D> {
+    pub fn new(log: storage::Log<D>, state: LogState) -> Log<D> {
         Log {
             log,
             state,
@@ -52,6 +52,10 @@ impl<D: Disk> Log<D> {
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let (log, recovered) = storage::Log::open(disk, dir, identity, config, now).await?;
         Ok((Log::new(log, recovered.state.clone()), recovered))
+    }
+
+    pub fn into_inner(self) -> storage::Log<D> {
+        self.log
     }
 
     pub fn epochs(&self) -> &EpochCache {

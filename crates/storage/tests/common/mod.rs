@@ -11,6 +11,7 @@ pub mod checkpoints;
 pub mod compaction;
 pub mod enumerator;
 pub mod follower;
+pub mod journal;
 pub mod metadata_log;
 pub mod ten;
 

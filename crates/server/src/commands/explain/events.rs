@@ -64,6 +64,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Please report it, with this line and the archive of `ottla doctor bundle`.";
     "internal_topic_missing" "The topic for groups or transactions cannot be created, so these do not work yet."
         "Start all brokers, or lower offsets.topic.replication.factor and transaction.state.log.replication.factor.";
+    "journal_paused" "The node cannot write its journal. Each log syncs its own files, which is slower and loses nothing."
+        "Check the free space and the health of the disk. The node tries again by itself.";
     "keys_reload_failed" "New certificates or keys cannot be read. The old ones stay in use."
         "Correct the file or the server that the message names. The node tries again.";
     "leftover_log" "A directory of a log is no longer used, and was not deleted."

@@ -1,0 +1,136 @@
+//! The bytes of a journal.
+//!
+//! A *group* has the entries of one sync. It begins at a block boundary, so no write touches an
+//! earlier group. Its *position* counts the bytes of all groups before it. The file has two rings,
+//! `stride` bytes apart, with the same groups.
+//!
+//! A group begins with the id of its file. The id is random, because producers choose most bytes of
+//! a file, and could otherwise forge a group.
+
+use bytes::{Buf, BufMut, Bytes};
+use types::{NextOffset, Uuid};
+
+use crate::state::Mark;
+use crate::tail::BLOCK;
+
+const HEADER: usize = 16 + 8 + 8 + 4 + 4;
+const CRC: usize = 4;
+const ENTRY_HEADER: usize = 2 + 16 + 8 + (8 + 8 + 4 + 4) + 4;
+
+/// Describes the batches of one sync of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Entry<Name> {
+    /// The directory of the log.
+    pub(crate) name: Name,
+    pub(crate) topic_id: Uuid,
+    /// The number of the claim that the entry stands for.
+    pub(crate) claim: u64,
+    /// The end of the batches.
+    pub(crate) end: Mark,
+}
+
+impl Entry<&str> {
+    pub(super) fn len(&self, batches: &[Bytes]) -> usize {
+        ENTRY_HEADER + self.name.len() + batches.iter().map(Bytes::len).sum::<usize>()
+    }
+
+    pub(super) fn encode(&self, batches: &[Bytes], out: &mut Vec<u8>) {
+        out.put_u16(self.name.len() as u16);
+        out.put_slice(&self.topic_id.0);
+        out.put_u64(self.claim);
+        out.put_i64(self.end.offset.0);
+        out.put_i64(self.end.segment);
+        out.put_u32(self.end.position);
+        out.put_u32(self.end.chain);
+        out.put_u32(batches.iter().map(Bytes::len).sum::<usize>() as u32);
+        out.put_slice(self.name.as_bytes());
+        for part in batches {
+            out.put_slice(part);
+        }
+    }
+}
+
+impl Entry<String> {
+    /// Takes the next entry and its batches from `bytes`.
+    pub(super) fn decode(bytes: &mut Bytes) -> Option<(Entry<String>, Bytes)> {
+        let mut header = take(bytes, ENTRY_HEADER)?;
+        let name_len = usize::from(header.get_u16());
+        let (topic_id, claim) = (Uuid(header.get_u128().to_be_bytes()), header.get_u64());
+        let end = Mark {
+            offset: NextOffset(header.get_i64()),
+            segment: header.get_i64(),
+            position: header.get_u32(),
+            chain: header.get_u32(),
+        };
+        let len = Some(header.get_u32()).filter(|len| *len <= end.position)?;
+        let entry = Entry {
+            name: String::from_utf8(take(bytes, name_len)?.to_vec()).ok()?,
+            topic_id,
+            claim,
+            end,
+        };
+        Some((entry, take(bytes, len as usize)?))
+    }
+}
+
+fn take(bytes: &mut Bytes, len: usize) -> Option<Bytes> {
+    (len <= bytes.len()).then(|| bytes.split_to(len))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Group {
+    pub(super) position: u64,
+    /// The logs of all groups before this position have settled.
+    pub(super) settled: u64,
+    pub(super) stride: u32,
+}
+
+impl Group {
+    /// The size of a group with so many bytes of entries.
+    pub(super) fn len(entries: usize) -> u64 {
+        (HEADER + entries + CRC).next_multiple_of(BLOCK as usize) as u64
+    }
+
+    pub(super) fn encode(&self, id: Uuid, entries: &[u8]) -> Bytes {
+        let len = Group::len(entries.len()) as usize;
+        let mut out = Vec::with_capacity(len);
+        out.put_slice(&id.0);
+        out.put_u64(self.position);
+        out.put_u64(self.settled);
+        out.put_u32(self.stride);
+        out.put_u32(entries.len() as u32);
+        out.put_slice(entries);
+        let crc = crc_fast::crc32_iscsi(&out);
+        out.put_u32(crc);
+        out.resize(len, 0);
+        out.into()
+    }
+
+    /// The group at the start of `bytes`, with its entries, if it is complete.
+    pub(super) fn decode(id: Uuid, bytes: &Bytes) -> Option<(Group, Bytes)> {
+        let mut header = bytes.get(..HEADER)?.strip_prefix(&id.0)?;
+        let group = Group {
+            position: header.get_u64(),
+            settled: header.get_u64(),
+            stride: header.get_u32(),
+        };
+        let end = HEADER + header.get_u32() as usize;
+        let (body, rest) = bytes.split_at_checked(end)?;
+        rest.starts_with(&crc_fast::crc32_iscsi(body).to_be_bytes())
+            .then(|| (group, bytes.slice(HEADER..end)))
+    }
+}
+
+/// The name of the journal with this id.
+pub(super) fn file_name(id: Uuid) -> String {
+    format!(
+        "{}{:032x}",
+        crate::names::JOURNAL_PREFIX,
+        u128::from_be_bytes(id.0)
+    )
+}
+
+pub(super) fn id_of(file_name: &str) -> Option<Uuid> {
+    let digits = file_name.strip_prefix(crate::names::JOURNAL_PREFIX)?;
+    Some(Uuid(u128::from_str_radix(digits, 16).ok()?.to_be_bytes()))
+}

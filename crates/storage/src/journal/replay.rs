@@ -1,0 +1,262 @@
+//! Reads the journals that earlier processes have left, and gives each log its entries back.
+//!
+//! The entries wait in memory until their log is opened. The files are deleted when all are used.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use env::{Disk, File, OpenOptions, SyncKind};
+use types::{Uuid, mutant, sometimes};
+
+use super::format::{Group, id_of};
+use super::{Entry, Journal, follows};
+use crate::claims::{Claim, Claims};
+use crate::error::StorageError;
+use crate::job::is_starved;
+use crate::log::Log;
+use crate::log_dir::{read_state, set_aside};
+use crate::logs::Logs;
+use crate::proof::{Waypoint, Waypoints};
+use crate::state::{Mark, StateFile};
+use crate::tail::BLOCK;
+use crate::{files, names};
+
+const PIECE_BYTES: usize = 1 << 20;
+
+impl<D: Disk> Log<D> {
+    /// Writes the log's batches from the journal to its segment again. Returns the claims with what
+    /// the entries prove. `state` is `None` if `log-state` is damaged.
+    pub(crate) async fn replay_journal(
+        &self,
+        state: Option<&StateFile>,
+        claims: Claims,
+    ) -> Result<Claims, StorageError> {
+        let Some(journal) = self.dir.journal() else {
+            return Ok(claims);
+        };
+        let newest = match &claims {
+            Claims::Intact(claim) => claim.as_ref(),
+            Claims::Damaged => None,
+        };
+        // Without `log-state`, only entries after the newest claim are surely not outdated.
+        let known = (state.map(|it| (it.claims_floor, it.recovery)))
+            .or(newest.map(|it| (it.number, it.confirmed)));
+        let mut entries = journal.old_entries(self.dir.disk(), self.dir()).await?;
+        let topic_id = self.identity().topic_id;
+        entries.retain(|(entry, _)| known.is_some_and(|it| is_needed(entry, topic_id, it)));
+        let Some((last, _)) = entries.last() else {
+            return Ok(claims);
+        };
+        sometimes!(Common: "recovery replays the journal");
+        write_again(self.dir.disk(), self.dir(), &entries).await?;
+        if newest.is_some_and(|it| it.number > last.claim) {
+            return Ok(claims);
+        }
+        let known = newest.filter(|it| it.intended.segment == last.end.segment);
+        let known = (known.into_iter()).flat_map(|it| it.waypoints.iter().copied());
+        let ends = entries.iter().map(|(entry, _)| Waypoint::from(entry.end));
+        let waypoints: Waypoints = BTreeSet::from_iter(known.chain(ends)).into_iter().collect();
+        let waypoints = waypoints.before(last.end.position);
+        Ok(Claims::Intact(Some(Claim::confirming(
+            last.claim, last.end, waypoints,
+        ))))
+    }
+}
+
+impl<D: Disk> Logs<D> {
+    /// Renames a log that is not open, as [`set_aside`] does. An operator may want its records, so
+    /// it gets those of the journal first.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub async fn set_aside(
+        &self,
+        dir: &Path,
+        topic_id: Option<Uuid>,
+    ) -> Result<PathBuf, StorageError> {
+        let journal = self.journal_of(dir.parent().expect("a log has a parent"));
+        let mut entries = journal.old_entries(&self.disk, dir).await?;
+        if !entries.is_empty()
+            && let Some(state) = read_state(&self.disk, dir).await?
+        {
+            let known = (state.claims_floor, state.recovery);
+            entries.retain(|(entry, _)| is_needed(entry, state.identity.topic_id, known));
+            write_again(&self.disk, dir, &entries).await?;
+        }
+        let to = set_aside(&self.disk, dir, topic_id).await?;
+        journal.drop_old_entries(&dir.file_name().unwrap_or_default().to_string_lossy());
+        Ok(to)
+    }
+}
+
+/// Whether a log needs an entry. Its files have the claims up to `floor`, and batches up to `end`.
+fn is_needed(entry: &Entry<String>, topic_id: Uuid, (floor, end): (u64, Mark)) -> bool {
+    let is_current = follows(floor, entry.claim) && entry.end.offset > end.offset;
+    entry.topic_id == topic_id && (is_current || mutant!("JRN-floor"))
+}
+
+/// Writes even what the segment seems to have, because the page cache can be wrong after a failed
+/// sync.
+async fn write_again<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    entries: &[(Entry<String>, Bytes)],
+) -> Result<(), StorageError> {
+    let Some((last, _)) = entries.last() else {
+        return Ok(());
+    };
+    let path = dir.join(names::segment_file(last.end.segment, names::LOG));
+    let file = match disk.open(&path, files::WRITE).await {
+        // The claim then shows that the records are missing.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => opened.map_err(StorageError::io(&path))?,
+    };
+    let start = |(entry, batches): &(Entry<String>, Bytes)| {
+        u64::from(entry.end.position) - batches.len() as u64
+    };
+    for run in entries.chunk_by(|a, b| u64::from(a.0.end.position) == start(b)) {
+        let batches = run.iter().map(|(_, batches)| batches.clone());
+        file.write_at(start(&run[0]), batches.collect())
+            .await
+            .map_err(StorageError::io(&path))?;
+    }
+    file.sync(SyncKind::Data)
+        .await
+        .map_err(StorageError::io(&path))
+}
+
+impl Journal {
+    /// The entries of earlier processes for the log in `dir`, including outdated ones.
+    pub(crate) async fn old_entries<D: Disk>(
+        &self,
+        disk: &D,
+        dir: &Path,
+    ) -> Result<Vec<(Entry<String>, Bytes)>, StorageError> {
+        self.load(disk).await?;
+        let name = dir.file_name().unwrap_or_default().to_string_lossy();
+        Ok((self.lock().old_entries.get(&*name).cloned()).unwrap_or_default())
+    }
+
+    pub(super) fn drop_old_entries(&self, name: &str) {
+        if self.lock().old_entries.remove(name).is_some() {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Returns whether the files of earlier processes are gone.
+    pub(super) async fn delete_old_files<D: Disk>(&self, disk: &D) -> bool {
+        // If they cannot be read, no log opens, and each tells why.
+        let Ok(paths) = self.load(disk).await else {
+            return false;
+        };
+        let mut are_gone = self.lock().old_entries.is_empty();
+        for path in paths {
+            are_gone = are_gone && files::remove(disk, path).await.is_ok();
+        }
+        are_gone
+    }
+
+    /// Reads the files of earlier processes, once. Returns their paths.
+    pub(crate) async fn load<D: Disk>(&self, disk: &D) -> Result<&Vec<PathBuf>, StorageError> {
+        let load = || Box::pin(self.read_all(disk));
+        let loaded = self.old_files.get_or_try_init(load).await?.as_ref();
+        loaded.map_err(|path| StorageError::damaged(path, DAMAGED))
+    }
+
+    async fn read_all<D: Disk>(
+        &self,
+        disk: &D,
+    ) -> Result<Result<Vec<PathBuf>, PathBuf>, StorageError> {
+        let listing = match disk.list(&self.dir).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            listing => listing.map_err(StorageError::io(&self.dir))?,
+        };
+        let (mut paths, mut by_log) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for file in &listing {
+            let Some(id) = id_of(&file.name) else {
+                continue;
+            };
+            let path = self.dir.join(&file.name);
+            let content = Content::read(disk, &path).await;
+            let Some(entries) = content.map_err(StorageError::io(&path))?.entries(id) else {
+                return Ok(Err(path));
+            };
+            for (entry, batches) in entries {
+                let of_log = by_log.entry(entry.name.clone()).or_default();
+                of_log.push((entry, batches));
+            }
+            paths.push(path);
+        }
+        let names: BTreeSet<_> = listing.iter().map(|it| &it.name).collect();
+        by_log.retain(|name, entries| {
+            entries.sort_by_key(|(entry, _)| entry.claim);
+            names.contains(name)
+        });
+        self.lock().old_entries = by_log;
+        Ok(Ok(paths))
+    }
+}
+
+const DAMAGED: &str = "both copies of a part of the journal are damaged, so any log in this directory \
+    may lack its newest records: see \"A damaged journal\" in docs/operating/disks.md";
+
+/// The bytes of a file, with zeros in the place of blocks that cannot be read.
+struct Content {
+    bytes: Bytes,
+    unreadable: BTreeSet<u64>,
+}
+
+impl Content {
+    async fn read<D: Disk>(disk: &D, path: &Path) -> io::Result<Content> {
+        let file = disk.open(path, OpenOptions::READ).await?;
+        let (mut bytes, mut unreadable) = (Vec::new(), BTreeSet::new());
+        // After an error, the piece is read block by block.
+        let (len, mut careful_to) = (file.len().await?, 0);
+        while (bytes.len() as u64) < len {
+            let at = bytes.len();
+            let piece = if at < careful_to {
+                BLOCK as usize
+            } else {
+                PIECE_BYTES
+            };
+            match file.read_at(at as u64, piece).await {
+                Ok(read) => bytes.extend_from_slice(&read),
+                Err(error) if is_starved(&error) => return Err(error),
+                Err(_) if at >= careful_to => {
+                    careful_to = at + PIECE_BYTES;
+                    continue;
+                }
+                Err(_) => drop(unreadable.insert(at as u64)),
+            }
+            bytes.resize(len.min((at + piece) as u64) as usize, 0);
+        }
+        let bytes = bytes.into();
+        Ok(Content { bytes, unreadable })
+    }
+
+    /// The entries that logs may need. `None` if some are missing.
+    fn entries(&self, id: Uuid) -> Option<Vec<(Entry<String>, Bytes)>> {
+        let blocks = (0..self.bytes.len()).step_by(BLOCK as usize);
+        let groups = blocks.filter_map(|at| Group::decode(id, &self.bytes.slice(at..)));
+        let groups: BTreeMap<_, _> = groups.map(|it| (it.0.position, it)).collect();
+        let Some((_, (newest, _))) = groups.last_key_value() else {
+            return (self.unreadable.len() < 2).then(Vec::new);
+        };
+        // A still newer group could be there.
+        let copy_of = |at: &u64| at + u64::from(newest.stride);
+        if (self.unreadable.iter()).any(|at| self.unreadable.contains(&copy_of(at))) {
+            return None;
+        }
+        let (mut position, mut entries) = (newest.settled, Vec::new());
+        while position <= newest.position {
+            let mut rest = groups.get(&position)?.1.clone();
+            position += Group::len(rest.len());
+            while !rest.is_empty() {
+                entries.push(Entry::decode(&mut rest)?);
+            }
+        }
+        Some(entries)
+    }
+}

@@ -1,0 +1,265 @@
+//! Checks of the journal. `journal.rs` runs them as they are, and `mutants.rs` with planted bugs.
+
+use std::future::{Future, pending};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use env::{Clock, Disk, EntryKind, Wall};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
+use storage::{JobOutcome, LogConfig, LogIdentity, Logs, StorageError};
+use tokio::sync::oneshot;
+use types::{Mono, NextOffset, Offset, PartitionIndex, Uuid};
+
+use super::enumerator::{Story, each_crash, empty, judge};
+use super::{
+    Crash, Fail, Log, MemDisk, append, batch, config, flush, identity, now, open, read_all, storage,
+};
+
+pub const BLOCK: usize = 4096;
+/// Two rings of eight blocks.
+const JOURNAL_BYTES: u64 = 16 * BLOCK as u64;
+/// The distance between the two copies of a group.
+pub const STRIDE: usize = 11 * BLOCK;
+
+/// Its timers never fire, so logs settle only when the ring is half full.
+#[derive(Clone)]
+struct Stopped;
+
+impl Clock for Stopped {
+    fn mono(&self) -> Mono {
+        Mono(0)
+    }
+
+    fn wall(&self) -> Wall {
+        Wall(0)
+    }
+
+    fn sleep_until(&self, _: Mono) -> impl Future<Output = ()> + Send + 'static {
+        pending()
+    }
+}
+
+/// A log directory with its journal.
+pub struct Node {
+    pub disk: MemDisk,
+    pub logs: Logs<MemDisk>,
+    writer: BoxFuture<'static, ()>,
+    stop: oneshot::Sender<()>,
+    batches: u64,
+}
+
+impl Node {
+    pub fn start(disk: MemDisk) -> Node {
+        let logs = Logs::new(disk.clone(), "/data".into(), 1000);
+        let id = Uuid(u128::from(disk.calls()).to_be_bytes());
+        let (stop, stopped) = oneshot::channel();
+        let writer = logs.journal_writer(0, Stopped, id, JOURNAL_BYTES);
+        let writer = writer.run(stopped.map(drop)).boxed();
+        let mut node = Node {
+            disk,
+            logs,
+            writer,
+            stop,
+            batches: 0,
+        };
+        node.run_writer();
+        node
+    }
+
+    pub fn run_writer(&mut self) {
+        for _ in 0..4 {
+            assert!((&mut self.writer).now_or_never().is_none());
+        }
+    }
+
+    pub fn stop(self) {
+        drop(self.stop);
+        now(self.writer);
+    }
+
+    pub fn try_open(&self, partition: i32) -> Result<Log<MemDisk>, StorageError> {
+        let identity = LogIdentity {
+            partition: PartitionIndex(partition),
+            ..identity()
+        };
+        // The clock runs backwards.
+        let wall = Wall(1_000_000 - self.disk.calls() as i64);
+        let (log, recovered) = now(self.logs.open(identity, settings(), wall))?;
+        assert_eq!(recovered.alarms, [""; 0]);
+        Ok(Log::new(log, recovered.state))
+    }
+
+    /// A log with one synced batch. So its files are open, and it can use the journal.
+    pub fn open(&mut self, partition: i32, story: &mut Story) -> Log<MemDisk> {
+        let mut log = self.try_open(partition).unwrap();
+        self.write(&mut log, 100, story);
+        flush(&mut log, true);
+        log
+    }
+
+    pub fn write(&mut self, log: &mut Log<MemDisk>, size: usize, story: &mut Story) {
+        self.batches += 1;
+        (story.appended).push(append(log, &batch(self.batches, 1, size, 100), 0));
+        assert_eq!(flush(log, false).unwrap().error, None);
+    }
+
+    /// Syncs the logs at the same time.
+    pub fn sync(&mut self, logs: &mut [Log<MemDisk>]) -> Vec<JobOutcome> {
+        let mut syncs = join_all(logs.iter_mut().map(|log| log.start_sync().unwrap()));
+        let done = (&mut syncs).now_or_never().unwrap_or_else(|| {
+            self.run_writer();
+            now(syncs)
+        });
+        let done = logs.iter_mut().zip(done);
+        done.map(|(log, done)| log.finish_sync(done)).collect()
+    }
+
+    /// Writes and syncs one batch.
+    pub fn commit(&mut self, log: &mut Log<MemDisk>, size: usize, story: &mut Story) {
+        self.write(log, size, story);
+        let outcome = self.sync(std::slice::from_mut(log)).remove(0);
+        assert_eq!(
+            (outcome.error, outcome.durable),
+            (None, log.log_end_offset())
+        );
+        story.durable.push((self.disk.op_count(), outcome.durable));
+    }
+
+    /// The disk after a power loss that keeps nothing unsynced.
+    pub fn lose_power(&self) -> MemDisk {
+        let base = empty();
+        for entry in now(self.disk.list(Path::new("/data"))).unwrap() {
+            if entry.kind == EntryKind::Directory {
+                now(base.create_dir_all(&Path::new("/data").join(entry.name))).unwrap();
+            }
+        }
+        Crash::new(&base, &self.disk.ops()).rebuild(|_| false)
+    }
+}
+
+pub fn settings() -> LogConfig {
+    LogConfig {
+        tail_cache_bytes: 1 << 20,
+        ..config()
+    }
+}
+
+pub fn journals(disk: &MemDisk) -> Vec<PathBuf> {
+    let names = disk.names(Path::new("/data")).into_iter();
+    let names = names.filter(|name| name.starts_with(storage::names::JOURNAL_PREFIX));
+    names.map(|name| Path::new("/data").join(name)).collect()
+}
+
+/// A log whose last two batches are durable only in the journal, in its first two blocks.
+pub fn unsettled() -> (Node, Log<MemDisk>, Story) {
+    let (mut node, mut story) = (Node::start(empty()), Story::default());
+    let mut log = node.open(0, &mut story);
+    node.commit(&mut log, 300, &mut story);
+    node.commit(&mut log, 400, &mut story);
+    (node, log, story)
+}
+
+pub fn assert_complete(disk: &MemDisk, story: &Story) {
+    judge(disk, &settings(), story, usize::MAX).unwrap();
+}
+
+/// The ring is used more than once, beside another log, a write too large for it, and a roll.
+pub fn crashes_while_the_ring_turns() {
+    let (mut node, mut story) = (Node::start(empty()), Story::default());
+    let (mut log, mut other) = (
+        node.open(0, &mut story),
+        node.open(1, &mut Story::default()),
+    );
+    let from = node.disk.op_count();
+    node.commit(&mut log, 100, &mut story);
+    for _ in 0..9 {
+        node.commit(&mut other, 50, &mut Story::default());
+    }
+    for size in [300, 9_000, 200] {
+        node.commit(&mut log, size, &mut story);
+    }
+    let disk = node.disk.clone();
+    node.stop();
+    let judge = |disk: &MemDisk, ops| judge(disk, &settings(), &story, ops);
+    each_crash("ring", &disk, from, judge).unwrap();
+}
+
+/// The entry is too large for a group.
+pub fn crashes_while_the_journal_refuses() {
+    let (mut node, mut story) = (Node::start(empty()), Story::default());
+    let config = LogConfig {
+        segment_bytes: 1 << 20,
+        ..settings()
+    };
+    let mut log = node.open(0, &mut story);
+    log.set_config(config.clone());
+    node.write(&mut log, 9_000, &mut story);
+    let from = node.disk.op_count();
+    assert_eq!(node.sync(&mut [log])[0].error, None);
+    let judge = |disk: &MemDisk, ops| judge(disk, &config, &story, ops);
+    each_crash("refused", &node.disk, from, judge).unwrap();
+}
+
+pub fn a_log_settles_before_its_state_changes() {
+    let (node, mut log, mut story) = unsettled();
+    assert!(log.delete_records_before(Offset(1)));
+    flush(&mut log, false);
+    story.starts.push((0, 0, Offset(1)));
+    assert_complete(&node.lose_power(), &story);
+}
+
+/// Syncs other batches at the places of the two in the journal, without the journal.
+fn is_not_overwritten(mut node: Node, mut log: Log<MemDisk>) {
+    node.write(&mut log, 900, &mut Story::default());
+    flush(&mut log, true);
+    let expected = read_all(&log, Offset(0), 1 << 20).unwrap();
+    let (log, _) = open(&node.lose_power(), &settings()).unwrap();
+    assert_eq!(read_all(&log, Offset(0), 1 << 20).unwrap(), expected);
+}
+
+pub fn truncated_batches_do_not_come_back() {
+    let (node, log, _) = unsettled();
+    let (log, _) = now(log.truncate(NextOffset(1))).unwrap();
+    is_not_overwritten(node, log);
+}
+
+pub fn a_new_log_does_not_get_the_batches_of_a_deleted_one() {
+    let (node, log, _) = unsettled();
+    now(node.logs.delete(log.into_inner())).unwrap();
+    let log = node.try_open(0).unwrap();
+    is_not_overwritten(node, log);
+}
+
+/// The next sync of the segment would succeed, although its data is lost.
+pub fn a_failed_sync_is_not_forgotten() {
+    let (mut node, mut log, mut story) = unsettled();
+    node.write(&mut log, 100, &mut story);
+    node.disk.drop_on_failed_sync(true);
+    node.disk.fail(Some(Fail {
+        from: 0,
+        count: u64::MAX,
+        kind: ErrorKind::Other,
+        partial: false,
+        only: Some("sync"),
+    }));
+    assert!(flush(&mut log, true).unwrap().error.is_some());
+    node.disk.fail(None);
+    drop(log);
+    assert!(node.try_open(0).is_err());
+    let disk = node.disk.clone();
+    node.stop();
+    assert_complete(&disk, &story);
+}
+
+pub fn each_block_of_the_journal_can_be_damaged() {
+    let (node, _log, story) = unsettled();
+    for at in [0, BLOCK, STRIDE, STRIDE + BLOCK] {
+        let disk = node.lose_power();
+        disk.damage(&journals(&disk)[0], |bytes| bytes[at + 100] ^= 1);
+        assert_complete(&disk, &story);
+        let disk = node.lose_power();
+        disk.unreadable(&journals(&disk)[0], Some(at..at + 512));
+        assert_complete(&disk, &story);
+    }
+}

@@ -1,0 +1,148 @@
+//! Tests the journal with several logs, crashes, damage and a full disk.
+
+#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+
+mod common;
+
+use common::enumerator::{Story, empty};
+use common::journal::{self, BLOCK, Node, STRIDE, assert_complete, journals, unsettled};
+use common::{Op, now};
+use env::{Disk, Wall};
+use ottla_storage::placement::DataDir;
+use ottla_storage::{Logs, StorageError};
+use types::{NextOffset, Uuid};
+
+#[test]
+fn one_sync_serves_many_logs() {
+    let (mut node, story) = (Node::start(empty()), &mut Story::default());
+    let mut logs: Vec<_> = (0..20).map(|it| node.open(it, story)).collect();
+    for log in &mut logs {
+        node.write(log, 100, story);
+    }
+    let before = node.disk.op_count();
+    assert!(
+        node.sync(&mut logs)
+            .iter()
+            .all(|it| it.durable == NextOffset(2))
+    );
+    let ops = &node.disk.ops()[before..];
+    assert_eq!(
+        ops.iter()
+            .filter(|op| matches!(op, Op::Sync { .. }))
+            .count(),
+        1
+    );
+
+    let mut node = Node::start(node.lose_power());
+    for partition in 0..20 {
+        assert_eq!(journals(&node.disk).len(), 1, "a log still needs it");
+        assert_eq!(
+            node.try_open(partition).unwrap().log_end_offset(),
+            NextOffset(2)
+        );
+        node.run_writer();
+    }
+    assert!(journals(&node.disk).is_empty());
+}
+
+#[test]
+fn crashes_while_the_ring_turns() {
+    journal::crashes_while_the_ring_turns();
+}
+
+#[test]
+fn crashes_while_the_journal_refuses() {
+    journal::crashes_while_the_journal_refuses();
+}
+
+#[test]
+fn a_log_that_is_set_aside_gets_its_records_first() {
+    let (node, _log, story) = unsettled();
+    let mut node = Node::start(node.lose_power());
+    let to = now(node.logs.set_aside(&common::dir(), None)).unwrap();
+    node.run_writer();
+    assert!(journals(&node.disk).is_empty());
+    now(node.disk.rename(&to, &common::dir())).unwrap();
+    assert_complete(&node.disk, &story);
+}
+
+#[test]
+fn a_log_does_not_move_without_its_records() {
+    let (node, _log, _) = unsettled();
+    let dirs = ["/data", "/more"].map(|path| DataDir::new(path.into(), Some(Uuid::ZERO)));
+    let logs = Logs::in_dirs(node.lose_power(), dirs.into(), 1000);
+    let mut relocation = now(logs.relocate(common::identity(), 1)).unwrap();
+    now(relocation.lock());
+    let error = now(relocation.switch()).unwrap_err().to_string();
+    assert!(error.contains("only in the journal"), "{error}");
+}
+
+#[test]
+fn a_log_settles_before_its_state_changes() {
+    journal::a_log_settles_before_its_state_changes();
+}
+
+#[test]
+fn outdated_entries_are_not_replayed() {
+    journal::truncated_batches_do_not_come_back();
+    journal::a_new_log_does_not_get_the_batches_of_a_deleted_one();
+}
+
+#[test]
+fn a_failed_sync_is_not_forgotten() {
+    journal::a_failed_sync_is_not_forgotten();
+}
+
+#[test]
+fn each_block_of_the_journal_can_be_damaged() {
+    journal::each_block_of_the_journal_can_be_damaged();
+}
+
+#[test]
+fn no_log_opens_if_both_copies_of_a_group_are_damaged() {
+    let (node, _log, _) = unsettled();
+    let disk = node.lose_power();
+    disk.damage(&journals(&disk)[0], |bytes| {
+        bytes[..BLOCK].fill(0);
+        bytes[STRIDE..][..BLOCK].fill(0);
+    });
+    let node = Node::start(disk.clone());
+    assert!(matches!(
+        node.try_open(0),
+        Err(StorageError::Damaged { .. })
+    ));
+    let replaced = node
+        .logs
+        .replace(common::identity(), common::config(), Wall(0));
+    assert!(now(replaced).is_err() && !disk.names(&common::dir()).is_empty());
+    assert_eq!(journals(&disk).len(), 1);
+}
+
+#[test]
+fn a_stop_leaves_no_journal() {
+    let (node, log, story) = unsettled();
+    now(log.close()).unwrap();
+    let disk = node.disk.clone();
+    node.stop();
+    assert!(journals(&disk).is_empty());
+    assert_complete(&disk, &story);
+}
+
+#[test]
+fn a_full_disk_gets_the_space_back() {
+    let (mut node, mut log, mut story) = unsettled();
+    node.logs.set_full(0, true);
+    node.run_writer();
+    assert!(journals(&node.disk).is_empty());
+    node.commit(&mut log, 100, &mut story);
+    assert_complete(&node.lose_power(), &story);
+}
+
+#[test]
+fn logs_sync_their_own_files_if_the_journal_cannot_grow() {
+    let (mut node, mut log, mut story) = unsettled();
+    node.disk.set_free(0);
+    node.commit(&mut log, 100, &mut story);
+    assert!(journals(&node.disk).is_empty());
+    assert_complete(&node.lose_power(), &story);
+}
