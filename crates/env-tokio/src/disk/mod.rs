@@ -4,11 +4,12 @@
 //! run on the calling thread, because they only copy memory and a thread switch would cost more.
 //! [`DiskOptions`] has the limits, and docs/decisions/0003-disk-threads.md has the measurements.
 //!
-//! [`file`] reads and writes, [`sync`] syncs (with group commit), and [`buffers`] has the memory
-//! for reads.
+//! [`file`] reads and writes, [`sync`] syncs (with group commit), [`buffers`] has the memory for
+//! reads, and [`reclaim`] frees deleted files.
 
 mod buffers;
 mod file;
+mod reclaim;
 mod sync;
 
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ pub use self::file::TokioFile;
 
 use self::buffers::Buffers;
 use self::file::OpenFile;
+use self::reclaim::Reclaimer;
 use self::sync::Volume;
 use crate::pool::Pool;
 
@@ -81,6 +83,7 @@ struct Shared {
     options: DiskOptions,
     pool: Pool,
     buffers: Arc<Buffers>,
+    reclaimer: Reclaimer,
     /// By device number.
     volumes: Mutex<BTreeMap<u64, Arc<Volume>>>,
     locks: Mutex<Vec<OwnedFd>>,
@@ -96,6 +99,7 @@ impl TokioDisk {
             shared: Arc::new(Shared {
                 pool: Pool::new("ottla-disk", options.threads_max, options.queue_max),
                 buffers: Arc::new(Buffers::new(options.buffers_kept_bytes_max)),
+                reclaimer: Reclaimer::new(),
                 volumes: Mutex::default(),
                 locks: Mutex::default(),
                 open_files: Arc::default(),
@@ -232,11 +236,15 @@ impl Disk for TokioDisk {
         to: &Path,
     ) -> impl Future<Output = io::Result<()>> + Send + 'static {
         let to = to.to_owned();
-        self.run(from, move |_, from| std::fs::rename(from, to))
+        self.run(from, move |shared, from| {
+            shared.reclaimer.after(&to, || std::fs::rename(from, &to))
+        })
     }
 
     fn remove_file(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static {
-        self.run(path, |_, path| std::fs::remove_file(path))
+        self.run(path, |shared, path| {
+            shared.reclaimer.after(path, || std::fs::remove_file(path))
+        })
     }
 
     fn remove_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static {
