@@ -20,8 +20,6 @@ from support.wire import Connection, batch  # noqa: E402
 
 NODES = 1, 2, 3
 MORE_LISTENERS = {1: ",OPEN://:9094,LOGIN://localhost:9095", 2: ",SSL://localhost:9099"}
-# The JVM and Kubernetes report these.
-FOREIGN = re.compile(r"\b(jvm|container|kubelet)_")
 LASTING = {"ListenerOpenWithoutAuthentication", "GroupFallsBehind", "CertificateExpires"}
 
 
@@ -146,14 +144,21 @@ class Story:
         counts = []
         for board in *sorted(SHIPPED.glob("*.json")), *options.boards:
             queries = expressions(board)
-            self.has_series([it for it in queries if not FOREIGN.search(it)])
-            empty = [it for it in queries if FOREIGN.search(it) and not self.prometheus.values(it)]
-            counts.append(f"{board.stem}: {len(queries) - len(empty)} of {len(queries)}")
+            without_jvm = [it for it in queries if "jvm_" not in it]
+            self.has_series(without_jvm)
+            counts.append(f"{board.stem}: {len(without_jvm)} of {len(queries)}")
         return ", ".join(counts)
 
     def strimzis_names_exist(self):
         rows = [line.split() for line in (HERE / "names.txt").read_text().splitlines()[1:]]
         return self.has_series([name + "{" + ",".join(f'{it}!=""' for it in labels) + "}" for name, *labels in rows])
+
+    def rules_replace_the_kubelet(self):
+        pods = '{namespace="test",pod=~"trio-.*",container="kafka"}'
+        claims = '{namespace="test",persistentvolumeclaim=~"data-trio-.*"}'
+        self.shows(f"count(sum by (pod) (container_memory_usage_bytes{pods}) > 0)", 3)
+        self.shows(f"count(sum by (pod) (rate(container_cpu_usage_seconds_total{pods}[5m])) > 0)", 3)
+        self.shows(f"count(sum by (persistentvolumeclaim) (kubelet_volume_stats_available_bytes{claims}) > 0)", 3)
 
     def alerts_are_quiet(self):
         self.alerts = self.prometheus.alerts()
@@ -202,6 +207,7 @@ try:
             story.logins_and_the_open_listener,
             story.no_panel_is_empty,
             story.strimzis_names_exist,
+            story.rules_replace_the_kubelet,
             story.alerts_are_quiet,
             story.alerts_follow_failures,
         ):

@@ -52,10 +52,11 @@ class Prometheus:
         labels = {"namespace": "test", "container": "kafka", "strimzi_io_cluster": "trio", "strimzi_io_name": "trio-kafka"}
         targets = [{"targets": [at], "labels": labels | {"kubernetes_pod_name": f"trio-{n}"}} for n, at in nodes.items()]
         job = {"job_name": "ottla", "scrape_interval": "1s", "static_configs": targets}
-        site.write("prometheus.yaml", json.dumps({"rule_files": [str(SHIPPED / "alerts.yaml")], "scrape_configs": [job]}))
+        config = {"global": {"evaluation_interval": "1s"}, "rule_files": [str(SHIPPED / "*.yaml")], "scrape_configs": [job]}
+        site.write("prometheus.yaml", json.dumps(config))
         server = program("prometheus", "prometheus")
         site.run(f"{program('promtool', 'promtool')} check config prometheus.yaml")
-        site.run(f"{program('promtool', 'promtool')} test rules {Path(__file__).resolve().with_name('alerts.yaml')}")
+        site.run(f"{program('promtool', 'promtool')} test rules {Path(__file__).resolve().parent}/*.yaml")
         options = f"--config.file=prometheus.yaml --storage.tsdb.path=tsdb --web.listen-address={self.address}"
         site.run(f"{server} {options} &> prometheus.log &")
 
@@ -73,4 +74,4 @@ class Prometheus:
 
     def alerts(self):
         """The expression of each alert."""
-        return {rule["name"]: rule["query"] for group in self.ask("rules")["groups"] for rule in group["rules"]}
+        return {rule["name"]: rule["query"] for group in self.ask("rules?type=alert")["groups"] for rule in group["rules"]}

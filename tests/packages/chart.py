@@ -20,6 +20,7 @@ def chart(site):
     site.run(SECRETS)
     spec = objects["StatefulSet/ottla"]["spec"]
     assert objects[f"Service/{spec['serviceName']}"]["spec"]["publishNotReadyAddresses"]
+    check_names_for_strimzis_boards(objects)
     pods = [Pod(site, objects, index) for index in range(spec["replicas"])]
     with contextlib.ExitStack() as running:
         # Kubernetes must not kill a node that waits for the others.
@@ -37,11 +38,32 @@ def chart(site):
     site.run("ottla serve -X listener.security.protocol.map=CLIENTS:PLAINTEXT,NODES:SASL_SSL", STRICT, 2)
 
 
+def check_names_for_strimzis_boards(objects):
+    """The boards find the pods and volume claims of a cluster by its name. Kubernetes names them after the StatefulSet."""
+    nodes, monitor = objects["StatefulSet/ottla"]["spec"], objects["PodMonitor/ottla"]
+    [container], [claim] = nodes["template"]["spec"]["containers"], nodes["volumeClaimTemplates"]
+    assert (container["name"], claim["metadata"]["name"]) == ("kafka", "data")
+    assert monitor["metadata"]["labels"]["release"] == "prometheus"
+    assert monitor["spec"]["selector"]["matchLabels"] == nodes["template"]["metadata"]["labels"]
+    [endpoint] = monitor["spec"]["podMetricsEndpoints"]
+    assert {"name": endpoint["port"], "containerPort": 9404} in container["ports"]
+    labels = {it["targetLabel"]: it.get("replacement") or it["sourceLabels"][0] for it in endpoint["relabelings"]}
+    assert labels == {
+        "kubernetes_pod_name": "__meta_kubernetes_pod_name",
+        "strimzi_io_cluster": "ottla",
+        "strimzi_io_name": "ottla-kafka",
+    }
+
+
 def render(site):
     """The objects of the chart by `kind/name`."""
     (site.folder / "bin/helm").symlink_to(conda_program("helm", "kubernetes-helm=4"))
     site.run("helm show chart out/*.tgz", "appVersion: " + site.run("ottla --version").split()[1])
-    site.write("values.yaml", "image: ottla", "clusterId: MkU3OEVBNTcwNTJENDM2Qg", "settings: {log.retention.ms: 604800000}")
+    site.write(
+        "values.yaml",
+        "image: ottla\nclusterId: MkU3OEVBNTcwNTJENDM2Qg\nsettings: {log.retention.ms: 604800000}",
+        "podMonitor: {enabled: true, labels: {release: prometheus}}\nmetricsFrom: [{namespaceSelector: {}}]",
+    )
     site.run("mkdir -p json/templates")
     site.run("helm template ottla out/*.tgz -n events -f values.yaml --kube-version 1.28.0 > json/rendered")
     # Python has no YAML parser, so a second chart converts the output.

@@ -25,6 +25,7 @@ def archive(site):
     site.run("usr/bin/ottla --version", site.run("ottla --version"))
     site.run("zcat usr/share/man/man1/ottla-serve.1.gz", "Run a node")
     site.run("cat usr/share/doc/ottla/NOTICE.crates", "Tokio Contributors")
+    site.run(f"diff -r usr/share/ottla/monitoring {ROOT}/crates/server/dist/monitoring")
     site.run("source usr/share/bash-completion/completions/ottla; complete -p ottla")
 
 

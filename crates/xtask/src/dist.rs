@@ -86,6 +86,8 @@ fn install(stage: &Stage, root: &Path) -> Result<()> {
         let script = stage.ottla(&format!("completions {shell}"))?;
         stage.write(&format!("usr/share/{file}"), &script)?;
     }
+    stage.run("mkdir usr/share/ottla")?;
+    stage.run("cp -r source/monitoring usr/share/ottla")?;
     notices::install(stage, root)
 }
 

@@ -28,3 +28,8 @@ topologyKey: kubernetes.io/hostname
 
 # Who may read /metrics, which has no login: a list of NetworkPolicy peers.
 metricsFrom: []
+
+# A PodMonitor for the Prometheus Operator. Give it the labels by which your Prometheus selects PodMonitors.
+podMonitor:
+  enabled: false
+  labels: {}

@@ -10,7 +10,7 @@
 {{ .Values.secret | default .Release.Name | quote }}
 {{- end }}
 
-{{/* What the containers `format` and `ottla` have in common. */}}
+{{/* What the containers `format` and `kafka` have in common. */}}
 {{- define "ottla.container" -}}
 image: {{ required "set image to the name under which you have pushed the image" .Values.image | quote }}
 env:

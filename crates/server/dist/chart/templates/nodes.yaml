@@ -42,7 +42,8 @@ spec:
           args: [format, --ignore-formatted, --user=admin, --password-file=/etc/ottla/secret/admin.password]
           {{- include "ottla.container" . | nindent 10 }}
       containers:
-        - name: ottla
+        # Strimzi's boards show the memory and the CPU time of containers with this name.
+        - name: kafka
           args: [serve]
           {{- include "ottla.container" . | nindent 10 }}
           ports:
