@@ -1,5 +1,6 @@
 """Starts Ottla and Apache Kafka with default settings and empty logs."""
 
+import argparse
 import os
 import platform
 import socket
@@ -17,6 +18,23 @@ TICKS = os.sysconf("SC_CLK_TCK")
 def plain_environment():
     """Ottla would read these variables as settings."""
     return {name: value for name, value in os.environ.items() if not name.startswith(("OTTLA_", "KAFKA_"))}
+
+
+def parser_with_sides(description):
+    """A parser with the options that choose the brokers and their place."""
+    parser = argparse.ArgumentParser(description=description)
+    add = parser.add_argument
+    add("--ottla", type=Path, default=DIST, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
+    add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
+    add("--data", type=Path, help="a folder on the disk that you want to measure")
+    add("--port", type=int, default=19000, help="the lowest port to use")
+    return parser
+
+
+def sides_of(args):
+    """The class, the name and the further arguments of `start` for each side."""
+    others = {"nothing": [], "kafka": [(Kafka, "Kafka", [])]}
+    return [(Ottla, "Ottla", [args.ottla]), *others.get(args.against, [(Ottla, "Other", [args.against])])]
 
 
 def free_ports(count, lowest):

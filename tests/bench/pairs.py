@@ -12,15 +12,13 @@ from pathlib import Path
 from statistics import median
 
 sys.dont_write_bytecode = True
-from brokers import DIST, Kafka, Ottla, plain_environment  # noqa: E402
+from brokers import parser_with_sides, plain_environment, sides_of  # noqa: E402
 from rows import PEAK, READ, ROWS, WRITTEN  # noqa: E402
 
 
 def options():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = parser_with_sides(__doc__)
     add = parser.add_argument
-    add("--ottla", type=Path, default=DIST, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
-    add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
     add("--nodes", type=int, default=1, choices=range(1, 10), metavar="N", help="nodes on each side, and replicas")
     add("--only", default="", metavar="NAME,...", help="only rows whose names start with one of these")
     add("--pairs", type=int, default=5, help="turns (default: 5)")
@@ -29,8 +27,6 @@ def options():
     add("--prime", type=float, default=60, help="seconds of load for Kafka's JIT compiler first (default: 60)")
     add("--rest", type=float, default=10, help="seconds in which idle nodes are measured first (default: 10)")
     add("--quiet-partitions", type=int, default=0, metavar="N", help="first create a topic that nobody uses (N < 10,000)")
-    add("--data", type=Path, help="a folder on the disk that you want to measure")
-    add("--port", type=int, default=19000, help="the lowest port to use")
     add("--save", type=Path, metavar="DIR", help="keep the result of each run there, for `ottla bench compare`")
     add("--list", action="store_true", help="only list the rows")
     return parser.parse_args()
@@ -85,11 +81,7 @@ def print_table(sides, rows, results):
 
 def compare(args, rows, stack):
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
-    sides = [Ottla("Ottla", folder, args.nodes, args.port).start(stack, args.ottla)]
-    if args.against == "kafka":
-        sides.append(Kafka("Kafka", folder, args.nodes, args.port).start(stack))
-    elif args.against != "nothing":
-        sides.append(Ottla("Other", folder, args.nodes, args.port).start(stack, args.against))
+    sides = [kind(name, folder, args.nodes, args.port).start(stack, *program) for kind, name, program in sides_of(args)]
     for side in sides if args.quiet_partitions else []:
         create = ["create", "quiet", "-p", str(args.quiet_partitions), "-r", str(args.nodes)]
         # The offsets come when all logs are open.

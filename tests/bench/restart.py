@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Fills one node of Ottla and of Apache Kafka, kills it, and measures how long it takes until all partitions answer."""
 
-import argparse
 import json
 import os
 import select
@@ -14,18 +13,14 @@ from contextlib import ExitStack
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from brokers import DIST, Kafka, Ottla, plain_environment  # noqa: E402
+from brokers import parser_with_sides, plain_environment, sides_of  # noqa: E402
 
 
 def options():
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = parser_with_sides(__doc__)
     add = parser.add_argument
-    add("--ottla", type=Path, default=DIST, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
-    add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
     add("--size", default="10GiB", help="how much to produce (default: 10GiB)")
     add("--partitions", default="10", help="(default: 10)")
-    add("--data", type=Path, help="a folder on the disk that you want to measure")
-    add("--port", type=int, default=19000, help="the lowest port to use")
     return parser.parse_args()
 
 
@@ -68,10 +63,7 @@ def measure(args, side, stack):
 def main():
     args = options()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
-    sides = [(Ottla, "Ottla", [args.ottla])]
-    if args.against != "nothing":
-        sides.append((Kafka, "Kafka", []) if args.against == "kafka" else (Ottla, "Other", [args.against]))
-    for kind, name, program in sides:
+    for kind, name, program in sides_of(args):
         with ExitStack() as stack:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
             measure(args, kind(name, folder, 1, args.port).start(stack, *program), stack)
