@@ -2,13 +2,16 @@
 //!
 //! The coordinator of a group reports its lag. It takes the committed offsets first and the ends of the
 //! logs after them, so a lag is never too low.
+//!
+//! Lists with an entry for each partition get their size at once. A list that grows leaves a trail of new memory, and
+//! the kernel needs longer to clear that than a sample needs for its work.
 
 use env::{Clock, Env};
 use group::GroupSample;
 use metadata::Image;
 use metadata::names::OFFSETS_TOPIC;
 use protocol::Str;
-use types::{LookupMap, NextOffset, Offset, TimestampMs, TopicPartition};
+use types::{NextOffset, Offset, TimestampMs, TopicPartition};
 
 use super::leaders::Leaders;
 use super::shares::Shares;
@@ -38,15 +41,24 @@ pub struct PartitionLag {
 
 pub(super) struct Lags<E: Env> {
     leaders: Leaders<E>,
-    timelines: LookupMap<TopicPartition, Timeline>,
+    /// Sorted by id.
+    partitions: Vec<Committed>,
     last_read: Option<(TopicPartition, Offset)>,
+}
+
+/// A partition in which a group has an offset.
+struct Committed {
+    id: TopicPartition,
+    /// `None` if no leader has answered in the last sample.
+    end: Option<NextOffset>,
+    timeline: Timeline,
 }
 
 impl<E: Env> Lags<E> {
     pub fn new(leaders: Leaders<E>) -> Lags<E> {
         Lags {
             leaders,
-            timelines: LookupMap::new(),
+            partitions: Vec::new(),
             last_read: None,
         }
     }
@@ -61,38 +73,52 @@ impl<E: Env> Lags<E> {
     ) -> Vec<GroupLag> {
         let committed = by_partition(image, &groups);
         let partitions = || committed.chunk_by(|a, b| a.0 == b.0);
-        let mut ends = LookupMap::new();
-        for (id, replica) in replicas {
-            if let ReplicaSample::Open(log) = replica
-                && let Some(end) = log.latest
-            {
-                ends.insert(*id, end);
-            }
-        }
-        let ids = partitions().map(|it| it[0].0);
-        let elsewhere = ids.filter(|id| !ends.contains_key(id)).collect();
-        for (id, end) in self.leaders.ends(image, elsewhere).await {
-            ends.insert(id, end);
-        }
+        self.renew(partitions().map(|it| it[0].0), replicas);
+        let elsewhere = self.partitions.iter().filter(|it| it.end.is_none());
+        let elsewhere = elsewhere.map(|it| it.id).collect();
+        let ends = self.leaders.ends(image, elsewhere).await;
         let now = TimestampMs::from(self.leaders.clock().wall());
-        let mut before = std::mem::take(&mut self.timelines);
-        let mut unknown = Vec::new();
-        for commits in partitions() {
-            let (id, offsets) = (commits[0].0, commits.iter().map(|it| it.1));
-            let mut timeline = before.remove(&id).unwrap_or_default();
-            if let Some(end) = ends.get(&id) {
+        let mut unknown = Vec::with_capacity(committed.len());
+        for (partition, commits) in self.partitions.iter_mut().zip(partitions()) {
+            let Committed { id, end, timeline } = partition;
+            *end = end.or_else(|| ends.get(id).copied());
+            if let Some(end) = end {
+                let offsets = commits.iter().map(|it| it.1);
                 timeline.saw_end(now, *end);
                 timeline.keep_for(offsets.clone());
                 let offsets = offsets.filter_map(|it| timeline.to_read(now, it));
-                unknown.extend(offsets.map(|offset| (id, offset)));
+                unknown.extend(offsets.map(|offset| (*id, offset)));
             }
-            self.timelines.insert(id, timeline);
         }
         self.read_some(image, now, unknown).await;
         groups
             .into_iter()
-            .map(|group| self.of_group(image, now, &ends, shares, group))
+            .map(|group| self.of_group(image, now, shares, group))
             .collect()
+    }
+
+    /// Lists these partitions, with the timelines that they had and the ends that this node knows.
+    fn renew(&mut self, ids: impl Iterator<Item = TopicPartition> + Clone, replicas: &Replicas) {
+        let now = Vec::with_capacity(ids.clone().count());
+        let mut before = std::mem::replace(&mut self.partitions, now)
+            .into_iter()
+            .peekable();
+        let mut replicas = replicas.iter().peekable();
+        for id in ids {
+            while before.next_if(|it| it.id < id).is_some() {}
+            while replicas.next_if(|it| it.0 < id).is_some() {}
+            let end = match replicas.next_if(|it| it.0 == id) {
+                Some((_, ReplicaSample::Open(log))) => log.latest,
+                _ => None,
+            };
+            let known = before.next_if(|it| it.id == id);
+            let timeline = known.map(|it| it.timeline).unwrap_or_default();
+            self.partitions.push(Committed { id, end, timeline });
+        }
+    }
+
+    fn place_of(&self, id: TopicPartition) -> Option<usize> {
+        self.partitions.binary_search_by_key(&id, |it| it.id).ok()
     }
 
     async fn read_some(
@@ -108,7 +134,10 @@ impl<E: Env> Lags<E> {
         let deadline = clock.mono().after_ms(READING_MS);
         for (id, from) in unknown {
             self.last_read = Some((id, from));
-            let timeline = self.timelines.get_or_insert_with(id, Timeline::default);
+            let place = self
+                .place_of(id)
+                .expect("each committed partition is listed");
+            let timeline = &mut self.partitions[place].timeline;
             for _ in 0..READS_MAX {
                 let Some(offset) = timeline.to_read(now, from) else {
                     break;
@@ -128,7 +157,6 @@ impl<E: Env> Lags<E> {
         &self,
         image: &Image,
         now: TimestampMs,
-        ends: &LookupMap<TopicPartition, NextOffset>,
         shares: &Shares,
         group: GroupSample,
     ) -> GroupLag {
@@ -136,14 +164,15 @@ impl<E: Env> Lags<E> {
             let topic = image.topic(&name)?;
             let lags = offsets.into_iter().map(|(index, committed)| {
                 let id = topic.id_of(index);
-                let end = ends.get(&id);
+                let partition = self.place_of(id).map(|place| &self.partitions[place]);
+                let end = partition.and_then(|it| it.end);
                 let finished = shares.finished.get(&(group.group_id.clone(), id));
                 let done = committed.0.saturating_add(*finished.unwrap_or(&0));
                 PartitionLag {
                     index,
                     committed,
                     records: end.map(|end| unread(done, 0, end.0)),
-                    age_ms: end.and_then(|_| self.timelines.get(&id)?.age_ms(now, committed)),
+                    age_ms: end.and_then(|_| partition?.timeline.age_ms(now, committed)),
                 }
             });
             Some((name, lags.collect()))
@@ -173,8 +202,9 @@ pub(super) fn are_all_known(image: &Image, groups: &[GroupLag]) -> bool {
 }
 
 fn by_partition(image: &Image, groups: &[GroupSample]) -> Vec<(TopicPartition, Offset)> {
-    let mut committed = Vec::new();
-    for (name, offsets) in groups.iter().flat_map(|group| &group.offsets) {
+    let topics = || groups.iter().flat_map(|group| &group.offsets);
+    let mut committed = Vec::with_capacity(topics().map(|(_, it)| it.len()).sum());
+    for (name, offsets) in topics() {
         if let Some(topic) = image.topic(name) {
             committed.extend(offsets.iter().map(|(index, it)| (topic.id_of(*index), *it)));
         }

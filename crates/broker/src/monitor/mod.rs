@@ -25,7 +25,6 @@ mod survey;
 mod throttled;
 mod timeline;
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -93,7 +92,8 @@ pub struct Sample {
     pub is_complete: bool,
 }
 
-pub type Replicas = BTreeMap<TopicPartition, ReplicaSample>;
+/// Sorted by partition.
+pub type Replicas = Vec<(TopicPartition, ReplicaSample)>;
 
 /// A log directory.
 pub struct DirSample {
@@ -179,13 +179,9 @@ impl<E: Env> Monitor<E> {
 
     /// `None` if a shard does not answer.
     pub async fn replicas(&self) -> Option<Replicas> {
-        Some(
-            self.ask_shards(ShardMessage::Sample)
-                .await?
-                .into_iter()
-                .flatten()
-                .collect(),
-        )
+        let mut all = self.ask_shards(ShardMessage::Sample).await?.concat();
+        all.sort_unstable_by_key(|(id, _)| *id);
+        Some(all)
     }
 
     pub async fn dirs(&self) -> Vec<DirSample> {

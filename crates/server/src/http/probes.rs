@@ -32,8 +32,8 @@ pub(super) async fn started(monitor: Option<&Arc<Monitor>>) -> Response {
     }
     let replicas = monitor.replicas().await.unwrap_or_default();
     match replicas
-        .values()
-        .filter(|it| **it == ReplicaSample::Opening)
+        .iter()
+        .filter(|it| it.1 == ReplicaSample::Opening)
         .count()
     {
         0 if monitor.knows_controller() => failed("the node registers, or copies the metadata"),

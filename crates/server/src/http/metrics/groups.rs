@@ -9,9 +9,11 @@ const ID_BYTES_MAX: usize = 255;
 const ROWS_MAX: usize = 100_000;
 
 pub(super) fn write(text: &mut Text, all: &[GroupLag]) {
-    let (mut groups, mut topics, mut partitions) = (Vec::new(), Vec::new(), Vec::new());
+    let rows_of = |group: &GroupLag| group.topics.iter().map(|(_, it)| it.len()).sum::<usize>();
+    let mut partitions = Vec::with_capacity(all.iter().map(rows_of).sum::<usize>().min(ROWS_MAX));
+    let (mut groups, mut topics) = (Vec::new(), Vec::new());
     for group in all {
-        let rows: usize = group.topics.iter().map(|(_, lags)| lags.len()).sum();
+        let rows = rows_of(group);
         if group.group_id.len() > ID_BYTES_MAX || groups.len() + partitions.len() + rows >= ROWS_MAX
         {
             continue;

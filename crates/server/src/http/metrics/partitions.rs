@@ -27,11 +27,12 @@ pub(super) fn of_node(sample: &Sample) -> Vec<Partition> {
     let me = sample.image.node_id();
     let mut all = Vec::with_capacity(sample.replicas.len());
     for (place, topic) in sample.image.topics().enumerate() {
-        let mut replicas = sample.replicas.range(topic.id_of(0)..).peekable();
+        let first = sample.replicas.partition_point(|it| it.0 < topic.id_of(0));
+        let mut replicas = sample.replicas[first..].iter().peekable();
         for (index, state) in topic.partitions.iter() {
             let id = topic.id_of(*index);
             // The shards can be ahead of the image, or behind it.
-            while replicas.next_if(|it| *it.0 < id).is_some() {}
+            while replicas.next_if(|it| it.0 < id).is_some() {}
             let is_hosted = state.replicas.contains(&me);
             if !is_hosted && state.has_leader() {
                 continue;
@@ -48,7 +49,7 @@ pub(super) fn of_node(sample: &Sample) -> Vec<Partition> {
                 is_leader_preferred: state.replicas.first() == Some(&state.leader),
                 is_hosted,
                 is_led: state.leader == me,
-                log: match replicas.next_if(|it| *it.0 == id) {
+                log: match replicas.next_if(|it| it.0 == id) {
                     Some((_, ReplicaSample::Open(log))) => Some(*log),
                     _ => None,
                 },
@@ -63,8 +64,8 @@ pub(super) fn write_totals(text: &mut Text, sample: &Sample, all: &[Partition]) 
     let led = || all.iter().filter(|it| it.is_led);
     let offline = sample
         .replicas
-        .values()
-        .filter(|it| **it == ReplicaSample::Offline);
+        .iter()
+        .filter(|it| it.1 == ReplicaSample::Offline);
     let damaged = hosted().filter(|it| it.log.is_some_and(|log| log.is_damaged));
     text.gauge(
         "kafka_server_replicamanager_partitioncount",
@@ -112,7 +113,8 @@ pub(super) fn write_each(text: &mut Text, sample: &Sample, all: &[Partition]) {
     let is_reported = |it: &Partition| it.is_led || (is_controller && it.leader < 0);
     let own = all.iter().filter(|it| it.is_hosted || is_reported(it));
     let labelled = |it: &Partition| topics[it.topic].0.and_partition(it.index);
-    let mut rows: Vec<_> = own.map(|it| (labelled(it), it)).collect();
+    let mut rows = Vec::with_capacity(all.len());
+    rows.extend(own.map(|it| (labelled(it), it)));
     text.gauge("kafka_log_log_size", "Bytes of the replica.")
         .of_known(&rows, |it| Some(it.log?.size_bytes));
     rows.retain(|(_, it)| is_reported(it));
