@@ -12,7 +12,7 @@ mod common;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use common::{Node, Ran, TempDir, interrupt, shell, watchdog};
+use common::{Node, Ran, TempDir, interrupt, shell, take_first_byte, watchdog};
 
 fn with_links() -> TempDir {
     let dir = TempDir::new();
@@ -130,6 +130,41 @@ fn nothing_is_ignored_or_lost_in_silence() {
             "{line}: {}",
             ran.stderr
         );
+    }
+}
+
+#[test]
+fn the_stop_script_stops_only_the_node_that_it_is_asked_for() {
+    // No other node on this machine has these ids.
+    let ids = [0, 1].map(|it| 1_000_000 + 2 * std::process::id() + it);
+    let dir = with_links();
+    let settings = format!(
+        "node.id={}\nlisteners=PLAINTEXT://127.0.0.1:0\nottla.disk.reserve.bytes=0",
+        ids[0]
+    );
+    std::fs::write(dir.join("server.properties"), settings).unwrap();
+    let start = |more: &str| {
+        let line = format!("exec ./kafka-server-start.sh server.properties {more}");
+        let mut node = shell(&line, dir.path())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let watchdog = watchdog(&node);
+        take_first_byte(&mut node);
+        (node, watchdog)
+    };
+    let second = format!("--override log.dirs=second --override node.id={}", ids[1]);
+    let nodes = [start(""), start(&second)];
+    let stop = |id| {
+        sh(
+            &dir,
+            &format!("cd /; ~/kafka-server-stop.sh --node-id={id}"),
+        )
+    };
+    for ((mut node, _watchdog), id) in nodes.into_iter().zip(ids) {
+        stop(id).expect(0);
+        assert!(node.wait().unwrap().success());
+        assert_eq!(stop(id).expect(1), "No kafka server to stop\n");
     }
 }
 

@@ -30,6 +30,7 @@ mod metadata_quorum;
 mod producer_perf_test;
 mod reassign_partitions;
 mod server_start;
+mod server_stop;
 mod storage;
 mod topics;
 mod transactions;
@@ -97,7 +98,8 @@ pub(crate) const SCRIPTS: &[(&str, fn(&'static str, &[OsString]) -> ExitCode)] =
         "kafka-reassign-partitions",
         main::<reassign_partitions::ReassignPartitions>,
     ),
-    ("kafka-server-start", server_start::main),
+    (server_start::NAME, server_start::main),
+    ("kafka-server-stop", main::<server_stop::ServerStop>),
     ("kafka-storage", main::<storage::Storage>),
     ("kafka-topics", main::<topics::Topics>),
     ("kafka-transactions", main::<transactions::Transactions>),
@@ -105,10 +107,15 @@ pub(crate) const SCRIPTS: &[(&str, fn(&'static str, &[OsString]) -> ExitCode)] =
 
 /// Runs the script that the program was called as. `None` if its name is not that of a script.
 pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
-    let called = Path::new(args.first()?).file_name()?.to_str()?;
-    let called = called.strip_suffix(".sh").unwrap_or(called);
+    let called = called_as(args)?;
     let (name, main) = SCRIPTS.iter().find(|(name, _)| *name == called)?;
     Some(main(name, args))
+}
+
+/// The name of the program in a command line, without `.sh`.
+fn called_as(args: &[OsString]) -> Option<&str> {
+    let name = Path::new(args.first()?).file_name()?.to_str()?;
+    Some(name.strip_suffix(".sh").unwrap_or(name))
 }
 
 trait Script: Parser {

@@ -6,6 +6,8 @@ use std::process::ExitCode;
 use crate::cli;
 use crate::output::tell;
 
+pub(super) const NAME: &str = "kafka-server-start";
+
 pub(super) fn main(name: &'static str, args: &[OsString]) -> ExitCode {
     match translate(args) {
         Ok(serve) => cli::run(serve),
@@ -16,7 +18,8 @@ pub(super) fn main(name: &'static str, args: &[OsString]) -> ExitCode {
     }
 }
 
-fn translate(args: &[OsString]) -> Result<Vec<OsString>, String> {
+/// The words come in pairs: `ottla serve`, and each option with its value.
+pub(super) fn translate(args: &[OsString]) -> Result<Vec<OsString>, String> {
     let mut serve = Vec::from(["ottla", "serve"].map(OsString::from));
     let mut has_file = false;
     let mut args = args.iter().skip(1);
