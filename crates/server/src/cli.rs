@@ -265,16 +265,35 @@ pub(crate) fn connection_options_after_command(original: Vec<OsString>) -> Vec<O
     original
 }
 
-/// Says what takes the place of an option of Kafka's scripts.
+/// Says what to write in the place of a common mistake, such as an option of Kafka's scripts.
 fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
+    const OWNERS: [&str; 5] = [
+        "--topic",
+        "--broker",
+        "--all-brokers",
+        "--group",
+        "--client-metrics",
+    ];
     let has = |word: &str| words.iter().any(|it| it == word);
-    let tip = match error.get(ContextKind::InvalidArg) {
-        Some(ContextValue::String(arg)) => match arg.as_str() {
-            "--partitions" if has("alter") => "use `ottla topic add-partitions`",
-            "--to-earliest" => "use `--to start`",
-            "--to-latest" => "use `--to end`",
-            _ => return error,
-        },
+    let is_owner = |word: &OsString| {
+        OWNERS
+            .iter()
+            .any(|it| word.to_string_lossy().starts_with(it))
+    };
+    let lacks_owner = has("config")
+        && ["get", "set", "unset"].into_iter().any(has)
+        && !words.iter().any(is_owner);
+    let wrong = error.get(ContextKind::InvalidArg);
+    let wrong = wrong.or(error.get(ContextKind::InvalidSubcommand));
+    let tip = match wrong.map(ToString::to_string).unwrap_or_default().as_str() {
+        "--partitions" if has("alter") => "use `ottla topic add-partitions`",
+        "--to-earliest" => "use `--to start`",
+        "--to-latest" => "use `--to end`",
+        "reload" => config::RELOAD,
+        // `set` takes the name of a topic for a setting without a value.
+        arg if lacks_owner && (arg.contains("--topic") || arg.contains("KEY=VALUE")) => {
+            "write `--topic` before the name of a topic, as in `ottla config get --topic orders`"
+        }
         _ => return error,
     };
     error.insert(

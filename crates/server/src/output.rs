@@ -258,6 +258,21 @@ impl Cell for Time {
     }
 }
 
+/// Bytes: a number in JSON, with a unit in tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Size(pub u64);
+
+impl Shape for Size {
+    fn shape() -> Value {
+        u64::shape()
+    }
+}
+impl Cell for Size {
+    fn cell(&self) -> String {
+        crate::progress::bytes(self.0)
+    }
+}
+
 /// The cell of a field that only wide tables show. A list of objects is shown as their number.
 pub(crate) fn wide_cell<T: Serialize + Shape>(field: &T) -> String {
     let value = serde_json::to_value(field).expect("rows are maps, lists and scalars");

@@ -444,6 +444,7 @@ fn a_later_backup_copies_only_what_is_new_and_prune_keeps_what_it_needs() {
     site.on_old("ottla topic create t; seq 5000 | ottla produce t");
     let first = site.back_up();
     assert_eq!(site.back_up(), 0);
+    assert!(site.on_old("command ottla backup list b").contains(" KiB "));
     site.on_old("seq 5001 5100 | ottla produce t");
     assert!((1..first / 10).contains(&site.back_up()));
     site.on_old("ottla topic trim t --before 4990 --yes");
@@ -705,7 +706,11 @@ fn restored_defaults_do_not_reach_other_topics() {
         0,
         "all brokers: log.retention.ms=3600000",
     );
-    expect_said(restore(""), 0, "restored the defaults");
+    expect_said(
+        restore(""),
+        0,
+        "restored the defaults of all brokers (log.retention.ms=3600000)",
+    );
     // The original has no retention of its own.
     site.on_old("ottla config unset --all-brokers log.retention.ms");
     expect_said(

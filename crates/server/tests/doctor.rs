@@ -174,16 +174,26 @@ fn lint_judges_as_a_start_does() {
         0,
         &["valid: 1 setting, 0 warnings"],
     );
-    expect_line(lint("num.io.threads=16", &[]), 0, &["warning", "no effect"]);
+    expect_line(lint("", &[]), 0, &["log.dirs", "server.properties:1"]);
+    expect_line(
+        lint("num.io.threads=16", &[]),
+        0,
+        &["warning", "no effect", "server.properties:2"],
+    );
     expect_line(
         lint("num.io.threads=8", &["--strict"]),
         0,
-        &["note", "no effect"],
+        &["note", "no effect", "server.properties:2"],
     );
     let stray = lint("SECRET==", &[]).stderr;
     assert!(
         stray.contains("line 2 of") && !stray.contains("SECRET"),
         "{stray}"
+    );
+    assert!(
+        !lint("SECRET==", &["--lenient"])
+            .expect(0)
+            .contains("SECRET")
     );
     expect_line(
         lint("listeners=PLAINTEXT://:9092", &["--strict"]),
@@ -202,6 +212,15 @@ fn lint_judges_as_a_start_does() {
             "{lines}: {}",
             ran.stderr
         );
+    }
+    for wrong in [
+        "log.retention.hour=1",
+        "num.partitions=x",
+        "listeners=x",
+        "ottla.log.level=inof",
+    ] {
+        let told = lint(&format!("\n# A comment.\n{wrong}"), &[]).stderr;
+        assert_eq!(told.matches("server.properties:4").count(), 1, "{told}");
     }
     assert!(!dir.join("data").exists());
 }

@@ -129,6 +129,8 @@ fn a_line_without_the_separator_ends_the_input() {
     let refused = node.ask_with(&produce, b"a:1\nb\nc:3\n");
     assert_error(&refused, 1, &["after record 1", "line 2 has no `:`"]);
     assert_eq!(ends(&node, "payments"), [2]);
+    let refused = node.ask_with(&produce, b"b\n");
+    assert_error(&refused, 1, &["the start of the input: line 1 has no `:`"]);
 }
 
 #[test]
@@ -188,6 +190,12 @@ fn an_error_names_the_record_and_the_setting() {
     let settings = ["-c", "segment.bytes=5", "-c", "retention.ms=1000"];
     let wrong = node.ask(&[&["topic", "alter", "orders"][..], &settings].concat());
     assert_error(&wrong, 1, &["`ottla config explain segment.bytes`"]);
+    for [verb, topic] in [["create", "new"], ["alter", "orders"]] {
+        let told = node
+            .ask(&["topic", verb, topic, "-c", "retention.m=1"])
+            .stderr;
+        assert_eq!(told.matches("did you mean").count(), 1, "{told}");
+    }
 }
 
 #[test]
@@ -335,6 +343,67 @@ fn options_of_kafka_that_are_refused_get_a_tip() {
     assert_error(&alter, 2, &["ottla topic add-partitions"]);
     let seek = run(&["group", "seek", "g", "--to-earliest"]);
     assert_error(&seek, 2, &["--to start"]);
+}
+
+#[test]
+fn guesses_at_the_config_command_get_a_tip() {
+    for (line, tip) in [
+        ("config get orders", "`--topic` before"),
+        ("config set orders retention.ms=1", "`--topic` before"),
+        ("config reload", "SIGHUP"),
+        ("reload", "SIGHUP"),
+    ] {
+        assert_error(&run(&Vec::from_iter(line.split(' '))), 2, &[tip]);
+    }
+    let other = run(&["config", "set", "--broker", "1", "retention.ms"]).stderr;
+    assert!(!other.contains("tip"), "{other}");
+}
+
+#[test]
+fn a_busy_port_leaves_no_data_directory() {
+    let (node, dir) = (Node::start(), TempDir::new());
+    let serve = |data: std::path::PathBuf, more: &[&str]| {
+        let words = [
+            "serve",
+            "--listen",
+            &node.bootstrap,
+            "--data",
+            data.to_str().unwrap(),
+        ];
+        run(&[&words, more].concat())
+    };
+    let http = format!("-Xottla.http.listener={}", node.bootstrap);
+    for more in [&[][..], &["--nodes=1"], &[&http]] {
+        assert_error(&serve(dir.join("new"), more), 1, &["cannot listen"]);
+        assert!(!dir.join("new").exists(), "{more:?}");
+    }
+    assert_error(&serve(node.dir.join("data"), &[]), 7, &["running already"]);
+}
+
+#[test]
+fn the_list_of_groups_has_their_lag() {
+    let node = node_with_topics();
+    for (group, to, topic) in [
+        ("a", "start", "orders"),
+        ("a", "start", "payments"),
+        ("b", "end", "orders"),
+    ] {
+        node.ask(&["group", "seek", group, "--to", to, "-t", topic, "-y"])
+            .expect(0);
+    }
+    let lags = || {
+        let groups = node.ask(&["group", "list", "--output", "json"]).json();
+        [0, 1].map(|it| groups[it]["lag"].as_i64())
+    };
+    assert_eq!(lags(), [Some(4), Some(0)]);
+    node.ask(&["topic", "delete", "orders", "-y"]).expect(0);
+    assert_eq!(lags()[0], Some(1));
+    let seek = [
+        "group", "share", "seek", "queue", "--to", "start", "-t", "payments", "-y",
+    ];
+    node.ask(&seek).expect(0);
+    let shared = node.ask(&["group", "share", "list", "--output", "json"]);
+    assert_eq!(shared.json()[0]["lag"], 1);
 }
 
 #[test]

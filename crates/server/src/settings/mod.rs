@@ -12,7 +12,7 @@ pub(crate) mod properties;
 pub(crate) mod security;
 pub(crate) mod toml_file;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ use metadata::configs::validate::{self, Problem, base_name};
 use metadata::configs::{self, Scope};
 
 use crate::cli::key_value;
-use crate::exit;
+use crate::exit::{self, Failure};
 
 /// The file in the data directory in which `ottla format` stores the first voters.
 pub(crate) const FORMATTED_FILE: &str = "cluster.properties";
@@ -99,7 +99,8 @@ impl Sources {
 /// Where a value is set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Origin {
-    File(PathBuf),
+    /// With the number of the line.
+    File(PathBuf, usize),
     /// An environment variable.
     Environment(String),
     CommandLine,
@@ -108,7 +109,7 @@ pub(crate) enum Origin {
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Origin::File(path) => write!(f, "{}", path.display()),
+            Origin::File(path, line) => write!(f, "{}:{line}", path.display()),
             Origin::Environment(name) => write!(f, "environment variable {name}"),
             Origin::CommandLine => f.write_str("command line"),
         }
@@ -129,8 +130,8 @@ impl Settings {
     ) -> Result<Settings> {
         let mut settings = Settings::default();
         if let Some(path) = file {
-            for (key, value) in read_file(path)? {
-                settings.add(Origin::File(path.to_path_buf()), key, value);
+            for Entry { line, key, value } in read_entries(path)? {
+                settings.add(Origin::File(path.to_path_buf(), line), key, value);
             }
         }
         for (variable, key, value) in environment::settings(variables) {
@@ -151,20 +152,20 @@ impl Settings {
     fn with_formatted(mut self) -> Result<Settings> {
         let path = node::log_dir(&self).map(|dir| dir.join(FORMATTED_FILE));
         if let Some(path) = path.ok().filter(|path| path.exists()) {
-            for (key, value) in read_file(&path)? {
+            for Entry { line, key, value } in read_entries(&path)? {
                 let values = self.values.entry(key).or_default();
-                values.insert(0, (Origin::File(path.clone()), value));
+                values.insert(0, (Origin::File(path.clone(), line), value));
             }
         }
         // Storage reports a file that cannot be read.
         if self.get("node.id").or(self.get("broker.id")).is_none()
             && let Ok(path) = node::log_dir(&self).map(|dir| dir.join("meta.properties"))
-            && let Some((key, id)) = read_file(&path)
+            && let Some(id) = read_entries(&path)
                 .into_iter()
                 .flatten()
-                .find(|(key, _)| key == "node.id")
+                .find(|it| it.key == "node.id")
         {
-            self.add(Origin::File(path), key, id);
+            self.add(Origin::File(path, id.line), id.key, id.value);
         }
         Ok(self)
     }
@@ -246,19 +247,38 @@ impl Settings {
         Ok(warnings)
     }
 
+    /// Where the value in effect is set.
+    pub(crate) fn origin(&self, key: &str) -> Option<&Origin> {
+        Some(&self.layers(key).next()?.0)
+    }
+
+    /// Adds to an error in which lines of the files the keys are set that it names.
+    pub(crate) fn locate(&self, error: anyhow::Error) -> anyhow::Error {
+        let text = format!("{error:#}");
+        let (what, next) = text.split_at(text.find("\nnext: ").unwrap_or(text.len()));
+        let words = what.split(|it: char| !it.is_alphanumeric() && !"._-".contains(it));
+        let place = |key: &str| match self.origin(key)? {
+            origin @ Origin::File(..) if !what.contains(&format!("(from {origin})")) => {
+                Some(format!("\n  {key} is set in {origin}"))
+            }
+            _ => None,
+        };
+        let places: BTreeSet<_> = words.filter_map(place).collect();
+        match exit::of(&error) {
+            Some(exit) if !places.is_empty() => {
+                Failure::new(exit, format!("{what}{}{next}", String::from_iter(places))).into()
+            }
+            _ => error,
+        }
+    }
+
     /// A problem, and where its key is set.
     fn describe(&self, problem: &Problem) -> String {
         match self.layers(&problem.key).next() {
-            Some((Origin::File(path), value)) if is_stray(&problem.key, value) => {
-                let text = std::fs::read_to_string(path).unwrap_or_default();
-                let has_it = |line: &str| line.trim().trim_end_matches('=') == problem.key;
-                let line = text.lines().position(has_it);
-                format!(
-                    "{} of {} has an unknown key and no value; it is not shown, because it can be a password",
-                    line.map_or("a line".to_owned(), |it| format!("line {}", it + 1)),
-                    path.display()
-                )
-            }
+            Some((Origin::File(path, line), value)) if is_stray(&problem.key, value) => format!(
+                "line {line} of {} has an unknown key and no value; it is not shown, because it can be a password",
+                path.display()
+            ),
             Some((origin, _)) => format!("{} (from {origin})", problem.message),
             None => problem.message.clone(),
         }
@@ -272,7 +292,20 @@ pub(crate) fn is_stray(key: &str, value: &str) -> bool {
         && !node::OWN_KEYS.contains(&key)
 }
 
+/// A setting in a file.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    line: usize,
+    key: String,
+    value: String,
+}
+
 pub(crate) fn read_file(path: &Path) -> Result<Vec<(String, String)>> {
+    let entries = read_entries(path)?.into_iter();
+    Ok(entries.map(|it| (it.key, it.value)).collect())
+}
+
+fn read_entries(path: &Path) -> Result<Vec<Entry>> {
     let text = std::fs::read_to_string(path)
         .with_context(|| format!("cannot read the configuration file {}", path.display()))?;
     let is_toml = path

@@ -211,9 +211,10 @@ fn listeners(settings: &Settings) -> Result<Vec<ListenerConfig>> {
     let advertised = settings
         .get("advertised.listeners")
         .map(parse_listeners)
-        .transpose()?;
+        .transpose()
+        .context("advertised.listeners")?;
     let mut out = Vec::new();
-    for (name, host, port) in parse_listeners(text)? {
+    for (name, host, port) in parse_listeners(text).context("listeners")? {
         super::security::protocol_of(settings, &name)?;
         let own = advertised.iter().flatten().find(|(n, _, _)| *n == name);
         let advertised = match own {

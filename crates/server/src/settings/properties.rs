@@ -1,15 +1,17 @@
 //! Java's `.properties` format, which Kafka's configuration files have.
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
+
+use super::Entry;
 
 /// Parses keys and values in the order of the file. A key may appear several times.
 ///
 /// # Errors
 /// A `\u` escape without four hexadecimal digits.
-pub(crate) fn parse(text: &str) -> Result<Vec<(String, String)>> {
+pub(crate) fn parse(text: &str) -> Result<Vec<Entry>> {
     let mut out = Vec::new();
-    let mut lines = text.lines();
-    while let Some(line) = lines.next() {
+    let mut lines = (1..).zip(text.lines());
+    while let Some((number, line)) = lines.next() {
         let start = line.trim_start_matches(BLANK);
         if start.is_empty() || start.starts_with(['#', '!']) {
             continue;
@@ -19,12 +21,17 @@ pub(crate) fn parse(text: &str) -> Result<Vec<(String, String)>> {
         while ends_in_continuation(&logical) {
             logical.pop();
             match lines.next() {
-                Some(next) => logical.push_str(next.trim_start_matches(BLANK)),
+                Some((_, next)) => logical.push_str(next.trim_start_matches(BLANK)),
                 None => break,
             }
         }
         let (key, value) = split(&logical);
-        out.push((unescape(key)?, unescape(value)?));
+        let plain = |text| unescape(text).with_context(|| format!("line {number}"));
+        out.push(Entry {
+            line: number,
+            key: plain(key)?,
+            value: plain(value)?,
+        });
     }
     Ok(out)
 }
@@ -88,7 +95,8 @@ mod tests {
     use super::*;
 
     fn pairs(text: &str) -> Vec<(String, String)> {
-        parse(text).unwrap()
+        let entries = parse(text).unwrap().into_iter();
+        entries.map(|it| (it.key, it.value)).collect()
     }
 
     #[test]
@@ -109,6 +117,8 @@ mod tests {
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
             .collect();
         assert_eq!(pairs(text), expected);
+        let lines = parse(text).unwrap().into_iter().map(|it| it.line);
+        assert_eq!(Vec::from_iter(lines), [4, 5, 6, 7, 8, 10, 11, 12]);
     }
 
     #[test]

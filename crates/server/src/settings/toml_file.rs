@@ -1,60 +1,60 @@
 //! Kafka's keys in TOML, as tables or dotted keys: `[log] dirs = ["a", "b"]` is `log.dirs=a,b`.
 
-use anyhow::{Result, anyhow, bail};
-use toml::{Table, Value};
+use anyhow::{Context as _, Result, anyhow, bail};
+use toml::de::{DeTable, DeValue};
+
+use super::Entry;
 
 /// Parses keys and values.
 ///
 /// # Errors
 /// The text is not valid TOML, or a value has a type that no setting has.
-pub(crate) fn parse(text: &str) -> Result<Vec<(String, String)>> {
+pub(crate) fn parse(text: &str) -> Result<Vec<Entry>> {
     // The whole error quotes the line, which can have a secret.
-    let table: Table = text.parse().map_err(|error: toml::de::Error| {
-        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-        anyhow!(
-            "invalid TOML in line {}: {}",
-            1 + before.filter(|byte| *byte == b'\n').count(),
-            error.message()
-        )
+    let table = DeTable::parse(text).map_err(|error| {
+        let line = line_at(text, error.span().map_or(0, |span| span.start));
+        anyhow!("invalid TOML in line {line}: {}", error.message())
     })?;
     let mut out = Vec::new();
-    flatten("", &table, &mut out)?;
+    flatten(text, "", table.get_ref(), &mut out)?;
     Ok(out)
 }
 
-fn flatten(prefix: &str, table: &Table, out: &mut Vec<(String, String)>) -> Result<()> {
+fn flatten(text: &str, prefix: &str, table: &DeTable<'_>, out: &mut Vec<Entry>) -> Result<()> {
     for (name, value) in table {
-        let key = if prefix.is_empty() {
-            name.clone()
-        } else {
-            format!("{prefix}.{name}")
+        let key = format!("{prefix}{}", name.get_ref());
+        let line = line_at(text, name.span().start);
+        let value = match value.get_ref() {
+            DeValue::Table(inner) => {
+                flatten(text, &format!("{key}."), inner, out)?;
+                continue;
+            }
+            DeValue::Array(items) => {
+                let items = items.iter().map(|item| scalar(item.get_ref()));
+                items.collect::<Result<Vec<_>>>().map(|it| it.join(","))
+            }
+            value => scalar(value),
         };
-        match value {
-            Value::Table(inner) => flatten(&key, inner, out)?,
-            Value::Array(items) => {
-                let items: Result<Vec<String>> =
-                    items.iter().map(|item| scalar(&key, item)).collect();
-                out.push((key, items?.join(",")));
-            }
-            value => {
-                let text = scalar(&key, value)?;
-                out.push((key, text));
-            }
-        }
+        let value = value.with_context(|| format!("line {line}: {key}"))?;
+        out.push(Entry { line, key, value });
     }
     Ok(())
 }
 
-fn scalar(key: &str, value: &Value) -> Result<String> {
+fn scalar(value: &DeValue<'_>) -> Result<String> {
     Ok(match value {
-        Value::String(text) => text.clone(),
-        Value::Integer(number) => number.to_string(),
-        Value::Float(number) => number.to_string(),
-        Value::Boolean(flag) => flag.to_string(),
-        Value::Datetime(_) | Value::Array(_) | Value::Table(_) => {
-            bail!("{key}: a setting cannot be a {}", value.type_str())
+        DeValue::String(text) => text.to_string(),
+        DeValue::Integer(it) => i64::from_str_radix(it.as_str(), it.radix())?.to_string(),
+        DeValue::Float(number) => number.as_str().parse::<f64>()?.to_string(),
+        DeValue::Boolean(flag) => flag.to_string(),
+        DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => {
+            bail!("a setting cannot be a {}", value.type_str())
         }
     })
+}
+
+fn line_at(text: &str, offset: usize) -> usize {
+    1 + text.bytes().take(offset).filter(|it| *it == b'\n').count()
 }
 
 #[cfg(test)]
@@ -63,19 +63,16 @@ mod tests {
 
     #[test]
     fn tables_become_dotted_keys_and_arrays_lists() {
-        let text = "num.partitions = 3\n[log]\ndirs = [\"a\", \"b\"]\nretention.ms = 5\n[auto.create.topics]\nenable = true\n";
-        let mut parsed = parse(text).unwrap();
-        parsed.sort();
+        let text = "num.partitions = 3\n[log]\ndirs = [\"a\", \"b\"]\nretention.ms = 5_000\n[auto.create.topics]\nenable = true\n";
+        let entries = parse(text).unwrap();
+        let mut parsed = Vec::from_iter(entries.iter().map(|it| (it.line, &*it.key, &*it.value)));
+        parsed.sort_unstable();
         let expected = [
-            ("auto.create.topics.enable", "true"),
-            ("log.dirs", "a,b"),
-            ("log.retention.ms", "5"),
-            ("num.partitions", "3"),
+            (1, "num.partitions", "3"),
+            (3, "log.dirs", "a,b"),
+            (4, "log.retention.ms", "5000"),
+            (6, "auto.create.topics.enable", "true"),
         ];
-        let expected: Vec<_> = expected
-            .iter()
-            .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
-            .collect();
         assert_eq!(parsed, expected);
         assert!(parse("a = 1979-05-27").is_err());
         assert!(parse("a = ").is_err());

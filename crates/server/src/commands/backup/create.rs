@@ -107,7 +107,7 @@ pub(super) fn run(args: &Create, output: Output) -> Result<Exit> {
         counted(it.groups, "group"),
         counted(it.acls, "ACL"),
         bytes(created.written_bytes),
-        bytes(it.bytes),
+        bytes(it.bytes.0),
     );
     output::value(output, &created, &text)?;
     let Some(warning) = warning else {

@@ -10,7 +10,7 @@ use super::store::{Location, Store};
 use crate::confirm::Consent;
 use crate::connect;
 use crate::exit::{Exit, Tally};
-use crate::output::{self, Output, Time, counted, printable, rows, tell};
+use crate::output::{self, Output, Size, Time, counted, printable, rows, tell};
 use crate::progress::Progress;
 
 /// List the backups in a location, oldest first.
@@ -71,8 +71,8 @@ rows! {
         topics: usize => "TOPICS",
         /// Number of records.
         records: u64 => "RECORDS",
-        /// Size of the records, including those that other backups have, too.
-        bytes: u64 => "BYTES",
+        /// Bytes of the records, including those that other backups have, too.
+        bytes: Size => "SIZE",
         /// Number of groups.
         groups: usize => "GROUPS",
         /// Number of ACLs.
@@ -101,7 +101,7 @@ impl Listed {
             cluster_id: manifest.cluster_id.clone(),
             topics: manifest.topics.len(),
             records: manifest.chunks().map(|it| it.records).sum(),
-            bytes: manifest.chunks().map(|it| it.bytes).sum(),
+            bytes: Size(manifest.chunks().map(|it| it.bytes).sum()),
             groups: manifest.groups.len(),
             acls: manifest.acls.len(),
         }

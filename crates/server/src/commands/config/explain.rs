@@ -351,7 +351,7 @@ mod tests {
         let mut settings = Settings::default();
         for (i, (key, value)) in pairs.iter().enumerate() {
             let origin = match i {
-                0 => Origin::File(Path::new("server.properties").to_path_buf()),
+                0 => Origin::File(Path::new("server.properties").to_path_buf(), 1),
                 _ => Origin::CommandLine,
             };
             settings.add(origin, (*key).to_owned(), (*value).to_owned());
@@ -374,7 +374,7 @@ mod tests {
             shown,
             [
                 (true, Some("6"), "command line"),
-                (false, Some("3"), "server.properties"),
+                (false, Some("3"), "server.properties:1"),
                 (false, Some("1"), "default"),
             ]
         );
@@ -442,7 +442,10 @@ mod tests {
             assert!(value.parse::<u64>().unwrap() >= 16 << 20, "{value}");
         }
         let (source, value) = explain(&[("queued.max.request.bytes", "5000000")]);
-        assert_eq!((&source[..], &value[..]), ("server.properties", "5000000"));
+        assert_eq!(
+            (&source[..], &value[..]),
+            ("server.properties:1", "5000000")
+        );
     }
 
     #[test]

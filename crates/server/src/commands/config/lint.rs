@@ -15,7 +15,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use crate::commands::serve::configure;
 use crate::exit::Exit;
 use crate::output::{self, Output, counted, rows, tell};
-use crate::settings::{Settings, Sources};
+use crate::settings::{Settings, Sources, is_stray};
 
 /// Check the configuration of a node without starting it.
 ///
@@ -44,12 +44,19 @@ pub(super) struct Lint {
 rows! {
     /// A configuration that a node accepts.
     struct Linted {
-        /// Number of keys that are set.
-        settings: usize,
+        /// The keys that are set.
+        settings: Vec<LintedKey>,
         /// The warnings that the node would log.
         warnings: Vec<String>,
         /// Keys that have no effect, but that a node does not warn of, because they have Kafka's default.
         notes: Vec<String>,
+    }
+    /// A key that is set.
+    struct LintedKey {
+        /// The key.
+        key: String => "KEY",
+        /// Where its value is set: a file and a line, a variable, or the command line.
+        source: String => "SOURCE",
     }
 }
 
@@ -65,16 +72,20 @@ pub(super) fn run(args: &Lint, output: Output) -> Result<Exit> {
         configure::check(&settings, args.lenient, false)
     })?;
     let linted = Linted {
-        settings: settings.effective().len(),
+        settings: keys(&settings),
         warnings: warnings.try_iter().collect(),
         notes: notes(&settings),
     };
     let lines = linted.warnings.iter().map(|it| format!("warning: {it}\n"));
     let lines = lines.chain(linted.notes.iter().map(|it| format!("note: {it}\n")));
+    let table = match linted.settings.is_empty() {
+        true => String::new(),
+        false => output::table(output, &linted.settings) + "\n",
+    };
     let text = format!(
-        "{}the configuration is valid: {}, {}",
+        "{table}{}the configuration is valid: {}, {}",
         lines.collect::<String>(),
-        counted(linted.settings, "setting"),
+        counted(linted.settings.len(), "setting"),
         counted(linted.warnings.len(), "warning")
     );
     output::value(output, &linted, &text)?;
@@ -84,14 +95,28 @@ pub(super) fn run(args: &Lint, output: Output) -> Result<Exit> {
     })
 }
 
+/// Without values, and without keys that can be passwords.
+fn keys(settings: &Settings) -> Vec<LintedKey> {
+    let set = settings.effective().into_iter();
+    let row = |(key, _): (String, String)| {
+        let source = settings.origin(&key)?.to_string();
+        Some(LintedKey { key, source })
+    };
+    let set = set.filter(|(key, value)| !is_stray(key, value));
+    set.filter_map(row).collect()
+}
+
 fn notes(settings: &Settings) -> Vec<String> {
-    let settings = settings.effective();
-    let warned = validate::without_effect(&settings);
-    let others = settings
+    let effective = settings.effective();
+    let warned = validate::without_effect(&effective);
+    let others = effective
         .keys()
         .filter(|key| warned.iter().all(|it| it.key != **key));
     let note = |key: &String| match configs::find(Scope::Broker, base_name(key))?.status {
-        Status::NoEffect(why) => Some(format!("{key} has no effect: {why}")),
+        Status::NoEffect(why) => Some(format!(
+            "{key} has no effect: {why} (from {})",
+            settings.origin(key)?
+        )),
         _ => None,
     };
     others.filter_map(note).collect()

@@ -24,8 +24,12 @@ use crate::when;
 
 pub(crate) use lint::Linted;
 
+/// There is no command for it: see `docs/decisions/0039-reload-without-the-controller.md`.
+pub(crate) const RELOAD: &str = "A node reads its configuration file again at SIGHUP: `systemctl reload ottla`, or `kill -HUP PID`.";
+
 /// Show, change and explain the settings of topics, brokers and groups.
 #[derive(Debug, Args)]
+#[command(after_help = RELOAD)]
 pub(crate) struct Config {
     #[command(flatten)]
     connect: Connect,
@@ -299,10 +303,7 @@ fn unknown<'a>(
 }
 
 /// Says which key was probably meant by the first unknown one.
-pub(crate) fn suggestion<'a>(
-    kind: ResourceKind,
-    keys: impl IntoIterator<Item = &'a str>,
-) -> Option<String> {
+fn suggestion<'a>(kind: ResourceKind, keys: impl IntoIterator<Item = &'a str>) -> Option<String> {
     let (scope, unknown) = unknown(kind, keys)?;
     // Brokers and topics have different names for the same setting.
     if scope == Scope::Broker
@@ -329,6 +330,22 @@ pub(crate) fn suggestion<'a>(
     ))
 }
 
+/// Puts our suggestion for an unknown key, if there is one, in the place of the broker's. Returns whether it did.
+pub(crate) fn suggest<'a>(
+    failure: &mut Failure,
+    kind: ResourceKind,
+    keys: impl IntoIterator<Item = &'a str>,
+) -> bool {
+    let Some(next) = suggestion(kind, keys) else {
+        return false;
+    };
+    if let Some(end) = failure.message.rfind("; did you mean ") {
+        failure.message.truncate(end);
+    }
+    failure.next = Some(next);
+    true
+}
+
 /// The failure for a broker's refusal to show or change settings.
 fn refused<'a>(
     what: &str,
@@ -345,12 +362,13 @@ fn refused<'a>(
             failure.next("`ottla cluster info` shows the brokers")
         }
         Some(ErrorCode::INVALID_CONFIG | ErrorCode::INVALID_REQUEST) => {
+            if suggest(&mut failure, kind, keys.iter().copied()) {
+                return failure;
+            }
             // Of several keys, the message names the one that is wrong. `retention.ms` is in `delete.retention.ms`, too.
             let is_named = |key: &&&str| failure.message.contains(**key);
             let named = keys.iter().filter(is_named).max_by_key(|key| key.len());
-            if let Some(next) = suggestion(kind, keys.iter().copied()) {
-                failure.next = Some(next);
-            } else if unknown(kind, keys.iter().copied()).is_some() {
+            if unknown(kind, keys.iter().copied()).is_some() {
                 failure.next = Some("`ottla config get` shows the keys".to_owned());
             } else if let Some(key) = named.or(keys.first()) {
                 failure.next = Some(match family(key).first() {

@@ -1,6 +1,7 @@
 //! `ottla group`
 
 pub(crate) mod change;
+pub(crate) mod list;
 pub(crate) mod share;
 pub(crate) mod show;
 
@@ -8,8 +9,9 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 
 pub(crate) use change::{DeletedGroup, DeletedOffset, NewOffset};
+pub(crate) use list::ListedGroup;
 pub(crate) use share::{DescribedShareGroup, RecordsInFlight};
-pub(crate) use show::{DescribedGroup, ListedGroup};
+pub(crate) use show::DescribedGroup;
 
 use crate::connect::Connect;
 use crate::exit::{Exit, Failure};
@@ -26,7 +28,7 @@ pub(crate) struct GroupArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    List(show::List),
+    List(list::List),
     Describe(show::Describe),
     #[command(aliases = ["reset", "reset-offsets"])]
     Seek(change::Seek),
@@ -39,7 +41,7 @@ enum Command {
 pub(crate) fn run(args: &GroupArgs, output: Output) -> Result<Exit> {
     args.connect
         .ask(async |admin, deadline| match &args.command {
-            Command::List(list) => show::list(admin, list, output).await,
+            Command::List(it) => list::run(admin, &it.state, &it.types, output).await,
             Command::Describe(describe) => show::describe(admin, describe, output).await,
             Command::Seek(seek) => change::seek(admin, seek, false, output, deadline).await,
             Command::Delete(delete) => change::delete(admin, delete, false, output, deadline).await,

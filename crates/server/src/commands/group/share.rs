@@ -13,6 +13,7 @@ use env_tokio::TokioEnv;
 use protocol::Str;
 use types::ErrorCode;
 
+use super::list;
 use super::show::{self, Member};
 use super::{Selection, change};
 use crate::completion;
@@ -173,13 +174,7 @@ pub(super) async fn run(
     deadline: &Deadline,
 ) -> Result<Exit> {
     match command {
-        Command::List => {
-            output::list(
-                output,
-                &show::groups(admin, &[], &[SHARE.to_owned()]).await?,
-            )?;
-            Ok(Exit::Ok)
-        }
+        Command::List => list::run(admin, &[], &[SHARE.to_owned()], output).await,
         Command::Delete(args) => change::delete(admin, args, true, output, deadline).await,
         Command::Describe(args) => describe(admin, args, output).await,
         Command::Release(args) => release(admin, args, output, deadline).await,
@@ -206,7 +201,7 @@ async fn find(admin: &mut Admin<TokioEnv>, id: &str) -> Result<GroupDescription,
 async fn describe(admin: &mut Admin<TokioEnv>, args: &Describe, output: Output) -> Result<Exit> {
     let mut ids = args.groups.clone();
     if ids.is_empty() {
-        let all = show::groups(admin, &[], &[SHARE.to_owned()]).await?;
+        let all = list::groups(admin, &[], &[SHARE.to_owned()]).await?;
         ids.extend(all.into_iter().map(|it| it.group));
     }
     let (mut tally, mut described) = (Tally::default(), Vec::new());

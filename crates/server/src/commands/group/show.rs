@@ -1,4 +1,4 @@
-//! `ottla group list` and `describe`
+//! `ottla group describe`
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,30 +11,12 @@ use env_tokio::TokioEnv;
 use protocol::Str;
 use types::ErrorCode;
 
+use super::list;
 use super::share::SHARE;
 use crate::completion;
 use crate::exit::{Exit, Failure, Tally};
 use crate::output::{self, Output, rows, table, tell};
 use crate::range;
-
-/// List groups.
-#[derive(Debug, Args)]
-#[command(after_help = "\
-Examples:
-  ottla group list
-  ottla group list --state Empty,Dead
-  ottla group list --output jsonl | jq -r .group
-
-Replaces: kafka-consumer-groups.sh --list, kafka-groups.sh --list")]
-pub(super) struct List {
-    /// Only groups in these states: Stable, Empty, PreparingRebalance, CompletingRebalance,
-    /// Assigning, Reconciling, NotReady, Dead.
-    #[arg(long, value_name = "STATE", value_delimiter = ',')]
-    state: Vec<String>,
-    /// Only groups of these types: classic, consumer, share, streams.
-    #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
-    types: Vec<String>,
-}
 
 /// Show groups with their members, committed offsets and lag.
 #[derive(Debug, Args)]
@@ -52,17 +34,6 @@ pub(super) struct Describe {
 }
 
 rows! {
-    /// A group of the list.
-    struct ListedGroup {
-        /// Name of the group.
-        group: String => "GROUP",
-        /// `classic`, `consumer`, `share` or `streams`.
-        group_type: String => "TYPE",
-        /// State of the group.
-        state: String => "STATE",
-        /// Protocol type: `consumer` for consumers.
-        protocol: String => "PROTOCOL",
-    }
     /// A group.
     struct DescribedGroup {
         /// Name of the group.
@@ -118,33 +89,6 @@ rows! {
     }
 }
 
-pub(crate) async fn groups(
-    admin: &mut Admin<TokioEnv>,
-    states: &[String],
-    types: &[String],
-) -> Result<Vec<ListedGroup>> {
-    let texts = |texts: &[String]| texts.iter().map(Str::from).collect::<Vec<Str>>();
-    let groups = admin
-        .list_groups(&texts(states), &texts(types))
-        .await
-        .map_err(|error| Failure::client("listing groups", &error))?;
-    let rows = groups
-        .iter()
-        .map(|group| ListedGroup {
-            group: group.group_id.to_string(),
-            group_type: group.group_type.to_string(),
-            state: group.group_state.to_string(),
-            protocol: group.protocol_type.to_string(),
-        })
-        .collect();
-    Ok(rows)
-}
-
-pub(super) async fn list(admin: &mut Admin<TokioEnv>, args: &List, output: Output) -> Result<Exit> {
-    output::list(output, &groups(admin, &args.state, &args.types).await?)?;
-    Ok(Exit::Ok)
-}
-
 pub(super) async fn describe(
     admin: &mut Admin<TokioEnv>,
     args: &Describe,
@@ -152,7 +96,7 @@ pub(super) async fn describe(
 ) -> Result<Exit> {
     let ids: Vec<Str> = match args.groups.is_empty() {
         true => {
-            let all = groups(admin, &[], &[]).await?;
+            let all = list::groups(admin, &[], &[]).await?;
             all.iter().map(|group| Str::from(&group.group)).collect()
         }
         false => args.groups.iter().map(Str::from).collect(),

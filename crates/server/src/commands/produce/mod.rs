@@ -391,13 +391,14 @@ async fn produce(
         }
     };
     unless_interrupted(settling, &mut signals).await?;
-    let after = format!("the input after record {read_count}");
+    let place = match read_count {
+        0 => "before the first record".to_owned(),
+        count => format!("after record {count}"),
+    };
     let broken = match interrupted {
-        true => {
-            let text = format!("interrupted after record {read_count}");
-            Some(Failure::new(Exit::Interrupted, text).into())
-        }
-        false => broken.map(|error| error.context(after)),
+        true => Some(Failure::new(Exit::Interrupted, format!("interrupted {place}")).into()),
+        false if read_count == 0 => broken.map(|error| error.context("the start of the input")),
+        false => broken.map(|error| error.context(format!("the input {place}"))),
     };
     let is_complete = broken.is_none() && outcomes.failures.is_empty();
     let closing = producer.close(is_complete, args.connect.timeout);

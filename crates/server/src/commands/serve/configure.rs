@@ -44,10 +44,10 @@ pub(super) fn options(args: &Serve) -> [(&'static str, Option<String>); 5] {
 
 /// Makes every check that needs no port and no data, and logs the warnings. `has_siblings` is for `--nodes`.
 pub(crate) fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> Result<Checked> {
+    for warning in settings.check(lenient).map_err(exit::configuration)? {
+        tracing::warn!(event = "config_warning", "{warning}");
+    }
     let check = || {
-        for warning in settings.check(lenient)? {
-            tracing::warn!(event = "config_warning", "{warning}");
-        }
         logging::filter_of(settings)?;
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let mut config = node::broker_config(settings, cores, Machine::this())?;
@@ -76,7 +76,7 @@ pub(crate) fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> R
             config,
         })
     };
-    check().map_err(exit::configuration)
+    check().map_err(|error| exit::configuration(settings.locate(error)))
 }
 
 /// Tells the signals that reload the configuration from those that stop the node.

@@ -3,6 +3,7 @@
 pub(crate) mod configure;
 mod flight;
 mod nodes;
+mod ports;
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -96,9 +97,6 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
              with `cargo install --locked --path crates/server`"
         );
     }
-    std::fs::create_dir_all(&config.log_dir)
-        .map_err(StorageError::io(&config.log_dir))
-        .map_err(|error| Failure::storage("cannot create the data directory", error))?;
     let options = RuntimeOptions {
         workers: Workers::Count(config.shards),
         sockets,
@@ -115,6 +113,11 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
         flight.listen().context("cannot listen for signals")?;
         let panicked = runtime.env().spawner().panicked(DISPENSABLE_TASKS);
         let http = Http::start(runtime.env(), &http_port, console).await?;
+        let addresses = listeners.iter().map(|it| (it.host.clone(), it.port));
+        ports::try_if_new(runtime.env(), &data, addresses).await?;
+        std::fs::create_dir_all(&data)
+            .map_err(StorageError::io(&data))
+            .map_err(|error| Failure::storage("cannot create the data directory", error))?;
         let starting = Node::start_monitored(runtime.env().clone(), config, |monitor| {
             flight.follow(monitor.flight_recorder());
             if let Some(exporter) = &exporter {

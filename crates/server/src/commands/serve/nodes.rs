@@ -18,11 +18,12 @@ use tokio::sync::mpsc;
 use types::Mono;
 
 use super::configure::Hangups;
+use super::ports;
 use crate::cli::Serve;
 use crate::commands::format::fresh;
 use crate::exit::{self, Exit, Failure};
 use crate::output::{self, Output, rows, table, tell};
-use crate::settings::cluster::is_wildcard;
+use crate::settings::cluster::{is_wildcard, parse_address};
 
 /// How long a node stays down after it has ended.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -123,6 +124,9 @@ pub(super) fn run(
     .context("cannot start the runtime")?;
     let end = runtime.block_on(async {
         let env = runtime.env();
+        for (id, address) in (1..).zip(&addresses) {
+            ports::try_if_new(env, &node_dir(&data, id), parse_address(address)).await?;
+        }
         let cluster_id = match settings.get("cluster.id") {
             Some(id) => id.to_owned(),
             None => cluster_id(env, &data, count).await?,

@@ -15,8 +15,7 @@ use crate::completion;
 use crate::confirm::Consent;
 use crate::connect::Deadline;
 use crate::exit::{Exit, Failure, Tally};
-use crate::output::{self, Cell, Output, Time, counted, rows, tell};
-use crate::progress::bytes;
+use crate::output::{self, Cell, Output, Size, Time, counted, rows, tell};
 use crate::range::{self, Point};
 
 /// The topic with the committed offsets of all groups.
@@ -74,7 +73,7 @@ rows! {
         /// Number of partitions.
         partitions: usize => "PARTITIONS",
         /// Size of all replicas on disk; null if the size of a partition is unknown.
-        bytes: Option<u64> => "BYTES",
+        bytes: Option<Size> => "SIZE",
         /// Number of offsets; null if those of a partition are unknown.
         records: Option<i64> => "RECORDS",
         /// Largest timestamp of a record; null if that of a partition is unknown.
@@ -190,7 +189,10 @@ async fn contents(
             topic: topic.name.to_string(),
             id: topic.id.to_string(),
             partitions: topic.partitions.len(),
-            bytes: all().map(|at| sizes.get(at).copied()).sum(),
+            bytes: all()
+                .map(|at| sizes.get(at).copied())
+                .sum::<Option<u64>>()
+                .map(Size),
             records: all().map(records).sum(),
             last_timestamp: last.filter(|_| all().all(is_known)).map(Time),
             dry_run,
@@ -204,7 +206,7 @@ fn plan(rows: &[Deleted]) -> String {
     for row in rows {
         let mut parts = vec![counted(row.partitions, "partition")];
         parts.extend(row.records.map(|records| counted(records, "record")));
-        parts.extend(row.bytes.map(bytes));
+        parts.extend(row.bytes.map(|size| size.cell()));
         parts.extend(
             row.last_timestamp
                 .map(|at| format!("last record {}", at.cell())),

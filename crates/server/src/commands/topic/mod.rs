@@ -231,10 +231,8 @@ async fn create(admin: &mut Admin<TokioEnv>, args: &Create, output: Output) -> R
             Err(error) => {
                 let mut failure = Failure::client(&format!("creating topic {name}"), &error);
                 let keys = args.config.iter().map(|(key, _)| key.as_str());
-                if error.code() == Some(ErrorCode::INVALID_CONFIG)
-                    && let Some(near) = config::suggestion(ResourceKind::Topic, keys)
-                {
-                    failure.next = Some(near);
+                if error.code() == Some(ErrorCode::INVALID_CONFIG) {
+                    config::suggest(&mut failure, ResourceKind::Topic, keys);
                 }
                 tally.failed(&failure);
                 // People have just read the error.

@@ -132,7 +132,7 @@ fn secret_files(settings: &Settings) -> BTreeSet<PathBuf> {
             files.insert(value.trim().into());
         }
         for (origin, _) in settings.layers(&key).filter(|_| super::is_secret(&key)) {
-            if let Origin::File(path) = origin {
+            if let Origin::File(path, _) = origin {
                 files.insert(path.clone());
             }
         }

@@ -241,7 +241,7 @@ fn check_unread(settings: &Settings, properties: &Properties, config: &BrokerCon
             _ => continue,
         };
         errors += &format!("\n  {key} would have no effect: {why}");
-        if let Some((origin, _)) = settings.layers(key).next() {
+        if let Some(origin) = settings.origin(key) {
             errors += &format!(" (from {origin})");
         }
     }

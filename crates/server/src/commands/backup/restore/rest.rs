@@ -99,8 +99,9 @@ pub(super) async fn restore(
         let restored = self::group(admin, &id.into(), group, topics, maps).await;
         report(&format!("group {}", printable(id)), "offset", restored);
     }
+    let what = format!("the defaults of all brokers ({})", pairs(&defaults));
     let added = set(admin, ResourceKind::Broker, &Str::new(), defaults).await;
-    report("the defaults of all brokers", "setting", added);
+    report(&what, "setting", added);
     if args.wants(Part::Quotas) {
         let mut wanted = Vec::new();
         for quota in &manifest.quotas {

@@ -192,7 +192,7 @@ pub(super) async fn sizes(
 /// What the user can jump to.
 pub(super) async fn names(Call { admin, .. }: Call<'_>) -> Answer {
     let topics = topic::list(admin).await?;
-    let groups = group::show::groups(admin, &[], &[])
+    let groups = group::list::groups(admin, &[], &[])
         .await
         .unwrap_or_default();
     Ok(json!({

@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 use types::{ErrorCode, Offset, Uuid};
 
 use super::{Answer, Call};
-use crate::commands::group::{ListedGroup, Selection, change, share, show};
+use crate::commands::group::{ListedGroup, Selection, change, list, share, show};
 use crate::commands::topic;
 use crate::exit::Tally;
 use crate::http::console::problem::{Attempt as _, Problem};
 
 /// The lags are those of the last survey.
 pub(super) async fn list(call: Call<'_>) -> Answer {
-    let groups = show::groups(call.admin, &[], &[]).await?;
+    let groups = list::groups(call.admin, &[], &[]).await?;
     let topics = topic::list(call.admin).await?;
     let names: BTreeMap<_, _> = topics.iter().map(|it| (it.id, it.name.as_str())).collect();
     // The right to describe the cluster lists all groups, but does not show their offsets.

@@ -1,0 +1,168 @@
+//! `ottla group list` and `ottla group share list`
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use clap::Args;
+use client::{Admin, Isolation, TopicPartition};
+use env::{Clock as _, Either, Env as _, race};
+use env_tokio::TokioEnv;
+use protocol::Str;
+use types::ErrorCode;
+
+use super::share::SHARE;
+use super::show;
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Output, printable, rows, some, tell};
+use crate::range::{self, Ends, Found};
+
+/// Committed offsets get this part of the command's time, so that a slow coordinator does not fail the list.
+const TIMEOUT_PARTS: u32 = 3;
+
+/// List groups with their lag.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla group list
+  ottla group list --state Empty,Dead
+  ottla group list --output jsonl | jq -r .group
+
+Replaces: kafka-consumer-groups.sh --list, kafka-groups.sh --list")]
+pub(super) struct List {
+    /// Only groups in these states: Stable, Empty, PreparingRebalance, CompletingRebalance,
+    /// Assigning, Reconciling, NotReady, Dead.
+    #[arg(long, value_name = "STATE", value_delimiter = ',')]
+    pub state: Vec<String>,
+    /// Only groups of these types: classic, consumer, share, streams.
+    #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
+    pub types: Vec<String>,
+}
+
+rows! {
+    /// A group of the list.
+    struct ListedGroup {
+        /// Name of the group.
+        group: String => "GROUP",
+        /// `classic`, `consumer`, `share` or `streams`.
+        group_type: String => "TYPE",
+        /// State of the group.
+        state: String => "STATE",
+        /// Total lag of the partitions with a committed offset; null if there are none, or if it is not known.
+        lag: Option<i64> => "LAG",
+        /// Protocol type: `consumer` for consumers.
+        protocol: String => "PROTOCOL",
+    }
+}
+
+pub(super) async fn run(
+    admin: &mut Admin<TokioEnv>,
+    states: &[String],
+    types: &[String],
+    output: Output,
+) -> Result<Exit> {
+    let mut rows = groups(admin, states, types).await?;
+    // Before the ends, so that no lag is too low.
+    let positions = positions(admin, &rows).await;
+    let read = positions.values().flat_map(|it| match it {
+        Position::Committed(offsets) => offsets.as_slice(),
+        Position::Unfinished(_) => &[],
+    });
+    let read = Vec::from_iter(BTreeSet::from_iter(read.map(|(at, _)| at.clone())));
+    let ends = range::ends_of_each(admin, &read, Isolation::ReadUncommitted).await;
+    let mut unknown = Vec::new();
+    for row in &mut rows {
+        match positions.get(&row.group).and_then(|it| it.lags(&ends)) {
+            Some(lags) => row.lag = lags.into_iter().reduce(i64::saturating_add),
+            None => unknown.push(printable(&row.group).to_string()),
+        }
+    }
+    output::list(output, &rows)?;
+    if !unknown.is_empty() {
+        tell!(
+            "the lag of {} is not known: `ottla group describe GROUP` says why, and `--timeout 60s` waits longer",
+            some(&unknown)
+        );
+    }
+    Ok(Exit::Ok)
+}
+
+/// The groups without their lag.
+pub(crate) async fn groups(
+    admin: &mut Admin<TokioEnv>,
+    states: &[String],
+    types: &[String],
+) -> Result<Vec<ListedGroup>> {
+    let texts = |texts: &[String]| texts.iter().map(Str::from).collect::<Vec<Str>>();
+    let groups = admin
+        .list_groups(&texts(states), &texts(types))
+        .await
+        .map_err(|error| Failure::client("listing groups", &error))?;
+    let rows = groups
+        .iter()
+        .map(|group| ListedGroup {
+            group: group.group_id.to_string(),
+            group_type: group.group_type.to_string(),
+            state: group.group_state.to_string(),
+            lag: None,
+            protocol: group.protocol_type.to_string(),
+        })
+        .collect();
+    Ok(rows)
+}
+
+/// How far a group is in each of its partitions.
+enum Position {
+    Committed(Vec<(TopicPartition, i64)>),
+    /// The coordinator of a share group tells the lags itself.
+    Unfinished(Vec<Option<i64>>),
+}
+
+/// Leaves out the groups whose offsets are refused or late.
+async fn positions(
+    admin: &mut Admin<TokioEnv>,
+    groups: &[ListedGroup],
+) -> BTreeMap<String, Position> {
+    let cluster = admin.cluster();
+    let clock = *cluster.env().clock();
+    let deadline = clock
+        .mono()
+        .after(cluster.options().timeout / TIMEOUT_PARTS);
+    let mut found = BTreeMap::new();
+    for group in groups {
+        match race(Position::of(admin, group), clock.sleep_until(deadline)).await {
+            Either::First(position) => {
+                found.extend(position.ok().map(|it| (group.group.clone(), it)))
+            }
+            Either::Second(()) => break,
+        }
+    }
+    found
+}
+
+impl Position {
+    async fn of(admin: &mut Admin<TokioEnv>, group: &ListedGroup) -> Result<Position> {
+        let id = Str::from(&group.group);
+        if group.group_type == SHARE {
+            let offsets = show::share_offsets(admin, &id).await?.into_values();
+            let started = offsets.filter(|it| it.start.is_some());
+            return Ok(Position::Unfinished(started.map(|it| it.lag).collect()));
+        }
+        let offsets = show::committed(admin, &id, false).await?.into_iter();
+        let offsets = offsets.map(|(at, it)| (at, it.offset.0));
+        Ok(Position::Committed(offsets.collect()))
+    }
+
+    /// `None` if the lag of a partition is not known.
+    fn lags(&self, ends: &Found<Ends>) -> Option<Vec<i64>> {
+        let offsets = match self {
+            Position::Unfinished(lags) => return lags.iter().copied().collect(),
+            Position::Committed(offsets) => offsets.iter(),
+        };
+        // The offsets of a deleted topic stay for a while.
+        let deleted = Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        offsets
+            .filter(|(at, _)| ends.errors.get(at).is_none_or(|it| it.code() != deleted))
+            .map(|(at, offset)| Some(ends.found.get(at)?.lag(*offset)))
+            .collect()
+    }
+}
