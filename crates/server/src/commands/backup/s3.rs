@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use ureq::http::{Request, StatusCode, Uri};
@@ -90,13 +90,12 @@ impl Bucket {
             let query = format!("{page}delimiter=%2F&list-type=2&prefix={prefix}");
             let answer = self.call("GET", "", &query, &[])?;
             let answer = String::from_utf8_lossy(&answer);
-            if !answer.contains("<ListBucketResult") {
-                bail!("{} does not answer as S3 does", self.origin);
-            }
+            let next = next_page(&answer);
+            let next =
+                next.with_context(|| format!("{} does not answer as S3 does", self.origin))?;
             let keys = elements(&answer, "Key");
             names.extend(keys.filter_map(|key| Some(key.rsplit_once('/')?.1.to_owned())));
-            let next = elements(&answer, "NextContinuationToken").next();
-            match next.filter(|token| !token.is_empty()) {
+            match next {
                 Some(token) => page = format!("continuation-token={}&", encode(&token)),
                 None => return Ok(names),
             }
@@ -204,6 +203,21 @@ impl Signer {
     }
 }
 
+/// The token for the next page of a listing. `prune` deletes what a listing does not explain, so a part of one must
+/// never count as the whole.
+fn next_page(answer: &str) -> Result<Option<String>> {
+    ensure!(
+        answer.contains("</ListBucketResult>"),
+        "its answer is not a whole listing"
+    );
+    let token = elements(answer, "NextContinuationToken").find(|it| !it.is_empty());
+    ensure!(
+        token.is_some() || elements(answer, "IsTruncated").all(|it| it == "false"),
+        "its listing is truncated and has no continuation token; the service must support ListObjectsV2"
+    );
+    Ok(token)
+}
+
 fn refusal(status: StatusCode, answer: &str) -> Failure {
     let parts = elements(answer, "Code").chain(elements(answer, "Message"));
     let why = parts.fold(status.to_string(), |all, part| format!("{all}: {part}"));
@@ -235,6 +249,17 @@ fn encode(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_part_of_a_listing_is_not_the_whole() {
+        let page = |inner| next_page(&format!("<ListBucketResult>{inner}</ListBucketResult>")).ok();
+        assert_eq!(page("<IsTruncated>false</IsTruncated>"), Some(None));
+        assert_eq!(page("<IsTruncated>true</IsTruncated>"), None);
+        let more =
+            "<IsTruncated>true</IsTruncated><NextContinuationToken>a</NextContinuationToken>";
+        assert_eq!(page(more), Some(Some("a".to_owned())));
+        assert!(next_page("<ListBucketResult><IsTruncated>false</IsTruncated><Contents>").is_err());
+    }
 
     /// "Get Bucket (List Objects)" in Amazon's examples of signatures.
     #[test]
