@@ -8,6 +8,8 @@
 )]
 
 mod common;
+#[path = "backup/losses.rs"]
+mod losses;
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -301,11 +303,11 @@ fn aborted_and_open_transactions_stay_out_and_groups_keep_their_place() {
         "ottla backup restore b --offset-map map.csv --output json",
     );
     assert!(
-        restored.stderr.contains("records of t-0"),
+        restored.stdout.contains(r#""same_offsets": false"#),
         "{}",
-        restored.stderr
+        restored.stdout
     );
-    assert_eq!(restored.json()[0]["same_offsets"], false);
+    expect_said(restored, 3, "records of t-0");
     let all = r"ottla consume t --until-end -f '%o %v\n'";
     assert_eq!(site.on_new(all), "0 2\n1 3\n2 committed\n");
     assert_eq!(site.on_new("ottla consume t -g g -n 1"), "committed\n");
@@ -493,8 +495,12 @@ fn a_log_that_was_replaced_is_copied_again() {
         "seq 4 6 | ottla produce t
         ottla topic delete again --yes; ottla topic create again; seq 11 15 | ottla produce again",
     );
-    site.back_up();
-    site.on_new("ottla backup restore b");
+    expect_said(
+        site.run(&site.old, "ottla backup create b"),
+        3,
+        "topic again was deleted",
+    );
+    site.run(&site.new, "ottla backup restore b").expect(3);
     assert_eq!(site.expect_same_records("t"), 6);
     assert_eq!(site.expect_same_records("again"), 5);
 }
@@ -614,10 +620,11 @@ fn compaction_under_the_copy_loses_no_key() {
         eventually 'echo - | ottla produce t -k tick; test -z $(ottla consume t --until-end | grep old)'";
     expect_said(
         gate.back_up(&site, FIRST_FETCH, replace),
-        0,
+        3,
         "t-0 was compacted during",
     );
-    site.on_new("ottla backup restore b; ottla consume t --until-end | grep new");
+    site.run(&site.new, "ottla backup restore b").expect(3);
+    site.on_new("ottla consume t --until-end | grep new");
 }
 
 #[test]
@@ -635,10 +642,11 @@ fn results_in_a_topic_that_is_made_while_the_backup_begins_are_in_it() {
         &[ApiKey::OFFSET_FETCH, ApiKey::DESCRIBE_CONFIGS],
         again,
     );
-    assert!(
-        created
-            .expect(0)
-            .contains("14 records of 2 topics, 0 groups")
+    assert!(created.stdout.contains("14 records of 2 topics, 0 groups"));
+    expect_said(
+        created,
+        3,
+        "the offsets of group app in topic in are left out",
     );
 }
 
@@ -655,7 +663,7 @@ fn a_topic_that_is_deleted_meanwhile_is_left_out_unless_it_is_the_last() {
         "{}",
         created.stderr
     );
-    expect_said(created, 0, "topic gone was deleted");
+    expect_said(created, 3, "topic gone was deleted during");
     let created = gate.back_up(&site, FIRST_FETCH, "ottla topic delete kept --yes");
     expect_said(created, 1, "no backup was made");
 }
@@ -861,8 +869,8 @@ fn a_restore_does_not_silently_give_fewer_replicas() {
     expect_said(restore("-r 3"), 7, "has 1 of the 3 replicas");
 }
 
-#[test]
-fn a_broker_that_is_behind_does_not_give_an_old_backup() {
+/// A controller, and the brokers 2 and 3.
+fn two_brokers() -> (Node, Site) {
     let controller = Node::start_with(|command| {
         small(command);
         command.arg("-Xprocess.roles=controller");
@@ -872,6 +880,7 @@ fn a_broker_that_is_behind_does_not_give_an_old_backup() {
             small(command);
             command.args(["-Xprocess.roles=broker", "--node-id", id]);
             command.args(["--join", &controller.bootstrap]);
+            command.arg("-Xoffsets.topic.replication.factor=2");
         })
     };
     let site = Site {
@@ -879,6 +888,12 @@ fn a_broker_that_is_behind_does_not_give_an_old_backup() {
         new: broker("3"),
         dir: TempDir::new(),
     };
+    (controller, site)
+}
+
+#[test]
+fn a_broker_that_is_behind_does_not_give_an_old_backup() {
+    let (controller, site) = two_brokers();
     let (controller, behind, address) = (controller.pid(), site.new.pid(), &site.new.bootstrap);
     // The first change answers the fetch that broker 3 has sent. It gets no later one, such as the topic on broker 2.
     let created = site.on_old(&format!(
@@ -894,4 +909,30 @@ fn a_broker_that_is_behind_does_not_give_an_old_backup() {
         ottla backup create b --topic t$n -b {address}"
     ));
     assert!(created.contains("7 records of 1 topic"), "{created}");
+}
+
+#[test]
+fn a_coordinator_that_is_behind_does_not_give_a_backup_without_its_groups() {
+    let (controller, site) = two_brokers();
+    let (controller, behind) = (controller.pid(), site.new.pid());
+    // As above, broker 3 gets the first change, but not the one that makes it the coordinator.
+    let script = format!(
+        r#"leader() {{ ottla cluster partitions list $1 | awk 'NR == 2 {{ print $3 }}'; }}
+        for n in $(seq 99); do ottla topic create t$n -r 1; test $(leader t$n) = 2 && break; done
+        ottla group seek g --to start --topic t$n --yes
+        ottla cluster partitions move __consumer_offsets --to 2,3 --yes
+        eventually 'test $(leader __consumer_offsets) = 2'
+        ottla backup create b --topic t$n | grep ', 1 group'
+        kill -STOP {behind}
+        trap 'kill -CONT {controller} {behind}' EXIT
+        ottla config set --all-brokers log.retention.ms=-1
+        ottla cluster partitions move __consumer_offsets --to 3,2 --yes
+        eventually 'test $(leader __consumer_offsets) = 3'
+        kill -STOP {controller}; kill -CONT {behind}
+        command ottla backup create b --topic t$n --timeout 1s || true
+        ls b/backups | wc -l; grep -l '"g"' b/backups/* | wc -l"#
+    );
+    let printed = site.on_old(&script);
+    let counts: Vec<_> = printed.lines().rev().take(2).collect();
+    assert_eq!(counts[0], counts[1], "each backup has the group: {printed}");
 }

@@ -10,14 +10,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
+use client::Admin;
 use client::admin::{ConfigEntry, Resource, ResourceKind};
-use client::{Admin, TopicPartition};
 use env_tokio::TokioEnv;
 use metadata::configs::MIN_INSYNC_REPLICAS;
 use protocol::Str;
 use types::ErrorCode;
 
 use super::download::Download;
+use super::loss::{self, Expected, Loss};
 use super::manifest::{
     self, CHUNKS, Chunk, Committed, Configs, Damaged, Group, Manifest, Quota, Rule, Topic,
 };
@@ -51,12 +52,13 @@ const COMPACTION_KEYS: [&str; 3] = [
 /// brokers, quotas and ACLs. It has no passwords. Records that the newest backup in the location has are not copied
 /// again.
 ///
-/// The exit code is 3 if the backup was made, but an open transaction has kept records out of it.
+/// The exit code is 3 if the backup was made, but lacks something: for example records behind an open transaction, or
+/// a topic that the backup before it has. The messages say what.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   ottla backup create backups
-  ottla backup create backups --topic orders --skip acls,quotas
+  ottla backup create orders-backups --topic orders --skip acls,quotas
   ottla backup create s3://acme-backups/events")]
 pub(super) struct Create {
     #[command(flatten)]
@@ -95,7 +97,7 @@ rows! {
 
 pub(super) fn run(args: &Create, output: Output) -> Result<Exit> {
     let store = args.location.open()?;
-    let (created, warning) = args
+    let (created, losses) = args
         .connect
         .stream(async |env, options| create(&mut Admin::new(&env, options), &store, args).await)?;
     let it = &created.backup;
@@ -110,19 +112,14 @@ pub(super) fn run(args: &Create, output: Output) -> Result<Exit> {
         bytes(it.bytes.0),
     );
     output::value(output, &created, &text)?;
-    let Some(warning) = warning else {
-        return Ok(Exit::Ok);
-    };
-    let next = "make another backup when it has ended; `ottla txn list` shows the transactions";
-    bail!(Failure::new(Exit::Partial, warning).next(next))
+    Ok(loss::report(&losses))
 }
 
-/// Also returns the warning of the manifest.
 async fn create(
     admin: &mut Admin<TokioEnv>,
     store: &Store,
     args: &Create,
-) -> Result<(Created, Option<String>)> {
+) -> Result<(Created, BTreeSet<Loss>)> {
     let ids = Manifest::ids(store).await?;
     let previous = newest(store, &ids, args.full).await?;
     let cluster = admin.describe_cluster(false).await;
@@ -134,12 +131,18 @@ async fn create(
         ..Manifest::default()
     };
     let all = moment::topics(admin).await?;
-    if let Some(previous) = previous.as_ref().filter(|_| !args.new_cluster) {
-        check_same_cluster(store, previous, &manifest.cluster_id, &all)?;
-    }
     check_named(&all, &args.topic)?;
+    let mut expected = Expected {
+        first_ids: args.ids(&all),
+        ..Expected::default()
+    };
+    if let Some((id, previous)) = previous.as_ref().filter(|_| !args.new_cluster) {
+        check_same_cluster(store, previous, &manifest.cluster_id, &expected.first_ids)?;
+        let ids = (previous.topics.iter()).map(|(name, it)| (name.clone(), it.id.clone()));
+        expected.previous = Some((id.clone(), ids.collect()));
+    }
     add_parts(admin, &mut manifest, &args.skip).await?;
-    let mut previous = previous.filter(|_| !args.full).unwrap_or_default();
+    let (_, mut previous) = previous.filter(|_| !args.full).unwrap_or_default();
     // Another file may be one that `--full` was run for.
     let mut stored: BTreeSet<_> = previous.chunks().map(Chunk::name).collect();
     let files = store.list(CHUNKS).await?;
@@ -153,33 +156,28 @@ async fn create(
     // A compacted topic is always read again: a tombstone can come and go between two backups. That is done before
     // the ends are chosen. What is left to read then is so new that compaction has hardly ever changed it.
     previous.topics.retain(|_, it| !it.is_compacted());
-    let mut compacted = chosen(admin, all.clone(), args).await?;
+    let mut compacted = chosen(admin, all, args).await?;
     compacted.retain(|(_, it)| it.is_compacted());
     let none = (BTreeMap::new(), BTreeMap::new());
     let early = download.topics(admin, compacted, &none.0, &none.1).await?;
     previous.topics.extend(early);
 
+    let all = moment::topics(admin).await?;
+    expected.ids = args.ids(&all);
+    let wanted = all.iter().filter(|it| args.wants(&it.name));
+    expected.starts = moment::starts(admin, wanted.collect()).await?;
     if !args.skip.contains(&Part::Groups) {
         manifest.groups = groups(admin, args).await.map_err(unread("groups"))?;
     }
-    let (topics, ends) = topics_and_ends(admin, args, &mut manifest.held_back).await?;
+    let topics = topics_and_ends(admin, args, &mut expected).await?;
     manifest.topics = download
-        .topics(admin, topics, &ends, &previous.topics)
+        .topics(admin, topics, &expected.ends, &previous.topics)
         .await?;
     ensure!(
-        !all.iter().any(|it| args.wants(&it.name)) || !manifest.topics.is_empty(),
+        expected.first_ids.is_empty() || !manifest.topics.is_empty(),
         "no backup was made: all topics were deleted meanwhile"
     );
-    // The offsets may be those of an earlier topic with the same name.
-    let first_ids: BTreeMap<_, _> = all.iter().map(|it| (&*it.name, it.id)).collect();
-    manifest.groups.retain(|_, group| {
-        group.offsets.retain(|it| {
-            let first = first_ids.get(&*it.topic);
-            let saved = manifest.topics.get(&it.topic);
-            saved.is_some_and(|saved| first.is_none_or(|id| id.to_string() == saved.id))
-        });
-        !group.offsets.is_empty()
-    });
+    manifest.losses = expected.losses(&mut manifest);
     let present = manifest::check_present(store, manifest.chunks()).await;
     present.context("no backup was made (has `ottla backup prune` run meanwhile?)")?;
     let id = manifest.save(store, ids.last()).await?;
@@ -187,34 +185,40 @@ async fn create(
         backup: Listed::of(id, &manifest),
         written_bytes: download.written_bytes.get(),
     };
-    Ok((created, manifest.warning()))
+    Ok((created, manifest.losses))
 }
 
-/// Lists the topics and finds their ends. Adds the partitions that a transaction holds back to `held_back`.
+/// Lists the topics in the order in which they are copied. Adds their ids and ends to `expected`.
 async fn topics_and_ends(
     admin: &mut Admin<TokioEnv>,
     args: &Create,
-    held_back: &mut Vec<String>,
-) -> Result<(Vec<Described>, BTreeMap<TopicPartition, i64>)> {
+    expected: &mut Expected,
+) -> Result<Vec<Described>> {
     let all = moment::topics(admin).await?;
+    expected.last_ids = args.ids(&all);
     let mut topics = chosen(admin, all, args).await?;
-    topics.sort_by_key(|(_, it)| !it.is_compacted());
+    // Kafka Streams deletes the records of its repartition topics soon after it has read them.
+    topics.sort_by_key(|(topic, it)| (!it.is_compacted(), !topic.name.ends_with("-repartition")));
     let until = admin.cluster().now().after(args.wait);
-    let mut ends = BTreeMap::new();
     for alike in topics.chunk_by(|a, b| a.1.is_compacted() == b.1.is_compacted()) {
         let alike = alike.iter().map(|(topic, _)| topic).collect();
-        ends.extend(moment::ends(admin, alike, until, held_back).await?);
+        let ends = moment::ends(admin, alike, until, &mut expected.held_back).await?;
+        expected.ends.extend(ends);
     }
-    Ok((topics, ends))
+    Ok(topics)
 }
 
-async fn newest(store: &Store, ids: &[String], skips_damaged: bool) -> Result<Option<Manifest>> {
+async fn newest(
+    store: &Store,
+    ids: &[String],
+    skips_damaged: bool,
+) -> Result<Option<(String, Manifest)>> {
     for id in ids.iter().rev() {
         match Manifest::load(store, id).await {
             Err(error) if skips_damaged && error.is::<Damaged>() => tell!("{error:#}"),
             loaded => {
                 let next = "the newest backup is needed, unless it is damaged and you add `--full`";
-                return loaded.map(Some).context(next);
+                return loaded.map(|it| Some((id.clone(), it))).context(next);
             }
         }
     }
@@ -222,15 +226,15 @@ async fn newest(store: &Store, ids: &[String], skips_damaged: bool) -> Result<Op
 }
 
 /// After the loss of a cluster, an empty one can start at its address, even with its id. A timer would then make
-/// empty backups, which `restore` prefers and `prune` keeps.
+/// empty backups, which `restore` prefers and `prune` keeps. `--skip topics` would do the same, and the backup after it
+/// would have nothing to be compared with.
 fn check_same_cluster(
     store: &Store,
     previous: &Manifest,
     cluster_id: &str,
-    topics: &[client::Topic],
+    ids: &BTreeMap<String, String>,
 ) -> Result<()> {
-    let ids: BTreeSet<String> = topics.iter().map(|it| it.id.to_string()).collect();
-    let are_all_gone = previous.topics.values().all(|it| !ids.contains(&it.id));
+    let are_all_gone = !ids.iter().any(|(name, id)| previous.has(name, id));
     let what = if previous.cluster_id != cluster_id {
         let before = output::printable(&previous.cluster_id);
         format!(
@@ -238,7 +242,8 @@ fn check_same_cluster(
         )
     } else if are_all_gone && !previous.topics.is_empty() {
         format!(
-            "the cluster has none of the topics of the newest backup in {store}, or they were created again"
+            "this backup would have none of the topics of the newest backup in {store}: they were deleted, created \
+             again or not chosen"
         )
     } else {
         return Ok(());
@@ -260,6 +265,14 @@ impl Create {
     fn wants(&self, topic: &str) -> bool {
         !self.skip.contains(&Part::Topics)
             && (self.topic.is_empty() || self.topic.iter().any(|it| it == topic))
+    }
+
+    /// The ids of the wanted topics, by their names.
+    fn ids(&self, topics: &[client::Topic]) -> BTreeMap<String, String> {
+        let wanted = topics.iter().filter(|it| self.wants(&it.name));
+        wanted
+            .map(|it| (it.name.to_string(), it.id.to_string()))
+            .collect()
     }
 }
 

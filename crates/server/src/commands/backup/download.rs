@@ -16,11 +16,10 @@ use records::{Batch, BatchError, Batches, ControlRecord, TransactionResult};
 use types::{ErrorCode, Uuid};
 
 use super::create::Described;
-use super::manifest::{BATCH_BYTES_MAX, CHUNKS, Chunk, Partition, Topic, sha256};
+use super::manifest::{BATCH_BYTES_MAX, CHUNKS, Chunk, Partition, Topic, decode, sha256};
 use super::store::Store;
 use super::{in_parallel, leader};
 use crate::exit::Failure;
-use crate::output::tell;
 use crate::progress::Progress;
 
 const CHUNK_BYTES: usize = 16 << 20;
@@ -81,10 +80,7 @@ impl Download<'_> {
         for (name, partition) in copied.await? {
             match (copies.get_mut(&*name), partition) {
                 (Some(topic), Some(partition)) => topic.partitions.push(partition),
-                (Some(_), None) => {
-                    tell!("topic {name} was deleted during the backup, and is left out");
-                    copies.remove(&*name);
-                }
+                (Some(_), None) => drop(copies.remove(&*name)),
                 (None, _) => {}
             }
         }
@@ -135,11 +131,6 @@ impl Download<'_> {
             };
             let copied = self.try_from(admin, &source, start..end).await;
             if let Some(partition) = copied.with_context(|| format!("cannot copy {at}"))? {
-                if source.is_compacted && source.end.is_some() && partition.end > end.max(start) {
-                    tell!(
-                        "{at} was compacted during the backup, so it has later records than the other partitions"
-                    );
-                }
                 return Ok(partition);
             }
             source.previous = None;
@@ -160,6 +151,7 @@ impl Download<'_> {
             last_epoch: -1,
             last_crc: 0,
             chunks: Vec::new(),
+            unreadable: Some(Vec::new()),
         };
         if let Some(previous) = source.previous
             && self.is_usable(previous, start, end)
@@ -175,6 +167,12 @@ impl Download<'_> {
             }
             let whole = previous.chunks.iter().filter(|it| it.start >= start);
             partition.chunks.extend(whole.cloned());
+            let unreadable = previous.unreadable.iter().flatten();
+            let unreadable = unreadable.filter(|it| it.end > partition.end).cloned();
+            partition
+                .unreadable
+                .get_or_insert_default()
+                .extend(unreadable);
             (partition.end, partition.last_epoch) = (previous.end, previous.last_epoch);
             partition.last_crc = previous.last_crc;
         }
@@ -186,6 +184,7 @@ impl Download<'_> {
         let mut needed = previous.chunks.iter().filter(|it| it.start >= start);
         (previous.start..previous.end).contains(&start)
             && previous.end <= end
+            && previous.unreadable.is_some()
             && needed.all(|it| self.stored.borrow().contains(&it.name()))
     }
 
@@ -313,6 +312,13 @@ fn committed(
         partition.last_crc = header.crc;
         let is_aborted = header.attributes.is_transactional() && aborting.contains(&producer);
         if is_empty || is_marker || is_aborted {
+            continue;
+        }
+        if decode(&batch).is_none() {
+            partition
+                .unreadable
+                .get_or_insert_default()
+                .push(first.max(from)..last + 1);
             continue;
         }
         if first >= from {

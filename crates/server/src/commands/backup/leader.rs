@@ -128,7 +128,7 @@ pub(super) async fn offsets(
 /// The topics as each broker knows them, one broker after the other. All brokers must answer.
 pub(super) async fn topics_of_all_brokers(
     admin: &mut Admin<TokioEnv>,
-) -> Result<Vec<MetadataResponseTopic>> {
+) -> Result<Vec<Vec<MetadataResponseTopic>>> {
     let cluster = admin.cluster();
     let deadline = cluster.deadline();
     cluster.refresh(Topics::None, deadline).await?;
@@ -142,7 +142,7 @@ pub(super) async fn topics_of_all_brokers(
         let limit = deadline.min(cluster.now().after(cluster.options().request_timeout));
         let connection = cluster.node(Lane::Main, id, limit).await?;
         let answer = connection.call(|_| request.clone(), limit).await?;
-        topics.extend(answer.topics);
+        topics.push(answer.topics);
     }
     Ok(topics)
 }
@@ -160,7 +160,7 @@ pub(super) async fn is_deleted(admin: &mut Admin<TokioEnv>, name: &Str, id: Uuid
     };
     seems_deleted
         && (topics_of_all_brokers(admin).await)
-            .is_ok_and(|all| all.iter().all(|it| it.topic_id != id))
+            .is_ok_and(|all| all.iter().flatten().all(|it| it.topic_id != id))
 }
 
 /// How many records the partition has from `offset` to `end`. Only reading them shows what compaction has removed.

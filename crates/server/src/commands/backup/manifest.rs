@@ -7,20 +7,22 @@
 //!
 //! A manifest is written after its chunks, so an interrupted backup does not exist. No file is ever changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use protocol::Str;
-use records::{Batches, Codec, Record};
+use records::{Batch, Batches, Codec, Record, RecordIter};
 use security::Principal;
 use security::acl::Acl;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::loss::Loss;
 use super::store::Store;
 use crate::exit::{Exit, Failure};
-use crate::output::{printable, some, tell};
+use crate::output::tell;
 
 pub(super) const FORMAT: u32 = 1;
 pub(super) const CHUNKS: &str = "records";
@@ -43,8 +45,10 @@ pub(super) struct Manifest {
     pub acls: Vec<Rule>,
     /// Only names: no broker gives passwords away.
     pub users: Vec<String>,
-    /// Partitions in which an open transaction has kept out records that are older than the stored positions.
     #[serde(default)]
+    pub losses: BTreeSet<Loss>,
+    /// Only in old manifests. Reading one moves these partitions to `losses`.
+    #[serde(default, skip_serializing)]
     pub held_back: Vec<String>,
 }
 
@@ -56,7 +60,7 @@ pub(super) struct Topic {
     pub partitions: Vec<Partition>,
 }
 
-/// The chunks have all committed records from `start` to before `end`, in order, and no others.
+/// The chunks have the committed records from `start` to before `end`, in order: all but the `unreadable` ones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Partition {
     pub start: i64,
@@ -66,6 +70,9 @@ pub(super) struct Partition {
     /// The checksum of that batch. With both, the next backup notices if the log was truncated and written again.
     pub last_crc: u32,
     pub chunks: Vec<Chunk>,
+    /// The offsets of batches that cannot be decoded. `None` in old manifests: their chunks can have such batches, and
+    /// count their records.
+    pub unreadable: Option<Vec<Range<i64>>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -161,7 +168,11 @@ impl Manifest {
             format == FORMAT,
             "it has format {format}, which needs a newer version of ottla"
         );
-        let manifest: Manifest = serde_json::from_slice(bytes)?;
+        let mut manifest: Manifest = serde_json::from_slice(bytes)?;
+        let held_back = manifest.held_back.drain(..);
+        manifest
+            .losses
+            .extend(held_back.map(|it| Loss::held_back(&it)));
         // These become names of files.
         let is_hash = |it: &Chunk| it.sha256.bytes().all(|it| it.is_ascii_hexdigit());
         ensure!(manifest.chunks().all(is_hash), "a chunk has a wrong name");
@@ -193,15 +204,9 @@ impl Manifest {
         store.delete(MANIFESTS, format!("{id}.json")).await
     }
 
-    /// What it means that partitions are held back, if some are.
-    pub fn warning(&self) -> Option<String> {
-        (!self.held_back.is_empty()).then(|| {
-            format!(
-                "an open transaction has kept the last records of {} out of the backup: a restored application that wrote \
-                 some of them does not write them again",
-                printable(&some(&self.held_back))
-            )
-        })
+    /// Whether it has this topic, and not only one with its name.
+    pub fn has(&self, name: &str, id: &str) -> bool {
+        self.topics.get(name).is_some_and(|it| it.id == id)
     }
 
     pub fn chunks(&self) -> impl Iterator<Item = &Chunk> {
@@ -212,6 +217,12 @@ impl Manifest {
 impl Topic {
     pub fn is_compacted(&self) -> bool {
         (self.configs.get("cleanup.policy")).is_some_and(|it| it.contains("compact"))
+    }
+
+    pub fn has_retention(&self) -> bool {
+        let is_set = |key| self.configs.get(key).is_none_or(|it| it != "-1");
+        (self.configs.get("cleanup.policy")).is_none_or(|it| it.contains("delete"))
+            && (is_set("retention.ms") || is_set("retention.bytes"))
     }
 
     pub fn chunks(&self) -> impl Iterator<Item = &Chunk> {
@@ -272,17 +283,26 @@ pub(super) async fn check_present(
     }
 }
 
-/// The records of some batches, each with the codec of its batch. Only one batch at a time is decompressed.
-pub(super) fn records(batches: Bytes) -> impl Iterator<Item = Result<(Codec, Record)>> {
-    Batches::new(batches).flat_map(|batch| {
-        let read = || -> Result<Vec<_>> {
-            let batch = batch?;
-            let codec = batch.header().attributes.codec()?;
-            let records = batch.records(BATCH_BYTES_MAX)?;
-            Ok(records.map(|it| Ok((codec, it?))).collect())
-        };
-        read().unwrap_or_else(|error| vec![Err(error)])
-    })
+/// The records of some batches, each with the codec of its batch. Leaves out the batches that cannot be decoded.
+/// Only one batch at a time is decompressed.
+pub(super) fn records(batches: Bytes) -> impl Iterator<Item = (Codec, Record)> {
+    let decoded = Batches::new(batches).filter_map(|batch| decode(&batch.ok()?));
+    decoded.flat_map(|(codec, records)| records.flatten().map(move |it| (codec, it)))
+}
+
+/// `None` unless all records can be read, and their offsets rise within those of the batch. A checksum does not show
+/// that: a broker can store a compressed batch without looking inside.
+pub(super) fn decode(batch: &Batch) -> Option<(Codec, RecordIter)> {
+    let records = batch.records(BATCH_BYTES_MAX).ok()?;
+    let mut before = -1;
+    for view in records.views() {
+        let delta = view.ok()?.offset_delta;
+        if delta <= before || delta > batch.header().last_offset_delta {
+            return None;
+        }
+        before = delta;
+    }
+    Some((batch.header().attributes.codec().ok()?, records))
 }
 
 impl Rule {

@@ -6,6 +6,7 @@
 mod create;
 mod download;
 mod leader;
+mod loss;
 mod manifest;
 mod moment;
 mod offset_map;

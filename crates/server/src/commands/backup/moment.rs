@@ -42,7 +42,7 @@ async fn topics_unless_behind(admin: &mut Admin<TokioEnv>) -> client::Result<Vec
     let others = leader::topics_of_all_brokers(admin).await?;
     let mut topics = admin.list_topics().await?;
     let cluster = admin.cluster();
-    for other in others {
+    for other in others.into_iter().flatten() {
         let name = other.name.unwrap_or_default();
         let own = cluster.metadata().topic(&name);
         let own = own.filter(|own| own.id == other.topic_id);
@@ -64,28 +64,66 @@ async fn topics_unless_behind(admin: &mut Admin<TokioEnv>) -> client::Result<Vec
 /// Lists all groups, or fails.
 ///
 /// Each broker lists the groups that it coordinates at that moment. No broker reports an error for a group whose
-/// coordinator is missing, or moves while the brokers are asked.
+/// coordinator is missing, moves while the brokers are asked, or does not know yet that it is the coordinator.
 pub(super) async fn groups(admin: &mut Admin<TokioEnv>) -> client::Result<Vec<ListedGroup>> {
     let mut backoff = Backoff::new(admin.cluster().deadline());
     loop {
-        let before = coordinators(admin).await?;
-        if before.iter().all(|(leader, _)| *leader >= 0) {
-            let groups = admin.list_groups(&[], &[]).await?;
-            if coordinators(admin).await? == before {
-                return Ok(groups);
+        match groups_unless_moving(admin).await {
+            Err(error) if error.is_retriable() => {
+                admin.cluster().pause(&mut backoff, error).await?
             }
+            listed => return listed,
         }
-        let error = Error::server(ErrorCode::COORDINATOR_NOT_AVAILABLE);
-        admin.cluster().pause(&mut backoff, error).await?;
     }
 }
 
-/// The leader of each partition of the offsets topic, with its epoch.
-async fn coordinators(admin: &mut Admin<TokioEnv>) -> client::Result<Vec<(i32, i32)>> {
-    let topics = admin.list_topics().await?;
-    let offsets = topics.iter().filter(|it| *it.name == *OFFSETS_TOPIC);
-    let partitions = offsets.flat_map(|it| it.partitions.values());
-    Ok(partitions.map(|it| (it.leader, it.leader_epoch)).collect())
+async fn groups_unless_moving(admin: &mut Admin<TokioEnv>) -> client::Result<Vec<ListedGroup>> {
+    let before = coordinators(admin).await?;
+    let do_all_agree = before.iter().all(|it| *it == before[0]);
+    if do_all_agree && before.iter().flatten().all(|(_, (leader, _))| *leader >= 0) {
+        let groups = admin.list_groups(&[], &[]).await?;
+        if coordinators(admin).await? == before {
+            return Ok(groups);
+        }
+    }
+    let why = "A coordinator is missing, or the brokers disagree about it.";
+    Err(Error::server_with(
+        ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        Some(why),
+    ))
+}
+
+/// The leader of each partition of the offsets topic with its epoch, as each broker knows them.
+async fn coordinators(
+    admin: &mut Admin<TokioEnv>,
+) -> client::Result<Vec<BTreeMap<i32, (i32, i32)>>> {
+    let mut views = Vec::new();
+    for topics in leader::topics_of_all_brokers(admin).await? {
+        let offsets = topics
+            .iter()
+            .filter(|it| it.name.as_deref() == Some(OFFSETS_TOPIC));
+        let partitions = offsets.flat_map(|it| &it.partitions);
+        views.push(
+            partitions
+                .map(|it| (it.partition_index, (it.leader_id, it.leader_epoch)))
+                .collect(),
+        );
+    }
+    Ok(views)
+}
+
+/// A topic that is deleted meanwhile is left out.
+pub(super) async fn starts(
+    admin: &mut Admin<TokioEnv>,
+    mut topics: Vec<&Topic>,
+) -> Result<BTreeMap<TopicPartition, i64>> {
+    offsets(
+        admin,
+        &mut topics,
+        OffsetSpec::Earliest,
+        Isolation::ReadUncommitted,
+    )
+    .await
 }
 
 /// The last stable offsets, once they include all records that the topics have now. The partitions for which that has
@@ -101,10 +139,22 @@ pub(super) async fn ends(
 ) -> Result<BTreeMap<TopicPartition, i64>> {
     let clock = *admin.cluster().env().clock();
     let (started, mut has_told) = (clock.mono(), false);
-    let wanted = latest(admin, &mut topics, Isolation::ReadUncommitted).await?;
+    let wanted = offsets(
+        admin,
+        &mut topics,
+        OffsetSpec::Latest,
+        Isolation::ReadUncommitted,
+    )
+    .await?;
     loop {
         // All are asked again, so that the ends are from one time.
-        let ends = latest(admin, &mut topics, Isolation::ReadCommitted).await?;
+        let ends = offsets(
+            admin,
+            &mut topics,
+            OffsetSpec::Latest,
+            Isolation::ReadCommitted,
+        )
+        .await?;
         let open = ends.iter().filter(|(at, end)| **end < wanted[at]);
         let open: Vec<_> = open.map(|(at, _)| at.to_string()).collect();
         if open.is_empty() || clock.mono() >= until {
@@ -119,9 +169,10 @@ pub(super) async fn ends(
 }
 
 /// Takes deleted topics out of `topics`.
-async fn latest(
+async fn offsets(
     admin: &mut Admin<TokioEnv>,
     topics: &mut Vec<&Topic>,
+    place: OffsetSpec,
     isolation: Isolation,
 ) -> Result<BTreeMap<TopicPartition, i64>> {
     loop {
@@ -129,8 +180,7 @@ async fn latest(
             let numbers = topic.partitions.keys();
             numbers.map(|number| TopicPartition::new(topic.name.clone(), *number))
         });
-        let found =
-            leader::offsets(admin, partitions.collect(), OffsetSpec::Latest, isolation).await;
+        let found = leader::offsets(admin, partitions.collect(), place, isolation).await;
         let count = topics.len();
         if found.is_err() {
             let left = self::topics(admin).await?;

@@ -33,7 +33,7 @@ impl OffsetMap {
         }
     }
 
-    fn end(&self) -> i64 {
+    pub fn end(&self) -> i64 {
         self.runs.last().map_or(0, |it| it.new + it.count)
     }
 }

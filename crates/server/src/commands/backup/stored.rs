@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
+use super::loss;
 use super::manifest::{CHUNKS, Chunk, Manifest, Partition, check_present, records};
 use super::store::{Location, Store};
 use crate::confirm::Consent;
@@ -26,7 +27,8 @@ pub(super) struct List {
 
 /// Read every record of a backup, and check that it is complete and intact.
 ///
-/// The exit code is 1 if a file is missing or damaged.
+/// The exit code is 1 if a file is missing or damaged. It is 3 if the files are intact, but `backup create` has
+/// reported that the backup lacks something.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -114,7 +116,12 @@ pub(super) fn list(args: &List, output: Output) -> Result<Exit> {
         let (mut rows, mut exit) = (Vec::new(), Exit::Ok);
         for id in Manifest::ids(&store).await? {
             match Manifest::load(&store, &id).await {
-                Ok(manifest) => rows.push(Listed::of(id, &manifest)),
+                Ok(manifest) => {
+                    for loss in &manifest.losses {
+                        tell!("backup {id}: {}", printable(&loss.message));
+                    }
+                    rows.push(Listed::of(id, &manifest));
+                }
                 Err(error) => {
                     tell!("ottla: {error:#}");
                     exit = Exit::Partial;
@@ -131,7 +138,7 @@ pub(super) fn verify(args: &Verify, output: Output) -> Result<Exit> {
     connect::run(None, async |_, _| {
         let (id, manifest) = Manifest::choose(&store, args.id.as_deref()).await?;
         tell!("backup {id}");
-        manifest.warning().inspect(|it| tell!("{it}"));
+        let exit = loss::report(&manifest.losses);
         let (mut rows, mut progress) = (Vec::new(), Progress::new("checked", false));
         for (name, topic) in &manifest.topics {
             let mut intact = true;
@@ -156,7 +163,7 @@ pub(super) fn verify(args: &Verify, output: Output) -> Result<Exit> {
         drop(progress);
         output::list(output, &rows)?;
         if rows.iter().all(|it| it.intact) {
-            return Ok(Exit::Ok);
+            return Ok(exit);
         }
         tell!("next: `ottla backup create {store} --full` makes a new backup without these files");
         Ok(Exit::Failed)
@@ -165,8 +172,8 @@ pub(super) fn verify(args: &Verify, output: Output) -> Result<Exit> {
 
 async fn verify_chunk(store: &Store, chunk: &Chunk) -> Result<()> {
     let (mut count, mut next) = (0, chunk.start);
-    for record in records(chunk.load(store).await?) {
-        let offset = record?.1.offset.0;
+    for (_, record) in records(chunk.load(store).await?) {
+        let offset = record.offset.0;
         ensure!(
             (next..chunk.end).contains(&offset),
             "offset {offset} is out of order"
@@ -175,7 +182,7 @@ async fn verify_chunk(store: &Store, chunk: &Chunk) -> Result<()> {
     }
     ensure!(
         count == chunk.records,
-        "{count} of {} records are there",
+        "{count} of {} records can be read",
         chunk.records
     );
     Ok(())
@@ -190,6 +197,7 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
         // Without any backup, the files are those of a first `create` that can still go on.
         unused.retain(|name| Chunk::is_name(name) && !kept.is_empty());
         let mut is_safe = old.is_empty();
+        let mut topic_ids = BTreeSet::new();
         for id in kept {
             let manifest = Manifest::load(&store, id).await;
             let manifest = manifest
@@ -198,6 +206,7 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
                 unused.remove(&chunk.name());
             }
             is_safe = is_safe || check_present(&store, manifest.chunks()).await.is_ok();
+            topic_ids.extend(manifest.topics.into_values().map(|it| it.id));
         }
         ensure!(
             is_safe,
@@ -206,7 +215,15 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
         let mut rows = Vec::new();
         for id in old {
             match Manifest::load(&store, id).await {
-                Ok(manifest) => rows.push(Listed::of(id.clone(), &manifest)),
+                Ok(manifest) => {
+                    for (name, topic) in &manifest.topics {
+                        if topic_ids.insert(topic.id.clone()) {
+                            let name = printable(name);
+                            tell!("no backup that stays has the topic {name} of backup {id}");
+                        }
+                    }
+                    rows.push(Listed::of(id.clone(), &manifest));
+                }
                 Err(error) => tell!("{error:#}; it is among the old ones"),
             }
         }
@@ -226,9 +243,14 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
             for id in old {
                 Manifest::delete(&store, id).await?;
             }
+            let files = counted(unused.len(), "file");
             for name in unused {
                 store.delete(CHUNKS, name).await?;
             }
+            tell!(
+                "deleted {} and {files} of records",
+                counted(old.len(), "backup")
+            );
         }
         args.consent.report(output, &rows, &Tally::default())?;
         Ok(Exit::Ok)

@@ -66,8 +66,7 @@ impl Upload<'_> {
         for chunk in &target.saved.chunks {
             // The batch that is being filled, with its codec and its offset.
             let mut open = None;
-            for record in records(chunk.load(self.store).await?) {
-                let (codec, record) = record?;
+            for (codec, record) in records(chunk.load(self.store).await?) {
                 let offset = map.push(record.offset.0);
                 if offset < target.end {
                     continue;
@@ -136,18 +135,23 @@ pub(super) async fn is_continuable(
     let Some(batch) = leader::batch_at(admin, (&target.at, topic_id), target.end - 1).await? else {
         return Ok(false);
     };
-    let found = records(batch.into_bytes()).last().transpose()?;
+    let found = records(batch.into_bytes()).last();
     let content = |it: Record| (it.timestamp, it.key, it.value, it.headers);
     Ok(found.is_some_and(|(_, found)| content(found) == content(expected)))
 }
 
 async fn nth(store: &Store, saved: &Partition, mut number: u64) -> Result<Option<Record>> {
     for chunk in &saved.chunks {
-        if number < chunk.records {
-            let found = records(chunk.load(store).await?).nth(number.try_into()?);
-            return Ok(found.transpose()?.map(|(_, record)| record));
+        if saved.unreadable.is_some() && number >= chunk.records {
+            number -= chunk.records;
+            continue;
         }
-        number -= chunk.records;
+        for (_, record) in records(chunk.load(store).await?) {
+            if number == 0 {
+                return Ok(Some(record));
+            }
+            number -= 1;
+        }
     }
     Ok(None)
 }

@@ -6,7 +6,7 @@
 mod rest;
 mod topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
@@ -18,7 +18,8 @@ use env_tokio::TokioEnv;
 
 use self::topics::Planned;
 pub(super) use self::topics::is_loading;
-use super::manifest::{Manifest, Partition};
+use super::loss::{self, Loss};
+use super::manifest::Manifest;
 use super::offset_map::OffsetMap;
 use super::store::{Location, Store};
 use super::upload::{Target, Upload};
@@ -38,6 +39,8 @@ use crate::output::{self, Output, rows, tell};
 /// Offsets in a partition count from 0 without gaps, so they change if records were deleted, compacted or written in
 /// transactions. The offsets of groups are translated. If a restore is interrupted, run it again: it goes on where it
 /// stopped.
+///
+/// The exit code is also 3 if the backup lacks something of these topics. The messages say what.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -108,12 +111,12 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
         let admin = &mut Admin::new(&env, options);
         let (id, manifest) = Manifest::choose(&store, args.id.as_deref()).await?;
         tell!("backup {id}");
+        let mut lacks = loss::report(&losses(&store, &manifest, args).await?);
         let mut others = topic::list(admin).await?;
         others.retain(|it| !it.internal);
         let topics = topics::plan(admin, &store, &manifest, &others, args).await?;
         others.retain(|other| !topics.iter().any(|it| it.name == other.name && !it.is_intact));
-        manifest.warning().inspect(|it| tell!("{it}"));
-        let rows: Vec<_> = topics.iter().map(row).collect();
+        let mut rows: Vec<_> = topics.iter().map(|it| row(it, &OffsetMaps::new())).collect();
         if manifest.topics.is_empty() {
             tell!("this backup has no topics: `ottla backup list {store}` shows the others");
         } else if !rows.is_empty() && rows.iter().all(|it| it.already_there.unsigned_abs() == it.records) {
@@ -137,11 +140,41 @@ pub(super) fn run(args: &Restore, output: Output) -> Result<Exit> {
             let maps = maps.inspect_err(|_| {
                 tell!("the restore is not complete: its topics delete nothing until the same command has finished it");
             })?;
+            for target in topics.iter().flat_map(|it| &it.targets) {
+                if let records @ 1.. = left_out(target, &maps) {
+                    lacks = loss::report([&Loss::not_restored(&target.at, records)]);
+                }
+            }
+            rows = topics.iter().map(|it| row(it, &maps)).collect();
             rest::restore(admin, &manifest, defaults, &topics, &maps, args, &mut tally).await?;
         }
         output::list(output, &rows)?;
-        Ok(tally.exit())
+        Ok(if lacks == Exit::Ok { tally.exit() } else { lacks })
     })
+}
+
+/// What the backup lacks of the wanted topics.
+async fn losses(store: &Store, manifest: &Manifest, args: &Restore) -> Result<BTreeSet<Loss>> {
+    if !args.wants(Part::Topics) {
+        return Ok(BTreeSet::new());
+    }
+    let names: BTreeSet<_> = args
+        .topic
+        .iter()
+        .filter_map(|it| it.split('=').next())
+        .collect();
+    let mut losses = manifest.losses.clone();
+    losses.retain(|it| names.is_empty() || names.contains(&*it.topic));
+    if args.id.is_none() {
+        losses.extend(loss::in_older_backups(store, manifest, names).await?);
+    }
+    Ok(losses)
+}
+
+/// How many records the manifest counts, but the restore could not read.
+fn left_out(target: &Target<'_>, maps: &OffsetMaps) -> u64 {
+    let read = maps.get(&target.at).map(|it| it.end().unsigned_abs());
+    read.map_or(0, |read| target.saved.records().saturating_sub(read))
 }
 
 async fn records(
@@ -191,15 +224,17 @@ fn write_maps(file: File, maps: &OffsetMaps) -> std::io::Result<()> {
     out.flush()
 }
 
-fn row(topic: &Planned<'_>) -> Restored {
-    let saved = || topic.targets.iter().map(|it| it.saved);
+fn row(topic: &Planned<'_>, maps: &OffsetMaps) -> Restored {
+    let targets = || topic.targets.iter();
     Restored {
         topic: topic.name.to_string(),
         source: topic.source.to_owned(),
         partitions: topic.targets.len(),
         replicas: topic.replicas,
-        records: saved().map(Partition::records).sum(),
+        records: targets()
+            .map(|it| it.saved.records() - left_out(it, maps))
+            .sum(),
         already_there: topic.targets.iter().map(|it| it.end).sum(),
-        same_offsets: saved().all(Partition::keeps_offsets),
+        same_offsets: targets().all(|it| it.saved.keeps_offsets() && left_out(it, maps) == 0),
     }
 }

@@ -1,0 +1,223 @@
+//! What a backup lacks.
+//!
+//! The cluster changes under `create`, and the steps of `create` go on with what is left. They report nothing. At the
+//! end, [`Expected::losses`] compares the backup with what it should have, and the manifest stores the differences.
+//! Each command that makes or reads the backup ends with the code from [`report`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use client::TopicPartition;
+use serde::{Deserialize, Serialize};
+
+use super::manifest::{Manifest, Topic};
+use super::store::Store;
+use crate::exit::Exit;
+use crate::output::{counted, printable, some, tell};
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Loss {
+    pub topic: String,
+    /// What is missing, why, and what to do next.
+    pub message: String,
+}
+
+/// What `create` has seen before it copies the records.
+#[derive(Default)]
+pub(super) struct Expected {
+    /// The id of the backup before this one, and the ids of its topics.
+    pub previous: Option<(String, BTreeMap<String, String>)>,
+    /// The ids of the wanted topics when `create` began.
+    pub first_ids: BTreeMap<String, String>,
+    /// The same just before the offsets of the groups were read.
+    pub ids: BTreeMap<String, String>,
+    /// The starts of their partitions at that time.
+    pub starts: BTreeMap<TopicPartition, i64>,
+    /// The ids of the wanted topics after the offsets were read.
+    pub last_ids: BTreeMap<String, String>,
+    pub ends: BTreeMap<TopicPartition, i64>,
+    /// The partitions whose ends are those of an open transaction.
+    pub held_back: Vec<String>,
+}
+
+/// Prints the losses. Returns the exit code for them.
+pub(super) fn report<'a>(losses: impl IntoIterator<Item = &'a Loss>) -> Exit {
+    let mut exit = Exit::Ok;
+    for loss in losses {
+        tell!("ottla: {}", printable(&loss.message));
+        exit = Exit::Partial;
+    }
+    exit
+}
+
+/// Finds the older backups that have a deleted topic with one of these names. Only the first backup after a deletion
+/// stores it as a loss, and a timer can have made more.
+pub(super) async fn in_older_backups(
+    store: &Store,
+    newest: &Manifest,
+    mut names: BTreeSet<&str>,
+) -> Result<Vec<Loss>> {
+    let mut losses = Vec::new();
+    for id in Manifest::ids(store).await?.iter().rev().skip(1) {
+        if names.is_empty() {
+            break;
+        }
+        match Manifest::load(store, id).await {
+            Ok(older) => {
+                for (name, topic) in &older.topics {
+                    if !newest.has(name, &topic.id) && names.remove(&**name) {
+                        losses.push(Loss::of_older_topic(name, id));
+                    }
+                }
+            }
+            Err(error) => tell!("{error:#}"),
+        }
+    }
+    Ok(losses)
+}
+
+impl Expected {
+    /// Also takes out the offsets of groups that may belong to another topic than the saved one.
+    pub fn losses(&self, manifest: &mut Manifest) -> BTreeSet<Loss> {
+        let mut losses: BTreeSet<_> = self
+            .held_back
+            .iter()
+            .map(|it| Loss::held_back(it))
+            .collect();
+        if let Some((backup, ids)) = &self.previous {
+            let gone = ids.iter().filter(|(name, id)| !manifest.has(name, id));
+            losses.extend(gone.map(|(name, _)| Loss::of_older_topic(name, backup)));
+        }
+        for (name, id) in self.first_ids.iter().chain(&self.ids).chain(&self.last_ids) {
+            if !manifest.has(name, id) {
+                let message = format!(
+                    "topic {name} was deleted during the backup: its records until then are left out"
+                );
+                losses.insert(Loss::new(name, message));
+            }
+        }
+        losses.extend(self.drop_offsets(manifest));
+        let mut lowest = BTreeMap::new();
+        for it in manifest.groups.values().flat_map(|it| &it.offsets) {
+            let at = TopicPartition::new(it.topic.clone(), it.partition);
+            let offset = lowest.entry(at).or_insert(it.offset);
+            *offset = it.offset.min(*offset);
+        }
+        for (name, topic) in &manifest.topics {
+            let messages = self.of_partitions(name, topic, &lowest);
+            losses.extend(messages.into_iter().map(|it| Loss::new(name, it)));
+        }
+        losses
+    }
+
+    fn drop_offsets(&self, manifest: &mut Manifest) -> Vec<Loss> {
+        let mut losses = Vec::new();
+        for (id, group) in &mut manifest.groups {
+            group.offsets.retain(|it| {
+                let name = &it.topic;
+                let Some(saved) = manifest.topics.get(name) else {
+                    return false;
+                };
+                let is_same = self.ids.get(name).is_none_or(|id| *id == saved.id);
+                if !is_same {
+                    let message = format!(
+                        "the offsets of group {id} in topic {name} are left out, because they may be those of the \
+                         deleted topic; make another backup"
+                    );
+                    losses.push(Loss::new(name, message));
+                }
+                is_same
+            });
+        }
+        manifest.groups.retain(|_, it| !it.offsets.is_empty());
+        losses
+    }
+
+    /// `lowest` has the lowest saved offset of a group in each partition.
+    fn of_partitions(
+        &self,
+        name: &str,
+        topic: &Topic,
+        lowest: &BTreeMap<TopicPartition, i64>,
+    ) -> Vec<String> {
+        let mut messages = Vec::new();
+        for (saved, number) in topic.partitions.iter().zip(0..) {
+            let at = TopicPartition::new(name.to_owned(), number);
+            let start = self.starts.get(&at).copied().unwrap_or(0);
+            // Retention deletes records all the time. That is a loss only if a group has yet to read them. Without
+            // retention, an application has deleted them, perhaps right after its first commit.
+            let needed = lowest.get(&at).copied();
+            let needed = needed.or((!topic.has_retention()).then_some(start));
+            if let Some(first) = needed
+                .map(|it| it.max(start))
+                .filter(|it| *it < saved.start)
+            {
+                messages.push(format!(
+                    "offsets {first} to {} of {at} were deleted before they were copied: a restored application skips \
+                     them; make another backup",
+                    saved.start - 1
+                ));
+            }
+            if topic.is_compacted()
+                && self
+                    .ends
+                    .get(&at)
+                    .is_some_and(|end| saved.end > saved.start.max(*end))
+            {
+                messages.push(format!(
+                    "{at} was compacted during the backup, so it has later records than the other partitions: a \
+                     position in it can be ahead of its results; make another backup"
+                ));
+            }
+            let batches = saved.unreadable.iter().flatten();
+            let batches: Vec<_> = batches
+                .map(|it| format!("{} to {}", it.start, it.end - 1))
+                .collect();
+            if !batches.is_empty() {
+                messages.push(format!(
+                    "offsets {} of {at} are left out, because their batches cannot be decoded; find the producer that \
+                     wrote them",
+                    some(&batches)
+                ));
+            }
+        }
+        messages
+    }
+}
+
+impl Loss {
+    fn new(topic: &str, message: String) -> Loss {
+        let topic = topic.to_owned();
+        Loss { topic, message }
+    }
+
+    /// `partition` is `TOPIC-NUMBER`.
+    pub fn held_back(partition: &str) -> Loss {
+        let message = format!(
+            "an open transaction has kept the last records of {partition} out of the backup: a restored application \
+             that wrote some of them does not write them again; make another backup when `ottla txn list` shows that \
+             it has ended"
+        );
+        Loss::new(
+            partition.rsplit_once('-').map_or(partition, |it| it.0),
+            message,
+        )
+    }
+
+    /// For a backup that was made before `create` decoded the batches.
+    pub fn not_restored(at: &TopicPartition, records: u64) -> Loss {
+        let message = format!(
+            "the restore has left out {} of {at}, in batches that cannot be decoded",
+            counted(records, "record")
+        );
+        Loss::new(&at.topic, message)
+    }
+
+    fn of_older_topic(name: &str, backup: &str) -> Loss {
+        let message = format!(
+            "topic {name} was deleted, created again or not chosen after backup {backup}; to get its earlier records, \
+             restore it with `--id {backup}` before `prune` deletes that backup"
+        );
+        Loss::new(name, message)
+    }
+}
