@@ -24,10 +24,10 @@ pub struct LogSample {
 
 impl<E: Env> Shard<E> {
     pub(super) fn sample(&self) -> Vec<(TopicPartition, ReplicaSample)> {
-        self.slots
-            .iter()
-            .filter_map(|(id, slot)| Some((*id, sample(slot)?)))
-            .collect()
+        // A list that grows would touch several times as much new memory.
+        let mut samples = Vec::with_capacity(self.slots.len());
+        samples.extend((self.slots.iter()).filter_map(|(id, slot)| Some((*id, sample(slot)?))));
+        samples
     }
 }
 
