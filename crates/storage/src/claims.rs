@@ -24,10 +24,14 @@
 //! The file has two slots, which are written in turn, so a torn write damages only one. Claims up
 //! to the number in `log-state` are outdated.
 
+use std::io;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use env::Disk;
 use types::{NextOffset, mutant};
 
 use crate::proof::{WAYPOINTS_MAX, Waypoint};
+use crate::source::Source;
 use crate::state::Mark;
 
 /// The disk writes a sector completely or not at all.
@@ -319,6 +323,21 @@ impl Claim {
             partial,
             waypoints: decode_waypoints(slot, len).unwrap_or_default(),
         })
+    }
+
+    /// Whether the segment shows that the sync of this claim did not finish.
+    pub(crate) async fn has_missing_sector<D: Disk>(
+        &self,
+        segment: &mut Source<D>,
+    ) -> io::Result<bool> {
+        let first = self.confirmed.position / SECTOR as u32 * SECTOR as u32;
+        for position in (first..self.intended.position).step_by(SECTOR) {
+            let bytes = segment.bytes(u64::from(position), SECTOR).await?;
+            if self.compare_sector(position, &bytes) == SectorState::Missing {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Compares the sector at `position`, a multiple of [`SECTOR`]. `sector` can be shorter at the

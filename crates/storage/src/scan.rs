@@ -19,7 +19,6 @@ use types::{LeaderEpoch, Mono, NextOffset, Offset, TimestampMs, mutant, sometime
 
 use crate::batch_meta;
 use crate::checkpoint::Checkpoint;
-use crate::claims::{SECTOR, SectorState};
 use crate::expectation::{Expectation, Trust};
 use crate::index::{self, BuilderMark, IndexBuilder};
 use crate::proof::{Waypoint, Waypoints};
@@ -390,18 +389,7 @@ impl<D: Disk> Scan<'_, D> {
             // An earlier recovery has cut the file here, and was interrupted.
             return true;
         }
-        let sector = SECTOR as u32;
-        let first = claim.confirmed.position / sector * sector;
-        for position in (first..claim.intended.position).step_by(SECTOR) {
-            match self.source.bytes(u64::from(position), SECTOR).await {
-                Ok(bytes) if claim.compare_sector(position, &bytes) == SectorState::Missing => {
-                    return true;
-                }
-                Ok(_) => {}
-                Err(_) => return mutant!("STO-31"),
-            }
-        }
-        false
+        (claim.has_missing_sector(self.source).await).unwrap_or_else(|_| mutant!("STO-31"))
     }
 }
 

@@ -172,3 +172,22 @@ fn a_log_whose_state_is_lost_is_repaired_as_its_own() {
     );
     read_all(&log, Offset(0), 900).unwrap();
 }
+
+#[test]
+fn verify_tells_a_damaged_last_batch_from_a_torn_one() {
+    let is_sound_after = |change: fn(&mut Vec<u8>)| {
+        let disk = MemDisk::default();
+        let mut log = common::create(&disk, &config());
+        common::append(&mut log, &common::batch(1, 1, 2_000, 0), 0);
+        flush(&mut log, true);
+        disk.damage(&segment(0), change);
+        let is_sound = now(verify(&disk, &dir())).unwrap().is_sound();
+        assert_eq!(
+            is_sound,
+            open(&disk, &config()).unwrap().1.faulty.is_empty()
+        );
+        is_sound
+    };
+    assert!(!is_sound_after(|bytes| bytes[600] ^= 1));
+    assert!(is_sound_after(|bytes| bytes[512..1024].fill(0)));
+}

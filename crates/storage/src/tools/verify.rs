@@ -15,7 +15,7 @@ use crate::names::{self, parse_segment_file, segment_file};
 use crate::producer_snapshot;
 use crate::recovery::read_metadata;
 use crate::source::Source;
-use crate::state::{CleanMarker, StateFile};
+use crate::state::{CleanMarker, Mark, StateFile};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -114,8 +114,10 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
         ),
     }
     let state = read_state(disk, dir, &mut out).await;
+    let mut synced = None;
     if let Some(state) = &state {
-        verify_claims(disk, dir, state, &mut out).await;
+        let claims = verify_claims(disk, dir, state, &mut out).await;
+        synced = Some(synced_end(disk, dir, state, &claims).await);
         for row in &state.segments {
             if row.next > state.log_start.0 && !segments.contains(&row.base) {
                 let what = format!("segment is missing: offsets {} to {}", row.base, row.next);
@@ -140,6 +142,18 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
     for (i, base) in segments.iter().enumerate() {
         let last = i + 1 == segments.len();
         verify_segment(disk, dir, *base, last, state.as_ref(), &mut epoch, &mut out).await;
+    }
+    if let Some(end) = synced.filter(|end| end.position > 0 && end.offset.0 > out.log_end) {
+        let what = format!(
+            "offsets {} to {} were synced, and are damaged or missing",
+            out.log_end,
+            end.offset.0 - 1
+        );
+        out.add(
+            Severity::Damage,
+            &segment_file(end.segment, names::LOG),
+            what,
+        );
     }
     for name in snapshots {
         let bytes = files::read_whole(disk, &dir.join(&name)).await;
@@ -170,7 +184,31 @@ async fn read_state<D: Disk>(disk: &D, dir: &Path, out: &mut Verified) -> Option
     None
 }
 
-async fn verify_claims<D: Disk>(disk: &D, dir: &Path, state: &StateFile, out: &mut Verified) {
+/// The end of the records that may have been acknowledged, by the rules of [`crate::torn_tail`].
+async fn synced_end<D: Disk>(disk: &D, dir: &Path, state: &StateFile, claims: &Claims) -> Mark {
+    let Claims::Intact(Some(claim)) = claims else {
+        return state.recovery;
+    };
+    let path = dir.join(segment_file(claim.intended.segment, names::LOG));
+    let Ok(file) = disk.open(&path, OpenOptions::READ).await else {
+        return claim.confirmed;
+    };
+    let len = file.len().await.unwrap_or_default();
+    match claim
+        .has_missing_sector(&mut Source::<D>::new(Some(file), len))
+        .await
+    {
+        Ok(true) => claim.confirmed,
+        Ok(false) | Err(_) => claim.intended,
+    }
+}
+
+async fn verify_claims<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    state: &StateFile,
+    out: &mut Verified,
+) -> Claims {
     let seed = state.identity.seed();
     let bytes = files::read_whole(disk, &dir.join(names::CLAIMS))
         .await
@@ -196,6 +234,7 @@ async fn verify_claims<D: Disk>(disk: &D, dir: &Path, state: &StateFile, out: &m
             "the log was not closed in order",
         ),
     }
+    claims
 }
 
 async fn verify_segment<D: Disk>(
