@@ -57,10 +57,11 @@ impl LogCopy {
 
     /// Whether it has the batch, or had it until retention or compaction removed it.
     pub fn has(&self, base: i64, batch: Batch) -> bool {
-        if batch.next <= self.start {
-            return true;
-        }
         match self.batches.range(..batch.next).next_back() {
+            // A log can start inside a batch. Followers still copy all of that batch, so it counts.
+            own if batch.next <= self.start && own.is_none_or(|(_, it)| it.next <= self.start) => {
+                true
+            }
             Some((first, own)) if own.next > base => (*first, *own) == (base, batch),
             _ => batch.next <= self.end,
         }

@@ -184,3 +184,20 @@ fn a_log_start_from_before_newer_records_keeps_a_replica_out_of_the_isr() {
         assert_eq!(run.isr(2, &[1, 3]).verdict(), verdict);
     }
 }
+
+#[test]
+fn a_leader_whose_log_starts_inside_another_batch_lacks_the_committed_one() {
+    for (may_lose_committed, verdict) in [(true, None), (false, Some("R2"))] {
+        let mut run = Run::new();
+        run.terms.may_lose_committed = may_lose_committed;
+        let other = Batch { epoch: 1, next: 5 };
+        run.register.copies.entry(BrokerId(3)).or_insert(LogCopy {
+            batches: Batches::from([(0, other)]),
+            start: 1,
+            end: 5,
+            ..LogCopy::default()
+        });
+        assert_eq!(run.leads(3, 2).last.lost, Some(0..2));
+        assert_eq!(run.cuts(2, 0).verdict(), verdict);
+    }
+}
