@@ -9,6 +9,7 @@ use world::{STRIKES, TraceOptions};
 use crate::coverage::{Coverage, points};
 use crate::failure::Failed;
 use crate::faults::Fault;
+use crate::history::steps::{FAULT_STEPS, QUORUM, REPLICATION};
 use crate::oracles::{INVARIANTS, NO_PANIC};
 use crate::run::{Outcome, record, run_scenario};
 use crate::shrink::{Effort, shrink};
@@ -91,6 +92,22 @@ impl Report {
             .map(|known| format!("invariant {} {}", known.id, known.name));
         let points = self.sometimes.holes();
         faults.chain(invariants).chain(points).collect()
+    }
+
+    /// How many steps the specifications have judged, and how many of them only a fault explains.
+    #[must_use]
+    pub fn refinement(&self) -> String {
+        let steps = |id| self.evaluations.get(id).copied().unwrap_or(0);
+        let (replication, quorum) = (steps(REPLICATION), steps(QUORUM));
+        let faults: u64 = FAULT_STEPS
+            .iter()
+            .filter_map(|it| self.exercised.get(*it))
+            .sum();
+        let share = 100.0 - 100.0 * faults as f64 / (replication + quorum).max(1) as f64;
+        format!(
+            "specifications: {replication} steps of partitions and {quorum} of the quorum; \
+             {share:.3} % were checked with all guards, {faults} needed a fault\n"
+        )
     }
 
     fn take(&mut self, outcome: &Outcome) {

@@ -652,6 +652,7 @@ fn report_text(report: &Report, seconds: f64, lists_holes: bool) -> String {
     if report.coverage.runs > 0 {
         text.push_str(&report.coverage.summary());
     }
+    text.push_str(&report.refinement());
     text.push_str(&report.sometimes.summary());
     let holes = report.holes();
     if lists_holes {

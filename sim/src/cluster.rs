@@ -116,6 +116,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
         || scenario.plans(|fault| matches!(fault, Fault::ForeignDisk { .. }));
     let security = scenario.tenants.as_ref().map(|it| it.security(&listeners));
     BrokerConfig {
+        observer: None,
         node_id,
         cluster: cluster_config(cluster, node.role),
         rack: node.rack.clone(),

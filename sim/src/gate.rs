@@ -54,6 +54,7 @@ pub fn gate(args: &Gate) -> Result<(String, bool), SimError> {
             args.known.display()
         );
     }
+    text.push_str(&report.refinement());
     text.push_str(&report.sometimes.summary());
     for hole in report.holes() {
         let _ = writeln!(text, "never exercised: {hole}");

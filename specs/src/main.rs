@@ -18,6 +18,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const USAGE: &str = "\
 Usage: ottla-specs [check [MODEL]...]        find nothing in the shipped cores
        ottla-specs exhaust MODEL...          the same in every state, without a limit of time or memory
+       ottla-specs refine [MODEL]...         check M1 to M4, and compare each step with the specifications
        ottla-specs hunt [MODEL]...           find every planted bug (needs --features mutants)
        ottla-specs explore MODEL [ADDRESS]   step through a model in a browser
 
@@ -28,18 +29,19 @@ fn main() -> ExitCode {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let passed = match &arguments[..] {
         [] => Some(check(&Scenario::all())),
-        ["check", names @ ..] => select(names).map(|it| check(&it)),
+        ["check", names @ ..] => select(Scenario::all(), names).map(|it| check(&it)),
+        ["refine", names @ ..] => select(Scenario::specified(), names).map(|it| check(&it)),
         #[cfg(feature = "mutants")]
-        ["hunt", names @ ..] => select(names).map(|it| hunt(&it)),
-        ["exhaust", names @ ..] if !names.is_empty() => {
-            select(names).map(|it| check(&Vec::from_iter(it.into_iter().map(Scenario::exhaustive))))
-        }
-        ["explore", name, address @ ..] if address.len() <= 1 => select(&[name]).map(|it| {
-            let address = address.first().unwrap_or(&"localhost:3000");
-            println!("Open http://{address} to explore {}.", it[0].name);
-            it[0].explore(address);
-            true
-        }),
+        ["hunt", names @ ..] => select(Scenario::all(), names).map(|it| hunt(&it)),
+        ["exhaust", names @ ..] if !names.is_empty() => select(Scenario::all(), names)
+            .map(|it| check(&Vec::from_iter(it.into_iter().map(Scenario::exhaustive)))),
+        ["explore", name, address @ ..] if address.len() <= 1 => select(Scenario::all(), &[name])
+            .map(|it| {
+                let address = address.first().unwrap_or(&"localhost:3000");
+                println!("Open http://{address} to explore {}.", it[0].name);
+                it[0].explore(address);
+                true
+            }),
         _ => None,
     };
     let Some(passed) = passed else {
@@ -53,9 +55,8 @@ fn main() -> ExitCode {
 }
 
 /// `None` if a name matches nothing.
-fn select(names: &[&str]) -> Option<Vec<Scenario>> {
+fn select(mut all: Vec<Scenario>, names: &[&str]) -> Option<Vec<Scenario>> {
     let matches = |it: &Scenario, name: &str| it.name.starts_with(&name.to_lowercase());
-    let mut all = Scenario::all();
     all.retain(|it| names.is_empty() || names.iter().any(|name| matches(it, name)));
     let are_known = names
         .iter()

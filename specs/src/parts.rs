@@ -6,7 +6,10 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock};
 
 use foldhash::quality::FixedState;
+use refinement::Refusal;
 use types::{BrokerId, NextOffset};
+
+pub(crate) const AS_SPECIFIED: &str = "R20, K23: the specification allows each step";
 
 /// A part of a state. A step copies and hashes only the parts that it changes.
 #[derive(Clone)]
@@ -51,6 +54,37 @@ impl<T: Debug> Debug for Shared<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         (**self).fmt(f)
     }
+}
+
+/// A specification that judges each step, if the scenario has one.
+///
+/// It remembers the past, so it takes no part in the identity of a state: that would multiply the states. Each
+/// transition is judged once, after the first path that has led to it.
+#[derive(Clone, Debug)]
+pub(crate) struct Refinement<T>(Option<Arc<T>>);
+
+impl<T: Clone + Default> Refinement<T> {
+    pub fn new(is_on: bool) -> Refinement<T> {
+        Refinement(is_on.then(Arc::default))
+    }
+
+    /// A refusal panics, which ends the transition and prints the guard.
+    pub fn judge(&mut self, broken: &mut Broken, step: impl FnOnce(&mut T) -> Result<(), Refusal>) {
+        if let Some(Err(refusal)) = self.0.as_mut().map(|it| step(Arc::make_mut(it))) {
+            broken.unless(false, AS_SPECIFIED);
+            panic!("{refusal}");
+        }
+    }
+}
+
+impl<T> PartialEq for Refinement<T> {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl<T> Hash for Refinement<T> {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 /// How often each event can happen in one run. The bounds limit faults and load, never recovery.

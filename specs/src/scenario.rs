@@ -26,13 +26,23 @@ impl Scenario {
         let models = [
             single::scenarios(),
             lone_voter::scenarios(),
-            replication::scenarios::all(),
-            quorum::scenarios::all(),
+            replication::scenarios::all(false),
+            quorum::scenarios::all(false),
             transactions::scenarios::all(),
             stable_offset::scenarios(),
             groups::scenarios::all(),
             shares::scenarios::all(),
             compaction::scenarios(),
+        ];
+        models.into_iter().flatten().collect()
+    }
+
+    /// M1 to M4, with the specifications as judges of each step.
+    #[must_use]
+    pub fn specified() -> Vec<Scenario> {
+        let models = [
+            replication::scenarios::all(true),
+            quorum::scenarios::all(true),
         ];
         models.into_iter().flatten().collect()
     }

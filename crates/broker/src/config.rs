@@ -175,6 +175,8 @@ pub struct BrokerConfig {
     pub cluster: ClusterConfig,
     /// The features that it supports: [`crate::FEATURES`]. With fewer, a test plays an older version.
     pub features: &'static [metadata::features::SupportedFeature],
+    /// Sees each step of the replicas. Only the simulator has one.
+    pub observer: Option<std::sync::Arc<dyn crate::StepObserver>>,
     /// The first of `log.dirs`. It has the metadata log and the identity of the node.
     pub log_dir: PathBuf,
     /// The rest of `log.dirs`.

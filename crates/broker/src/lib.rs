@@ -23,6 +23,7 @@
 //! | `membership` | joining, registration, heartbeats, and evidence of dead brokers |
 //! | `monitor` | what the node shows about itself |
 //! | `flight` | keeps the newest steps of the replicas, for a replay |
+//! | `observer` | shows the steps of the replicas to the simulator |
 //!
 //! There are no locks held across an await, and hardly any state shared between tasks.
 
@@ -37,6 +38,7 @@ mod lanes;
 mod link;
 mod listener;
 mod memory;
+mod observer;
 mod peers;
 
 mod connection;
@@ -80,4 +82,5 @@ pub use config::{BrokerConfig, ClusterConfig, Limits, ListenerConfig, OpenFiles,
 pub use guard::{ListenerSecurity, SaslConfig, SecurityConfig};
 pub use metadata::features::SUPPORTED as FEATURES;
 pub use node::{Node, StartError};
+pub use observer::StepObserver;
 pub use quorum::{QuorumError, QuorumRecovery, recover_quorum};

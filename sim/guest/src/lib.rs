@@ -51,6 +51,7 @@ pub fn config(hosts: &[&str], index: usize) -> BrokerConfig {
         },
         log_dir: "/data".into(),
         features: broker::FEATURES,
+        observer: None,
         more_log_dirs: Vec::new(),
         shards: 2,
         security: broker::SecurityConfig::default(),

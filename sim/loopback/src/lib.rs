@@ -176,6 +176,7 @@ impl Builder {
             },
             security: Default::default(),
             features: broker::FEATURES,
+            observer: None,
             log_dir,
             more_log_dirs: Vec::new(),
             shards: 1,

@@ -12,6 +12,7 @@ use world::{NodeId, SimEnv, World};
 
 use crate::cluster::host_of;
 use crate::history::History;
+use crate::history::steps::Steps;
 
 /// A node of the cluster, and its machine.
 #[derive(Clone, Debug)]
@@ -85,6 +86,8 @@ async fn run(env: SimEnv, mut config: BrokerConfig, state: Arc<Mutex<State>>, hi
     if lock(&state).is_upgraded {
         config.features = broker::FEATURES;
     }
+    let has_own_disk = lock(&state).disk_in == DiskIn::Own;
+    config.observer = Some(Arc::new(Steps::new(&history, id, has_own_disk)));
     let result = serve(env, config, &state, &history).await;
     tracing::info!(?result, "the process ends");
     let mut state = lock(&state);

@@ -2,6 +2,7 @@
 
 mod nodes;
 mod readers;
+pub mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -73,6 +74,8 @@ pub struct Inner {
     pub tables: BTreeMap<String, Rows>,
     /// The assigned producer ids.
     pub producer_ids: ProducerIds,
+    /// Of the cluster, and of a single node while it has a borrowed disk.
+    specifications: [steps::Specifications; 2],
     topics: BTreeMap<Uuid, TopicFacts>,
     by_name: BTreeMap<String, Uuid>,
     deleted_before: BTreeMap<TopicPartition, i64>,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use env::Seen;
+use refinement::Fault;
 use types::{BrokerId, NextOffset, PartitionIndex, TopicPartition, Uuid};
 use world::{HarmLog, SeenAt};
 
@@ -317,6 +318,30 @@ impl Inner {
         }
     }
 
+    /// Whether the faults so far allow this action of the environment.
+    pub(super) fn is_possible(
+        &mut self,
+        fault: Fault,
+        id: Option<BrokerId>,
+        at: TopicPartition,
+    ) -> bool {
+        match fault {
+            Fault::LoseDurableState => {
+                let is_damaged = id == self.fragile && self.damage_of(at).any;
+                let node = id.and_then(|id| self.nodes.get(&id));
+                is_damaged
+                    || self.moved.contains(&at)
+                    || node.is_some_and(|it| {
+                        it.was_wiped || it.io_may_fail || it.false_alarms.contains(&at)
+                    })
+            }
+            Fault::ElectUncleanly => {
+                self.may_be_unclean(at) || !self.nodes.values().all(Node::has_good_disk)
+            }
+            Fault::HideDecision => self.damage_of(METADATA).any,
+        }
+    }
+
     fn verdict(&self) -> Result<(), String> {
         (self.judge.violation.as_ref()).map_or(Ok(()), |violation| Err(violation.to_string()))
     }
@@ -447,6 +472,7 @@ impl History {
             let before = inner.catalog.image.clone();
             inner.catalog.commit(batch, may_pass_over, &mut inner.judge);
             inner.check_unclean_elections(&before);
+            inner.judge_decisions(&before);
         }
     }
 

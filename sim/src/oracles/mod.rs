@@ -9,6 +9,7 @@
 //! | Id | Why |
 //! |---|---|
 //! | L7, R11, R15, R18 | are steps towards R1 to R5, R13 and R14, which are checked |
+//! | R6, K9, K11 | are guards of the specifications, which R20 and K23 check |
 //! | T9, T15, T16, T18 | are steps towards T1, T2, T4, T11 and V7, which are checked |
 //! | T14 | is part of V7 |
 //! | G12 | is about the order of callbacks, which the tests of `client` check |
@@ -27,8 +28,8 @@ pub mod expiry;
 pub mod files;
 pub mod group;
 mod invariants;
+pub mod isr_changes;
 pub mod journal;
-pub mod leaders;
 pub mod ledger;
 pub mod liveness;
 pub mod log;

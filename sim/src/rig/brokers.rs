@@ -124,6 +124,7 @@ fn broker_config(
         },
         security: Default::default(),
         features: broker::FEATURES,
+        observer: None,
         log_dir: "/data".into(),
         more_log_dirs: Vec::new(),
         shards: 1,

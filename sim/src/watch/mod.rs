@@ -24,7 +24,7 @@ use crate::faults::process::DiskIn;
 use crate::faults::supervisor::Site;
 use crate::history::METADATA;
 use crate::oracles::catalog::voters_in;
-use crate::oracles::leaders::{Leaders, judge_accepted};
+use crate::oracles::isr_changes::judge_accepted;
 use crate::oracles::log::partition_in;
 use crate::oracles::quorum::Quorum;
 use crate::scenario::{Role, node_id};
@@ -35,7 +35,7 @@ const METADATA_DIR: &str = "/data/__cluster_metadata-0";
 enum Asked {
     Vote(VoteRequest),
     AlterPartition(AlterPartitionRequest),
-    QuorumFetch { epoch: i32, floor: i64 },
+    QuorumFetch { epoch: i32 },
     Other,
 }
 
@@ -44,7 +44,8 @@ struct Watcher {
     roles: Vec<Role>,
     connections: BTreeMap<ConnectionId, Frames<(ApiKey, i16, Asked)>>,
     quorum: Quorum,
-    leaders: Leaders,
+    /// The offset of the last change of voters that the leader of an epoch has sent.
+    voter_changes: BTreeMap<i32, i64>,
 }
 
 /// Watches the nodes for the rest of the run.
@@ -54,7 +55,7 @@ pub fn start(world: &mut World, site: Site, roles: Vec<Role>) {
         roles,
         connections: BTreeMap::new(),
         quorum: Quorum::default(),
-        leaders: Leaders::default(),
+        voter_changes: BTreeMap::new(),
     };
     world.tap(watcher.roles.len(), move |world, tapped| match tapped {
         Tapped::Sent(route, bytes) => watcher.sent(world, route, bytes),
@@ -107,12 +108,9 @@ impl Watcher {
                 });
                 VoteRequest::decode(body, version).ok().map(Asked::Vote)
             }
-            ApiKey::ALTER_PARTITION => {
-                let request = AlterPartitionRequest::decode(body, version).ok()?;
-                self.leaders
-                    .proposes(id, &request, &mut history.lock().judge);
-                Some(Asked::AlterPartition(request))
-            }
+            ApiKey::ALTER_PARTITION => Message::decode(body, version)
+                .ok()
+                .map(Asked::AlterPartition),
             ApiKey::WRITE_TXN_MARKERS if self.has_sound_files(from) => {
                 decisions::judge(world, history, from, &Message::decode(body, version).ok()?);
                 None
@@ -120,15 +118,8 @@ impl Watcher {
             ApiKey::FETCH => {
                 let request = FetchRequest::decode(body, version).ok()?;
                 let topic = request.topics.first()?;
-                if topic.topic_id != Uuid::METADATA_TOPIC {
-                    self.leaders.fetches(id, &request);
-                    return None;
-                }
                 let epoch = topic.partitions.first()?.current_leader_epoch;
-                Some(Asked::QuorumFetch {
-                    epoch,
-                    floor: self.quorum.high_watermark(epoch),
-                })
+                (topic.topic_id == Uuid::METADATA_TOPIC).then_some(Asked::QuorumFetch { epoch })
             }
             _ => None,
         }
@@ -177,11 +168,15 @@ impl Watcher {
                 judge_accepted(&request, &response, &inner.catalog, &mut inner.judge);
                 None
             }
-            Asked::QuorumFetch { epoch, floor } => {
+            Asked::QuorumFetch { epoch } => {
                 let (_, mut response) = decode_response::<FetchRequest>(frame, version).ok()?;
                 let answer = response.responses.pop()?.partitions.pop()?;
-                self.quorum
-                    .serves(epoch, floor, answer, &mut self.site.history.lock().judge)
+                let batches = Batches::new(answer.records?.into_bytes()).map_while(Result::ok);
+                let changes = batches
+                    .filter(|it| it.header().leader_epoch.0 == epoch && voters_in(it).is_some());
+                let offset = changes.last()?.header().base_offset.0;
+                let newest = self.voter_changes.entry(epoch).or_insert(-1);
+                (offset > std::mem::replace(newest, offset.max(*newest)))
                     .then_some(Cue::VotersChange)
             }
             Asked::Vote(_) | Asked::Other => None,
@@ -207,14 +202,6 @@ impl Watcher {
         else {
             return;
         };
-        if at != METADATA {
-            self.leaders.seen(
-                server.id,
-                at,
-                &event.seen,
-                &mut self.site.history.lock().judge,
-            );
-        }
         let cue = match event.seen {
             Seen::HighWatermark { .. } if at == METADATA => {
                 return self.read_metadata(world, event.node);

@@ -15,7 +15,9 @@ use types::LeaderEpoch;
 
 use self::network::Message;
 use self::node::{Entry, Node};
-use crate::parts::{Bounds, Broken, Shared, Spent, describe, end, id, invariants};
+use crate::parts::{
+    AS_SPECIFIED, Bounds, Broken, Refinement, Shared, Spent, describe, end, id, invariants,
+};
 use crate::run::{CORE_CHECKS, survives};
 
 const VOTERS: usize = 3;
@@ -89,6 +91,7 @@ pub(crate) struct State {
     led: u64,
     /// What was durable in the directories that are lost.
     lost_disks: Shared<Vec<(ReplicaKey, Vec<Entry>)>>,
+    refinement: Refinement<refinement::quorum::Quorum>,
     spent: Spent,
     broken: Broken,
 }
@@ -109,6 +112,7 @@ pub(crate) struct Quorum {
     nodes: usize,
     start: Start,
     bounds: Bounds<Event>,
+    has_specification: bool,
 }
 
 impl fmt::Display for Quorum {
@@ -128,14 +132,16 @@ impl Model for Quorum {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
+        let mut refinement = Refinement::new(self.has_specification);
         let mut state = State {
             nodes: (0..self.nodes)
-                .map(|n| Shared::new(Node::new(n, self.start)))
+                .map(|n| Shared::new(Node::new(n, self.start, &mut refinement)))
                 .collect(),
             late: Vec::new(),
             committed: Shared::new(Default::default()),
             led: 0,
             lost_disks: Shared::new(Vec::new()),
+            refinement,
             spent: Spent::default(),
             broken: Broken::default(),
         };
@@ -197,6 +203,7 @@ impl Model for Quorum {
     fn properties(&self) -> Vec<Property<Self>> {
         let mut all = invariants![
             CORE_CHECKS,
+            AS_SPECIFIED,
             ONE_LEADER,
             VOTES_DURABLE,
             LEADER_COMPLETE,

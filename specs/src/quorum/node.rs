@@ -8,6 +8,7 @@ use raft::{
     Batch, Effect, ElectionState, Fence, Input, Outcome, QuorumConfig, QuorumReplica, Recovered,
     ReplicaKey, Reply, Request, Role, SnapshotId, Timer, VoterSet,
 };
+use refinement::quorum::Quorum;
 use types::{BrokerId, LeaderEpoch, Mono, Offset, Uuid};
 
 use super::network::{Asked, Message};
@@ -15,7 +16,7 @@ use super::{
     CLAIMS_DURABLE, COMMIT_RULE, COMMITTED_STAYS, LEADER_COMPLETE, ONE_CHANGE, ONE_LEADER,
     ONLY_VOTERS, PRE_VOTE_HARMLESS, Start, State, TAKES_PART, VOTERS, VOTERS_OF_LOG, VOTES_DURABLE,
 };
-use crate::parts::{Broken, Shared, agree, end, id};
+use crate::parts::{Broken, Refinement, Shared, agree, end, id};
 
 /// An epoch has one leader, so epoch and offset identify an entry.
 #[derive(Clone, Debug, PartialEq, Hash)]
@@ -55,7 +56,7 @@ impl Disk {
     }
 
     /// A process that starts on this disk after a power loss.
-    fn boot(mut self) -> Node {
+    fn boot(mut self, refinement: &mut Refinement<Quorum>, broken: &mut Broken) -> Node {
         self.log.truncate(self.durable);
         let first = self.snapshot.end.0 as usize;
         let entries = || (0..).map(Offset).zip(&self.log).skip(first);
@@ -77,6 +78,7 @@ impl Disk {
             voters: self.voters(first).clone(),
             ..self.config.clone()
         };
+        refinement.judge(broken, |it| it.opened(&config, &recovered, &mut |_| false));
         Node {
             replica: QuorumReplica::new(config, recovered),
             disk: Shared::new(self),
@@ -102,7 +104,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub fn new(n: usize, start: Start) -> Node {
+    pub fn new(n: usize, start: Start, refinement: &mut Refinement<Quorum>) -> Node {
         let key = |n| ReplicaKey {
             id: id(n),
             directory_id: Uuid([1; 16]),
@@ -113,7 +115,7 @@ impl Node {
             Start::Founding => config.founders = (0..VOTERS).map(|n| (id(n), Vec::new())).collect(),
             Start::Leaderless | Start::Led => config.voters = VoterSet::new((0..VOTERS).map(key)),
         }
-        Disk::new(config).boot()
+        Disk::new(config).boot(refinement, &mut Broken::default())
     }
 
     /// Votes are written one after another. Syncs of the log end in any order.
@@ -145,7 +147,8 @@ impl Node {
 impl State {
     pub(super) fn restart(&mut self, n: usize) {
         self.close_connections(n);
-        *self.nodes[n] = Disk::clone(&self.nodes[n].disk).boot();
+        *self.nodes[n] =
+            Disk::clone(&self.nodes[n].disk).boot(&mut self.refinement, &mut self.broken);
         self.run(n, Input::Start);
     }
 
@@ -221,14 +224,13 @@ impl State {
                 disk,
                 ..
             } = &mut *self.nodes[n];
-            let request = match &input {
-                Input::Request { request, .. } => Some(request.clone()),
-                _ => None,
-            };
             let standing = |it: &QuorumReplica| (it.epoch(), discriminant(it.role()));
             let (before, mut effects) = (standing(replica), Vec::new());
-            replica.step(Mono(0), input, &mut effects);
-            if let Some(request) = &request {
+            replica.step(Mono(0), input.clone(), &mut effects);
+            self.refinement.judge(&mut self.broken, |it| {
+                it.stepped(disk.config.me, replica, &input, &effects)
+            });
+            if let Input::Request { request, .. } = &input {
                 check_vote(request, before.0, replica, disk, &effects, &mut self.broken);
             }
             if standing(replica) != before {

@@ -2,7 +2,7 @@
 
 use super::Event::{self, *};
 use super::Quorum;
-use super::Start::{self, *};
+use super::Start::*;
 use crate::Scenario;
 use crate::parts::Bounds;
 
@@ -12,16 +12,11 @@ const EVERYTHING: Bounds<Event> = &[
     (3, LateAnswer), (2, Snapshot), (2, AddVoter), (2, RemoveVoter), (1, DiskLoss),
 ];
 
-fn model(nodes: usize, start: Start, bounds: Bounds<Event>) -> Quorum {
-    Quorum {
-        nodes,
-        start,
-        bounds,
-    }
-}
-
+/// With `has_specification`, the specification judges the steps of all scenarios, not only of the last ones.
 #[rustfmt::skip]
-pub(crate) fn all() -> Vec<Scenario> {
+pub(crate) fn all(has_specification: bool) -> Vec<Scenario> {
+    let model = |nodes, start, bounds| Quorum { nodes, start, bounds, has_specification };
+    let specified = |model| Quorum { has_specification: true, ..model };
     vec![
         Scenario::new("m3-election", model(3, Leaderless, &[(2, Timeout)]))
             .kills(&["CON-06", "CON-06/b", "CON-26"]),
@@ -50,5 +45,10 @@ pub(crate) fn all() -> Vec<Scenario> {
             .by_walks(2_000),
         Scenario::new("m4-walks", model(4, Led, EVERYTHING)).by_walks(5_000),
         Scenario::new("m4-walks-founding", model(3, Founding, EVERYTHING)).by_walks(5_000),
+        Scenario::new("m3-specified", specified(model(3, Leaderless, &[(2, Timeout)])))
+            .kills(&["CON-06", "CON-06/b", "CON-26", "CON-37", "CON-39"]),
+        Scenario::new("m4-specified", specified(model(4, Led, EVERYTHING))).by_walks(500)
+            .kills(&["CON-03", "CON-07/b", "CON-18", "CON-44", "CON-45", "CON-46", "CON-52/b"]),
+        Scenario::new("m4-specified-founding", specified(model(3, Founding, EVERYTHING))).by_walks(500),
     ]
 }

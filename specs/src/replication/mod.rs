@@ -17,7 +17,9 @@ use stateright::{Model, Property};
 
 use self::control::{Control, Metadata};
 use self::node::{Node, Record};
-use crate::parts::{Bounds, Broken, Shared, Spent, agree, describe, id, invariants};
+use crate::parts::{
+    AS_SPECIFIED, Bounds, Broken, Refinement, Shared, Spent, agree, describe, id, invariants,
+};
 use crate::run::{CORE_CHECKS, survives};
 
 const NODES: usize = 3;
@@ -114,6 +116,7 @@ pub(crate) struct State {
     late: Vec<Message>,
     /// Every record that was ever below a high watermark.
     committed: Vec<Record>,
+    refinement: Refinement<refinement::replication::Replication>,
     spent: Spent,
     broken: Broken,
 }
@@ -125,6 +128,7 @@ pub(crate) struct Replication {
     /// The size of the ISR at the start. Node 0 leads, and has committed one record.
     isr: usize,
     bounds: Bounds<Event>,
+    has_specification: bool,
 }
 
 impl fmt::Display for Replication {
@@ -134,6 +138,7 @@ impl fmt::Display for Replication {
             min_isr,
             isr,
             bounds,
+            ..
         } = self;
         write!(
             f,
@@ -154,10 +159,12 @@ impl Model for Replication {
             control,
             late: Vec::new(),
             committed: Vec::new(),
+            refinement: Refinement::new(self.has_specification),
             spent: Spent::default(),
             broken: Broken::default(),
         };
         let survived = survives(|| {
+            (0..NODES).for_each(|n| state.judge_opened(n, false));
             (0..NODES).for_each(|n| state.learn(n));
             state.produce(0);
             // The first fetch copies the record, the second commits it, the third learns that.
@@ -200,6 +207,7 @@ impl Model for Replication {
         let mut next = state.clone();
         let survived = survives(|| {
             next.act(action);
+            next.judge_decision();
             next.update_followers();
             next.check();
         });
@@ -216,6 +224,7 @@ impl Model for Replication {
     fn properties(&self) -> Vec<Property<Self>> {
         let mut all = invariants![
             CORE_CHECKS,
+            AS_SPECIFIED,
             LOGS_MATCH,
             CANDIDATES_COMPLETE,
             COMMITTED_STAYS,

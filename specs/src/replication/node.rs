@@ -90,11 +90,12 @@ impl State {
     }
 
     pub(super) fn learn(&mut self, n: usize) {
+        self.judge_decision();
         let metadata = self.control.metadata.clone();
         self.nodes[n].metadata = metadata.clone();
         if !metadata.partition.replicas.contains(&id(n)) {
             *self.nodes[n] = Node::new(n, &metadata);
-            return;
+            return self.judge_opened(n, true);
         }
         let ReplicaConfig {
             durability,
@@ -166,14 +167,15 @@ impl State {
     /// The new process gets a role only from metadata that contains its registration.
     pub(super) fn restart(&mut self, n: usize, has_its_disk: bool) {
         self.control.register(n, has_its_disk);
+        self.judge_decision();
         let node = &mut *self.nodes[n];
         node.metadata = self.control.metadata.clone();
         let kept = if has_its_disk { node.synced } else { 0 };
-        self.reopen(n, kept);
+        self.reopen(n, kept, !has_its_disk);
         self.learn(n);
     }
 
-    fn reopen(&mut self, n: usize, kept: usize) {
+    fn reopen(&mut self, n: usize, kept: usize, is_loss: bool) {
         let node = &mut *self.nodes[n];
         node.log.truncate(kept);
         node.synced = kept;
@@ -181,7 +183,20 @@ impl State {
         node.condition = Condition::default();
         node.replica = open(n, &node.metadata, &node.log);
         let metadata = node.metadata.clone();
+        self.judge_opened(n, is_loss);
         self.take_role(n, &metadata);
+    }
+
+    pub(super) fn judge_opened(&mut self, n: usize, is_loss: bool) {
+        let replica = &self.nodes[n].replica;
+        (self.refinement).judge(&mut self.broken, |it| it.opened(replica, &mut |_| is_loss));
+    }
+
+    pub(super) fn judge_decision(&mut self) {
+        let control = &self.control;
+        self.refinement.judge(&mut self.broken, |it| {
+            it.decided(&control.metadata.partition, &mut |_| control.was_unclean)
+        });
     }
 
     pub(super) fn damage(&mut self, n: usize) {
@@ -197,7 +212,7 @@ impl State {
             self.control.post(Request::Report(id(n), report));
         }
         if condition.trial().is_some() {
-            self.reopen(n, 0);
+            self.reopen(n, 0, true);
         }
     }
 
@@ -350,8 +365,12 @@ impl State {
     /// `value` belongs to the batch of the input.
     pub(super) fn step(&mut self, n: usize, input: Input, value: Option<u64>) {
         let mut effects = Vec::new();
-        self.nodes[n].replica.step(Mono(0), input, &mut effects);
-        self.nodes[n].replica.check_all();
+        let replica = &mut self.nodes[n].replica;
+        replica.step(Mono(0), input.clone(), &mut effects);
+        replica.check_all();
+        self.refinement.judge(&mut self.broken, |it| {
+            it.stepped(replica, &input, &effects, &mut |_| false)
+        });
         for effect in effects {
             self.carry_out(n, effect, value);
         }
@@ -409,7 +428,7 @@ impl State {
                 );
                 self.control.send(n, change);
             }
-            Effect::Cut(Cut::Truncate { to }) => self.reopen(n, to.0 as usize),
+            Effect::Cut(Cut::Truncate { to }) => self.reopen(n, to.0 as usize, false),
             other => panic!("no disk fails and no log start moves in this model: {other:?}"),
         }
     }

@@ -1,6 +1,6 @@
 //! The bounds of M1 and M2, and the planted bugs that each scenario must find.
 
-use partition::Durability::{self, Replicated, Synced};
+use partition::Durability::{Replicated, Synced};
 
 use super::Event::{self, *};
 use super::Replication;
@@ -13,17 +13,11 @@ const EVERYTHING: Bounds<Event> = &[
     (1, Damage), (2, WriteError), (2, SlowDisk), (3, LateFetch), (3, LateAnswer), (2, MinIsr), (2, Reassign),
 ];
 
-fn model(durability: Durability, isr: usize, min_isr: usize, bounds: Bounds<Event>) -> Replication {
-    Replication {
-        durability,
-        min_isr,
-        isr,
-        bounds,
-    }
-}
-
+/// With `has_specification`, the specification judges the steps of all scenarios, not only of the last ones.
 #[rustfmt::skip]
-pub(crate) fn all() -> Vec<Scenario> {
+pub(crate) fn all(has_specification: bool) -> Vec<Scenario> {
+    let model = |durability, isr, min_isr, bounds| Replication { durability, min_isr, isr, bounds, has_specification };
+    let specified = |model| Replication { has_specification: true, ..model };
     vec![
         Scenario::new("m1-truncation", model(Synced, 3, 2, &[(3, Produce), (2, Elect)]))
             .kills(&["REP-01", "REP-03", "REP-06", "REP-10", "REP-12", "REP-44", "OTT-m"]),
@@ -59,5 +53,10 @@ pub(crate) fn all() -> Vec<Scenario> {
         Scenario::new("m2-full", model(Replicated, 3, 2, &[(1, Produce), (2, Fence), (2, PowerLoss)])).by_walks(2_000),
         Scenario::new("m2-walks-synced", model(Synced, 3, 2, EVERYTHING)).by_walks(10_000),
         Scenario::new("m2-walks-replicated", model(Replicated, 3, 2, EVERYTHING)).by_walks(10_000),
+        Scenario::new("m1-specified", specified(model(Synced, 2, 1, &[(1, Produce), (1, Elect), (1, Lag), (1, Timeout)])))
+            .kills(&["OTT-i", "REP-01", "REP-06", "REP-12", "REP-15", "REP-16", "REP-18", "REP-45", "CTL-02"]),
+        Scenario::new("m2-specified-synced", specified(model(Synced, 3, 2, EVERYTHING))).by_walks(1_000)
+            .kills(&["REP-04", "REP-05", "REP-08", "REP-10", "REP-22", "REP-44"]),
+        Scenario::new("m2-specified-replicated", specified(model(Replicated, 3, 2, EVERYTHING))).by_walks(1_000),
     ]
 }

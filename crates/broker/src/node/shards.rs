@@ -68,6 +68,7 @@ impl<E: Env> Shards<E> {
             first_batches: Arc::default(),
             replication: replication.clone(),
             followers_serve: settings.replica_selector_is_rack_aware,
+            observer: config.observer.clone(),
         };
         let count = config.shards.max(1);
         let flight_recorder = (usize::try_from(settings.flight_recorder_bytes).ok())

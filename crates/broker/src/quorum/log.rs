@@ -76,6 +76,9 @@ impl<E: Env> Quorum<E> {
                 .stream("quorum", self.generation)
                 .next_u64(),
         };
+        if let Some(observer) = &self.observer {
+            observer.quorum_opened(&config, &recovered);
+        }
         self.log = Some(MetadataLog {
             replica: QuorumReplica::new(config, recovered),
             store: Store::new(opened.log, opened.epochs, fence),
@@ -97,7 +100,11 @@ impl<E: Env> Quorum<E> {
         let (now, mut effects) = (self.now(), Vec::new());
         if let Some(log) = &mut self.log {
             let end = log.replica.log_end();
+            let observed = E::SIM.then(|| input.clone());
             log.replica.step(now.mono, input, &mut effects);
+            if let (Some(input), Some(observer)) = (observed, &self.observer) {
+                observer.quorum_stepped(self.me, &log.replica, &input, &effects);
+            }
             self.counts.stepped(now.mono, end, &log.replica);
         }
         for effect in effects {

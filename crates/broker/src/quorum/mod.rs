@@ -159,6 +159,7 @@ struct Quorum<E: Env> {
     founders: BTreeMap<BrokerId, Vec<Endpoint>>,
     settings: Arc<metadata::BrokerConfig>,
     features: &'static [metadata::features::SupportedFeature],
+    observer: Option<Arc<dyn crate::StepObserver>>,
     /// When this process started, if it had no metadata log then.
     started_empty: Option<Mono>,
     next_reminder: Mono,
@@ -206,6 +207,7 @@ impl<E: Env> QuorumTask<E> {
             me: found.identity.key,
             founders: found.founders(config, parts.endpoint.as_ref()),
             features: config.features,
+            observer: config.observer.clone(),
             started_empty: found.is_empty().then(|| env.clock().mono()),
             next_reminder: Mono(0),
             settings: parts.empty.broker_config().clone(),

@@ -101,6 +101,7 @@ pub(crate) struct ShardConfig {
     pub replication: Arc<Replication>,
     /// Whether consumers can read from followers (`replica.selector.class`).
     pub followers_serve: bool,
+    pub observer: Option<Arc<dyn crate::StepObserver>>,
 }
 
 pub(crate) struct Shard<E: Env> {

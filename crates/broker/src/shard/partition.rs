@@ -72,11 +72,15 @@ impl<E: Env> Partition<E> {
             producer_id_expiration_ms: work.config.producer_id_expiration_ms,
         };
         let fence = open.recovered.fence;
+        let replica = Replica::new(config, open.recovered);
+        if let Some(observer) = &work.config.observer {
+            observer.replica_opened(&replica);
+        }
         Partition {
             id: install.partition,
             topic: install.topic.clone(),
             config: install.config.clone(),
-            replica: Replica::new(config, open.recovered),
+            replica,
             driver: LogDriver::new(install.partition, open.log, fence),
             compaction: None,
             registration: install.registration.clone(),
@@ -201,6 +205,7 @@ impl<E: Env> Partition<E> {
         if batch.is_some_and(|(_, header)| log.must_roll(header, now.wall) || rolls_early()) {
             log.roll(self.replica.log_state(), now.wall);
         }
+        let observed = E::SIM.then(|| input.clone());
         match &work.recorder {
             None => self.replica.step(now.mono, input, &mut effects),
             Some(it) => it.step(
@@ -210,6 +215,9 @@ impl<E: Env> Partition<E> {
                 input,
                 &mut effects,
             ),
+        }
+        if let (Some(input), Some(observer)) = (observed, &work.config.observer) {
+            observer.replica_stepped(&self.replica, &input, &effects);
         }
         if !is_routine || !effects.is_empty() {
             work.dirty.push(self.id);

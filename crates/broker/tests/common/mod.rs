@@ -272,6 +272,7 @@ pub async fn start_with_segments(
         cluster_id: None,
         log_dir: dir.to_path_buf(),
         features: ottla_broker::FEATURES,
+        observer: None,
         more_log_dirs: Vec::new(),
         shards: 2,
         security: ottla_broker::SecurityConfig::default(),

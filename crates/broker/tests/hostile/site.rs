@@ -59,6 +59,7 @@ pub fn config(limits: Limits, settings: &[(&str, &str)]) -> BrokerConfig {
         cluster_id: None,
         log_dir: "/data".into(),
         features: broker::FEATURES,
+        observer: None,
         more_log_dirs: Vec::new(),
         shards: 2,
         security: broker::SecurityConfig::default(),

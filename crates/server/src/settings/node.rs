@@ -87,6 +87,7 @@ pub(crate) fn broker_config(
         cluster_id,
         log_dir: log_dir(settings)?,
         features: broker::FEATURES,
+        observer: None,
         more_log_dirs: log_dirs(settings)?.split_off(1),
         security: broker::SecurityConfig::default(),
         open_mode: match settings.get("ottla.disk.direct") {

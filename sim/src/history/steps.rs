@@ -1,0 +1,164 @@
+//! Gives each step of a replica to the specifications (`specs/refinement`), and tells them the faults.
+
+use std::collections::BTreeMap;
+
+use broker::StepObserver;
+use metadata::Image;
+use raft::{QuorumConfig, QuorumReplica, ReplicaKey};
+use refinement::quorum::Quorum;
+use refinement::replication::Replication;
+use refinement::{Environment, Fault, Refusal};
+use types::{BrokerId, TopicPartition};
+
+use super::{History, Inner, METADATA};
+use crate::oracles::log::show;
+
+/// The invariant for the steps of partitions.
+pub const REPLICATION: &str = "R20";
+/// The invariant for the steps of the metadata quorum.
+pub const QUORUM: &str = "K23";
+/// The names of the events that count the steps which only a fault explains.
+pub const FAULT_STEPS: [&str; 3] = [
+    "step-loses-durable-state",
+    "step-elects-uncleanly",
+    "step-hides-decision",
+];
+
+/// The abstract state of a cluster.
+#[derive(Debug, Default)]
+pub(super) struct Specifications {
+    partitions: BTreeMap<TopicPartition, Replication>,
+    quorum: Quorum,
+}
+
+/// Watches the cores of one process.
+#[derive(Debug)]
+pub struct Steps {
+    history: History,
+    node: BrokerId,
+    has_own_disk: bool,
+}
+
+impl Steps {
+    /// With a borrowed disk, the process is a cluster of its own.
+    #[must_use]
+    pub fn new(history: &History, node: BrokerId, has_own_disk: bool) -> Steps {
+        if !has_own_disk {
+            history.lock().specifications[1] = Specifications::default();
+        }
+        Steps {
+            history: history.clone(),
+            node,
+            has_own_disk,
+        }
+    }
+
+    fn judge(
+        &self,
+        at: TopicPartition,
+        step: impl FnOnce(&mut Specifications, Environment<'_>) -> Result<(), Refusal>,
+    ) {
+        (self.history.lock()).judge_step(Some(self.node), at, self.has_own_disk, step);
+    }
+}
+
+impl StepObserver for Steps {
+    fn replica_opened(&self, replica: &partition::Replica) {
+        let at = replica.partition();
+        self.judge(at, |it, environment| {
+            it.partitions
+                .entry(at)
+                .or_default()
+                .opened(replica, environment)
+        });
+    }
+
+    fn replica_stepped(
+        &self,
+        replica: &partition::Replica,
+        input: &partition::Input,
+        effects: &[partition::Effect],
+    ) {
+        let at = replica.partition();
+        self.judge(at, |it, environment| {
+            (it.partitions.entry(at).or_default()).stepped(replica, input, effects, environment)
+        });
+    }
+
+    fn quorum_opened(&self, config: &QuorumConfig, found: &raft::Recovered) {
+        self.judge(METADATA, |it, environment| {
+            it.quorum.opened(config, found, environment)
+        });
+    }
+
+    fn quorum_stepped(
+        &self,
+        me: ReplicaKey,
+        replica: &QuorumReplica,
+        input: &raft::Input,
+        effects: &[raft::Effect],
+    ) {
+        self.judge(METADATA, |it, _| {
+            it.quorum.stepped(me, replica, input, effects)
+        });
+    }
+}
+
+impl Inner {
+    /// Checks what the controller has changed since `before`.
+    pub(super) fn judge_decisions(&mut self, before: &Image) {
+        let after = self.catalog.image.clone();
+        for topic in after.topics() {
+            let known = before.topic_by_id(topic.id);
+            for (index, new) in topic.partitions.iter() {
+                let old = known.and_then(|it| it.partition(*index));
+                if old.is_none_or(|old| old.partition_epoch != new.partition_epoch) {
+                    let at = topic.id_of(*index);
+                    self.judge_step(None, at, true, |it, environment| {
+                        it.partitions
+                            .entry(at)
+                            .or_default()
+                            .decided(new, environment)
+                    });
+                }
+            }
+        }
+    }
+
+    /// Without a node, it is a step of the controller.
+    fn judge_step(
+        &mut self,
+        node: Option<BrokerId>,
+        at: TopicPartition,
+        has_own_disk: bool,
+        step: impl FnOnce(&mut Specifications, Environment<'_>) -> Result<(), Refusal>,
+    ) {
+        if self.judge.violation.is_some() {
+            return;
+        }
+        let cluster = usize::from(!has_own_disk);
+        let mut specifications = std::mem::take(&mut self.specifications[cluster]);
+        // The catalog has only the decisions of the real cluster.
+        let result = step(&mut specifications, &mut |fault| {
+            let is_possible = self.is_possible(fault, node, at)
+                || (!has_own_disk && fault == Fault::HideDecision);
+            if is_possible {
+                *self
+                    .exercised
+                    .entry(FAULT_STEPS[fault as usize])
+                    .or_default() += 1;
+            }
+            is_possible
+        });
+        self.specifications[cluster] = specifications;
+        let id = if at == METADATA { QUORUM } else { REPLICATION };
+        self.judge.check(id, result.is_ok(), || {
+            let place = node.map_or("the controller".to_owned(), |it| format!("node {}", it.0));
+            format!(
+                "{} on {place}: {}",
+                show(at),
+                result.expect_err("it has failed")
+            )
+        });
+    }
+}
