@@ -193,7 +193,7 @@ pub const MUTANTS: &[Mutant] = &[
         "a block of producer ids is assigned twice"),
     bug("CTL-12", "metadata", &["C6"], "metadata",
         "an unknown metadata record is skipped"),
-    bug("FET-rest", "broker", &["V1"], "broker",
+    bug("FET-rest", "broker", &["W5"], "broker",
         "a fetch session leaves out a partition with a record that is acknowledged, but not yet synced"),
     bug("GRP-01", "group", &["G11", "T17", "A0"], "group",
         "a partition that returns to the member that was revoking it looks free"),

@@ -72,6 +72,8 @@ pub struct Inner {
     pub catalog: Catalog,
     /// The tables, by topic.
     pub tables: BTreeMap<String, Rows>,
+    /// Notified when a record with `acks=1` is acknowledged, and consumers must see it at once.
+    pub written: Arc<tokio::sync::Notify>,
     /// The assigned producer ids.
     pub producer_ids: ProducerIds,
     /// Of the cluster, and of a single node while it has a borrowed disk.
@@ -416,6 +418,9 @@ impl History {
         inner
             .ledger
             .acked(at, offset, stamp, promise, &mut inner.judge);
+        if !all && inner.shows_written_records(at) {
+            inner.written.notify_waiters();
+        }
     }
 }
 

@@ -71,6 +71,12 @@ impl Inner {
         self.nodes.get(&id).is_none_or(Node::has_good_disk)
     }
 
+    /// Whether consumers must see a record as soon as it is acknowledged with `acks=1`.
+    pub(super) fn shows_written_records(&self, at: TopicPartition) -> bool {
+        let is_sound = |it: &Node| it.has_good_disk() && !it.has_crashed;
+        self.nodes.len() == 1 && self.nodes.values().all(is_sound) && !self.ledger.has_lost(&at)
+    }
+
     /// Whether the disk of the fragile node was damaged.
     pub fn has_damage(&mut self) -> bool {
         self.damage.refresh();

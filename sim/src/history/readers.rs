@@ -13,6 +13,9 @@ use crate::oracles::reads::ReadBatch;
 use crate::oracles::teams::Generation;
 use crate::payload::{self, Stamp};
 
+/// A fetch waits at least so long for the sync of records with `acks=1`, even if the node's clock is fast.
+const SYNC_WAIT_MS: u64 = 50;
+
 /// The content of a partition at the end of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Audit {
@@ -48,6 +51,8 @@ pub struct Answer {
 pub struct Asked {
     /// The last acknowledged offset that must not be lost.
     pub acked: Option<i64>,
+    /// The last offset that a single node has acknowledged, also with `acks=1`. A fetch waits for its sync.
+    pub awaited: Option<i64>,
     /// How often the log was opened, truncated, or had records deleted.
     pub changes: u64,
     /// Whether the node that is asked knows of all committed records.
@@ -92,8 +97,25 @@ impl History {
         let knows = !inner.is_shared(at) || inner.registers[&at].is_up_to_date(node);
         Asked {
             acked: inner.ledger.last_promised(&at).filter(|_| knows),
+            awaited: inner
+                .ledger
+                .last_acked(&at)
+                .filter(|_| inner.shows_written_records(at)),
             changes: inner.changes(at),
             is_up_to_date: knows,
+        }
+    }
+
+    /// A fetch session has left the partition out. That says that the high watermark is still the same.
+    pub fn left_out(&self, at: TopicPartition, asked: Asked, high_watermark: i64, took_ms: u64) {
+        let mut inner = self.lock();
+        let awaited = asked
+            .awaited
+            .filter(|_| took_ms < SYNC_WAIT_MS && inner.shows_written_records(at));
+        if let Some(acked) = inner.must_be_visible(at, asked).max(awaited) {
+            inner.judge.check("W5", acked < high_watermark, || {
+                format!("{at:?} offset {acked} was acknowledged before a fetch whose session stays at {high_watermark}")
+            });
         }
     }
 

@@ -95,6 +95,17 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
     }
     if scenario.cluster.nodes.len() > 1 {
         fit_to_cluster(rng, scenario);
+    } else {
+        follow_written_records(scenario);
+    }
+}
+
+/// A single node shows records with `acks=1` at once. One consumer fetches right after each acknowledgement.
+fn follow_written_records(scenario: &mut Scenario) {
+    let producer = (scenario.producers.iter()).find(|it| it.sending == Sending::Leader);
+    if let Some((producer, consumer)) = producer.zip(scenario.consumers.last_mut()) {
+        (consumer.topic, consumer.sessions, consumer.wait_ms) = (producer.topic, true, 0);
+        consumer.version_max = consumer.version_max.max(11);
     }
 }
 

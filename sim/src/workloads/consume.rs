@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use client::{Cluster, Isolation, Lane, OffsetSpec, TopicPartition as Place};
 use env::entropy::ChaCha8Rng;
-use env::{Clock, Env};
+use env::{Clock, Env, race};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::FetchResponse;
 use types::{BrokerId, ErrorCode};
@@ -32,10 +32,14 @@ struct Read {
     asked: BTreeMap<i32, Asked>,
     /// The offsets that it got.
     offsets: BTreeMap<i32, BTreeSet<i64>>,
+    /// The last high watermark that a node has told, by node and partition.
+    told: BTreeMap<(i32, i32), i64>,
 }
 
 /// An answer with its request.
 struct Fetched {
+    node: i32,
+    took_ms: u64,
     answer: FetchResponse,
     /// The position of each partition.
     asked: BTreeMap<i32, i64>,
@@ -125,7 +129,14 @@ pub async fn run(client: Client, spec: scenario::Consumer, topic: String) {
             *position = dice.below(*position as u64 + 1) as i64;
             look_at_ends(&client, &mut cluster, &topic, partition).await;
         }
-        client.pause(&mut dice, if at_end { 400 } else { 60 }).await;
+        let pause = client.pause(&mut dice, if at_end { 400 } else { 60 });
+        if spec.sessions && spec.wait_ms == 0 {
+            // This fetch arrives between the acknowledgement and the sync.
+            let written = client.history.lock().written.clone();
+            race(pause, written.notified()).await;
+        } else {
+            pause.await;
+        }
     }
     client.history.finish(&client.name);
 }
@@ -224,6 +235,7 @@ async fn fetch(
         .clock()
         .mono()
         .after(cluster.options().request_timeout + waits);
+    let began_ns = client.env.now_ns();
     let answer = connection.send(&request, version)?.answer(until).await?;
     let error = ErrorCode(answer.error_code);
     if !error.is_none() {
@@ -241,6 +253,8 @@ async fn fetch(
         };
     }
     Ok(Fetched {
+        node,
+        took_ms: (client.env.now_ns() - began_ns) / 1_000_000,
         answer,
         asked: positions.clone(),
         is_full: !incremental,
@@ -258,6 +272,8 @@ fn take(
 ) -> bool {
     let mut moved = false;
     let Fetched {
+        node,
+        took_ms,
         answer,
         asked,
         is_full,
@@ -267,13 +283,20 @@ fn take(
             .history
             .is_of(topic, &answered.topic, answered.topic_id);
     }
+    let told = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let told: BTreeSet<i32> = told.map(|partition| partition.partition_index).collect();
+    let mut untold = asked.keys().filter(|partition| !told.contains(partition));
     if is_full {
-        let told = answer.responses.iter().flat_map(|topic| &topic.partitions);
-        let told: BTreeSet<i32> = told.map(|partition| partition.partition_index).collect();
-        let untold = asked.keys().find(|partition| !told.contains(partition));
+        let untold = untold.next();
         client.history.judge("W6", untold.is_none(), || {
             format!("a full fetch of {topic:?} does not tell of partition {untold:?}")
         });
+    }
+    for index in untold {
+        if let Some(high_watermark) = read.told.get(&(node, *index)) {
+            let at = partition_of(topic.id, *index);
+            (client.history).left_out(at, read.asked[index], *high_watermark, took_ms);
+        }
     }
     for partition in answer.responses.into_iter().flat_map(|t| t.partitions) {
         let index = partition.partition_index;
@@ -283,8 +306,10 @@ fn take(
             continue;
         };
         let position = positions.get_mut(&index).expect("asked for");
+        read.told.remove(&(node, index));
         match ErrorCode(partition.error_code) {
             ErrorCode::NONE => {
+                read.told.insert((node, index), partition.high_watermark);
                 let bytes: Bytes = partition
                     .records
                     .map(protocol::Records::into_bytes)
