@@ -25,7 +25,7 @@ use crate::hunt::{self, Hunt, Hunted};
 use crate::progress::Progress;
 use crate::run::{quiet_panics, run_scenario};
 use crate::scenario::Scenario;
-use crate::scoreboard::Board;
+use crate::scoreboard::{Board, Scoreboard};
 use crate::shrink::Effort;
 use crate::{junit, scoreboard, swarm};
 
@@ -99,14 +99,17 @@ Examples:
 
 The exit code is 1 if the runs differ.")]
     Meta(Meta),
-    /// Plant known bugs one by one, and show after how many seeds the simulator finds each.
+    /// Plant known bugs one by one, and show how often the simulator finds each.
     #[command(after_help = "\
 Examples:
-  ottla sim scoreboard
-  ottla sim scoreboard --only STO- --seeds 500
-  ottla sim scoreboard --write scoreboard.md
+  ottla sim scoreboard --only REP-10
+  ottla sim scoreboard --sample 60 --for 1h
+  ottla sim scoreboard --seeds 10000 --threads 2 --write scoreboard.md
 
-This needs a program that was built with the feature `mutants`.")]
+This needs a program that was built with the feature `mutants`.
+A bug gets no more seeds after ten finds. Ctrl-C ends the command with its report.
+The same command goes on from there, also with other --seeds, --for or --threads.
+The exit code is 1 if a seed fails with nothing planted.")]
     Scoreboard(Scoreboard),
 }
 
@@ -207,25 +210,6 @@ pub struct Meta {
     child: Option<Ask>,
 }
 
-/// The options of `scoreboard`.
-#[derive(Debug, Args)]
-pub struct Scoreboard {
-    /// Largest number of seeds for each bug.
-    #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..))]
-    seeds: u64,
-    /// The first seed.
-    #[arg(long, value_name = "SEED", default_value = "0", value_parser = seed)]
-    start: u64,
-    #[command(flatten)]
-    given: swarm::Given,
-    /// Only bugs whose names contain this text, or one of several with commas between them.
-    #[arg(long, value_name = "TEXT")]
-    only: Option<String>,
-    /// Also write the table to this file.
-    #[arg(long, value_name = "FILE")]
-    write: Option<PathBuf>,
-}
-
 /// Parses a seed: `491`, `0x1eb` as in reports of failures, or `today`.
 pub(crate) fn seed(text: &str) -> Result<u64, String> {
     let parsed = match text.strip_prefix("0x") {
@@ -293,7 +277,7 @@ pub enum Done {
     },
     /// The result of `scoreboard`.
     Scoreboard(Board),
-    /// The report of a child process of `meta` to its parent.
+    /// The report of a child process to its parent.
     Child(String),
 }
 
@@ -464,7 +448,7 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
                 Ok(Done::Child(meta::report(&world, ask)))
             }
         },
-        Command::Scoreboard(args) => scores(args),
+        Command::Scoreboard(args) => scoreboard::run(args),
     }
 }
 
@@ -557,7 +541,7 @@ impl Done {
             Done::Shrink(failed) => failed.is_some(),
             Done::View { .. } | Done::Draw(_) | Done::Child(_) => true,
             Done::Meta { verdict, .. } => matches!(verdict, Verdict::Same { .. }),
-            Done::Scoreboard(board) => board.control_is_clean(),
+            Done::Scoreboard(board) => board.control.is_empty(),
         }
     }
 
@@ -574,7 +558,7 @@ impl Done {
             Done::Flight(flight) => flight.to_string(),
             Done::Draw(scenario) => scenario.to_toml(),
             Done::Meta { seed, verdict } => verdict_text(*seed, verdict),
-            Done::Scoreboard(board) => board.to_markdown(),
+            Done::Scoreboard(board) => board.to_string(),
             Done::Hunt(hunted) => hunted.to_string(),
             Done::Shrink(Some(failed)) => failed.to_string(),
             Done::Shrink(None) => "the scenario passes, so there is nothing to shrink\n".to_owned(),
@@ -775,36 +759,6 @@ fn verdict_text(seed: u64, verdict: &Verdict) -> String {
             text
         }
     }
-}
-
-fn scores(args: &Scoreboard) -> Result<Done, SimError> {
-    if args.start.checked_add(args.seeds).is_none() {
-        return Err(SimError::Seeds);
-    }
-    if !scoreboard::is_built_in() {
-        return Err(SimError::NotBuiltIn);
-    }
-    let only = args.only.as_deref();
-    let board = scoreboard::run(
-        args.seeds,
-        args.start,
-        args.given,
-        only,
-        |line| {
-            let _ = writeln!(io::stderr(), "{line}");
-        },
-        |board| {
-            // A run that is interrupted leaves what it has found. The last write reports errors.
-            if let Some(path) = &args.write {
-                let _ = std::fs::write(path, board.to_markdown());
-            }
-        },
-    );
-    if let Some(path) = &args.write {
-        std::fs::write(path, board.to_markdown())
-            .map_err(|error| SimError::File(path.clone(), error))?;
-    }
-    Ok(Done::Scoreboard(board))
 }
 
 #[cfg(test)]

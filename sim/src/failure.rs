@@ -145,6 +145,13 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<(), SimError> {
     written.map_err(|error| SimError::File(path.to_path_buf(), error))
 }
 
+/// The same, but a process that is killed meanwhile leaves the old file.
+pub(crate) fn replace(path: &Path, text: &str) -> Result<(), SimError> {
+    let new = path.with_added_extension("new");
+    write(&new, text)?;
+    std::fs::rename(new, path).map_err(|error| SimError::File(path.to_path_buf(), error))
+}
+
 /// The commit of the sources, if they are still where the program was built. Otherwise its version.
 pub(crate) fn commit() -> String {
     let mut git = std::process::Command::new("git");

@@ -57,6 +57,7 @@ pub mod scenario;
 pub mod scoreboard;
 pub mod shrink;
 pub mod sometimes;
+mod stop;
 pub mod swarm;
 pub mod view;
 pub mod watch;

@@ -18,48 +18,6 @@ pub struct Mutant {
     pub tests: &'static str,
 }
 
-/// The families of bugs of which the swarm must find most.
-pub const GOALS: [&[&str]; 3] = [
-    &["REP", "CON", "CTL", "OTT"],
-    &["TXN", "GRP", "CMP"],
-    &["SHR"],
-];
-
-impl Mutant {
-    /// Whether it belongs to one of these families, and a run of whole nodes could show it.
-    #[must_use]
-    pub fn is_visible_in(&self, families: &[&str]) -> bool {
-        families.iter().any(|family| self.name.starts_with(family))
-            && INVISIBLE.iter().all(|(name, _)| *name != self.name)
-    }
-}
-
-/// Bugs of the [`GOALS`] that cannot be seen from outside, and why. The list was written before the
-/// measurements. A bug does not get on it because the simulator misses it.
-#[rustfmt::skip]
-pub const INVISIBLE: &[(&str, &str)] = &[
-    ("CON-08", "the controller is unloaded before the quorum can lead again"),
-    ("CON-12", "the broker truncates only while no sync runs"),
-    ("CON-40", "a connection has one fetch at a time, and is closed after a timeout"),
-    ("CTL-01", "the broker registers again; it costs time only"),
-    ("CTL-05", "the broker is fenced until its next heartbeat; it costs time only"),
-    ("CTL-08", "the client asks again; it costs time only"),
-    ("CTL-08/b", "the client asks again; it costs time only"),
-    ("CTL-12", "all nodes run the same version"),
-    ("GRP-03", "the runtime gives a loading coordinator no ticks"),
-    ("GRP-04", "a log gets records of another leader only as a follower, and a follower drops its state"),
-    ("GRP-18", "the next leader epoch drops the state"),
-    ("GRP-19", "a shard decides and appends in one step"),
-    ("OTT-l", "it costs time only"),
-    ("REP-17", "the next fetch or append advances it; it costs time only"),
-    ("REP-25", "the controller refuses the ISR change"),
-    ("REP-35", "a broker reads metadata from a log, in order"),
-    ("REP-36", "acks=0 promises nothing"),
-    ("REP-40", "the follower has all committed records, and leaves the ISR again; it costs time only"),
-    ("SHR-pause", "it costs time only"),
-    ("TXN-16", "the coordinator checks its records before it writes them, and loads again; it costs time only"),
-];
-
 const fn bug(
     name: &'static str,
     at: &'static str,

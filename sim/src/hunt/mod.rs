@@ -9,12 +9,10 @@ mod vary;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use env_tokio::{Runtime, RuntimeOptions, Signals, Workers};
 use world::TraceOptions;
 
 pub use self::state::{Finding, Tally};
@@ -25,7 +23,7 @@ use crate::failure::{Failed, commit, kind_of, write};
 use crate::progress::Progress;
 use crate::run::{RunFailure, record, run_scenario};
 use crate::shrink::{Effort, Shrunk, shrink};
-use crate::{junit, swarm};
+use crate::{junit, stop, swarm};
 
 /// How often the state is saved.
 const SAVE_EVERY: Duration = Duration::from_secs(30);
@@ -34,7 +32,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 pub struct Hunt {
     /// For how long: `90s`, `10m` or `2h`.
-    #[arg(long = "for", value_name = "TIME", default_value = "10m", value_parser = duration)]
+    #[arg(long = "for", value_name = "TIME", default_value = "10m", value_parser = stop::duration)]
     time: Duration,
     /// End after this number of runs, even if time is left.
     #[arg(long, value_name = "N")]
@@ -53,16 +51,6 @@ pub struct Hunt {
     /// Also write the result to this file, as JUnit XML.
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
-}
-
-/// Parses a time such as `10m`.
-fn duration(text: &str) -> Result<Duration, String> {
-    let units = [("s", 1), ("m", 60), ("h", 3_600)];
-    let parsed = units.iter().find_map(|(unit, seconds)| {
-        let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
-        number.checked_mul(*seconds).map(Duration::from_secs)
-    });
-    parsed.ok_or_else(|| "expected a time such as 90s, 10m or 2h".to_owned())
 }
 
 /// The result of a hunt. All but `runs` and `seconds` include the hunts that it has resumed.
@@ -96,16 +84,12 @@ struct Shared {
     saved: Instant,
 }
 
-/// Set by a signal, and by a thread that cannot go on.
-static IS_STOPPED: AtomicBool = AtomicBool::new(false);
-
 /// Hunts until the time is over or a signal comes.
 ///
 /// # Errors
 /// The directory cannot be read or written.
 pub fn hunt(args: &Hunt) -> Result<Hunted, SimError> {
-    IS_STOPPED.store(false, Ordering::Relaxed);
-    stop_at_a_signal();
+    stop::at_a_signal();
     let progress = Progress::new();
     let state = resume(args, &progress)?;
     // Find out before the runs whether the files can be written.
@@ -122,7 +106,7 @@ pub fn hunt(args: &Hunt) -> Result<Hunted, SimError> {
         }),
     };
     let ended = std::thread::scope(|scope| {
-        let work = || (hunter.work()).inspect_err(|_| IS_STOPPED.store(true, Ordering::Relaxed));
+        let work = || (hunter.work()).inspect_err(|_| stop::ask());
         let threads: Vec<_> = (0..args.threads).map(|_| scope.spawn(work)).collect();
         (threads.into_iter()).try_for_each(|it| it.join().expect("the simulator catches panics"))
     });
@@ -172,34 +156,13 @@ fn resume(args: &Hunt, progress: &Progress) -> Result<State, SimError> {
     Ok(state)
 }
 
-/// The first signal ends the hunt after the runs that are under way. The second ends the process.
-fn stop_at_a_signal() {
-    let options = RuntimeOptions {
-        workers: Workers::Caller,
-        ..RuntimeOptions::default()
-    };
-    // Without a handler, a signal ends the process, and the next hunt goes on from the last save.
-    let Ok(runtime) = Runtime::new(&options) else {
-        return;
-    };
-    let Ok(mut signals) = runtime.block_on(async { Signals::listen() }) else {
-        return;
-    };
-    std::thread::spawn(move || {
-        runtime.block_on(signals.next());
-        IS_STOPPED.store(true, Ordering::Relaxed);
-        runtime.block_on(signals.next());
-        std::process::exit(130);
-    });
-}
-
 impl Hunter<'_> {
     fn shared(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().expect("no thread has panicked")
     }
 
     fn is_over(&self) -> bool {
-        IS_STOPPED.load(Ordering::Relaxed) || self.begun.elapsed() >= self.args.time
+        stop::is_asked() || self.begun.elapsed() >= self.args.time
     }
 
     fn next_job(&self) -> Option<Job> {
@@ -312,19 +275,5 @@ impl fmt::Display for Hunted {
             writeln!(f, "  {runs:>5} x {} {name}: {file}", first.invariant)?;
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times() {
-        assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));
-        assert_eq!(duration("10m"), Ok(Duration::from_secs(600)));
-        for wrong in ["", "m", "10", "1d", "-1s", "99999999999999999999h"] {
-            assert!(duration(wrong).is_err(), "{wrong}");
-        }
     }
 }

@@ -10,7 +10,7 @@ use world::seed::{Draw, Mixer};
 use super::vary::vary;
 use crate::cli::SimError;
 use crate::coverage::Coverage;
-use crate::failure::{Failed, write};
+use crate::failure::{Failed, replace, write};
 use crate::scenario::Scenario;
 use crate::swarm::{self, Given};
 
@@ -83,14 +83,9 @@ impl State {
         }
     }
 
-    /// A hunt that is killed meanwhile leaves the old state.
     pub fn save(&self, dir: &Path) -> Result<(), SimError> {
-        let (new, path) = (dir.join("hunt.json.new"), dir.join(FILE));
-        write(
-            &new,
-            &serde_json::to_string(self).expect("maps, lists and scalars"),
-        )?;
-        std::fs::rename(new, &path).map_err(|error| SimError::File(path, error))?;
+        let text = serde_json::to_string(self).expect("maps, lists and scalars");
+        replace(&dir.join(FILE), &text)?;
         write(&dir.join("coverage.txt"), &self.coverage.table())
     }
 

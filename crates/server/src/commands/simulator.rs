@@ -169,9 +169,13 @@ rows! {
         bug: String,
         /// Description of the bug.
         what: String,
+        /// Number of seeds that it got.
+        seeds: u64,
+        /// Number of seeds that found it.
+        finds: u64,
         /// Number of seeds until it was found; null if it was not found.
         found_after: Option<u64>,
-        /// Id of the invariant that it broke.
+        /// Id of the invariant that it broke first.
         invariant: Option<String>,
         /// Whether it was expected to break this invariant.
         expected: Option<bool>,
@@ -261,14 +265,17 @@ pub(crate) fn run(args: &SimArgs, log: Option<&str>, output: Output) -> Result<E
             output::value(output, &compared(*seed, verdict), &done.text())?;
         }
         Done::Scoreboard(board) => {
-            let bugs = board.rows.iter().map(|row| SimBug {
-                bug: row.mutant.name.to_owned(),
-                what: row.mutant.what.to_owned(),
-                found_after: row.found.map(|(after, _)| after),
-                invariant: row.found.map(|(_, invariant)| invariant.to_owned()),
-                expected: row
-                    .found
-                    .map(|(_, invariant)| row.mutant.expected.contains(&invariant)),
+            let bugs = board.rows.iter().map(|(bug, tally)| {
+                let first = tally.first.as_ref();
+                SimBug {
+                    bug: bug.name.to_owned(),
+                    what: bug.what.to_owned(),
+                    seeds: tally.seeds,
+                    finds: tally.finds(),
+                    found_after: first.map(|it| it.after),
+                    invariant: first.map(|it| it.invariant.clone()),
+                    expected: first.map(|it| bug.expected.contains(&it.invariant.as_str())),
+                }
             });
             let shown = SimScoreboard {
                 seeds: board.seeds,

@@ -1,0 +1,240 @@
+//! Runs the simulator with each planted bug, and reports which are found, how often, and by which
+//! invariant. A seed counts only if it passes without the bug.
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `trial` | runs one seed with each of some bugs |
+//! | `worker` | a process that runs trials |
+//! | `state` | the counts, the next trials, and the file that keeps them |
+//! | `rounds` | gives trials to workers, and counts their results in the order of the seeds |
+//! | `statistics`, `page` | probabilities; the report |
+//! | `invisible`, `unplanted` | why a bug does not count; why a historic bug is not planted |
+
+mod invisible;
+mod page;
+mod rounds;
+mod state;
+mod statistics;
+mod trial;
+mod unplanted;
+mod worker;
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use world::seed::{Draw, Mixer};
+
+use self::state::State;
+pub use self::state::{Find, Tally};
+pub(crate) use self::trial::{activate, is_built_in};
+use self::worker::Worker;
+use crate::cli::{Done, SimError, seed};
+use crate::failure::{commit, write};
+use crate::mutants::{MUTANTS, Mutant};
+use crate::progress::Progress;
+use crate::stop;
+use crate::swarm::Given;
+
+/// The options of `scoreboard`.
+#[derive(Debug, Args)]
+pub struct Scoreboard {
+    /// Largest number of seeds for each bug.
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..))]
+    seeds: u64,
+    /// The first seed.
+    #[arg(long, value_name = "SEED", default_value = "0", value_parser = seed)]
+    start: u64,
+    /// End after this time, even if seeds are left: `90s`, `10m` or `2h`.
+    #[arg(long = "for", value_name = "TIME", value_parser = stop::duration)]
+    time: Option<Duration>,
+    /// Number of seeds that run at the same time.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
+    threads: u64,
+    #[command(flatten)]
+    given: Given,
+    /// Only bugs whose names contain this text, or one of several with commas between them.
+    #[arg(long, value_name = "TEXT")]
+    only: Option<String>,
+    /// Only this number of bugs, chosen by a hash of their names.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    sample: Option<u16>,
+    /// Directory for the counts so far.
+    #[arg(long, value_name = "DIR", default_value = "failures")]
+    state: PathBuf,
+    /// Also write the report to this file.
+    #[arg(long, value_name = "FILE")]
+    write: Option<PathBuf>,
+    /// Run the trials that the parent process sends.
+    #[arg(long, hide = true)]
+    child: bool,
+}
+
+/// The results for the chosen bugs.
+#[derive(Clone, Debug)]
+pub struct Board {
+    /// The commit at which the first seed ran.
+    pub commit: String,
+    /// The options that the results depend on, each after a space.
+    pub options: String,
+    /// Whether the options leave all choices to the seeds.
+    pub is_general: bool,
+    /// The first seed.
+    pub start: u64,
+    /// The number of seeds that have run.
+    pub seeds: u64,
+    /// The results.
+    pub rows: Vec<(Mutant, Tally)>,
+    /// Seeds that failed without a planted bug.
+    pub control: Vec<(u64, String)>,
+}
+
+/// Runs seeds until each bug is found often enough, the seeds or the time are used up, or a signal comes.
+pub(crate) fn run(args: &Scoreboard) -> Result<Done, SimError> {
+    if args.start.checked_add(args.seeds).is_none() {
+        return Err(SimError::Seeds);
+    }
+    if !is_built_in() {
+        return Err(SimError::NotBuiltIn);
+    }
+    if args.child {
+        worker::serve(args.given);
+        return Ok(Done::Child(String::new()));
+    }
+    let bugs = choose(args.only.as_deref(), args.sample)?;
+    let (begun, mut progress) = (Instant::now(), Progress::new());
+    stop::at_a_signal();
+    // A short run with other options must not replace the counts of a night.
+    let hash = types::mutants::hash(&args.options());
+    let path = args.state.join(format!("scoreboard-{hash:016x}.json"));
+    let names = bugs.iter().map(|bug| bug.name);
+    let new = State::new(worker::program_checksum()?, commit(), args.start, names);
+    let (mut state, news) = new.resume(&path)?;
+    progress.print(&news);
+    // Find out before the runs whether the files can be written.
+    state.save(&path)?;
+    args.report(&bugs, &state)?;
+    let workers = (0..args.threads).map(|_| {
+        let mut worker = Worker::start()?;
+        Ok(move |job: &trial::Job| worker.run(job))
+    });
+    let mut workers = workers.collect::<Result<Vec<_>, SimError>>()?;
+    let is_over = || stop::is_asked() || args.time.is_some_and(|it| begun.elapsed() >= it);
+    let before = state.seeds;
+    let after_seed = |state: &State, news: &str| {
+        progress.print(news);
+        progress.update(|seconds| {
+            let rate = (state.seeds - before) as f64 / seconds;
+            let found = state.tallies.values().filter(|it| it.first.is_some());
+            format!(
+                "{} of {} seeds, {rate:.2}/s, {} of {} bugs found, {} still run",
+                state.seeds,
+                args.seeds,
+                found.count(),
+                bugs.len(),
+                state.open().count()
+            )
+        });
+        state.save(&path)
+    };
+    let ended = rounds::run(&mut state, args.seeds, &mut workers, is_over, after_seed);
+    let board = args.report(&bugs, &state);
+    ended.and(board).map(Done::Scoreboard)
+}
+
+/// The bugs of `--only` and `--sample`, in the order of their list.
+fn choose(only: Option<&str>, sample: Option<u16>) -> Result<Vec<Mutant>, SimError> {
+    let mut bugs = MUTANTS.to_vec();
+    if let Some(only) = only {
+        let is_unknown = |part: &&str| bugs.iter().all(|bug| !bug.name.contains(part));
+        if let Some(part) = only.split(',').find(is_unknown) {
+            return Err(SimError::NoSuchBug(part.to_owned()));
+        }
+        bugs.retain(|bug| only.split(',').any(|part| bug.name.contains(part)));
+    }
+    if let Some(sample) = sample {
+        let mut chosen = bugs.clone();
+        chosen.sort_by_key(|bug| Mixer::new(0).with(bug.name).stream().index(1 << 30));
+        chosen.truncate(sample.into());
+        bugs.retain(|bug| chosen.contains(bug));
+    }
+    Ok(bugs)
+}
+
+impl Scoreboard {
+    /// The options that change what a seed adds to the counts.
+    fn options(&self) -> String {
+        let Given {
+            nodes,
+            transactions,
+            queues,
+            misdirect,
+            stories,
+            secure,
+        } = self.given;
+        let options = [
+            (self.start != 0).then(|| format!("start {}", self.start)),
+            nodes.map(|it| format!("nodes {it}")),
+            transactions.then(|| "transactions".to_owned()),
+            queues.then(|| "queues".to_owned()),
+            misdirect.then(|| "misdirect".to_owned()),
+            stories.then(|| "stories".to_owned()),
+            secure.then(|| "secure".to_owned()),
+            self.only.as_ref().map(|it| format!("only {it}")),
+            self.sample.map(|it| format!("sample {it}")),
+        ];
+        let mut text = String::new();
+        for option in options.iter().flatten() {
+            let _ = write!(text, " --{option}");
+        }
+        text
+    }
+
+    /// Makes the board, and writes its page if the options ask for that.
+    fn report(&self, bugs: &[Mutant], state: &State) -> Result<Board, SimError> {
+        let row = |bug: &Mutant| Some((*bug, state.tallies.get(bug.name)?.clone()));
+        let board = Board {
+            commit: state.commit.clone(),
+            options: self.options(),
+            is_general: self.given == Given::default(),
+            start: state.start,
+            seeds: state.seeds,
+            rows: bugs.iter().filter_map(row).collect(),
+            control: state.control.clone(),
+        };
+        if let Some(path) = &self.write {
+            write(path, &board.to_string())?;
+        }
+        Ok(board)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn names(only: Option<&str>, sample: Option<u16>) -> BTreeSet<&'static str> {
+        let bugs = choose(only, sample).unwrap();
+        bugs.iter().map(|bug| bug.name).collect()
+    }
+
+    #[test]
+    fn a_sample_spreads_over_the_families_and_is_part_of_a_larger_one() {
+        let (small, large) = (names(None, Some(30)), names(None, Some(60)));
+        assert_eq!((small.len(), large.len()), (30, 60));
+        assert!(small.is_subset(&large));
+        let families: BTreeSet<_> = small.iter().map(|name| &name[..3]).collect();
+        assert!(families.len() >= 7, "{small:?}");
+    }
+
+    #[test]
+    fn each_part_of_only_must_name_a_bug() {
+        let chosen = names(Some("REP-10,CON-06"), None);
+        assert_eq!(chosen, ["CON-06", "CON-06/b", "REP-10"].into());
+        let refused = choose(Some("REP-10,REP-99"), None);
+        assert!(matches!(refused, Err(SimError::NoSuchBug(name)) if name == "REP-99"));
+    }
+}

@@ -1,0 +1,300 @@
+//! The report of a board, in Markdown.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Formatter};
+
+use super::state::FINDS_MAX;
+use super::statistics::{interval, median, seeds_for_99_percent};
+use super::{Board, Tally, invisible, unplanted};
+use crate::mutants::{MUTANTS, Mutant};
+
+type Row = (Mutant, Tally);
+
+/// A bug counts for the first goal if it is found within so many seeds.
+const GOAL_SEEDS: u64 = 10_000;
+const GOAL_MEDIAN: u64 = 50;
+const GOAL_CONTROL: u64 = 100_000;
+
+impl fmt::Display for Board {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (seeds, options, commit) = (self.seeds, &self.options, &self.commit);
+        writeln!(
+            f,
+            "# Scoreboard\n\n\
+             Which planted bugs the simulator finds. `ottla-sim scoreboard --seeds {seeds}{options}` wrote this \
+             at commit `{commit}`.\n\n\
+             **It covers {} of the {} planted bugs, with at most {seeds} seeds each.**",
+            self.rows.len(),
+            MUTANTS.len(),
+        )?;
+        if !self.control.is_empty() {
+            writeln!(
+                f,
+                "\n**The board is void, because these seeds fail with nothing planted.** They count for no bug.\n"
+            )?;
+        }
+        for (seed, detail) in &self.control {
+            writeln!(f, "* {seed:#x}: {}", detail.lines().next().unwrap_or(""))?;
+        }
+        self.goals(f)?;
+        self.bugs(f)?;
+        self.invisible(f)?;
+        if self.rows.len() == MUTANTS.len() {
+            unplanted::table(f)?;
+        }
+        Ok(())
+    }
+}
+
+/// The figures of some bugs.
+#[derive(Default)]
+struct Score {
+    bugs: u64,
+    found: u64,
+    found_in_time: u64,
+    as_expected: u64,
+    left_to_tests: u64,
+    median: Option<u64>,
+}
+
+impl Score {
+    fn of(rows: &[&Row]) -> Score {
+        let first = |tally: &Tally| tally.first.as_ref().map(|it| it.after);
+        let mut score = Score {
+            median: median(rows.iter().map(|(_, tally)| first(tally))),
+            ..Score::default()
+        };
+        for (bug, tally) in rows {
+            score.bugs += 1;
+            score.found += u64::from(tally.first.is_some());
+            score.found_in_time += u64::from(first(tally).is_some_and(|it| it <= GOAL_SEEDS));
+            score.as_expected += u64::from(expected_finds(bug, tally) * 2 > tally.finds());
+            score.left_to_tests += u64::from(tally.first.is_none() && !bug.tests.is_empty());
+        }
+        score
+    }
+
+    fn median(&self) -> String {
+        (self.median).map_or("too few found".to_owned(), |it| it.to_string())
+    }
+}
+
+impl Board {
+    fn goals(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let visible = (self.rows.iter()).filter(|(bug, _)| invisible::why(bug.name).is_none());
+        let visible: Vec<_> = visible.collect();
+        let all = Score::of(&visible);
+        let is_whole = self.is_general && self.rows.len() == MUTANTS.len();
+        let verdict = |holds: bool, seeds_to_fail: u64| match holds {
+            _ if !is_whole => "not judged",
+            true => "yes",
+            false if self.seeds < seeds_to_fail => "needs more seeds",
+            false => "no",
+        };
+        let (missed, failed) = (all.bugs - all.found, self.control.len());
+        writeln!(
+            f,
+            "\n## Goals\n\n\
+             These count the bugs that can be seen from outside. Only a run of all bugs in the general swarm is judged.\n\n\
+             | Goal | Measured | Met |\n|---|---|---|\n\
+             | 95 % are found within 10,000 seeds | {} | {} |\n\
+             | The median of the seeds until the first find is below 50 | {} | {} |\n\
+             | Of 90 % of those found, most finds are by an expected invariant | {} | {} |\n\
+             | A test or a model is listed for each of the rest | {} | {} |\n\
+             | Control: 100,000 seeds pass with nothing planted | {failed} of {} failed | {} |",
+            share(all.found_in_time, all.bugs),
+            verdict(all.found_in_time * 100 >= all.bugs * 95, GOAL_SEEDS),
+            all.median(),
+            verdict(all.median.is_some_and(|it| it < GOAL_MEDIAN), GOAL_MEDIAN),
+            share(all.as_expected, all.found),
+            verdict(all.found > 0 && all.as_expected * 10 >= all.found * 9, 0),
+            share(all.left_to_tests, missed),
+            verdict(all.left_to_tests == missed, GOAL_SEEDS),
+            self.seeds,
+            match failed {
+                0 => verdict(self.seeds >= GOAL_CONTROL, GOAL_CONTROL),
+                _ => "no",
+            },
+        )?;
+        let mut families = BTreeMap::<_, Vec<_>>::new();
+        for row in visible {
+            let family = row.0.name.split('-').next().unwrap_or("");
+            families.entry(family).or_default().push(row);
+        }
+        writeln!(
+            f,
+            "\n| Family | Found | Median | As expected |\n|---|---|---|---|"
+        )?;
+        for (family, rows) in families {
+            let it = Score::of(&rows);
+            let (found, expected) = (share(it.found, it.bugs), share(it.as_expected, it.found));
+            writeln!(f, "| {family} | {found} | {} | {expected} |", it.median())?;
+        }
+        Ok(())
+    }
+
+    fn bugs(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "\n## Bugs\n\n\
+             A bug gets no more seeds after {FINDS_MAX} finds. It changes the schedule, so a find can have another cause.\n\n\
+             * First: the first seed that finds it. `ottla-sim --plant BUG run --start SEED --seeds 1` repeats the find, \
+             with the same options of the swarm.\n\
+             * Probability: that one seed finds it, in percent, with the 95 % interval of Wilson. The stop at {FINDS_MAX} \
+             finds makes it too high by up to a ninth on average.\n\
+             * For 99 %: so many seeds find it with a probability of 99 %.\n\
+             * Changed: the runs that it changed, of those that reached its place.\n\
+             * Broken: the invariants, and how often. Those in bold were expected.\n\
+             * Tests: the crates whose tests or models are listed as finding it. This command does not run them.\n\n\
+             | Bug | What is wrong | First | Finds | Probability | For 99 % | Changed | Broken | Tests |\n\
+             |---|---|--:|---|---|--:|---|---|---|"
+        )?;
+        for (bug, tally) in &self.rows {
+            let (finds, seeds) = (tally.finds(), tally.seeds);
+            let first = match &tally.first {
+                Some(first) => first.seed.to_string(),
+                None if invisible::why(bug.name).is_some() => "invisible".to_owned(),
+                None => "missed".to_owned(),
+            };
+            let (low, high) = interval(finds, seeds);
+            let probability = match finds {
+                0 => format!("below {}", percent(high)),
+                _ => {
+                    let estimate = percent(finds as f64 / seeds as f64);
+                    format!("{estimate} ({} to {})", percent(low), percent(high))
+                }
+            };
+            let broken =
+                tally
+                    .broken
+                    .iter()
+                    .map(|(id, times)| match bug.expected.contains(&id.as_str()) {
+                        true => format!("**{id}** {times}"),
+                        false => format!("{id} {times}"),
+                    });
+            writeln!(
+                f,
+                "| {} | {} | {first} | {finds} of {seeds} | {probability} | {} | {} of {} | {} | {} |",
+                bug.name,
+                bug.what,
+                seeds_for_99_percent(finds, seeds).map_or(String::new(), |it| it.to_string()),
+                tally.changed,
+                tally.reached,
+                broken.collect::<Vec<_>>().join(", "),
+                bug.tests,
+            )?;
+        }
+        Ok(())
+    }
+
+    fn invisible(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let mut heading = "\n## Bugs that cannot be seen from outside\n\n\
+             They run like the others, and do not count for the goals.\n\n";
+        for (bug, tally) in &self.rows {
+            if let Some(why) = invisible::why(bug.name) {
+                let doubt = match tally.first {
+                    Some(_) => " **A seed has found it, so check this argument.**",
+                    None => "",
+                };
+                writeln!(f, "{heading}* {} {why}.{doubt}", bug.name)?;
+                heading = "";
+            }
+        }
+        Ok(())
+    }
+}
+
+fn expected_finds(bug: &Mutant, tally: &Tally) -> u64 {
+    let expected = (tally.broken.iter()).filter(|(id, _)| bug.expected.contains(&id.as_str()));
+    expected.map(|(_, times)| times).sum()
+}
+
+/// Rounds down, so that a goal never looks met when it is not.
+fn share(part: u64, all: u64) -> String {
+    let percent = (part * 100).checked_div(all);
+    percent.map_or("none".to_owned(), |it| format!("{part} of {all} ({it} %)"))
+}
+
+/// A probability in percent, with at least two digits that count.
+fn percent(probability: f64) -> String {
+    let percent = probability * 100.0;
+    let decimals = (1.0 - percent.log10().floor()).clamp(0.0, 6.0) as usize;
+    format!("{percent:.decimals$}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Find;
+    use super::*;
+
+    /// Each bug is found once, by an expected invariant, with its 20th seed.
+    fn board(seeds: u64) -> Board {
+        let row = |bug: &Mutant| {
+            let invariant = bug.expected[0].to_owned();
+            let tally = Tally {
+                seeds,
+                reached: 30,
+                changed: 2,
+                broken: [(invariant.clone(), 1)].into(),
+                first: Some(Find {
+                    seed: 19,
+                    after: 20,
+                    invariant,
+                }),
+            };
+            (*bug, tally)
+        };
+        Board {
+            commit: "abc".to_owned(),
+            options: String::new(),
+            is_general: true,
+            start: 0,
+            seeds,
+            rows: MUTANTS.iter().map(row).collect(),
+            control: Vec::new(),
+        }
+    }
+
+    fn verdicts(board: &Board) -> String {
+        let page = board.to_string();
+        let goals = page.lines().skip_while(|it| !it.starts_with("| 95 %"));
+        let last_cells = goals.take(5).filter_map(|it| it.rsplit('|').nth(1));
+        last_cells.map(str::trim).collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn goals_are_judged_only_with_enough_evidence() {
+        let mut board = board(1_000);
+        assert_eq!(verdicts(&board), "yes, yes, yes, yes, needs more seeds");
+        for (bug, tally) in &mut board.rows {
+            if invisible::why(bug.name).is_some() {
+                *tally = Tally::default();
+            }
+        }
+        board.seeds = 100_000;
+        assert_eq!(verdicts(&board), "yes, yes, yes, yes, yes");
+        for (bug, tally) in board.rows.iter_mut().step_by(5) {
+            (bug.tests, *tally) = ("", Tally::default());
+        }
+        assert_eq!(verdicts(&board), "no, yes, yes, no, yes");
+        for (_, tally) in &mut board.rows {
+            tally.broken.insert("other".to_owned(), 1);
+            tally.first.iter_mut().for_each(|it| it.after = 50);
+        }
+        board.seeds = 9_999;
+        board.control.push((7, "R1".to_owned()));
+        let more = "needs more seeds";
+        assert_eq!(verdicts(&board), format!("{more}, no, no, {more}, no"));
+        assert!(board.to_string().contains("The board is void"));
+        board.rows.pop();
+        assert_eq!(verdicts(&board), "not judged, ".repeat(4) + "no");
+    }
+
+    #[test]
+    fn a_row_has_the_probability_and_a_found_invisible_bug_is_pointed_out() {
+        let page = board(1_000).to_string();
+        let row = "| 19 | 1 of 1000 | 0.10 (0.018 to 0.56) | 4603 | 2 of 30 | **X2** 1 | storage |";
+        assert!(page.contains(row), "{page}");
+        assert!(page.contains("so check this argument"));
+    }
+}
