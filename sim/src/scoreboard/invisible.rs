@@ -21,9 +21,7 @@ pub(super) enum Why {
 const INVISIBLE: &[(&str, Why)] = &[
     ("CON-08", Hidden("the controller is unloaded before the quorum can lead again")),
     ("CON-12", Hidden("the broker truncates only while no sync runs")),
-    ("CON-37", Harmless("the others elect a leader anyway; only stale reads last longer")),
     ("CON-40", Hidden("a connection has one fetch at a time, and is closed after a timeout")),
-    ("CON-45", Hidden("as for CON-40, no old response arrives")),
     ("CTL-01", Harmless("the broker registers again; it costs time only")),
     ("CTL-05", Harmless("the broker is fenced until its next heartbeat; it costs time only")),
     ("CTL-08", Harmless("the client asks again; it costs time only")),
