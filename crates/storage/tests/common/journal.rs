@@ -8,7 +8,6 @@ use env::{Clock, Disk, EntryKind, Wall};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use storage::{JobOutcome, LogConfig, LogIdentity, Logs, StorageError};
-use tokio::sync::oneshot;
 use types::{Mono, NextOffset, Offset, PartitionIndex, Uuid};
 
 use super::enumerator::{Story, each_crash, empty, judge};
@@ -45,7 +44,7 @@ pub struct Node {
     pub disk: MemDisk,
     pub logs: Logs<MemDisk>,
     writer: BoxFuture<'static, ()>,
-    stop: oneshot::Sender<()>,
+    stop: env::watch::Sender<()>,
     batches: u64,
 }
 
@@ -53,9 +52,11 @@ impl Node {
     pub fn start(disk: MemDisk) -> Node {
         let logs = Logs::new(disk.clone(), "/data".into(), 1000);
         let id = Uuid(u128::from(disk.calls()).to_be_bytes());
-        let (stop, stopped) = oneshot::channel();
+        let (stop, mut stopped) = env::watch::channel(());
         let writer = logs.journal_writer(0, Stopped, id, JOURNAL_BYTES);
-        let writer = writer.run(stopped.map(drop)).boxed();
+        let writer = writer
+            .run(async move { stopped.changed().map(drop).await })
+            .boxed();
         let mut node = Node {
             disk,
             logs,
