@@ -497,10 +497,10 @@ fn a_log_that_was_replaced_is_copied_again() {
     );
     expect_said(
         site.run(&site.old, "ottla backup create b"),
-        3,
+        0,
         "topic again was deleted",
     );
-    site.run(&site.new, "ottla backup restore b").expect(3);
+    site.run(&site.new, "ottla backup restore b").expect(0);
     assert_eq!(site.expect_same_records("t"), 6);
     assert_eq!(site.expect_same_records("again"), 5);
 }

@@ -124,9 +124,12 @@ fn the_last_backup_of_a_deleted_topic_is_named() {
     let advice = format!("--id {}", id.trim_end().trim_end_matches(".json"));
     let run = |arguments: &str| site.run(&site.old, &format!("ottla backup {arguments}"));
     expect_said(run("create b --skip topics"), 7, "none of the topics");
-    expect_said(run("create b"), 3, &advice);
-    run("create b").expect(0);
-    expect_said(run("restore b --topic again"), 3, &advice);
+    expect_said(run("create b"), 0, &advice);
+    for quiet in [run("verify b"), run("create b")] {
+        assert!(!quiet.stderr.contains("--id"), "{}", quiet.stderr);
+        quiet.expect(0);
+    }
+    expect_said(run("restore b --topic again"), 0, &advice);
     expect_said(run("restore b --topic gone"), 4, &advice);
     run(&format!("restore b --topic again=copy {advice}")).expect(0);
     assert_eq!(
@@ -140,6 +143,7 @@ fn the_last_backup_of_a_deleted_topic_is_named() {
         pruned.stderr
     );
     expect_said(pruned, 0, "no backup that stays has the topic again");
+    assert!(!run("restore b --topic gone").stderr.contains("--id"));
 }
 
 /// A gzip batch with a right checksum and one record. Without `delta`, its content is not gzip.

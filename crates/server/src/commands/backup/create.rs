@@ -53,7 +53,7 @@ const COMPACTION_KEYS: [&str; 3] = [
 /// again.
 ///
 /// The exit code is 3 if the backup was made, but lacks something: for example records behind an open transaction, or
-/// a topic that the backup before it has. The messages say what.
+/// behind a damaged batch. The messages say what.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -181,6 +181,7 @@ async fn create(
     let present = manifest::check_present(store, manifest.chunks()).await;
     present.context("no backup was made (has `ottla backup prune` run meanwhile?)")?;
     let id = manifest.save(store, ids.last()).await?;
+    expected.tell_of_gone_topics(&manifest);
     let created = Created {
         backup: Listed::of(id, &manifest),
         written_bytes: download.written_bytes.get(),

@@ -152,6 +152,7 @@ impl Download<'_> {
             last_crc: 0,
             chunks: Vec::new(),
             unreadable: Some(Vec::new()),
+            missed_end: None,
         };
         if let Some(previous) = source.previous
             && self.is_usable(previous, start, end)
@@ -188,7 +189,7 @@ impl Download<'_> {
             && needed.all(|it| self.stored.borrow().contains(&it.name()))
     }
 
-    /// Adds the records up to `end`. Returns whether the log still fits to `partition`.
+    /// Adds the records up to `end`, or up to a damaged batch. Returns whether the log still fits to `partition`.
     async fn extend(
         &self,
         admin: &mut Admin<TokioEnv>,
@@ -204,6 +205,10 @@ impl Download<'_> {
             let data =
                 match leader::fetch(admin, (&source.at, source.topic_id), position, end).await {
                     Ok(data) if data.diverging_epoch.epoch < 0 => data,
+                    Err(error) if error.code() == Some(ErrorCode::CORRUPT_MESSAGE) => {
+                        partition.missed_end = Some(end);
+                        break;
+                    }
                     Err(error) if error.code() != Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
                         bail!(Failure::client("reading", &error))
                     }
@@ -216,17 +221,20 @@ impl Download<'_> {
                 size += bytes;
                 batches.push(batch);
             }
-            let is_done = partition.end >= end;
             ensure!(
-                is_done || partition.end > position.0,
+                partition.end >= end || partition.end > position.0,
                 "the leader sends no whole batch at offset {}",
                 position.0
             );
-            if size >= CHUNK_BYTES || (is_done && size > 0) {
+            if size >= CHUNK_BYTES {
                 let chunk = self.save(&batches, chunk_start..partition.end).await?;
                 partition.chunks.push(chunk);
                 (batches, size, chunk_start) = (Vec::new(), 0, partition.end);
             }
+        }
+        if size > 0 {
+            let chunk = self.save(&batches, chunk_start..partition.end).await?;
+            partition.chunks.push(chunk);
         }
         Ok(true)
     }
@@ -259,10 +267,17 @@ async fn has_same_end(
     source: &Source<'_>,
     previous: &Partition,
 ) -> Result<bool> {
-    let last = leader::batch_at(admin, (&source.at, source.topic_id), previous.end - 1).await?;
-    let expected = (previous.end - 1, previous.last_epoch, previous.last_crc);
-    let header = last.as_ref().map(Batch::header);
-    Ok(header.is_some_and(|it| (it.last_offset().0, it.leader_epoch.0, it.crc) == expected))
+    let (partition, last) = ((&source.at, source.topic_id), previous.end - 1);
+    let batch = match leader::fetch(admin, partition, (last, -1), previous.end).await {
+        Ok(data) => Batch::parse(&data.records.unwrap_or_default().into_bytes())?,
+        Err(error) => match error.code() {
+            Some(ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::CORRUPT_MESSAGE) => return Ok(false),
+            _ => bail!(Failure::client("reading", &error)),
+        },
+    };
+    let it = batch.header();
+    Ok((it.last_offset().0, it.leader_epoch.0, it.crc)
+        == (last, previous.last_epoch, previous.last_crc))
 }
 
 /// The batches before `end` with records that a `read_committed` consumer gets. Advances the end of `partition`.

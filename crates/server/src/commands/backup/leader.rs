@@ -1,6 +1,7 @@
 //! Requests to the leader of one partition. Backups work with whole batches, which the client's consumer and producer
 //! do not show.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -44,6 +45,7 @@ pub(super) async fn fetch(
         }],
         ..FetchRequest::default()
     };
+    let is_damaged = Cell::new(false);
     // Version 13 names the topic by its id, so a topic that is created again is noticed.
     let answer = call(admin, at, &request, (13, i16::MAX), |response| {
         Error::check(response.error_code, None)?;
@@ -52,6 +54,7 @@ pub(super) async fn fetch(
         let not_yet = || Error::server(ErrorCode::OFFSET_NOT_AVAILABLE);
         let data = topics.flat_map(|it| it.partitions).next();
         let data = data.ok_or_else(not_yet)?;
+        is_damaged.set(data.error_code == ErrorCode::CORRUPT_MESSAGE.0);
         Error::check(data.error_code, None)?;
         let is_empty = data.records.as_ref().is_none_or(|it| it.is_empty());
         match is_empty && offset < expected_end && data.diverging_epoch.epoch < 0 {
@@ -59,7 +62,11 @@ pub(super) async fn fetch(
             false => Ok(data),
         }
     });
-    answer.await
+    // Damage is tried again, because a good replica may take over. The time can run out in the middle of a try.
+    answer.await.map_err(|error| match error {
+        Error::Timeout { .. } if is_damaged.get() => Error::server(ErrorCode::CORRUPT_MESSAGE),
+        error => error,
+    })
 }
 
 /// The batch with this offset, which is below the last stable offset. `None` if it was deleted.

@@ -3,6 +3,8 @@
 //! The cluster changes under `create`, and the steps of `create` go on with what is left. They report nothing. At the
 //! end, [`Expected::losses`] compares the backup with what it should have, and the manifest stores the differences.
 //! Each command that makes or reads the backup ends with the code from [`report`].
+//!
+//! A topic that was deleted between two backups is no loss. `create` mentions it once, and stores nothing about it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,14 +52,12 @@ pub(super) fn report<'a>(losses: impl IntoIterator<Item = &'a Loss>) -> Exit {
     exit
 }
 
-/// Finds the older backups that have a deleted topic with one of these names. Only the first backup after a deletion
-/// stores it as a loss, and a timer can have made more.
-pub(super) async fn in_older_backups(
+/// Names the older backups that have a deleted topic with one of these names.
+pub(super) async fn tell_of_older_backups(
     store: &Store,
     newest: &Manifest,
     mut names: BTreeSet<&str>,
-) -> Result<Vec<Loss>> {
-    let mut losses = Vec::new();
+) -> Result<()> {
     for id in Manifest::ids(store).await?.iter().rev().skip(1) {
         if names.is_empty() {
             break;
@@ -66,17 +66,38 @@ pub(super) async fn in_older_backups(
             Ok(older) => {
                 for (name, topic) in &older.topics {
                     if !newest.has(name, &topic.id) && names.remove(&**name) {
-                        losses.push(Loss::of_older_topic(name, id));
+                        tell_of_older_topic(newest, name, id);
                     }
                 }
             }
             Err(error) => tell!("{error:#}"),
         }
     }
-    Ok(losses)
+    Ok(())
+}
+
+fn tell_of_older_topic(newest: &Manifest, name: &str, backup: &str) {
+    let what = match newest.topics.contains_key(name) {
+        true => "was deleted and created again",
+        false => "is not in the newest backup",
+    };
+    tell!(
+        "topic {} {what}; if you need its earlier records, restore them with `--id {backup}` before `prune` deletes \
+         that backup",
+        printable(name)
+    );
 }
 
 impl Expected {
+    /// Names the topics that only the backup before this one has.
+    pub fn tell_of_gone_topics(&self, manifest: &Manifest) {
+        if let Some((backup, ids)) = &self.previous {
+            for (name, _) in ids.iter().filter(|(name, id)| !manifest.has(name, id)) {
+                tell_of_older_topic(manifest, name, backup);
+            }
+        }
+    }
+
     /// Also takes out the offsets of groups that may belong to another topic than the saved one.
     pub fn losses(&self, manifest: &mut Manifest) -> BTreeSet<Loss> {
         let mut losses: BTreeSet<_> = self
@@ -84,10 +105,6 @@ impl Expected {
             .iter()
             .map(|it| Loss::held_back(it))
             .collect();
-        if let Some((backup, ids)) = &self.previous {
-            let gone = ids.iter().filter(|(name, id)| !manifest.has(name, id));
-            losses.extend(gone.map(|(name, _)| Loss::of_older_topic(name, backup)));
-        }
         for (name, id) in self.first_ids.iter().chain(&self.ids).chain(&self.last_ids) {
             if !manifest.has(name, id) {
                 let message = format!(
@@ -169,6 +186,14 @@ impl Expected {
                      position in it can be ahead of its results; make another backup"
                 ));
             }
+            if let Some(end) = saved.missed_end {
+                messages.push(format!(
+                    "offsets {0} to {1} of {at} are left out, because the broker's copy is damaged at offset {0}; keep \
+                     your older backups, and run `ottla cluster health`",
+                    saved.end,
+                    end - 1
+                ));
+            }
             let batches = saved.unreadable.iter().flatten();
             let batches: Vec<_> = batches
                 .map(|it| format!("{} to {}", it.start, it.end - 1))
@@ -211,13 +236,5 @@ impl Loss {
             counted(records, "record")
         );
         Loss::new(&at.topic, message)
-    }
-
-    fn of_older_topic(name: &str, backup: &str) -> Loss {
-        let message = format!(
-            "topic {name} was deleted, created again or not chosen after backup {backup}; to get its earlier records, \
-             restore it with `--id {backup}` before `prune` deletes that backup"
-        );
-        Loss::new(name, message)
     }
 }

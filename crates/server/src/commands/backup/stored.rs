@@ -252,6 +252,9 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
                 counted(old.len(), "backup")
             );
         }
+        if !rows.is_empty() && output.is_text() {
+            tell!("the table has the old backups, not those that stay");
+        }
         args.consent.report(output, &rows, &Tally::default())?;
         Ok(Exit::Ok)
     })

@@ -166,7 +166,7 @@ async fn losses(store: &Store, manifest: &Manifest, args: &Restore) -> Result<BT
     let mut losses = manifest.losses.clone();
     losses.retain(|it| names.is_empty() || names.contains(&*it.topic));
     if args.id.is_none() {
-        losses.extend(loss::in_older_backups(store, manifest, names).await?);
+        loss::tell_of_older_backups(store, manifest, names).await?;
     }
     Ok(losses)
 }
