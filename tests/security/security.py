@@ -332,8 +332,7 @@ def settings(site):
     site.write("node-1.properties", "listeners=PLAINTEXT://:9091")
     site.serve(1)
     assert "OPEN TO THE NETWORK" in site.logs()
-    assert "PLAINTEXT:SASL_SSL\n" in site.logs()
-    assert "PLAINTEXT:SASL_SSL\n" in site.run("ottla cluster health -b localhost:9091", "open to the network")
+    assert "docs/operating/security.md" in site.run("ottla cluster health -b localhost:9091", "open to the network")
 
 
 def controller(site):

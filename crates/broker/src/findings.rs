@@ -9,22 +9,29 @@ use protocol::Str;
 use protocol::describe_configs_response::DescribeConfigsResourceResult;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use types::BrokerId;
+use types::{BrokerId, TopicPartition};
 
 use crate::config::{address, is_local_host};
 use crate::context::Context;
+use crate::monitor::{self, ReplicaSample};
 
 /// The listeners that let the network in without a login: those of this node, and the PLAINTEXT ones of
 /// nodes that are only controllers, which clients cannot ask. An item is `ID=LISTENER://HOST:PORT`.
 pub const OPEN_LISTENERS: &str = "ottla.security.open.listeners";
 /// The log directories that refuse records for lack of space.
 pub const FULL_LOG_DIRS: &str = "ottla.log.dirs.full";
+/// The replicas that the node knows to be damaged. An item is `TOPIC_ID:PARTITION`, because the user may lack the right
+/// to see the topic's name.
+pub const DAMAGED_REPLICAS: &str = "ottla.replicas.damaged";
 /// The version of the program.
 pub const VERSION: &str = "ottla.version";
 /// [`Connections`] of each listener.
 pub const CONNECTIONS: &str = "ottla.connections";
 /// Each [`ThrottledClient`].
 pub const THROTTLED_CLIENTS: &str = "ottla.clients.throttled";
+
+/// So many replicas fit into the value of a setting.
+const DAMAGED_MAX: usize = 500;
 
 /// All but `open` count since the start of the node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,8 +54,25 @@ pub struct ThrottledClient {
     pub wait_ms: i64,
 }
 
+/// The items of [`DAMAGED_REPLICAS`].
+#[must_use]
+pub fn damaged(replicas: &[(TopicPartition, ReplicaSample)]) -> Vec<String> {
+    let damaged = replicas
+        .iter()
+        .filter(|(_, it)| matches!(it, ReplicaSample::Open(log) if log.is_damaged));
+    let items = damaged.map(|(id, _)| format!("{}:{}", id.topic_id, id.partition.0));
+    items.take(DAMAGED_MAX).collect()
+}
+
+/// The value of [`DAMAGED_REPLICAS`]. It needs an answer of each shard, so a request asks for it at most once.
+pub(crate) async fn find_damaged<E: Env>(context: &Context<E>) -> Str {
+    let replicas = monitor::replicas(context).await;
+    damaged(&replicas.unwrap_or_default()).join(",").into()
+}
+
 pub(crate) fn describe<'a, E: Env>(
     context: &Context<E>,
+    damaged: Option<&Str>,
     keys: impl Iterator<Item = &'a Str> + Clone,
 ) -> Vec<DescribeConfigsResourceResult> {
     let findings: [(_, fn(&Context<E>) -> String); _] = [
@@ -62,12 +86,16 @@ pub(crate) fn describe<'a, E: Env>(
         }),
     ];
     let asked = (findings.into_iter()).filter(|(key, _)| keys.clone().any(|it| it == *key));
-    let entries = asked.map(|(key, find)| DescribeConfigsResourceResult {
-        name: Str::from_static(key),
-        value: Some(find(context).into()),
-        read_only: true,
-        ..Default::default()
-    });
+    let found = asked.map(|(key, find)| (key, Str::from(find(context))));
+    let damaged = damaged.map(|it| (DAMAGED_REPLICAS, it.clone()));
+    let entries = found
+        .chain(damaged)
+        .map(|(key, value)| DescribeConfigsResourceResult {
+            name: Str::from_static(key),
+            value: Some(value),
+            read_only: true,
+            ..Default::default()
+        });
     entries.collect()
 }
 

@@ -273,6 +273,24 @@ fn damaged_records_can_be_restored_from_a_copy() {
     ] {
         assert!(met.stderr.contains(part), "{}", met.stderr);
     }
+    let health = node.ask(&["cluster", "health"]).expect(1);
+    assert!(
+        health.contains("no other copy in sync: t-0 on node 1"),
+        "{health}"
+    );
+    // A backup has the records before the damage, and the other topics.
+    node.ask(&["topic", "create", "u"]).expect(0);
+    node.ask_with(&["produce", "u"], b"d\n").expect(0);
+    let backups = node.dir.join("backups");
+    let backups = backups.to_str().unwrap();
+    let made = ask_for(&node, "3s", &["backup", "create", backups]);
+    assert!(
+        made.stderr.contains("offsets 1 to 2 of t-0"),
+        "{}",
+        made.stderr
+    );
+    assert!(made.expect(3).contains("2 records of 2 topics"));
+    run(&["backup", "verify", backups]).expect(3);
     let (_, dir) = node.stop();
     let path = log.to_str().unwrap();
     let found = run(&["log", "verify", path]).expect(1);
@@ -282,6 +300,9 @@ fn damaged_records_can_be_restored_from_a_copy() {
     run(&["log", "verify", path]).expect(0);
     let node = Node::start_in(dir, quiet);
     assert_eq!(node.ask(&consume).expect(0), "a\nb\nc\n");
+    node.ask(&["cluster", "health"]).expect(0);
+    let made = node.ask(&["backup", "create", backups]).expect(0);
+    assert!(made.contains("4 records of 2 topics"), "{made}");
 }
 
 #[test]

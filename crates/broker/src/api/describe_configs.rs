@@ -43,12 +43,18 @@ pub(crate) async fn handle<E: Env>(
     let bytes = request.resources.len() * RESOURCE_BYTES;
     call.reserve_answer(bytes.min(RESERVED_BYTES_MAX)).await;
     let mut response = call.context.image().describe_configs(&request);
+    let mut damaged = None;
     for (asked, result) in request.resources.iter().zip(&mut response.results) {
         if asked.resource_type == ResourceType::Broker.number() && result.error_code == 0 {
             let keys = asked.configuration_keys.iter().flatten();
+            let wants_damaged = keys.clone().any(|it| it == findings::DAMAGED_REPLICAS);
+            if wants_damaged && damaged.is_none() {
+                damaged = Some(findings::find_damaged(call.context).await);
+            }
+            let damaged = damaged.as_ref().filter(|_| wants_damaged);
             result
                 .configs
-                .extend(findings::describe(call.context, keys));
+                .extend(findings::describe(call.context, damaged, keys));
         }
     }
     response.results.extend(refused);

@@ -179,9 +179,7 @@ impl<E: Env> Monitor<E> {
 
     /// `None` if a shard does not answer.
     pub async fn replicas(&self) -> Option<Replicas> {
-        let mut all = self.ask_shards(ShardMessage::Sample).await?.concat();
-        all.sort_unstable_by_key(|(id, _)| *id);
-        Some(all)
+        replicas(&self.context).await
     }
 
     pub async fn dirs(&self) -> Vec<DirSample> {
@@ -208,7 +206,7 @@ impl<E: Env> Monitor<E> {
     /// Whether all shards answer. They never wait for a disk or for another node.
     pub async fn is_alive(&self) -> bool {
         let nothing = |reply| ShardMessage::EpochEnds(Vec::new(), reply);
-        self.ask_shards(nothing).await.is_some()
+        ask_shards(&self.context, nothing).await.is_some()
     }
 
     /// Whether the node was admitted to its cluster.
@@ -279,15 +277,21 @@ impl<E: Env> Monitor<E> {
             total_bytes,
         }
     }
+}
 
-    async fn ask_shards<T>(
-        &self,
-        message: fn(oneshot::Sender<T>) -> ShardMessage<E::Disk>,
-    ) -> Option<Vec<T>> {
-        let asked =
-            (0..self.context.shards.len()).map(|shard| ask_shard(&self.context, shard, message));
-        join_all(asked).await.into_iter().collect()
-    }
+/// `None` if a shard does not answer.
+pub(crate) async fn replicas<E: Env>(context: &Context<E>) -> Option<Replicas> {
+    let mut all = ask_shards(context, ShardMessage::Sample).await?.concat();
+    all.sort_unstable_by_key(|(id, _)| *id);
+    Some(all)
+}
+
+async fn ask_shards<E: Env, T>(
+    context: &Context<E>,
+    message: fn(oneshot::Sender<T>) -> ShardMessage<E::Disk>,
+) -> Option<Vec<T>> {
+    let asked = (0..context.shards.len()).map(|shard| ask_shard(context, shard, message));
+    join_all(asked).await.into_iter().collect()
 }
 
 /// The start of a name that a client has chosen.

@@ -16,6 +16,8 @@ pub(super) struct Overview {
     /// `None` if no active controller answers.
     pub quorum: Option<Quorum>,
     cluster: ClusterDescription,
+    /// The damaged replicas of this node. It does not know those of the others.
+    damaged: Vec<(i32, String)>,
 }
 
 impl Overview {
@@ -28,6 +30,9 @@ impl Overview {
             observers: it.observers,
             listener: monitor.config().controller_listener().to_owned().into(),
         });
+        let damaged = broker::findings::damaged(&monitor.replicas().await.unwrap_or_default());
+        let me = monitor.config().node_id.0;
+        let damaged = Vec::from_iter(damaged.into_iter().map(|it| (me, it)));
         let image = monitor.image();
         let cluster = ClusterDescription {
             cluster_id: Some(image.cluster_id().to_string()),
@@ -39,7 +44,9 @@ impl Overview {
                 image.topics().map(|it| &**it).collect(),
                 &cluster,
                 quorum.as_ref(),
+                &damaged,
             ),
+            damaged,
             quorum,
             cluster,
             image,
@@ -53,6 +60,7 @@ impl Overview {
             seen.map(|it| &**it).collect(),
             &self.cluster,
             self.quorum.as_ref(),
+            &self.damaged,
         )
     }
 
@@ -68,11 +76,14 @@ fn judge(
     topics: Vec<&TopicImage>,
     cluster: &ClusterDescription,
     quorum: Option<&Quorum>,
+    damaged: &[(i32, String)],
 ) -> Health {
     let min_isr = |it: &&TopicImage| (it.name.clone(), it.config.min_insync_replicas as usize);
     let min_isr = topics.iter().map(min_isr).collect();
     let topics: Vec<_> = topics.into_iter().map(topic).collect();
-    health::judge(cluster, &topics, &min_isr, quorum)
+    let mut health = health::judge(cluster, &topics, &min_isr, quorum);
+    health::add_damage(&mut health, &topics, damaged);
+    health
 }
 
 /// A replica that a move is adding is not missed.

@@ -4,7 +4,7 @@ use super::prelude::*;
 
 keys! {
     "min.insync.replicas" Int "1" [AtLeast(1)] High ClusterWide
-        "How many in-sync replicas a partition needs to accept records with acks=all." Implemented;
+        "How many in-sync replicas a partition needs to accept records with acks=all. A partition with fewer replicas needs all of them." Implemented;
     "unclean.leader.election.enable" Boolean "false" [Any] High ClusterWide
         "Whether a replica that may lack committed records can become leader." Implemented;
     hidden "unclean.leader.election.interval.ms" Long "300000" [AtLeast(1)] Medium ReadOnly

@@ -50,7 +50,7 @@ keys! {
     "min.compaction.lag.ms" Long "0" [AtLeast(0)] Medium ClusterWide
         "How long a record stays uncompacted at least." Implemented;
     "min.insync.replicas" Int "1" [AtLeast(1)] Medium ClusterWide
-        "How many in-sync replicas a partition needs to accept records with acks=all." Implemented;
+        "How many in-sync replicas a partition needs to accept records with acks=all. A partition with fewer replicas needs all of them." Implemented;
     "ottla.durability" String "synced" [OneOf(&["synced", "replicated"])] High ClusterWide
         "When a record is acknowledged with acks=all: synced, after all in-sync replicas have synced it to disk; replicated, after all in-sync replicas have it in memory." Implemented;
     hidden "ottla.share.delay.ms" Long "0" [AtLeast(0)] Medium ClusterWide

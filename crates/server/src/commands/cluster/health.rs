@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
-use broker::findings::{FULL_LOG_DIRS, OPEN_LISTENERS};
+use broker::findings::{DAMAGED_REPLICAS, FULL_LOG_DIRS, OPEN_LISTENERS};
 use clap::Args;
 use client::admin::{ClusterDescription, Quorum, Resource};
 use client::{Admin, Topic};
@@ -16,7 +16,6 @@ use super::{MIN_ISR, STALE, START_VOTERS, Waiting, if_answered, nodes};
 use crate::connect::{self, Connect};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Output, counted, rows, some, tell};
-use crate::settings::security::login_lines;
 
 /// How often `--watch` looks.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -178,6 +177,9 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
             health.status = DEGRADED.to_owned();
         }
     }
+    let damaged = told.iter().filter(|(_, key, _)| key == DAMAGED_REPLICAS);
+    let damaged = damaged.filter_map(|(node, _, item)| Some((node.parse().ok()?, item.clone())));
+    add_damage(&mut health, &topics, &damaged.collect::<Vec<_>>());
     if health.status == OK {
         let drained = nodes::drained(admin).await?.into_iter();
         health.findings.extend(drained.map(|node| Finding {
@@ -214,7 +216,7 @@ async fn ask_brokers(
 ) -> Vec<(Str, Str, String)> {
     let running = cluster.brokers.iter().filter(|(_, is_fenced)| !is_fenced);
     let brokers: Vec<_> = running.map(|(node, _)| Resource::broker(node.id)).collect();
-    let keys = [OPEN_LISTENERS, FULL_LOG_DIRS].map(Str::from_static);
+    let keys = [OPEN_LISTENERS, FULL_LOG_DIRS, DAMAGED_REPLICAS].map(Str::from_static);
     let described = if_answered(admin, async |admin| {
         admin
             .describe_configs(&brokers, Some(&keys), false, false)
@@ -251,23 +253,54 @@ fn full_disks(told: &[(Str, Str, String)]) -> Option<Finding> {
     })
 }
 
-fn open_listeners(told: &[(Str, Str, String)]) -> Option<Finding> {
-    let (mut open, mut map) = (BTreeSet::new(), BTreeSet::new());
-    for (_, _, item) in told.iter().filter(|(_, key, _)| key == OPEN_LISTENERS) {
-        if let Some((node, listener)) = item.split_once('=')
-            && let Some((name, _)) = listener.split_once("://")
+/// `damaged` has nodes, each with an item of [`DAMAGED_REPLICAS`].
+pub(crate) fn add_damage(health: &mut Health, topics: &[Topic], damaged: &[(i32, String)]) {
+    let (mut replicas, mut is_unreadable) = (Vec::new(), false);
+    for (node, item) in damaged {
+        if let Some((id, number)) = item.split_once(':')
+            && let Some(topic) = topics.iter().find(|it| it.id.to_string() == id)
+            && let Some(partition) = number.parse().ok().and_then(|it| topic.partitions.get(&it))
         {
-            map.insert(format!("{name}:SASL_SSL"));
-            open.insert(format!("{listener} of node {node}"));
+            replicas.push(format!("{}-{number} on node {node}", topic.name));
+            is_unreadable |= partition.isr == [*node];
         }
     }
-    let (open, lines) = (Vec::from_iter(open), login_lines(map).join("\n    "));
+    let (severity, what, next) = match is_unreadable {
+        _ if replicas.is_empty() => return,
+        true => (
+            BROKEN,
+            "damaged records, and a partition has no other copy in sync",
+            "check that disk; `ottla log verify DIR` on the node shows the offsets, and \
+             docs/operating/troubleshooting.md says how to go on",
+        ),
+        false => (
+            DEGRADED,
+            "damaged records",
+            "check that disk; the node copies the records from the leader again",
+        ),
+    };
+    if health.status != BROKEN {
+        severity.clone_into(&mut health.status);
+    }
+    let finding = Finding {
+        severity: severity.to_owned(),
+        what: format!("{what}: {}", some(&replicas)),
+        next: next.to_owned(),
+    };
+    health.findings.insert(0, finding);
+}
+
+fn open_listeners(told: &[(Str, Str, String)]) -> Option<Finding> {
+    let items = told.iter().filter(|(_, key, _)| key == OPEN_LISTENERS);
+    let items = items.filter_map(|(_, _, item)| item.split_once('='));
+    let open: BTreeSet<_> = items
+        .map(|(node, listener)| format!("{listener} of node {node}"))
+        .collect();
+    let open = Vec::from_iter(open);
     (!open.is_empty()).then(|| Finding {
         severity: RISK.to_owned(),
         what: format!("open to the network without a login: {}", some(&open)),
-        next: format!(
-            "follow docs/operating/security.md; these lines require a login:\n    {lines}"
-        ),
+        next: "follow docs/operating/security.md: it sets up certificates, users and the login between nodes".to_owned(),
     })
 }
 
@@ -336,7 +369,7 @@ pub(crate) fn judge(
     let (mut leaderless, mut refused, mut behind) = (Vec::new(), Vec::new(), Vec::new());
     // Nodes that some partition cannot do without.
     let mut needed = Vec::new();
-    let mut fragile = Vec::new();
+    let (mut fragile, mut strict) = (Vec::new(), Vec::new());
     for topic in topics {
         let min_isr = min_isr.get(&topic.name).copied().unwrap_or(1);
         for (number, partition) in &topic.partitions {
@@ -349,8 +382,12 @@ pub(crate) fn judge(
             } else if partition.isr.len() < partition.replicas.len() {
                 behind.push(name());
             }
-            if partition.replicas.len() <= wanted {
-                fragile.push(name());
+            match partition.replicas.len() {
+                count if count > wanted => {}
+                count @ 3.. => {
+                    strict.push(format!("{} has {count} and {MIN_ISR}={min_isr}", name()))
+                }
+                _ => fragile.push(name()),
             }
             if partition.isr.len() <= wanted {
                 needed.extend(&partition.isr);
@@ -401,6 +438,13 @@ pub(crate) fn judge(
                 some(&fragile)
             ),
             "with three nodes or more, run `ottla cluster partitions reassign --replicas 3`",
+        );
+    }
+    if !strict.is_empty() {
+        find(
+            RISK,
+            format!("writes with acks=all need all replicas: {}", some(&strict)),
+            "lower the setting: `ottla config set --topic TOPIC min.insync.replicas=2`",
         );
     }
     if voters == 2 || (voters == 1 && cluster.brokers.len() > 1) {
@@ -455,6 +499,9 @@ fn text(health: &Health) -> String {
     };
     for finding in &health.findings {
         text.push_str(&format!("* {}\n  next: {}\n", finding.what, finding.next));
+        if finding.what == STALE {
+            text.push_str("  `ottla doctor cluster` names the brokers that do not answer\n");
+        }
     }
     text + &restart_advice(health) + "\n"
 }
@@ -462,7 +509,7 @@ fn text(health: &Health) -> String {
 pub(crate) fn restart_advice(health: &Health) -> String {
     let nodes: Vec<String> = health.may_restart.iter().map(i32::to_string).collect();
     match nodes.len() {
-        0 => "no node can be restarted without an interruption".to_owned(),
+        0 => "a restart of a node would interrupt clients".to_owned(),
         1 => format!(
             "node {} can be restarted now without an interruption",
             nodes[0]
@@ -546,6 +593,16 @@ mod tests {
         assert_eq!(look(&[3], 1, &[1, 2]), (DEGRADED.to_owned(), 2, vec![]));
         assert_eq!(look(&[2, 3], 1, &[1]), (BROKEN.to_owned(), 3, vec![]));
         assert_eq!(look(&[], -1, &[3]), (BROKEN.to_owned(), 1, vec![1, 2]));
+        let five = BTreeMap::from([(Str::from("orders"), 5)]);
+        let topics = [topic(1, &[1, 2, 3])];
+        let mut health = judge(&cluster(&[]), &topics, &five, Some(&quorum()));
+        assert!(
+            health.findings[0]
+                .what
+                .ends_with("has 3 and min.insync.replicas=5")
+        );
+        add_damage(&mut health, &topics, &[(2, format!("{}:0", Uuid::ZERO))]);
+        assert_eq!(health.status, DEGRADED);
         let health = judge(&cluster(&[]), &[], &min_isr, None);
         assert_eq!((&*health.status, health.may_restart), (BROKEN, vec![]));
     }

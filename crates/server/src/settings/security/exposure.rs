@@ -20,7 +20,7 @@ pub(crate) fn keep_new_files_private() {
 }
 
 pub(super) fn check(settings: &Settings, config: &BrokerConfig, is_strict: bool) -> Result<()> {
-    let mut findings = Vec::new();
+    let (mut findings, mut open) = (Vec::new(), Vec::new());
     for listener in config
         .listeners
         .iter()
@@ -29,22 +29,22 @@ pub(super) fn check(settings: &Settings, config: &BrokerConfig, is_strict: bool)
         let (name, at) = (&listener.name, address(&listener.host, listener.port));
         let security = config.security.listener(name);
         if config.is_open(listener) {
-            let mut lines = securing_lines(config).join("\n    ");
-            // A strict node does not start, so it cannot create a user, and it needs ACLs, too.
-            let first_user = match is_strict {
-                true => {
-                    lines += &format!("\n    {}", acl_lines());
-                    "`ottla format --user NAME` creates the first user"
-                }
-                false => "first run `ottla user create NAME`",
-            };
-            findings.push(format!(
-                "OPEN TO THE NETWORK: whoever can reach {at} gets in without a login. To require one, set\n    \
-                 {lines}\n  {first_user}; docs/operating/security.md has the rest"
-            ));
+            open.push(format!("{name}://{at}"));
         } else if security.tls.is_none() {
             findings.push(format!("the listener {name} has no TLS, so others on the network can read and take over its connections: use SASL_SSL"));
         }
+    }
+    if !open.is_empty() {
+        // A strict node does not start, so it cannot create a user.
+        let first_user = match is_strict {
+            true => "; `ottla format --user NAME` creates the first user",
+            false => "",
+        };
+        findings.push(format!(
+            "OPEN TO THE NETWORK: whoever can reach {} gets in without a login. To require one, follow \
+             docs/operating/security.md{first_user}",
+            open.join(" or ")
+        ));
     }
     let has_users = config
         .listeners
@@ -58,8 +58,9 @@ pub(super) fn check(settings: &Settings, config: &BrokerConfig, is_strict: bool)
             .is_none_or(|it| it.allow_everyone_if_no_acl_found)
     {
         findings.push(format!(
-            "users need no ACL, so each can act as a node and set passwords. To change that, set\n    {}",
-            acl_lines()
+            "users need no ACL, so each can act as a node and set passwords. To change that, set \
+             authorizer.class.name={}, super.users=User:NAME and allow.everyone.if.no.acl.found=false",
+            super::AUTHORIZER
         ));
     }
     let authorizer = config.security.authorizer.as_ref();
@@ -90,22 +91,10 @@ pub(super) fn check(settings: &Settings, config: &BrokerConfig, is_strict: bool)
             findings.join("\n  ")
         );
     }
-    for line in findings.iter().flat_map(|finding| finding.lines()) {
-        // The indented lines are settings to copy, so no field follows them.
-        match line.starts_with(' ') {
-            true => tracing::warn!("{line}"),
-            false => tracing::warn!(event = "config_warning", "{line}"),
-        }
+    for finding in findings {
+        tracing::warn!(event = "config_warning", "{finding}");
     }
     Ok(())
-}
-
-/// The settings that make users need ACLs.
-fn acl_lines() -> String {
-    format!(
-        "authorizer.class.name={}\n    super.users=User:NAME\n    allow.everyone.if.no.acl.found=false",
-        super::AUTHORIZER
-    )
 }
 
 /// The settings that make the open listeners require a login. The map replaces the old one, so it has all listeners.
@@ -122,7 +111,14 @@ pub(crate) fn securing_lines(config: &BrokerConfig) -> [String; 3] {
         };
         format!("{}:{protocol}", it.name)
     });
-    login_lines(map)
+    [
+        format!(
+            "listener.security.protocol.map={}",
+            Vec::from_iter(map).join(",")
+        ),
+        "sasl.enabled.mechanisms=SCRAM-SHA-512".to_owned(),
+        "ssl.keystore.location=KEY-AND-CERTIFICATE.pem".to_owned(),
+    ]
 }
 
 fn secret_files(settings: &Settings) -> BTreeSet<PathBuf> {
@@ -138,16 +134,4 @@ fn secret_files(settings: &Settings) -> BTreeSet<PathBuf> {
         }
     }
     files
-}
-
-/// The three settings that require a login. `map` has entries such as `NAME:SASL_SSL`.
-pub(crate) fn login_lines(map: impl IntoIterator<Item = String>) -> [String; 3] {
-    [
-        format!(
-            "listener.security.protocol.map={}",
-            Vec::from_iter(map).join(",")
-        ),
-        "sasl.enabled.mechanisms=SCRAM-SHA-512".to_owned(),
-        "ssl.keystore.location=KEY-AND-CERTIFICATE.pem".to_owned(),
-    ]
 }

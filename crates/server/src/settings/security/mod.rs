@@ -19,7 +19,7 @@ use security::sasl::Mechanism;
 
 use super::{Settings, cluster};
 
-pub(crate) use exposure::{keep_new_files_private, login_lines, securing_lines};
+pub(crate) use exposure::{keep_new_files_private, securing_lines};
 
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const TOKEN_VALIDATOR: &str =
