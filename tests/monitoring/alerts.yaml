@@ -39,5 +39,6 @@ tests:
       - {series: 'kafka_server_socket_server_metrics_failed_authentication_total{listener="many"}', values: 0+30x120}
       - {series: 'kafka_server_socket_server_metrics_failed_authentication_total{listener="few"}', values: 0+10x120}
     promql_expr_test:
-      - {expr: 'count by (dir) (ALERTS{alertname="DiskFillsUp", alertstate="firing"})', eval_time: 1h, exp_samples: [{labels: '{dir="fills"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="DiskFillsUp"}', eval_time: 50m, exp_samples: []}
+      - {expr: 'count by (dir) (ALERTS{alertname="DiskFillsUp", alertstate="firing"})', eval_time: 2h, exp_samples: [{labels: '{dir="fills"}', value: 1}]}
       - {expr: 'count by (listener) (ALERTS{alertname="LoginsFail", alertstate="firing"})', eval_time: 1h, exp_samples: [{labels: '{listener="many"}', value: 1}]}

@@ -289,6 +289,11 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
         "--partitions" if has("alter") => "use `ottla topic add-partitions`",
         "--to-earliest" => "use `--to start`",
         "--to-latest" => "use `--to end`",
+        "--shift-by" => "use `--to current+10` or `--to current-10`",
+        "-K" | "--property" if has("produce") || has("consume") => {
+            "use a format for keys, as in `-f '%k:%v\\n'`; `--help` shows the other fields"
+        }
+        "--data" if has("log") => "write the directory without `--data`",
         "reload" => config::RELOAD,
         // `set` takes the name of a topic for a setting without a value.
         arg if lacks_owner && (arg.contains("--topic") || arg.contains("KEY=VALUE")) => {

@@ -151,8 +151,12 @@ impl Failure {
                 let next = "the broker is too old for this command: `ottla cluster info` shows its features";
                 (Exit::Failed, Some(next.to_owned()))
             }
+            Error::Protocol { detail, .. } if detail.contains("speaks TLS") => {
+                let next = "add `--command-config FILE` with security.protocol=SSL or SASL_SSL, and ssl.truststore.location";
+                (Exit::Failed, Some(next.to_owned()))
+            }
             Error::Protocol { .. } => {
-                let next = "check that a Kafka-compatible broker listens at this address; for TLS, add `--command-config FILE` with security.protocol; `ottla doctor connect` finds out which";
+                let next = "check that a Kafka-compatible broker listens at this address; for TLS, add `--command-config FILE` with security.protocol";
                 (Exit::Failed, Some(next.to_owned()))
             }
             Error::Invalid(_) => (Exit::Usage, None),

@@ -39,8 +39,11 @@ pub(crate) enum Point {
 
 impl Point {
     pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Point, String> {
-        let bad =
-            || format!("`{text}` is not an offset: write start, end, 100, +10, -10 or @2026-01-31");
+        let bad = || {
+            format!(
+                "`{text}` is not an offset: write start, end, 100, +10, -10, @2026-01-31 or @-1h"
+            )
+        };
         let number = |text: &str| {
             let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
             text.parse::<i64>().ok().filter(|_| digits).ok_or_else(bad)

@@ -200,6 +200,18 @@ fn lint_judges_as_a_start_does() {
         1,
         &["warning", "PLAINTEXT"],
     );
+    // Two open listeners give one warning.
+    let open = lint(
+        "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER",
+        &[],
+    );
+    assert_eq!(
+        open.stdout.matches("OPEN TO THE").count(),
+        1,
+        "{}",
+        open.stderr
+    );
+    assert!(!open.stdout.contains("warning:  "), "{}", open.stdout);
     for (lines, part) in [
         ("log.retention.hour=1", "log.retention.hours"),
         ("listeners=SSL://:9093", "ssl.keystore"),
@@ -281,7 +293,7 @@ fn a_hangup_reloads_the_configuration_file() {
     assert!(!works(produce));
 
     write(
-        "message.max.bytes=1000\nlog.retention.hours=1\nnum.partitions=5\nmin.insync.replicas=2\nlog.flush.interval.messages=1",
+        "message.max.bytes=1000\nlog.retention.hours=1\nnum.partitions=5\nnum.io.threads=8\nmin.insync.replicas=2\nlog.flush.interval.messages=1",
     );
     signal("-HUP");
     for key in [

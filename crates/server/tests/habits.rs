@@ -343,6 +343,17 @@ fn options_of_kafka_that_are_refused_get_a_tip() {
     assert_error(&alter, 2, &["ottla topic add-partitions"]);
     let seek = run(&["group", "seek", "g", "--to-earliest"]);
     assert_error(&seek, 2, &["--to start"]);
+    assert_error(&run(&["produce", "t", "-K", ":"]), 2, &["-f '%k:%v"]);
+    assert_error(
+        &run(&["consume", "t", "--property", "print.key=true"]),
+        2,
+        &["-f '%k:%v"],
+    );
+    assert_error(
+        &run(&["log", "verify", "--data", "d"]),
+        2,
+        &["without `--data`"],
+    );
 }
 
 #[test]
@@ -411,7 +422,14 @@ fn a_lag_says_which_partitions_it_leaves_out() {
     let node = Node::start();
     node.ask(&["topic", "create", "t", "-p", "3"]).expect(0);
     let seek = ["group", "seek", "g", "--to", "end", "-t", "t:0", "--yes"];
-    node.ask(&seek).expect(0);
+    assert_error(&node.ask(&seek), 0, &["group g does not exist yet"]);
+    let planned = node.ask(&["group", "seek", "g", "--to", "99", "--dry-run"]);
+    assert_error(&planned, 0, &["leaves out 2 partitions", "no offset 99"]);
+    assert_error(
+        &node.ask(&["group", "describe", "gg"]),
+        4,
+        &["did you mean `g`"],
+    );
     let described = node.ask(&["group", "describe", "g"]);
     assert_error(&described, 0, &["leaves out 2 partitions"]);
 }

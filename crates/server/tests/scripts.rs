@@ -82,7 +82,7 @@ fn nothing_is_ignored_or_lost_in_silence() {
         (
             "./kafka-topics.sh --zookeeper localhost --list",
             1,
-            "'--zookeeper'",
+            "no ZooKeeper",
         ),
         (
             "./kafka-server-start.sh -daemon other",

@@ -43,6 +43,7 @@ export function Group({ name }) {
         ["Type", capital(group.group_type), { note: group.assignor }],
         ["Coordinator", group.coordinator == null ? "–" : `Node ${group.coordinator}`],
       ]} />
+      ${group.uncommitted > 0 && html`<p class="quiet">The lag leaves out ${counted(group.uncommitted, "partition")} without a committed offset.</p>`}
       ${isShare && html`<${InFlight} ...${group} />`}
       <${ChartCard} title="Lag over time" format=${number} series=${lines(group.history)} empty="The chart begins a few seconds after the first commit" />
       <${Partitions} ...${group} isShare=${isShare} />
@@ -122,6 +123,7 @@ function Reset({ group, close }) {
     ${to && html`<${Loaded} query=${plan}>${(rows) => html`
       <${Card}><${Table} label="Preview" columns=${PLAN} rows=${rows} id=${id} pageSize=${6} /><//>
       <p>The group will read <strong>${counted(moved(-1), "record")}</strong> again and skip <strong>${number(moved(1))}</strong>.
+        ${!form.topic && group.uncommitted > 0 && ` This leaves out ${counted(group.uncommitted, "partition")} without a committed offset: choose a topic to set all its partitions.`}
         ${group.group_type === "share" && " It also forgets which later records it has finished."}</p>`}<//>`}
   <//>`;
 }

@@ -26,7 +26,7 @@ export function Login({ session }) {
 export const OpenListeners = ({ session }) => session.open_listeners.map(({ name, address }) => html`
   <${Notice} tone="bad" title="The listener ${name} is open to the network">
     <p class="quiet">
-      ${sentence(`whoever can reach \`${address}\` gets in without a login. To require one, run \`ottla user create NAME\`, add these settings, and restart the node.`)}
+      ${sentence(`whoever can reach \`${address}\` gets in without a login. To require one, run \`ottla user create NAME\`, add these settings, and restart the node. A cluster also needs a trust store and a login between its nodes: docs/operating/security.md has all steps.`)}
     </p>
     <pre>${session.securing_lines.join("\n")}</pre>
   <//>`);

@@ -42,7 +42,7 @@ function figures({ nodes, topics, partitions, under_replicated, leaderless }, gr
     ["Brokers", running, { note: `of ${nodes.length}`, tone: running < nodes.length && "warn" }],
     ["Topics", number(topics)],
     ["Groups", number(groups?.length)],
-    ["Partitions", number(partitions)],
+    ["Partitions", number(partitions), { note: "with internal" }],
     ["Under-replicated", number(under_replicated), { tone: under_replicated > 0 && "warn" }],
     ["Without a leader", number(leaderless), { tone: leaderless > 0 && "bad" }],
   ];

@@ -158,7 +158,7 @@ function Nothing({ isRunning, isLive, isNarrowed, error, left }) {
   if (isLive) return html`<${Empty} icon="timeline" title=${isRunning ? "Waiting for new records" : "Paused"}>Records appear here as they are produced.<//>`;
   if (isRunning) return html`<${Empty} icon="search" title="Searching…" />`;
   if (left !== 0) return html`<${Empty} icon="search" title="Nothing found so far" />`;
-  if (isNarrowed) return html`<${Empty} icon="search" title="No record matches" />`;
+  if (isNarrowed) return html`<${Empty} icon="search" title="No record matches">A record must match all terms; there is no OR. A field of JSON begins with a dot: <code>.status = paid</code><//>`;
   return html`<${Empty} icon="topics" title="This topic has no records" />`;
 }
 

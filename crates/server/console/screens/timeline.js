@@ -33,7 +33,7 @@ const nodeName = (id) => (id == null || id < 0 ? "none" : `node ${id}`);
 
 /** The tone, the name and the details of a change. */
 function describe({ kind, before, after, epoch }) {
-  if (kind === "node") return [TONES[after], capital(after), `${capital(before)} before`];
+  if (kind === "node") return [TONES[after], capital(after), `${capital(before)} → ${after}`];
   if (kind === "controller") return ["info", "Election", `${capital(nodeName(before))} → ${nodeName(after)}, epoch ${epoch}`];
   const moved = (name, part) => String(before[part]) !== String(after[part]) && `${name} ${before[part].join(", ") || "none"} → ${after[part].join(", ") || "none"}`;
   const isElected = before.leader !== after.leader;

@@ -1,5 +1,5 @@
 # Alerts for Prometheus. They expect one job for each cluster.
-# If all nodes of a cluster have been down for a day, only "ottla" in the name of its job keeps the first two firing.
+# Put "ottla" into the name of each job. Otherwise the first two alerts stop firing when all nodes have been down for a day.
 groups:
   - name: ottla
     rules:
@@ -82,7 +82,8 @@ groups:
           summary: "Node {{ $labels.instance }} refuses records for {{ $labels.dir }}."
           description: "Make room, lower the retention, or delete records."
       - alert: DiskFillsUp
-        expr: predict_linear(ottla_log_dir_free_bytes[6h], 86400) < 0 and ottla_log_dir_free_bytes / ottla_log_dir_capacity_bytes < 0.3
+        # A trend needs an hour of data.
+        expr: predict_linear(ottla_log_dir_free_bytes[6h], 86400) < 0 and ottla_log_dir_free_bytes / ottla_log_dir_capacity_bytes < 0.3 and ottla_log_dir_free_bytes offset 1h
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -99,8 +100,8 @@ groups:
         expr: ottla_listener_open_without_authentication == 1
         labels: {severity: warning}
         annotations:
-          summary: "The network gets into {{ $labels.listener }} of {{ $labels.instance }} without a login."
-          description: "The node's log and console show the settings that require one."
+          summary: "Other machines can use the listener {{ $labels.listener }} of {{ $labels.instance }} without a login."
+          description: "docs/operating/security.md shows how to require one."
       - alert: CertificateExpires
         expr: ottla_tls_cert_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -178,7 +178,7 @@ rows! {
         actions: Vec<String> => "ACTIONS",
         /// Number of bytes cut off at the end: an incomplete batch.
         torn_bytes: Option<u64> => "TORN-BYTES",
-        /// Ranges of offsets that remain damaged.
+        /// Ranges of offsets that remain damaged, each with its first and its last offset.
         damaged: Option<Vec<String>> => "DAMAGED",
         /// Whether nothing was changed.
         dry_run: bool => "DRY-RUN",
@@ -434,6 +434,15 @@ async fn logs(env: &TokioEnv, dirs: &[PathBuf]) -> Result<Vec<PathBuf>> {
                 logs.push(partition.path);
             }
         }
+        logs[before..].sort_by_cached_key(|dir| {
+            let name = dir.file_name().unwrap_or_default().to_string_lossy();
+            let (topic, number) = name.rsplit_once('-').unwrap_or_default();
+            (
+                topic.starts_with("__"),
+                topic.to_owned(),
+                number.parse::<u32>().ok(),
+            )
+        });
         if logs.len() == before {
             let text = format!("there are no logs in {}", dir.display());
             return Err(Failure::new(Exit::NotFound, text)
@@ -541,7 +550,9 @@ async fn repair_all(
         reread: args.reread,
     };
     let dirs = logs(env, &args.dirs).await?;
-    let mut plan = String::from("These logs will be repaired; damaged records stay damaged:\n");
+    let mut plan = String::from(
+        "Each log will be opened as at a start (`recover`), also a sound one. Damaged records stay damaged.\n",
+    );
     let mut rows = Vec::new();
     for data_dir in data_dirs(&dirs) {
         lock(env, data_dir).await?;
@@ -582,7 +593,7 @@ async fn repair_all(
                 );
             }
             row.torn_bytes = Some(recovered.torn_bytes);
-            let range = |range: &storage::FaultyRange| format!("{}-{}", range.from, range.to);
+            let range = |range: &storage::FaultyRange| format!("{}-{}", range.from, range.to.0 - 1);
             row.damaged = Some(recovered.faulty.iter().map(range).collect());
         }
     }

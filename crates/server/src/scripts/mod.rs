@@ -226,6 +226,11 @@ fn parse<S: Script>(name: &'static str, args: &[OsString]) -> Result<Option<S>> 
             "Ottla's {name} does not support {option}: {why}"
         )));
     }
+    if matches!(unknown, Some(ContextValue::String(it)) if it == "--zookeeper") {
+        return Err(usage(
+            "Ottla has no ZooKeeper: use --bootstrap-server in place of --zookeeper".to_owned(),
+        ));
+    }
     error.print()?;
     match error.use_stderr() {
         true => Err(Ended(1).into()),

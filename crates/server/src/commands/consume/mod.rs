@@ -381,6 +381,15 @@ async fn read(
         }
         return Ok(Exit::Ok);
     }
+    if let Some(first) = first
+        && let Some(end) = ends
+            .values()
+            .map(|ends| ends.end)
+            .max()
+            .filter(|end| first > *end)
+    {
+        tell!("waiting for offset {first}; the end offset is {end}");
+    }
     let mut consumer = Consumer::new(&env, options, args.options(Reset::Earliest));
     consumer.assign(starts);
     let mut stall = StallTimer::new(&env, args.connect.timeout);

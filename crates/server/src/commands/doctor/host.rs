@@ -77,7 +77,7 @@ fn limits(checks: &mut Checks, machine: Machine) {
         checks.advise("memory", what, (memory < MEMORY_MIN).then_some(next));
     }
     if let Some(limit) = machine.descriptors {
-        let next = "raise the hard limit to 1048576: `ulimit -Hn`, or LimitNOFILE of systemd";
+        let next = "raise the hard limit to 1048576: LimitNOFILE of systemd, or `nofile` in /etc/security/limits.conf";
         let connections = machine.open_files(usize::MAX).connections;
         let what = format!("at most {limit}, which allows {connections} connections");
         checks.advise("open files", what, (limit < OPEN_FILES_MIN).then_some(next));

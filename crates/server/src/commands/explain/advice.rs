@@ -63,7 +63,7 @@ const ADVICE: &[Advice] = advice! {
     INVALID_TOPIC_EXCEPTION:
         "The name of a topic has 1 to 249 characters: letters, digits, `.`, `_` and `-`. `.` and `..` are not allowed. \
          The error also means that a client tried to write to an internal topic.",
-        "Choose another name.";
+        "Write a valid name in full: a pattern such as `ord*` is no name. `ottla topic list` shows the topics.";
     RECORD_LIST_TOO_LARGE:
         "A batch is larger than a segment.",
         "Send smaller batches, or raise the topic's `segment.bytes`.";

@@ -121,6 +121,10 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
     if let Some(why) = configs::removed::why(what) {
         return Err(failure.next(why).into());
     }
+    if !cfg!(feature = "simulator") && matches!(what.as_bytes(), [b'A'..=b'Z', b'0'..=b'9', ..]) {
+        let next = "this build has no simulator, so it knows no invariants: build it without `--no-default-features`";
+        return Err(failure.next(next).into());
+    }
     Err(match suggest(what) {
         Some(near) => failure.next(format!("did you mean `ottla explain {near}`?")),
         None => failure.next(match &containing(what)[..] {

@@ -13,7 +13,7 @@ use types::Offset;
 
 use super::Selection;
 use super::share::SHARE;
-use super::show::committed;
+use super::show::{committed, uncommitted};
 use crate::commands::topic::{find, partitions_of};
 use crate::completion;
 use crate::confirm::Consent;
@@ -26,8 +26,10 @@ use crate::range::{self, Point};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Offsets (--to):
-  start  end  100  +10  -10  @2026-01-31  @-1h     as in `ottla consume -o`
-  current+10  current-10                           relative to the committed offset
+  start  end  100          the first record, the end, or this offset
+  +10  -10                 10 after the start, 10 before the end
+  current+10  current-10   from the committed offset, as Kafka's --shift-by
+  @2026-01-31  @-1h        the first record of that time or later
 
 Examples:
   ottla group seek billing --to start --dry-run
@@ -209,6 +211,25 @@ pub(super) async fn seek(
     }
     for row in &mut rows {
         row.dry_run = args.consent.dry_run;
+    }
+    if output.is_text() {
+        if found.is_none() && rows.iter().all(|it| it.before.is_none()) {
+            tell!("group {group} does not exist yet: setting its offsets creates it");
+        }
+        if let Target::Point(Point::Offset(wanted)) = target
+            && rows.iter().any(|it| it.offset != wanted)
+        {
+            tell!("a partition that has no offset {wanted} gets its start or its end");
+        }
+        let topics = rows.iter().map(|it| Str::from(&it.topic)).collect();
+        if args.topic.is_empty()
+            && let count @ 1.. = uncommitted(admin, topics, rows.len()).await
+        {
+            let count = counted(count, "partition");
+            tell!(
+                "this leaves out {count} without a committed offset; `--topic TOPIC` sets all partitions of a topic"
+            );
+        }
     }
     let plan = format!(
         "These offsets of group {group} will be set:\n{}",

@@ -13,6 +13,7 @@ use types::ErrorCode;
 
 use super::list;
 use super::share::SHARE;
+use crate::commands::topic::nearest;
 use crate::completion;
 use crate::exit::{Exit, Failure, Tally};
 use crate::output::{self, Output, rows, table, tell};
@@ -104,8 +105,18 @@ pub(super) async fn describe(
     let mut tally = Tally::default();
     let mut described = Vec::new();
     for (id, result) in admin.describe_groups(&ids).await {
-        if let Some(group) = tally.take(&format!("group {id}"), result) {
-            described.push(describe_one(admin, &group, &mut tally).await?);
+        match result {
+            Ok(group) => {
+                tally.done();
+                described.push(describe_one(admin, &group, &mut tally).await?);
+            }
+            Err(error) => {
+                let mut failure = Failure::client(&format!("group {id}"), &error);
+                if failure.exit == Exit::NotFound {
+                    failure.next = did_you_mean(admin, &id).await.or(failure.next);
+                }
+                tally.failed(&failure);
+            }
         }
     }
     let text: Vec<String> = described.iter().map(|group| text(group, output)).collect();
@@ -113,14 +124,7 @@ pub(super) async fn describe(
     for group in described.iter().filter(|_| output.is_text()) {
         let committed = group.partitions.iter().filter(|it| it.committed.is_some());
         let topics = group.partitions.iter().map(|it| Str::from(&it.topic));
-        let topics = Vec::from_iter(topics.collect::<BTreeSet<_>>());
-        if topics.is_empty() {
-            continue;
-        }
-        let found = admin.describe_topics(&topics).await.unwrap_or_default();
-        let found = found.iter().filter_map(|(_, it)| it.as_ref().ok());
-        let all: usize = found.map(|it| it.partitions.len()).sum();
-        if let count @ 1.. = all.saturating_sub(committed.count()) {
+        if let count @ 1.. = uncommitted(admin, topics.collect(), committed.count()).await {
             tell!(
                 "the lag of group {} leaves out {} without a committed offset; `ottla topic offsets` shows their records",
                 output::printable(&group.group),
@@ -134,6 +138,34 @@ pub(super) async fn describe(
         );
     }
     Ok(tally.exit())
+}
+
+/// How many partitions of these topics have no committed offset, if `committed` of them have one.
+pub(crate) async fn uncommitted(
+    admin: &mut Admin<TokioEnv>,
+    topics: BTreeSet<Str>,
+    committed: usize,
+) -> usize {
+    if topics.is_empty() {
+        return 0;
+    }
+    let found = admin
+        .describe_topics(&Vec::from_iter(topics))
+        .await
+        .unwrap_or_default();
+    let found = found.iter().filter_map(|(_, it)| it.as_ref().ok());
+    let all: usize = found.map(|it| it.partitions.len()).sum();
+    all.saturating_sub(committed)
+}
+
+/// Names the group that is most similar to one that does not exist.
+async fn did_you_mean(admin: &mut Admin<TokioEnv>, id: &str) -> Option<String> {
+    let known = list::groups(admin, &[], &[]).await.ok()?;
+    let near = nearest(id, known.iter().map(|it| it.group.as_str()))?;
+    Some(format!(
+        "did you mean `{}`? `ottla group list` shows all groups",
+        output::printable(near)
+    ))
 }
 
 pub(super) async fn share_offsets(

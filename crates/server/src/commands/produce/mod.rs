@@ -282,12 +282,19 @@ impl Outcomes {
 
     fn fail(&mut self, record: &Sent, error: &client::Error, text: &str) {
         let text = format!("producing to {}: {text}", record.topic);
+        let mut failure = Failure::client("", error);
+        if matches!(error, client::Error::Timeout { .. }) {
+            failure = failure.next(
+                "`ottla cluster health` shows whether nodes are down, and `ottla doctor connect` whether this machine \
+                 reaches them; `--timeout 60s` waits longer",
+            );
+        }
         let failed = self.failures.entry(text.clone()).or_insert_with(|| Failed {
             count: 0,
             first_number: record.number,
             failure: Failure {
                 message: text,
-                ..Failure::client("", error)
+                ..failure
             },
         });
         failed.count += 1;

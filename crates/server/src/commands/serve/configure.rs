@@ -163,6 +163,12 @@ impl<'a> Reloader<'a> {
             if old == new || new.or(old).is_some_and(|value| is_stray(&key, value)) {
                 continue;
             }
+            // A restart would not give it an effect. The check above has said so.
+            if configs::find(Scope::Broker, &key)
+                .is_some_and(|it| matches!(it.status, Status::NoEffect(_)))
+            {
+                continue;
+            }
             if !is_reloadable(&key) {
                 let or_now = match is_agreed(&key) {
                     true => "; `ottla config set --all-brokers` changes it now",

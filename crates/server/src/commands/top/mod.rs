@@ -29,7 +29,8 @@ const THROTTLED_UNKNOWN: &str = "throttled clients are not shown: that needs bro
 /// Each broker names up to 20 of those, to users with the right DescribeConfigs on the cluster.
 ///
 /// Rates are differences of offsets, so they include the markers of transactions. The rate of a group changes only when
-/// it commits. LEADS leaves out the partitions of internal topics.
+/// it commits. LAG leaves out partitions without a committed offset. LEADS leaves out the partitions of
+/// internal topics.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

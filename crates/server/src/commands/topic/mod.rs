@@ -358,7 +358,7 @@ pub(crate) async fn find(
 }
 
 /// The known name that is most similar to a misspelt one.
-fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let (distance, near) = known
         .filter_map(|other| Some((configs::distance(other, name)?, other)))
         .min()?;

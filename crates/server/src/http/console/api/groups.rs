@@ -71,6 +71,17 @@ pub(super) async fn show(call: Call<'_>) -> Answer {
     // A partition that does not answer has no lag in its row.
     let group = show::describe_one(call.admin, &description, &mut Tally::quiet()).await?;
     let mut answer = json!(group);
+    let topics = group
+        .partitions
+        .iter()
+        .map(|it| Str::from(&it.topic))
+        .collect();
+    let committed = group
+        .partitions
+        .iter()
+        .filter(|it| it.committed.is_some())
+        .count();
+    answer["uncommitted"] = json!(show::uncommitted(call.admin, topics, committed).await);
     if group.group_type == share::SHARE {
         let begun = group.partitions.iter().filter(|it| it.committed.is_some());
         let begun: Vec<_> = begun
