@@ -569,6 +569,8 @@ pub const MUTANTS: &[Mutant] = &[
         "the journal drops entries before their segments are synced"),
     bug("JRN-settle", "storage", &["R2", "L6", "V1"], "storage",
         "log-state outdates entries of the journal before their segment is synced"),
+    bug("JRN-skip", "storage", &["R2", "R13", "L6", "V1"], "storage",
+        "a recovery without the newest claim uses the numbers of entries of the journal again"),
     bug("STO-checkpoint", "storage", &["L6", "L11", "V1"], "storage",
         "a checkpoint is written before its batches are durable"),
     bug("STO-checkpoint/b", "storage", &["L6", "V1"], "storage",

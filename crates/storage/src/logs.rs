@@ -185,7 +185,12 @@ impl<D: Disk> Logs<D> {
         if dir.exists().await? {
             let parent = self.placement.path_for(dir.identity().topic_partition())?;
             self.delete_stray(parent, dir.identity()).await?;
-            let to = set_aside(&self.disk, dir.path(), Some(dir.identity().topic_id)).await?;
+            let (path, topic_id) = (dir.path(), Some(dir.identity().topic_id));
+            let to = match self.set_aside(path, topic_id).await {
+                Ok(to) => to,
+                // The log may be too damaged to take its records from the journal.
+                Err(_) => set_aside(&self.disk, path, topic_id).await?,
+            };
             tracing::warn!(event = "leftover_log", from = %dir.path().display(), to = %to.display(),
                 "the log cannot be opened and was renamed: delete it when the replica is in sync again");
         }

@@ -35,7 +35,7 @@ use crate::expectation::{Expectation, Trust};
 use crate::files;
 use crate::housekeeping::Housekeeping;
 use crate::index::{IndexBuilder, SegmentIndex};
-use crate::journal::first_claim;
+use crate::journal::{CLAIMS_SKIPPED, first_claim};
 use crate::log::{Health, Log};
 use crate::log_start::LogStart;
 use crate::names::{self, parse_segment_file, segment_file};
@@ -676,6 +676,7 @@ impl<D: Disk> Log<D> {
         last_claim: u64,
         epochs: &EpochCache,
     ) -> Result<(), StorageError> {
+        let last_claim = last_claim + CLAIMS_SKIPPED * u64::from(!mutant!("JRN-skip"));
         if !self.has_checkpoint() {
             self.dir.remove(names::CHECKPOINT).await?;
         }

@@ -85,6 +85,7 @@ fn a_log_settles_before_its_state_changes() {
 #[test]
 fn outdated_entries_are_not_replayed() {
     journal::truncated_batches_do_not_come_back();
+    journal::entries_are_outdated_without_the_claims();
     journal::a_new_log_does_not_get_the_batches_of_a_deleted_one();
 }
 
@@ -116,6 +117,18 @@ fn no_log_opens_if_both_copies_of_a_group_are_damaged() {
         .replace(common::identity(), common::config(), Wall(0));
     assert!(now(replaced).is_err() && !disk.names(&common::dir()).is_empty());
     assert_eq!(journals(&disk).len(), 1);
+}
+
+#[test]
+fn entries_do_not_hide_that_the_claims_are_damaged() {
+    let (mut node, mut log, mut story) = unsettled();
+    node.write(&mut log, 500, &mut story);
+    common::flush(&mut log, true);
+    let (disk, end) = (node.lose_power(), log.size_bytes() as usize);
+    disk.damage(&common::dir().join("durable-claims"), |bytes| bytes.fill(1));
+    disk.damage(&common::ten::segment(0), |bytes| bytes[end - 1] ^= 1);
+    let (_, found) = common::open(&disk, &journal::settings()).unwrap();
+    assert_eq!((found.log_end, found.torn_bytes), (NextOffset(4), 0));
 }
 
 #[test]

@@ -64,6 +64,7 @@ const MUTANTS: &[(&str, Check)] = &[
         "JRN-settle",
         journal::a_log_settles_before_its_state_changes,
     ),
+    ("JRN-skip", journal::entries_are_outdated_without_the_claims),
     ("OWN-19df9", a_log_in_a_failed_directory_gets_no_second_copy),
     (
         "OWN-1afff",

@@ -85,7 +85,7 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         steps.run("outside", || command(root, "bash", &["tests/run.sh"]))?;
         steps.run("hunt", || {
             // What it finds was there before: it is reported, and decides nothing.
-            if let Err(error) = simulate("hunt --for 1m --threads 2") {
+            if let Err(error) = simulate("hunt --for 15s --threads 2") {
                 eprintln!("   new failures, see above; CI does not fail for them: {error:#}");
             }
             Ok(())

@@ -46,6 +46,10 @@ pub(crate) fn first_claim(now: Wall) -> u64 {
     }
 }
 
+/// Recovery skips so many numbers, more than a segment has batches. So it outdates all entries, even
+/// if it could not read the newest claim.
+pub(crate) const CLAIMS_SKIPPED: u64 = 1 << 26;
+
 /// Whether a log with this floor can have made the claim since. Each segment moves the floor, and
 /// has fewer batches than this limit.
 fn follows(floor: u64, claim: u64) -> bool {
@@ -81,8 +85,8 @@ struct State {
 /// A log with records that are durable only in the journal.
 struct Unsettled {
     sync_files: SyncFiles,
-    /// Held while the files are synced.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    /// Held while the files are synced. It stays `true` if that is cancelled, and nobody learns the result.
+    turn: Arc<tokio::sync::Mutex<bool>>,
     failed: Option<io::ErrorKind>,
 }
 
@@ -156,7 +160,10 @@ impl Journal {
     pub(crate) async fn settle(&self, partition: TopicPartition) -> Result<(), Failure> {
         let turn = (self.lock().unsettled.get(&partition)).map(|it| it.turn.clone());
         let Some(turn) = turn else { return Ok(()) };
-        let _turn = turn.lock().await;
+        let mut is_syncing = turn.lock().await;
+        if *is_syncing {
+            return Err(Failure::of_earlier_sync(io::ErrorKind::Interrupted));
+        }
         // The log can have settled meanwhile, and have new entries.
         let is_same = |it: &Unsettled| Arc::ptr_eq(&it.turn, &turn);
         let sync_files = match self.lock().unsettled.get(&partition) {
@@ -166,7 +173,9 @@ impl Journal {
             },
             _ => return Ok(()),
         };
+        *is_syncing = true;
         let synced = sync_files().await;
+        *is_syncing = false;
         let mut state = self.lock();
         if let Some(unsettled) = state.unsettled.get_mut(&partition).filter(|it| is_same(it)) {
             match &synced {

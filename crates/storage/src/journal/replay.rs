@@ -51,7 +51,8 @@ impl<D: Disk> Log<D> {
         };
         sometimes!(Common: "recovery replays the journal");
         write_again(self.dir.disk(), self.dir(), &entries).await?;
-        if newest.is_some_and(|it| it.number > last.claim) {
+        // Damaged claims may have proved more than the entries do.
+        if claims == Claims::Damaged || newest.is_some_and(|it| it.number > last.claim) {
             return Ok(claims);
         }
         let known = newest.filter(|it| it.intended.segment == last.end.segment);

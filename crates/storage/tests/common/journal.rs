@@ -50,10 +50,14 @@ pub struct Node {
 
 impl Node {
     pub fn start(disk: MemDisk) -> Node {
+        Node::start_with(disk, JOURNAL_BYTES)
+    }
+
+    fn start_with(disk: MemDisk, journal_bytes: u64) -> Node {
         let logs = Logs::new(disk.clone(), "/data".into(), 1000);
         let id = Uuid(u128::from(disk.calls()).to_be_bytes());
         let (stop, mut stopped) = env::watch::channel(());
-        let writer = logs.journal_writer(0, Stopped, id, JOURNAL_BYTES);
+        let writer = logs.journal_writer(0, Stopped, id, journal_bytes);
         let writer = writer
             .run(async move { stopped.changed().map(drop).await })
             .boxed();
@@ -222,6 +226,27 @@ fn is_not_overwritten(mut node: Node, mut log: Log<MemDisk>) {
 pub fn truncated_batches_do_not_come_back() {
     let (node, log, _) = unsettled();
     let (log, _) = now(log.truncate(NextOffset(1))).unwrap();
+    is_not_overwritten(node, log);
+}
+
+/// A reopening cannot read the claims, and so does not know the numbers of the entries.
+pub fn entries_are_outdated_without_the_claims() {
+    let (mut node, mut story) = (
+        Node::start_with(empty(), 4 * JOURNAL_BYTES),
+        Story::default(),
+    );
+    let mut log = node.open(0, &mut story);
+    for _ in 0..12 {
+        node.commit(&mut log, 100, &mut story);
+    }
+    drop(log);
+    node.disk
+        .unreadable(&super::dir().join(storage::names::CLAIMS), Some(0..512));
+    let (log, found) = now(node.logs.open(identity(), settings(), Wall(0))).unwrap();
+    node.disk
+        .unreadable(&super::dir().join(storage::names::CLAIMS), None);
+    let (mut log, _) = now(Log::new(log, found.state).truncate(NextOffset(1))).unwrap();
+    node.write(&mut log, 2_000, &mut story);
     is_not_overwritten(node, log);
 }
 
