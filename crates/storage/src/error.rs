@@ -102,7 +102,7 @@ pub enum ReadError {
     },
     /// Records from here on are damaged. The caller must report this with
     /// [`crate::Log::mark_faulty`].
-    #[error("records {from} to {to} are damaged: {reason}")]
+    #[error("records {from} up to {to} (exclusive) are damaged: {reason}")]
     Faulty {
         /// The first damaged offset.
         from: Offset,

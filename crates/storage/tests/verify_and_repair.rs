@@ -66,6 +66,11 @@ fn verify_and_repair_of_a_damaged_log() {
             .iter()
             .all(|finding| finding.severity != Severity::Rebuildable)
     );
+    let range = "a batch that fails its checksum at position 1340, offsets 2 to 2";
+    assert!(
+        found.findings.iter().any(|it| it.what == range),
+        "{found:?}"
+    );
     let (log, recovered) = open(&disk, &config).unwrap();
     assert!(recovered.clean);
     assert!(matches!(

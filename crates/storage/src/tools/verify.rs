@@ -120,14 +120,20 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
         synced = Some(synced_end(disk, dir, state, &claims).await);
         for row in &state.segments {
             if row.next > state.log_start.0 && !segments.contains(&row.base) {
-                let what = format!("segment is missing: offsets {} to {}", row.base, row.next);
+                let what = format!(
+                    "segment is missing: offsets {} to {}",
+                    row.base,
+                    row.next - 1
+                );
                 out.add(Severity::Damage, &segment_file(row.base, names::LOG), what);
             }
         }
         for range in &state.faulty {
             let what = format!(
-                "offsets {} to {} are known to be damaged",
-                range.from, range.to
+                "offsets {} to {} are known to be damaged; consumers can go on at {}",
+                range.from,
+                range.to.0 - 1,
+                range.to
             );
             out.add(Severity::Damage, names::STATE, what);
         }
@@ -335,7 +341,7 @@ async fn verify_segment<D: Disk>(
             Some((position, header)) => {
                 let what = format!(
                     "{what} at position {at}, offsets {expected} to {}",
-                    header.base_offset
+                    header.base_offset.0.saturating_sub(1)
                 );
                 out.add(Severity::Damage, &name, what);
                 at = position;
