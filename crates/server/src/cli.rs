@@ -333,6 +333,8 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         // The simulator logs by itself, with simulated time.
         #[cfg(feature = "simulator")]
         Command::Sim(_) => None,
+        // It first opens the log with the old marks of damage, and would report them as errors.
+        Command::Log(ref args) if args.rereads() => Some("off"),
         _ => Some("warn"),
     };
     if let Some(level) = level {

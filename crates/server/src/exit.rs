@@ -106,6 +106,15 @@ impl Failure {
         self
     }
 
+    /// The failure for a fetch that gets `CORRUPT_MESSAGE`. `reading_on` says how to get the other records.
+    pub(crate) fn damaged(at: &client::TopicPartition, offset: i64, reading_on: &str) -> Failure {
+        let text =
+            format!("offset {offset} of {at} is damaged on the broker's disk (CORRUPT_MESSAGE)");
+        Failure::new(Exit::Failed, text).next(format!(
+            "`ottla cluster health` names the node, and `ottla log verify DIR` there shows all damaged offsets; {reading_on}"
+        ))
+    }
+
     /// The failure for a client's error. `what` names the attempt: "listing topics".
     pub(crate) fn client(what: &str, error: &client::Error) -> Failure {
         use client::Error;
@@ -156,7 +165,7 @@ impl Failure {
                 (Exit::Failed, Some(next.to_owned()))
             }
             Error::Protocol { .. } => {
-                let next = "check that a Kafka-compatible broker listens at this address; for TLS, add `--command-config FILE` with security.protocol";
+                let next = "`ottla doctor connect HOST:PORT` checks what listens at this address; for TLS, add `--command-config FILE` with security.protocol";
                 (Exit::Failed, Some(next.to_owned()))
             }
             Error::Invalid(_) => (Exit::Usage, None),

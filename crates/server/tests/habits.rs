@@ -157,7 +157,15 @@ fn log_files_of_a_running_node() {
     let empty = data.join("empty-0");
     let dumped = run(&["log", "dump", empty.to_str().unwrap()]).expect(0);
     assert!(dumped.contains("this log is empty"), "{dumped}");
+    node.ask(&["consume", "orders", "-g", "g", "--until-end"])
+        .expect(0);
+    let deleted = node.ask(&["group", "delete", "g", "--yes"]).stderr;
+    assert!(deleted.contains("deleted 1 group"), "{deleted}");
     let verified = run(&["log", "verify", data.to_str().unwrap()]).expect(0);
+    assert!(
+        verified.contains("logs of internal topics") && !verified.contains("__consumer_offsets"),
+        "{verified}"
+    );
     assert!(verified.contains("the node is running"), "{verified}");
     assert!(!verified.contains("crash"), "{verified}");
 }

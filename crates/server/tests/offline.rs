@@ -352,6 +352,7 @@ fn damage_is_found_and_stays() {
     std::fs::write(&segment, &bytes).unwrap();
     let found = verify(&log);
     assert_eq!(found.code, 1, "{}", found.stdout);
+    assert!(found.stderr.contains("\nnext: "), "{}", found.stderr);
     let found: Value = serde_json::from_str(&found.stdout).unwrap();
     assert_eq!(found[0]["sound"], false);
     assert!(

@@ -464,6 +464,25 @@ fn a_topic_lives_and_dies() {
     let wrong = node.ask(&["config", "set", "--topic", "orders", "retention.ms=soon"]);
     assert!(wrong.stderr.contains("INVALID_CONFIG"), "{}", wrong.stderr);
     assert_eq!(wrong.code, 1);
+    for (line, said) in [
+        (
+            "create strict -c min.insync.replicas=2 --dry-run",
+            "has 1 replica and min.insync.replicas=2",
+        ),
+        (
+            "alter orders --set min.insync.replicas=3",
+            "has 1 replica and min.insync.replicas=3",
+        ),
+        (
+            "alter orders --unset min.insync.replicas",
+            "min.insync.replicas=1 (default)\nwarning: min.insync.replicas falls from 3 to 1",
+        ),
+    ] {
+        let ran = node.ask(&Vec::from_iter(
+            ["topic"].into_iter().chain(line.split(' ')),
+        ));
+        assert!(ran.stderr.contains(said), "{line}: {}", ran.stderr);
+    }
     node.ask(&["config", "unset", "--topic", "orders", "retention.ms"])
         .expect(0);
     let set = setting(&node, "orders", "retention.ms");

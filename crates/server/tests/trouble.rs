@@ -266,7 +266,8 @@ fn damaged_records_can_be_restored_from_a_copy() {
         met.stderr
     );
     for part in [
-        "t-0 has more records",
+        "offset 1 of t-0 is damaged",
+        "ottla cluster health",
         "CORRUPT_MESSAGE",
         "next: ",
         "ottla log verify",
@@ -278,6 +279,23 @@ fn damaged_records_can_be_restored_from_a_copy() {
         health.contains("no other copy in sync: t-0 on node 1"),
         "{health}"
     );
+    let listed = node.ask(&[
+        "cluster",
+        "partitions",
+        "list",
+        "--troubled",
+        "--output=json",
+    ]);
+    assert_eq!(listed.json()[0]["state"], "damaged");
+    let described = node
+        .ask(&["topic", "describe", "t", "--output=json"])
+        .json();
+    assert_eq!(described[0]["partitions"][0]["error"], "damaged");
+    let mut console = std::net::TcpStream::connect(node.ready["http"].as_str().unwrap()).unwrap();
+    let request = "GET /api/v1/topics HTTP/1.1\r\nHost: localhost\r\nX-Ottla-Token: none\r\n\r\n";
+    console.write_all(request.as_bytes()).unwrap();
+    let topics = std::io::read_to_string(console).unwrap();
+    assert!(topics.contains(r#""damaged":1"#), "{topics}");
     // A backup has the records before the damage, and the other topics.
     node.ask(&["topic", "create", "u"]).expect(0);
     node.ask_with(&["produce", "u"], b"d\n").expect(0);
@@ -296,7 +314,12 @@ fn damaged_records_can_be_restored_from_a_copy() {
     let found = run(&["log", "verify", path]).expect(1);
     assert!(found.contains("known to be damaged"), "{found}");
     std::fs::write(&segment, good).unwrap();
-    run(&["log", "repair", path, "--reread", "--yes"]).expect(0);
+    let repaired = run(&["log", "repair", path, "--reread", "--yes"]);
+    assert_eq!(
+        repaired.stderr,
+        format!("{path}: no damaged record is left\n")
+    );
+    repaired.expect(0);
     run(&["log", "verify", path]).expect(0);
     let node = Node::start_in(dir, quiet);
     assert_eq!(node.ask(&consume).expect(0), "a\nb\nc\n");

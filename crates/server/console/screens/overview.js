@@ -53,7 +53,7 @@ function Verdict({ status, findings, restart_advice }) {
   return html`<${Notice} tone=${tone} title=${title}>
     <p class="quiet">${sentence(restart_advice ?? "the details need the right Describe on the cluster")}.</p>
     ${findings?.length > 0 && html`<ul>
-      ${findings.map((it) => html`<li><p>${sentence(it.what)}</p><p class="quiet">${sentence(it.next)}</p></li>`)}
+      ${findings.map((it) => html`<li><p>${it.severity === "risk" && html`<strong>Warning: </strong>`}${sentence(it.what)}</p><p class="quiet">${sentence(it.next)}</p></li>`)}
     </ul>`}
   <//>`;
 }

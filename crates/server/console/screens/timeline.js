@@ -81,6 +81,7 @@ function Lanes({ nodes, controller, changes, from, now }) {
     </div>
     ${partitions.length > 0 && html`<ul class="legend">
       ${nodes.map((it) => html`<li><${Swatch} of=${nodeColour(it.node)} />Node ${it.node} leads</li>`)}
+      <li><${Swatch} of="var(--bad)" />Fenced, or no leader</li>
       <li><${Swatch} of="var(--quiet)" kind="hatched" />A replica is not in sync</li>
       ${partitions.length > LANES_MAX && html`<li>The list below has ${counted(partitions.length - LANES_MAX, "more partition")}</li>`}
     </ul>`}`;

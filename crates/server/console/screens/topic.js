@@ -32,6 +32,7 @@ export function Topic({ name, tab, query: wishes }) {
   const current = Object.hasOwn(TABS, tab) ? tab : "records";
   const badge = topic && healthBadge({
     leaderless: topic.partitions.filter((it) => it.leader == null).length,
+    damaged: topic.partitions.filter((it) => it.error === "damaged").length,
     under_replicated: topic.under_replicated,
   });
   return html`<${Heading} title=${name} parent="Topics" badge=${badge}>

@@ -9,8 +9,9 @@ import { go, link } from "../router.js";
 import { useMemo, useState } from "../vendor/hooks.js";
 
 /** The tone and the words for the state of partitions. */
-function health({ leaderless, under_replicated }) {
+function health({ leaderless, damaged, under_replicated }) {
   if (leaderless) return ["bad", `${leaderless} without a leader`];
+  if (damaged) return ["bad", `${damaged} damaged`];
   return under_replicated ? ["warn", `${under_replicated} under-replicated`] : ["good", "In sync"];
 }
 

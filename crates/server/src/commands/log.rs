@@ -18,7 +18,7 @@ use crate::confirm::Consent;
 use crate::connect::{self, Deadline};
 use crate::exit::{Exit, Failure};
 use crate::formats::to_base64;
-use crate::output::{self, Output, Time, rows, table, tell};
+use crate::output::{self, Output, Time, counted, rows, table, tell};
 use crate::progress::bytes;
 
 /// A data directory of a node has this file.
@@ -35,6 +35,12 @@ const LOCK: &str = ".lock";
 pub(crate) struct LogArgs {
     #[command(subcommand)]
     command: Command,
+}
+
+impl LogArgs {
+    pub(crate) fn rereads(&self) -> bool {
+        matches!(&self.command, Command::Repair(repair) if repair.reread)
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -485,14 +491,32 @@ async fn verify_all(env: &TokioEnv, args: &Verify, output: Output) -> Result<Exi
             findings: findings(&verified),
         });
     }
-    let mut text = table(output, &rows);
+    // The sound logs of internal topics would bury the others.
+    let is_internal = |dir: &str| {
+        dir.rsplit('/')
+            .next()
+            .is_some_and(|it| it.starts_with("__"))
+    };
+    let shown = rows
+        .iter()
+        .rposition(|row| !row.sound || !is_internal(&row.dir));
+    let (shown, left_out) = rows.split_at(shown.map_or(rows.len(), |last| last + 1));
+    let mut text = table(output, shown);
+    if !left_out.is_empty() {
+        text.push_str(&format!(
+            "also sound: {} of internal topics\n",
+            counted(left_out.len(), "log")
+        ));
+    }
     let has_notes = rows
         .iter()
         .flat_map(|row| &row.findings)
         .any(|finding| finding.severity == "note");
     let is_running = has_notes && is_running(env, &dirs).await;
     if is_running {
-        text.push_str("the node is running: notes are about files that it uses\n");
+        text.push_str(
+            "the node is running, so its logs are still open: a note about that is normal\n",
+        );
     } else if has_notes && has_journal(env, &dirs).await {
         text.push_str(
             "the node did not stop cleanly: its newest records may be only in its journal, until \
@@ -525,7 +549,9 @@ async fn verify_all(env: &TokioEnv, args: &Verify, output: Output) -> Result<Exi
     let unsound = rows.iter().filter(|row| !row.sound).count();
     if unsound > 0 {
         tell!(
-            "ottla: {unsound} of {} logs have damaged or missing records",
+            "ottla: {unsound} of {} logs have damaged or missing records\n\
+             next: a node copies them from another replica in sync; without one, stop the node, put a good copy of the \
+             file back, and run `ottla log repair DIR --reread`",
             rows.len()
         );
         return Ok(Exit::Failed);
@@ -591,6 +617,9 @@ async fn repair_all(
                     dir.display(),
                     bytes(recovered.torn_bytes)
                 );
+            }
+            if args.reread && !repaired.before.is_sound() && recovered.faulty.is_empty() {
+                tell!("{}: no damaged record is left", dir.display());
             }
             row.torn_bytes = Some(recovered.torn_bytes);
             let range = |range: &storage::FaultyRange| format!("{}-{}", range.from, range.to.0 - 1);

@@ -30,7 +30,7 @@ impl Overview {
             observers: it.observers,
             listener: monitor.config().controller_listener().to_owned().into(),
         });
-        let damaged = broker::findings::damaged(&monitor.replicas().await.unwrap_or_default());
+        let damaged = damaged(&monitor).await;
         let me = monitor.config().node_id.0;
         let damaged = Vec::from_iter(damaged.into_iter().map(|it| (me, it)));
         let image = monitor.image();
@@ -84,6 +84,11 @@ fn judge(
     let mut health = health::judge(cluster, &topics, &min_isr, quorum);
     health::add_damage(&mut health, &topics, damaged);
     health
+}
+
+/// The damaged replicas of this node.
+pub(super) async fn damaged(monitor: &Monitor) -> Vec<String> {
+    broker::findings::damaged(&monitor.replicas().await.unwrap_or_default())
 }
 
 /// A replica that a move is adding is not missed.

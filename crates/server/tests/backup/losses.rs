@@ -142,7 +142,7 @@ fn the_last_backup_of_a_deleted_topic_is_named() {
         "{}",
         pruned.stderr
     );
-    expect_said(pruned, 0, "no backup that stays has the topic again");
+    expect_said(pruned, 0, "only the old backups have topic again");
     assert!(!run("restore b --topic gone").stderr.contains("--id"));
 }
 

@@ -219,7 +219,9 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
                     for (name, topic) in &manifest.topics {
                         if topic_ids.insert(topic.id.clone()) {
                             let name = printable(name);
-                            tell!("no backup that stays has the topic {name} of backup {id}");
+                            tell!(
+                                "warning: only the old backups have topic {name}, for example {id}"
+                            );
                         }
                     }
                     rows.push(Listed::of(id.clone(), &manifest));
@@ -252,8 +254,15 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
                 counted(old.len(), "backup")
             );
         }
-        if !rows.is_empty() && output.is_text() {
-            tell!("the table has the old backups, not those that stay");
+        if !rows.is_empty() && output.is_text() && (args.consent.yes || args.consent.dry_run) {
+            tell!(
+                "{} these backups:",
+                if args.consent.dry_run {
+                    "would delete"
+                } else {
+                    "deleted"
+                }
+            );
         }
         args.consent.report(output, &rows, &Tally::default())?;
         Ok(Exit::Ok)

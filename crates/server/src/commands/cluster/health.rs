@@ -21,6 +21,8 @@ use crate::output::{self, Output, counted, rows, some, tell};
 const PERIOD: Duration = Duration::from_secs(2);
 /// A controller that has not fetched for so long counts as silent.
 const SILENT_MS: i64 = 10_000;
+/// A node that has just failed must not hold up a list of partitions. A request gets a third of this.
+const DAMAGE_TIMEOUT: Duration = Duration::from_secs(3);
 const RISK: &str = "risk";
 pub(crate) const DEGRADED: &str = "degraded";
 pub(crate) const BROKEN: &str = "broken";
@@ -168,7 +170,7 @@ pub(crate) async fn look(admin: &mut Admin<TokioEnv>) -> Result<Health> {
     }
     // Without a controller, a dead broker is not fenced, and the question would wait for it.
     let told = match quorum {
-        Some(_) => ask_brokers(admin, &described).await,
+        Some(_) => ask_brokers(admin, &described, true).await,
         None => Vec::new(),
     };
     if let Some(finding) = full_disks(&told) {
@@ -209,10 +211,31 @@ async fn leave_out_adding(admin: &mut Admin<TokioEnv>, topics: &mut [Topic]) {
     }
 }
 
+/// The items of [`DAMAGED_REPLICAS`] of all brokers, for commands that only add them to their result.
+/// Empty if the user may not ask, or if a broker is slow.
+pub(crate) async fn damaged(admin: &mut Admin<TokioEnv>) -> Vec<String> {
+    let cluster = admin.cluster();
+    let timeout = cluster.options().timeout.min(DAMAGE_TIMEOUT);
+    let admin = &mut Admin::new(cluster.env(), cluster.options().clone().timeout(timeout));
+    let Some(described) = if_answered(admin, async |it| it.describe_cluster(true).await).await
+    else {
+        return Vec::new();
+    };
+    let mut told = ask_brokers(admin, &described, false).await;
+    told.retain(|(_, key, _)| key == DAMAGED_REPLICAS);
+    told.into_iter().map(|(_, _, item)| item).collect()
+}
+
+/// `damaged` has items of [`DAMAGED_REPLICAS`].
+pub(crate) fn is_damaged(damaged: &[String], topic: &Topic, partition: i32) -> bool {
+    !damaged.is_empty() && damaged.contains(&format!("{}:{partition}", topic.id))
+}
+
 /// What the brokers say about themselves: the node, the key and one item of its list.
 async fn ask_brokers(
     admin: &mut Admin<TokioEnv>,
     cluster: &ClusterDescription,
+    tells_errors: bool,
 ) -> Vec<(Str, Str, String)> {
     let running = cluster.brokers.iter().filter(|(_, is_fenced)| !is_fenced);
     let brokers: Vec<_> = running.map(|(node, _)| Resource::broker(node.id)).collect();
@@ -224,7 +247,7 @@ async fn ask_brokers(
     });
     let mut items = Vec::new();
     for (broker, entries) in described.await.into_iter().flatten() {
-        if let Err(error) = &entries {
+        if tells_errors && let Err(error) = &entries {
             tell!(
                 "cannot check the listeners and disks of node {}: {error}",
                 broker.name
@@ -385,7 +408,10 @@ pub(crate) fn judge(
             match partition.replicas.len() {
                 count if count > wanted => {}
                 count @ 3.. => {
-                    strict.push(format!("{} has {count} and {MIN_ISR}={min_isr}", name()))
+                    strict.push(format!(
+                        "{} has {count} replicas and {MIN_ISR}={min_isr}",
+                        topic.name
+                    ));
                 }
                 _ => fragile.push(name()),
             }
@@ -440,6 +466,7 @@ pub(crate) fn judge(
             "with three nodes or more, run `ottla cluster partitions reassign --replicas 3`",
         );
     }
+    strict.dedup();
     if !strict.is_empty() {
         find(
             RISK,
@@ -509,7 +536,8 @@ fn text(health: &Health) -> String {
 pub(crate) fn restart_advice(health: &Health) -> String {
     let nodes: Vec<String> = health.may_restart.iter().map(i32::to_string).collect();
     match nodes.len() {
-        0 => "a restart of a node would interrupt clients".to_owned(),
+        0 => "a restart of a node would interrupt clients: the cluster has no node to spare"
+            .to_owned(),
         1 => format!(
             "node {} can be restarted now without an interruption",
             nodes[0]
@@ -599,7 +627,7 @@ mod tests {
         assert!(
             health.findings[0]
                 .what
-                .ends_with("has 3 and min.insync.replicas=5")
+                .ends_with(": orders has 3 replicas and min.insync.replicas=5")
         );
         add_damage(&mut health, &topics, &[(2, format!("{}:0", Uuid::ZERO))]);
         assert_eq!(health.status, DEGRADED);

@@ -7,7 +7,7 @@ use client::{Admin, Partition, Topic, TopicPartition};
 use env_tokio::TokioEnv;
 use types::ErrorCode;
 
-use super::{STALE, if_answered, moves, nodes};
+use super::{STALE, health, if_answered, moves, nodes};
 use crate::completion;
 use crate::confirm::Consent;
 use crate::connect::Deadline;
@@ -81,7 +81,7 @@ rows! {
         replicas: Vec<i32> => "REPLICAS",
         /// Ids of the in-sync replicas.
         in_sync: Vec<i32> => "IN-SYNC",
-        /// `ok`, `under-replicated`, `moving` or `no-leader`.
+        /// `ok`, `under-replicated`, `moving`, `damaged` or `no-leader`.
         state: String => "STATE",
     }
     /// A partition that has another leader.
@@ -134,6 +134,11 @@ pub(super) async fn find(admin: &mut Admin<TokioEnv>, names: &[String]) -> Resul
 async fn list(admin: &mut Admin<TokioEnv>, args: &List, output: Output) -> Result<Exit> {
     let topics = find(admin, &args.topics).await?;
     let moves = if_answered(admin, Admin::list_reassignments).await;
+    // Without a controller, a dead broker is not fenced, and the question would wait for it.
+    let damaged = match moves {
+        Some(_) => health::damaged(admin).await,
+        None => Vec::new(),
+    };
     let moves = moves.unwrap_or_else(|| {
         tell!("{STALE}");
         Vec::new()
@@ -146,6 +151,8 @@ async fn list(admin: &mut Admin<TokioEnv>, args: &List, output: Output) -> Resul
             };
             let state = if partition.leader < 0 {
                 "no-leader"
+            } else if health::is_damaged(&damaged, topic, *number) {
+                "damaged"
             } else if moves.iter().any(is_it) {
                 "moving"
             } else if partition.isr.len() < partition.replicas.len() {

@@ -69,7 +69,7 @@ pub(crate) fn place(
             .min_by_key(|broker| (racks.contains(&&broker.rack), broker.replicas, broker.id));
         let Some(best) = best.map(|broker| broker.id) else {
             return Err(format!(
-                "{count} replicas need {count} running nodes, but only {} can have one",
+                "{count} replicas need {count} running nodes, but only {} would be available",
                 replicas.len()
             ));
         };

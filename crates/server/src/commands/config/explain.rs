@@ -86,7 +86,7 @@ pub(crate) fn run(args: &ExplainKey, output: Output) -> Result<Exit> {
             (Some(why), _) => failure.next(why),
             (None, Some(near)) => failure.next(format!("did you mean `{near}`?")),
             (None, None) => failure.next(
-                "`ottla config get --broker ID` shows the keys of a broker, `--topic NAME` those of a topic",
+                "`ottla config get --broker ID` shows the keys of a broker, `--topic NAME` those of a topic; settings of clients are not described here",
             ),
         }
         .into());

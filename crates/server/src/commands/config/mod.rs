@@ -11,15 +11,16 @@ use client::Admin;
 use client::admin::{ConfigChange, ConfigEntry, Resource, ResourceKind};
 use env_tokio::TokioEnv;
 use metadata::configs::resolve::{broker_key_of_topic_key, family};
-use metadata::configs::{self, Scope};
+use metadata::configs::{self, MIN_INSYNC_REPLICAS, Scope};
 use protocol::Str;
 use types::ErrorCode;
 
 use crate::cli::key_value;
+use crate::commands::topic::show::replication;
 use crate::completion;
 use crate::connect::Connect;
 use crate::exit::{Exit, Failure};
-use crate::output::{self, Output, rows};
+use crate::output::{self, Output, counted, rows, tell};
 use crate::when;
 
 pub(crate) use lint::Linted;
@@ -430,15 +431,10 @@ fn change(
     dry_run: bool,
     output: Output,
 ) -> Result<Exit> {
-    let wire = changes.iter().map(|(key, value)| {
-        let change = value
-            .clone()
-            .map_or(ConfigChange::Delete, ConfigChange::Set);
-        (key.clone(), change)
-    });
-    let wire = [(owner.resource(), wire.collect())];
-    args.connect
-        .ask(async |admin, _| apply(admin, &wire, &owner.to_string(), dry_run).await)?;
+    let what = owner.to_string();
+    args.connect.ask(async |admin, _| {
+        apply_and_tell(admin, owner.resource(), &changes, &what, dry_run).await
+    })?;
     let changed: Vec<Changed> = changes
         .into_iter()
         .map(|(key, value)| Changed {
@@ -475,6 +471,76 @@ pub(crate) fn changes(
         }
     }
     Ok(changes)
+}
+
+/// Changes settings. For a topic, it prints the value in effect after a reset, and warns about `min.insync.replicas`.
+pub(crate) async fn apply_and_tell(
+    admin: &mut Admin<TokioEnv>,
+    resource: Resource,
+    changes: &BTreeMap<String, Option<String>>,
+    what: &str,
+    dry_run: bool,
+) -> Result<()> {
+    let (topic, is_topic) = (resource.name.clone(), resource.kind == ResourceKind::Topic);
+    // Right after the change, a broker may still answer with the old value. The notes are no reason to fail.
+    let mut before = Vec::new();
+    if is_topic && changes.values().any(Option::is_none) {
+        before = entries(admin, resource.clone(), None, what)
+            .await
+            .unwrap_or_default();
+    }
+    let wire = changes.iter().map(|(key, value)| {
+        let change = value
+            .clone()
+            .map_or(ConfigChange::Delete, ConfigChange::Set);
+        (key.clone(), change)
+    });
+    apply(admin, &[(resource, wire.collect())], what, dry_run).await?;
+    for setting in &before {
+        if changes.get(&setting.key) == Some(&None) {
+            tell_reset(&topic, setting);
+        }
+    }
+    if is_topic
+        && let Some(Some(value)) = changes.get(MIN_INSYNC_REPLICAS)
+        && let Ok(found) = admin.describe_topics(std::slice::from_ref(&topic)).await
+        && let Some((_, Ok(found))) = found.into_iter().next()
+    {
+        warn_if_above_replicas(&topic, value, replication(&found));
+    }
+    Ok(())
+}
+
+/// `setting` is from before the reset.
+fn tell_reset(topic: &str, setting: &Setting) {
+    let Some(next) = setting.synonyms.iter().find(|it| it.source != "topic") else {
+        return tell!(
+            "`ottla config get --topic {topic} {}` shows the value in effect",
+            setting.key
+        );
+    };
+    let [old, new] = [&setting.value, &next.value].map(|it| it.as_deref().unwrap_or_default());
+    tell!(
+        "without its own {}, topic {topic} has {}={new} ({})",
+        setting.key,
+        next.key,
+        next.source
+    );
+    if setting.key == MIN_INSYNC_REPLICAS && new.parse::<usize>().ok() < old.parse().ok() {
+        tell!(
+            "warning: {MIN_INSYNC_REPLICAS} falls from {old} to {new}, so a write with acks=all can be on fewer replicas\n\
+             next: with three replicas, run `ottla topic alter {topic} --set {MIN_INSYNC_REPLICAS}=2`"
+        );
+    }
+}
+
+pub(crate) fn warn_if_above_replicas(topic: &str, min_isr: &str, replicas: usize) {
+    if min_isr.parse::<usize>().is_ok_and(|it| it > replicas) {
+        tell!(
+            "warning: topic {topic} has {} and {MIN_INSYNC_REPLICAS}={min_isr}, so writes with acks=all need all replicas",
+            counted(replicas, "replica")
+        );
+    }
 }
 
 /// Changes settings. The first refusal fails.

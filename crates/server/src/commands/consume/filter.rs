@@ -83,8 +83,9 @@ impl Filter {
     pub(super) fn warning(&self) -> Option<String> {
         let (count, first) = self.failed.as_ref()?;
         Some(format!(
-            "the filter failed on {count} records and left them out; the first error: {first}\n\
-             next: keys and values are text; for a field of a JSON value, write `.value | fromjson | .FIELD`"
+            "the filter failed on {} and left them out; the first error: {first}\n\
+             next: keys and values are text; for a field of a JSON value, write `.value | fromjson | .FIELD`",
+            crate::output::counted(*count as usize, "record")
         ))
     }
 }

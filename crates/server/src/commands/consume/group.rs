@@ -199,7 +199,7 @@ async fn print(
                     .is_some_and(|ends| position.is_none_or(|position| position < ends.end))
             });
             match behind {
-                Some(at) => stall.check(env, &at.to_string(), consumer.trouble(at))?,
+                Some(at) => stall.check_partition(env, consumer, at)?,
                 // A member without partitions waits a little: the next rebalance may assign some.
                 None if consumer.assignment().next().is_some() || empty_polls > 4 => {
                     return Ok(Exit::Ok);

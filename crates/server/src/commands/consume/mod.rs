@@ -20,7 +20,7 @@ use env_tokio::TokioEnv;
 use jiff::Timestamp;
 use regex_bites::Regex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use types::{Mono, Offset};
+use types::{ErrorCode, Mono, Offset};
 
 use self::filter::Filter;
 use crate::commands::topic::{find, list, partitions_of};
@@ -255,6 +255,26 @@ impl StallTimer {
         self.until = env.clock().mono().after(self.limit);
     }
 
+    /// `at` has more records.
+    fn check_partition(
+        &self,
+        env: &TokioEnv,
+        consumer: &Consumer<TokioEnv>,
+        at: &TopicPartition,
+    ) -> Result<()> {
+        let error = consumer.trouble(at);
+        let checked = self.check(env, &at.to_string(), error);
+        if checked.is_err()
+            && error.and_then(Error::code) == Some(ErrorCode::CORRUPT_MESSAGE)
+            && let Some((offset, _)) = consumer.position(at)
+        {
+            let others =
+                "to read on after them, use `-o OFFSET`, or `ottla group seek` for a group";
+            return Err(Failure::damaged(at, offset.0, others).into());
+        }
+        checked
+    }
+
     /// `what` has more records. `error` is the last error of the consumer, if there was one.
     fn check(&self, env: &TokioEnv, what: &str, error: Option<&Error>) -> Result<()> {
         if env.clock().mono() < self.until {
@@ -438,8 +458,7 @@ async fn read(
             until.is_some_and(|(until, ends)| *until <= ends.end)
         };
         if let Some(unfinished) = consumer.assignment().find(is_there) {
-            let trouble = consumer.trouble(unfinished);
-            stall.check(&env, &unfinished.to_string(), trouble)?;
+            stall.check_partition(&env, &consumer, unfinished)?;
         }
     }
 }

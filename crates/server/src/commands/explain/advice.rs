@@ -43,7 +43,8 @@ const ADVICE: &[Advice] = advice! {
     REQUEST_TIMED_OUT:
         "The broker did not finish in time: it is overloaded, or replicas are slow. The request may have been carried \
          out.",
-        "Check whether it was carried out before you repeat it. `--timeout 60s` allows more time.";
+        "Check whether it was carried out before you repeat it. `--timeout 60s` allows more time. A Java client also \
+         throws TimeoutException if it reaches no broker: `ottla doctor connect` checks that.";
     MESSAGE_TOO_LARGE:
         "A batch is larger than the topic's `max.message.bytes`.",
         "Raise the limit with `ottla config set --topic TOPIC max.message.bytes=10485760`, or send smaller records, or \
@@ -63,7 +64,7 @@ const ADVICE: &[Advice] = advice! {
     INVALID_TOPIC_EXCEPTION:
         "The name of a topic has 1 to 249 characters: letters, digits, `.`, `_` and `-`. `.` and `..` are not allowed. \
          The error also means that a client tried to write to an internal topic.",
-        "Write a valid name in full: a pattern such as `ord*` is no name. `ottla topic list` shows the topics.";
+        "Write a name with only letters, digits, `.`, `_` and `-`. `ottla topic list` shows the topics.";
     RECORD_LIST_TOO_LARGE:
         "A batch is larger than a segment.",
         "Send smaller batches, or raise the topic's `segment.bytes`.";
@@ -102,7 +103,7 @@ const ADVICE: &[Advice] = advice! {
          create it. The broker's log names what it refused.";
     GROUP_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the group.",
-        "Ask an administrator of the cluster for READ on the group.";
+        "Ask an administrator for the right on the group (`ottla acl create`): Read to consume.";
     CLUSTER_AUTHORIZATION_FAILED:
         "The user has no permission for this operation on the cluster.",
         "Ask an administrator for the right (`ottla acl create`). A producer needs only Write on its topic. For other \

@@ -4,11 +4,12 @@ use types::ErrorCode;
 
 /// Most codes have the name of their exception, perhaps with one of these endings.
 const ENDINGS: [&str; 5] = ["", "FAILED", "EXCEPTION", "ERROR", "NUMBER"];
-const OTHERS: [(&str, ErrorCode); 8] = [
+const OTHERS: [(&str, ErrorCode); 9] = [
     ("CorruptRecord", ErrorCode::CORRUPT_MESSAGE),
     ("GroupNotEmpty", ErrorCode::NON_EMPTY_GROUP),
     ("InvalidConfiguration", ErrorCode::INVALID_CONFIG),
     ("InvalidTxnTimeout", ErrorCode::INVALID_TRANSACTION_TIMEOUT),
+    ("NotLeaderForPartition", ErrorCode::NOT_LEADER_OR_FOLLOWER),
     ("RecordBatchTooLarge", ErrorCode::RECORD_LIST_TOO_LARGE),
     ("RecordTooLarge", ErrorCode::MESSAGE_TOO_LARGE),
     ("Timeout", ErrorCode::REQUEST_TIMED_OUT),
@@ -41,6 +42,7 @@ mod tests {
                 "org.apache.kafka.common.errors.TopicAuthorizationException:",
                 Some(29),
             ),
+            ("NotLeaderForPartitionException", Some(6)),
             ("RecordTooLargeException", Some(10)),
             ("NullPointerException", None),
         ] {

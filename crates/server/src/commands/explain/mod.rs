@@ -128,7 +128,7 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
     Err(match suggest(what) {
         Some(near) => failure.next(format!("did you mean `ottla explain {near}`?")),
         None => failure.next(match &containing(what)[..] {
-            [] => "write the number or name of an error code, or the key of a setting; `ottla explain events` lists the log events".to_owned(),
+            [] => "write the number or name of an error code, or the key of a setting of brokers, topics or groups (not of clients); `ottla explain events` lists the log events".to_owned(),
             names => format!("these names contain it: {}", names.join(", ")),
         }),
     }

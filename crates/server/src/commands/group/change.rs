@@ -305,7 +305,8 @@ pub(crate) async fn plan_seek(
             for (at, ends) in &ends {
                 let Some(current) = before.get(at) else {
                     let text = format!("group {group} has no committed offset for {at}");
-                    return Err(Failure::new(Exit::NotFound, text).into());
+                    let next = "`current` needs one: leave out this partition, or use `--to start` or `--to end`";
+                    return Err(Failure::new(Exit::NotFound, text).next(next).into());
                 };
                 let offset = current
                     .offset
@@ -402,6 +403,9 @@ pub(super) async fn delete(
         }
     }
     args.consent.report(output, &rows, &tally)?;
+    if args.consent.yes && output.is_text() && !rows.is_empty() {
+        tell!("deleted {}", counted(rows.len(), "group"));
+    }
     Ok(tally.exit())
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use client::admin::{ConfigChange, NewTopic, Resource, ResourceKind};
+use client::admin::{NewTopic, Resource, ResourceKind};
 use client::{Admin, Topic, TopicPartition};
 use env_tokio::TokioEnv;
 use metadata::configs;
@@ -213,6 +213,11 @@ async fn create(admin: &mut Admin<TokioEnv>, args: &Create, output: Output) -> R
         };
         match result {
             Ok(created) => {
+                if let Some(min_isr) = configs.get(configs::MIN_INSYNC_REPLICAS)
+                    && let Ok(replicas) = created.replication_factor.try_into()
+                {
+                    config::warn_if_above_replicas(&name, min_isr, replicas);
+                }
                 tally.done();
                 rows.push(Created {
                     id: (!created.id.is_zero()).then(|| created.id.to_string()),
@@ -252,15 +257,10 @@ async fn create(admin: &mut Admin<TokioEnv>, args: &Create, output: Output) -> R
 
 async fn alter(admin: &mut Admin<TokioEnv>, args: &Alter, output: Output) -> Result<Exit> {
     let changes = config::changes(&args.set, &args.unset)?;
-    let wire = changes.iter().map(|(key, value)| {
-        let change = value
-            .clone()
-            .map_or(ConfigChange::Delete, ConfigChange::Set);
-        (key.clone(), change)
-    });
-    let wire = [(Resource::topic(args.topic.as_str()), wire.collect())];
+    let resource = Resource::topic(args.topic.as_str());
     let what = format!("topic {}", args.topic);
-    if let Err(error) = config::apply(admin, &wire, &what, args.dry_run).await {
+    if let Err(error) = config::apply_and_tell(admin, resource, &changes, &what, args.dry_run).await
+    {
         return Err(match exit::of(&error) {
             // This prints a similar name.
             Some(Exit::NotFound) => {

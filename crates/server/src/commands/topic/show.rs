@@ -10,6 +10,7 @@ use env_tokio::TokioEnv;
 use jiff::Timestamp;
 
 use super::{find_or_all, partitions_of};
+use crate::commands::cluster::health;
 use crate::commands::config::entries;
 use crate::completion;
 use crate::exit::{Exit, Failure, Tally};
@@ -117,7 +118,7 @@ rows! {
         start: Option<i64> => "START",
         /// End offset: that of the next record.
         end: Option<i64> => "END",
-        /// Why the partition cannot be used.
+        /// Why the partition cannot be used, or `damaged` if a replica has damaged records.
         error: Option<String> => "ERROR",
     }
     /// The offsets of a partition.
@@ -172,8 +173,10 @@ pub(super) async fn describe(
 ) -> Result<Exit> {
     let mut tally = Tally::default();
     let mut described = Vec::new();
-    for topic in find_or_all(admin, &args.topics, &mut tally).await? {
-        described.push(describe_one(admin, &topic).await?);
+    let topics = find_or_all(admin, &args.topics, &mut tally).await?;
+    let damaged = health::damaged(admin).await;
+    for topic in topics {
+        described.push(describe_one(admin, &topic, &damaged).await?);
         tally.done();
     }
     let text: Vec<String> = described.iter().map(|topic| text(topic, output)).collect();
@@ -181,7 +184,11 @@ pub(super) async fn describe(
     Ok(tally.exit())
 }
 
-async fn describe_one(admin: &mut Admin<TokioEnv>, topic: &Topic) -> Result<Described> {
+async fn describe_one(
+    admin: &mut Admin<TokioEnv>,
+    topic: &Topic,
+    damaged: &[String],
+) -> Result<Described> {
     let settings = entries(
         admin,
         Resource::topic(topic.name.clone()),
@@ -209,13 +216,14 @@ async fn describe_one(admin: &mut Admin<TokioEnv>, topic: &Topic) -> Result<Desc
             .filter(|setting| setting.source == "topic")
             .map(|setting| (setting.key, setting.value))
             .collect(),
-        partitions: partitions(admin, topic).await,
+        partitions: partitions(admin, topic, damaged).await,
     })
 }
 
 pub(crate) async fn partitions(
     admin: &mut Admin<TokioEnv>,
     topic: &Topic,
+    damaged: &[String],
 ) -> Vec<DescribedPartition> {
     // A partition without a leader cannot answer.
     let led: Vec<TopicPartition> = topic
@@ -231,6 +239,8 @@ pub(crate) async fn partitions(
             true => ends.errors.get(&at).map(name_of),
             false => Some(partition.error.name().to_owned()),
         };
+        let is_damaged = health::is_damaged(damaged, topic, *number);
+        let error = error.or_else(|| is_damaged.then(|| "damaged".to_owned()));
         let ends = ends.found.get(&at);
         DescribedPartition {
             partition: *number,

@@ -9,11 +9,12 @@ use serde_json::{Value, json};
 
 use super::cluster::sizes;
 use super::{Answer, Call};
+use crate::commands::cluster::health::is_damaged;
 use crate::commands::topic::show::replication;
 use crate::commands::{config, topic};
 use crate::exit::Tally;
 use crate::http::console::problem::{Attempt as _, Problem};
-use crate::http::overview::under_replicated;
+use crate::http::overview::{damaged, under_replicated};
 use crate::range;
 
 pub(in crate::http::console) async fn find(
@@ -44,6 +45,7 @@ pub(super) async fn list(Call { admin, node, .. }: Call<'_>) -> Answer {
         *records += ends.end - ends.start;
     }
     let sizes = sizes(admin, None).await;
+    let damaged = damaged(&node.monitor).await;
     let (image, history) = (node.monitor.image(), node.history.read().await);
     let rows = topics.iter().map(|topic| {
         let (name, partitions) = (topic.name.as_str(), || topic.partitions.values());
@@ -55,6 +57,7 @@ pub(super) async fn list(Call { admin, node, .. }: Call<'_>) -> Answer {
             "replication_factor": replication(topic),
             "under_replicated": under_replicated(&image, topic),
             "leaderless": partitions().filter(|it| it.leader < 0).count(),
+            "damaged": topic.partitions.keys().filter(|it| is_damaged(&damaged, topic, **it)).count(),
             "records": counts.map(|it| it.1),
             "bytes": sizes.get(name).map(|it| it.values().sum::<i64>()),
             "rate": history.last_rates.get(&topic.id),
@@ -66,7 +69,8 @@ pub(super) async fn list(Call { admin, node, .. }: Call<'_>) -> Answer {
 pub(super) async fn show(call: Call<'_>) -> Answer {
     let name = call.text("topic")?;
     let topic = find(call.admin, &name).await?;
-    let partitions = topic::show::partitions(call.admin, &topic).await;
+    let damaged = damaged(&call.node.monitor).await;
+    let partitions = topic::show::partitions(call.admin, &topic, &damaged).await;
     let sizes = sizes(call.admin, Some(&topic::partitions_of(&topic, &[])?)).await;
     let partitions = partitions.iter().map(|it| {
         let mut row = json!(it);

@@ -7,8 +7,9 @@ use client::{Admin, Isolation, TopicPartition};
 use env_tokio::TokioEnv;
 use records::{Batch, BatchError, BatchHeader, RecordView, RecordViews};
 use serde_json::{Value, json};
-use types::Offset;
+use types::{ErrorCode, Offset};
 
+use crate::exit::Failure;
 use crate::formats::to_base64;
 use crate::http::console::problem::{Attempt as _, Problem};
 use crate::http::message::Status;
@@ -81,7 +82,14 @@ impl<'a> Reader<'a> {
                 fetch_bytes as i32,
                 deadline,
             );
-            let peeked = peeked.await.when(&what)?;
+            let peeked = match peeked.await {
+                Err(error) if error.code() == Some(ErrorCode::CORRUPT_MESSAGE) => {
+                    let others = "to see the other records, choose \"From an offset\": \"Newest\" with an offset before \
+                                  the damage, or \"Oldest\" with one after it";
+                    return Err(Failure::damaged(at, range.start, others).into());
+                }
+                other => other.when(&what)?,
+            };
             let mut decompressed = 0;
             for batch in peeked
                 .batches
