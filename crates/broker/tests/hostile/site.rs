@@ -38,6 +38,8 @@ pub struct Site {
 pub fn limits() -> Limits {
     Limits {
         disk_reserve_bytes: 1 << 20,
+        // The stories read and damage what is durable in segments.
+        journal_bytes: 0,
         ..Limits::default()
     }
 }
