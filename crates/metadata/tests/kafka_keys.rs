@@ -38,6 +38,7 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.disk.reserve.bytes",
     "ottla.flight.recorder.bytes",
     "ottla.http.listener",
+    "ottla.disk.journal.bytes",
     "ottla.log.cache.bytes",
     "ottla.log.level",
     "ottla.security.strict",
