@@ -342,7 +342,9 @@ impl Inner {
                     })
             }
             Fault::ElectUncleanly => {
-                self.may_be_unclean(at) || !self.nodes.values().all(Node::has_good_disk)
+                // The last candidate can have stopped before it created the log (decision 18).
+                let is_empty = self.registers.get(&at).map_or(0, Register::committed_end) == 0;
+                is_empty || self.may_be_unclean(at) || !self.nodes.values().all(Node::has_good_disk)
             }
             Fault::HideDecision => self.damage_of(METADATA).any,
         }
