@@ -130,7 +130,9 @@ const NEEDS: &[(&str, Need)] = &[
         "bench consume --c",
         Instead("consume", "consume -d 200ms --fill 1MB"),
     ),
-    ("bench e2e", Instead("h e2e", "h e2e -d 200ms")),
+    ("bench e2e --", Instead("h e2e", "h e2e -d 200ms")),
+    ("bench e2e\n", Instead("h e2e", "h e2e -d 200ms")),
+    ("-d 1h -p 64", Instead("-d 1h -p 64", "-d 200ms -p 4")),
     (
         "bench mixed",
         Instead("h mixed", "h mixed -d 200ms --fill 1MB"),
