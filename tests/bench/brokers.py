@@ -3,6 +3,7 @@
 import argparse
 import os
 import platform
+import shutil
 import socket
 import subprocess
 import time
@@ -49,6 +50,19 @@ def free_ports(count, lowest):
             return True
 
     return next(first for first in range(lowest, 32000) if all(map(is_free, range(first, first + count))))
+
+
+def wait_for_the_disk(folder):
+    """A run leaves pages to write and files to delete. The syncs of the next run would wait for them."""
+    free = None
+    # Other programs can change the free space all the time.
+    for _ in range(20):
+        os.sync()
+        before, free = free, shutil.disk_usage(folder).free
+        if before is not None and abs(free - before) < 2**20:
+            return
+        # Kafka deletes its files after a second.
+        time.sleep(1.2)
 
 
 def stat(pid, number):

@@ -12,7 +12,7 @@ from pathlib import Path
 from statistics import median
 
 sys.dont_write_bytecode = True
-from brokers import parser_with_sides, plain_environment, sides_of  # noqa: E402
+from brokers import parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
 from rows import PEAK, READ, ROWS, WRITTEN  # noqa: E402
 
 
@@ -43,6 +43,7 @@ def measure(args, row, side):
         command += ["-r", str(args.nodes), "-c", "min.insync.replicas=2"]
     command += ["-b", side.address, "--pid", ",".join(map(str, side.pids)), "--label", side.name]
     command += ["--timeout", "60s", "--output", "json"]
+    wait_for_the_disk(side.folder)
     done = subprocess.run(command, env=plain_environment(), capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise SystemExit(f"{row.name} on {side.name}: {done.stderr}")
