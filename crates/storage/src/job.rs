@@ -197,10 +197,12 @@ impl Shortage {
 }
 
 impl Failure {
+    /// The error does not keep `kind`: a full disk would look as if it stayed full.
     pub(crate) fn of_earlier_sync(kind: io::ErrorKind) -> Failure {
+        let text = format!("an earlier sync has failed ({kind}): restart the node");
         Failure {
             fence: true,
-            error: io::Error::new(kind, "an earlier sync has failed: restart the node"),
+            error: io::Error::other(text),
             what: "syncing batches",
         }
     }

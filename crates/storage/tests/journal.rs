@@ -142,6 +142,25 @@ fn a_stop_leaves_no_journal() {
 }
 
 #[test]
+fn many_logs_settle_in_turns_before_the_journal_is_deleted() {
+    let (mut node, story) = (Node::start_with(empty(), 1 << 20), &mut Story::default());
+    let mut logs: Vec<_> = (0..70).map(|it| node.open(it, story)).collect();
+    for log in &mut logs {
+        node.write(log, 100, story);
+    }
+    node.sync(&mut logs);
+    assert_eq!(journals(&node.disk).len(), 1);
+    node.logs.set_full(0, true);
+    node.run_writer();
+    assert!(journals(&node.disk).is_empty());
+    let node = Node::start(node.lose_power());
+    for partition in 0..70 {
+        let log = node.try_open(partition).unwrap();
+        assert_eq!(log.log_end_offset(), NextOffset(2));
+    }
+}
+
+#[test]
 fn a_full_disk_gets_the_space_back() {
     let (mut node, mut log, mut story) = unsettled();
     node.logs.set_full(0, true);

@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::pool::Pool;
 
 const STEP_BYTES: u64 = 8 << 20;
-/// Each file that waits is open. Further ones are freed at once.
+/// Each file that waits is open, and so is its directory. Further ones are freed at once.
 const FILES_MAX: usize = 64;
 /// With less free space than this, getting space is more urgent than latency.
 const FREE_BYTES_MIN: u64 = 1 << 30;
@@ -49,17 +49,19 @@ impl Reclaimer {
     ) -> io::Result<()> {
         let held = self.hold(path);
         unlink()?;
-        if let Some((file, permit)) = held {
+        if let Some((file, dir, permit)) = held {
             self.pool.push(Box::new(move || {
-                // After an error, closing the file frees the rest.
-                let _ = shrink(&file);
-                drop((file, permit));
+                // A power loss must not bring the name back with a shorter file. After an error,
+                // closing the file frees the rest.
+                let _ = dir.sync_all().and_then(|()| shrink(&file));
+                drop((file, dir, permit));
             }));
         }
         Ok(())
     }
 
-    fn hold(&self, path: &Path) -> Option<(File, OwnedSemaphorePermit)> {
+    /// Opens the file and its directory.
+    fn hold(&self, path: &Path) -> Option<(File, File, OwnedSemaphorePermit)> {
         let meta = std::fs::symlink_metadata(path).ok()?;
         if !meta.is_file() || meta.len() <= STEP_BYTES {
             return None;
@@ -69,7 +71,8 @@ impl Reclaimer {
             return None;
         }
         let permit = Arc::clone(&self.room).try_acquire_owned().ok()?;
-        Some((File::options().write(true).open(path).ok()?, permit))
+        let file = File::options().write(true).open(path).ok()?;
+        Some((file, File::open(path.with_file_name(".")).ok()?, permit))
     }
 }
 

@@ -28,6 +28,8 @@ use crate::tail::BLOCK;
 
 /// Logs settle after this time, or when half of the ring is in use.
 const SETTLE_MS: i64 = 30_000;
+/// So many logs settle at once. Other syncs wait behind theirs, also those of the journal.
+const SETTLING_MAX: usize = 32;
 /// How long to wait after a failure.
 const RETRY_MS: i64 = 5_000;
 const RING_BYTES_MIN: u64 = 8 * BLOCK as u64;
@@ -236,8 +238,11 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         if !logs.is_empty() && mutant!("JRN-reuse") {
             logs.clear();
         }
-        let results = join_all(logs.into_iter().map(|log| self.journal.settle(log))).await;
-        let is_settled = results.iter().all(Result::is_ok);
+        let mut is_settled = true;
+        for some in logs.chunks(SETTLING_MAX) {
+            let results = join_all(some.iter().map(|log| self.journal.settle(*log))).await;
+            is_settled &= results.iter().all(Result::is_ok);
+        }
         if is_settled {
             self.settled.fetch_max(head, Ordering::SeqCst);
         }

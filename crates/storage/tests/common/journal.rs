@@ -53,7 +53,7 @@ impl Node {
         Node::start_with(disk, JOURNAL_BYTES)
     }
 
-    fn start_with(disk: MemDisk, journal_bytes: u64) -> Node {
+    pub fn start_with(disk: MemDisk, journal_bytes: u64) -> Node {
         let logs = Logs::new(disk.clone(), "/data".into(), 1000);
         let id = Uuid(u128::from(disk.calls()).to_be_bytes());
         let (stop, mut stopped) = env::watch::channel(());
@@ -265,14 +265,15 @@ pub fn a_failed_sync_is_not_forgotten() {
     node.disk.fail(Some(Fail {
         from: 0,
         count: u64::MAX,
-        kind: ErrorKind::Other,
+        kind: ErrorKind::StorageFull,
         partial: false,
         only: Some("sync"),
     }));
     assert!(flush(&mut log, true).unwrap().error.is_some());
     node.disk.fail(None);
     drop(log);
-    assert!(node.try_open(0).is_err());
+    // The node would wait for space, which does not help.
+    assert!(node.try_open(0).is_err_and(|error| !error.is_full()));
     let disk = node.disk.clone();
     node.stop();
     assert_complete(&disk, &story);
