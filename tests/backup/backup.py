@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Backups in real object storage (SeaweedFS), and restores under faults. crates/server/tests/backup.rs has the rest.
+"""Backups in real object storage (SeaweedFS), and restores under faults. crates/server/tests/backup has the rest.
 
   backup.py [--kafka]       with --kafka: only from and to a node of Apache Kafka
 """

@@ -10,7 +10,8 @@ use sha2::{Digest, Sha256};
 use types::{Offset, TimestampMs};
 
 use crate::common::Node;
-use crate::{Gate, Site, expect_said, read_request};
+use crate::gate::{Gate, read_request};
+use crate::site::{Site, expect_said};
 
 #[test]
 fn batches_that_cannot_be_decoded_are_named_and_harm_nothing_else() {

@@ -1,0 +1,99 @@
+//! Stops a backup at a chosen request.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use protocol::ApiKey;
+
+use crate::common::{Node, Ran, TempDir};
+use crate::site::{Site, small};
+
+pub const FIRST_FETCH: &[ApiKey] = &[ApiKey::LIST_GROUPS, ApiKey::FETCH];
+
+/// A proxy before the old node. It stops `backup create` at a chosen request, while the cluster changes.
+pub struct Gate {
+    /// The APIs that have yet to be seen, in this order, and whom to tell then.
+    awaited: Arc<Mutex<(Vec<ApiKey>, Sender<Sender<()>>)>>,
+    stopped: Receiver<Sender<()>>,
+}
+
+impl Gate {
+    pub fn new() -> (Site, Gate) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let mut old = Node::start_with(|command| {
+            small(command);
+            command.arg(format!("-Xadvertised.listeners=PLAINTEXT://{address}"));
+        });
+        let behind = std::mem::replace(&mut old.bootstrap, address);
+        let (tell, stopped) = channel();
+        let awaited = Arc::new(Mutex::new((Vec::new(), tell)));
+        let gate = Gate {
+            awaited: awaited.clone(),
+            stopped,
+        };
+        thread::spawn(move || {
+            for mut client in listener.incoming().flatten() {
+                let Ok(mut node) = TcpStream::connect(&behind) else {
+                    return;
+                };
+                let (mut answers, mut back) =
+                    (node.try_clone().unwrap(), client.try_clone().unwrap());
+                thread::spawn(move || {
+                    (
+                        io::copy(&mut answers, &mut back),
+                        back.shutdown(Shutdown::Both),
+                    )
+                });
+                let awaited = awaited.clone();
+                thread::spawn(move || {
+                    while let Ok(request) = read_request(&mut client) {
+                        if request[14..].starts_with(b"gated") {
+                            let (apis, tell) = &mut *awaited.lock().unwrap();
+                            let is_it = |api: &mut ApiKey| request[4..6] == api.0.to_be_bytes();
+                            if apis.pop_if(is_it).is_some() && apis.is_empty() {
+                                let (go, wait) = channel();
+                                tell.send(go).unwrap();
+                                let _ = wait.recv();
+                            }
+                        }
+                        let _ = node.write_all(&request);
+                    }
+                    node.shutdown(Shutdown::Both)
+                });
+            }
+        });
+        let (new, dir) = (Node::start_with(small), TempDir::new());
+        (Site { old, new, dir }, gate)
+    }
+
+    /// Makes a backup, and runs `script` just before the last of these requests.
+    #[track_caller]
+    pub fn back_up(&self, site: &Site, apis: &[ApiKey], script: &str) -> Ran {
+        self.awaited.lock().unwrap().0 = apis.iter().rev().copied().collect();
+        thread::scope(|scope| {
+            let created =
+                scope.spawn(|| site.run(&site.old, "ottla backup create b --client-id gated"));
+            let go = self
+                .stopped
+                .recv_timeout(std::time::Duration::from_secs(200))
+                .unwrap();
+            site.on_old(script);
+            drop(go);
+            created.join().unwrap()
+        })
+    }
+}
+
+/// With its size.
+pub fn read_request(client: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut size = [0; 4];
+    client.read_exact(&mut size)?;
+    let mut request = size.to_vec();
+    request.resize(4 + u32::from_be_bytes(size) as usize, 0);
+    client.read_exact(&mut request[4..])?;
+    Ok(request)
+}

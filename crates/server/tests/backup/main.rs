@@ -1,0 +1,21 @@
+//! Backups in a folder, between real nodes. `tests/backup` has object storage and a failing cluster.
+
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    reason = "tests of the program: processes, files and pipes of the operating system"
+)]
+
+#[path = "../common/mod.rs"]
+mod common;
+mod gate;
+mod site;
+
+mod changes;
+mod losses;
+mod nodes;
+mod restore;
+mod series;
+mod settings;
+mod transactions;
