@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use types::{Offset, TimestampMs};
 
 use crate::common::Node;
-use crate::gate::{Gate, read_request};
+use crate::gate::{Gate, read_message};
 use crate::site::{Site, expect_said};
 
 #[test]
@@ -180,5 +180,5 @@ fn produce_batch(node: &Node, batch: &[u8]) {
     let mut stream = TcpStream::connect(&node.bootstrap).unwrap();
     let request = [&start[..], partition, &sized(batch)].concat();
     stream.write_all(&sized(&request)).unwrap();
-    assert_eq!(read_request(&mut stream).unwrap()[23..25], [0, 0]);
+    assert_eq!(read_message(&mut stream).unwrap()[23..25], [0, 0]);
 }

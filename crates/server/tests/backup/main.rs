@@ -13,6 +13,7 @@ mod gate;
 mod site;
 
 mod changes;
+mod damage;
 mod losses;
 mod nodes;
 mod restore;

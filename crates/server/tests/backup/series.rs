@@ -80,12 +80,17 @@ fn a_log_that_was_replaced_is_copied_again() {
         "seq 4 6 | ottla produce t
         ottla topic delete again --yes; ottla topic create again; seq 11 15 | ottla produce again",
     );
+    let advice = format!("`--id {}`", site.newest_id());
+    let created = site.run(&site.old, "ottla backup create b");
+    assert!(created.stderr.contains("topic again was deleted"));
     expect_said(
-        site.run(&site.old, "ottla backup create b"),
-        0,
-        "topic again was deleted",
+        created,
+        3,
+        "t-0 that the cluster has lost through a truncation",
     );
-    site.run(&site.new, "ottla backup restore b").expect(0);
+    expect_said(site.run(&site.new, "ottla backup restore b"), 3, &advice);
+    // Only one backup reports it.
+    site.back_up();
     assert_eq!(site.expect_same_records("t"), 6);
     assert_eq!(site.expect_same_records("again"), 5);
 }

@@ -76,6 +76,11 @@ impl Site {
         created.json()["written_bytes"].as_u64().unwrap()
     }
 
+    pub fn newest_id(&self) -> String {
+        let newest = self.files("backups").into_iter().max().unwrap();
+        newest.file_stem().unwrap().to_str().unwrap().to_owned()
+    }
+
     pub fn files(&self, folder: &str) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.dir.join("b").join(folder)).unwrap();
         entries.map(|it| it.unwrap().path()).collect()

@@ -25,7 +25,7 @@ use super::manifest::{
 use super::restore::is_loading;
 use super::store::{Location, Store};
 use super::stored::Listed;
-use super::{Part, leader, moment};
+use super::{Part, leader, moment, older};
 use crate::completion;
 use crate::connect::{self, Connect};
 use crate::exit::{Exit, Failure};
@@ -178,6 +178,8 @@ async fn create(
         "no backup was made: all topics were deleted meanwhile"
     );
     manifest.losses = expected.losses(&mut manifest);
+    let elsewhere = older::losses(admin, store, &ids, &manifest).await?;
+    manifest.losses.extend(elsewhere);
     let present = manifest::check_present(store, manifest.chunks()).await;
     present.context("no backup was made (has `ottla backup prune` run meanwhile?)")?;
     let id = manifest.save(store, ids.last()).await?;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use env::{Either, race};
@@ -20,6 +20,7 @@ use super::manifest::{BATCH_BYTES_MAX, CHUNKS, Chunk, Partition, Topic, decode, 
 use super::store::Store;
 use super::{in_parallel, leader};
 use crate::exit::Failure;
+use crate::output::tell;
 use crate::progress::Progress;
 
 const CHUNK_BYTES: usize = 16 << 20;
@@ -157,23 +158,15 @@ impl Download<'_> {
         if let Some(previous) = source.previous
             && self.is_usable(previous, start, end)
             && has_same_end(admin, source, previous).await?
+            && let Ok(rest) = (self.rest_of_cut_chunk(previous, start).await)
+                .inspect_err(|error| tell!("{error:#}; {} is copied again", source.at))
         {
-            // A chunk must not have deleted records, so the rest of the first one is read again.
-            let mut chunks = previous.chunks.iter();
-            if let Some(cut) = chunks.find(|it| it.start < start && start < it.end)
-                && !(self.extend(admin, source, &mut partition, cut.end).await?
-                    && partition.end == cut.end)
-            {
-                return Ok(None);
-            }
+            partition.chunks.extend(rest);
             let whole = previous.chunks.iter().filter(|it| it.start >= start);
             partition.chunks.extend(whole.cloned());
             let unreadable = previous.unreadable.iter().flatten();
-            let unreadable = unreadable.filter(|it| it.end > partition.end).cloned();
-            partition
-                .unreadable
-                .get_or_insert_default()
-                .extend(unreadable);
+            let unreadable = unreadable.filter(|it| it.end > start);
+            partition.unreadable = Some(unreadable.map(|it| it.start.max(start)..it.end).collect());
             (partition.end, partition.last_epoch) = (previous.end, previous.last_epoch);
             partition.last_crc = previous.last_crc;
         }
@@ -187,6 +180,23 @@ impl Download<'_> {
             && previous.end <= end
             && previous.unreadable.is_some()
             && needed.all(|it| self.stored.borrow().contains(&it.name()))
+    }
+
+    /// A chunk must not have deleted records, so the one in which the log now starts is written again. Its records
+    /// come from its file, because the broker's copy may be damaged by now.
+    async fn rest_of_cut_chunk(&self, previous: &Partition, start: i64) -> Result<Option<Chunk>> {
+        let mut chunks = previous.chunks.iter();
+        let Some(cut) = chunks.find(|it| it.start < start && start < it.end) else {
+            return Ok(None);
+        };
+        let mut batches = Vec::new();
+        for batch in Batches::new(cut.load(self.store).await?) {
+            batches.extend(starting_at(batch?, start)?);
+        }
+        if batches.is_empty() {
+            return Ok(None);
+        }
+        self.save(&batches, start..cut.end).await.map(Some)
     }
 
     /// Adds the records up to `end`, or up to a damaged batch. Returns whether the log still fits to `partition`.
@@ -221,11 +231,11 @@ impl Download<'_> {
                 size += bytes;
                 batches.push(batch);
             }
-            ensure!(
-                partition.end >= end || partition.end > position.0,
-                "the leader sends no whole batch at offset {}",
-                position.0
-            );
+            // Apache Kafka sends a damaged batch without an error.
+            if partition.end == position.0 {
+                partition.missed_end = Some(end);
+                break;
+            }
             if size >= CHUNK_BYTES {
                 let chunk = self.save(&batches, chunk_start..partition.end).await?;
                 partition.chunks.push(chunk);
@@ -269,18 +279,21 @@ async fn has_same_end(
 ) -> Result<bool> {
     let (partition, last) = ((&source.at, source.topic_id), previous.end - 1);
     let batch = match leader::fetch(admin, partition, (last, -1), previous.end).await {
-        Ok(data) => Batch::parse(&data.records.unwrap_or_default().into_bytes())?,
+        Ok(data) => Batch::parse(&data.records.unwrap_or_default().into_bytes()),
         Err(error) => match error.code() {
             Some(ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::CORRUPT_MESSAGE) => return Ok(false),
             _ => bail!(Failure::client("reading", &error)),
         },
     };
-    let it = batch.header();
-    Ok((it.last_offset().0, it.leader_epoch.0, it.crc)
-        == (last, previous.last_epoch, previous.last_crc))
+    Ok(batch.is_ok_and(|batch| {
+        let it = batch.header();
+        (it.last_offset().0, it.leader_epoch.0, it.crc)
+            == (last, previous.last_epoch, previous.last_crc)
+    }))
 }
 
-/// The batches before `end` with records that a `read_committed` consumer gets. Advances the end of `partition`.
+/// The batches before `end` with records that a `read_committed` consumer gets. Advances the end of `partition`, but
+/// not past a batch that is cut off or damaged.
 ///
 /// Compaction removes a record for a newer one, which can lie after `end`. Without that one the key would be missing.
 /// So a gap in a compacted log moves `end` to the last stable offset.
@@ -296,8 +309,10 @@ fn committed(
     let mut batches = Vec::new();
     for batch in Batches::new(data.records.unwrap_or_default().into_bytes()) {
         let batch = match batch {
-            Err(BatchError::Truncated { .. }) => break,
-            batch => batch?,
+            Ok(batch) if batch.verify_crc().is_ok() => batch,
+            // These are Kafka's old formats, and no damage.
+            Err(error @ BatchError::UnsupportedMagic(0 | 1)) => bail!(error),
+            _ => break,
         };
         let (header, from) = (*batch.header(), partition.end);
         let (first, last) = (header.base_offset.0, header.last_offset().0);
@@ -309,7 +324,6 @@ fn committed(
             partition.end = from.max(*end);
             break;
         }
-        batch.verify_crc()?;
         while let Some(transaction) = aborted.pop_if(|it| it.first_offset <= last) {
             aborting.insert(transaction.producer_id);
         }
@@ -336,18 +350,22 @@ fn committed(
                 .push(first.max(from)..last + 1);
             continue;
         }
-        if first >= from {
-            batches.push(batch);
-            continue;
-        }
-        // The log starts within this batch.
-        match retain(&batch, None, BATCH_BYTES_MAX, |offset, _| offset.0 >= from)? {
-            Filtered::Unchanged => batches.push(batch),
-            Filtered::Rebuilt(bytes) => batches.push(Batch::parse(&bytes)?),
-            Filtered::Empty => {}
-        }
+        batches.extend(starting_at(batch, from)?);
     }
     Ok(batches)
+}
+
+/// The batch without its records before `from`. A log can start within a batch.
+fn starting_at(batch: Batch, from: i64) -> Result<Option<Batch>> {
+    if batch.header().base_offset.0 >= from {
+        return Ok(Some(batch));
+    }
+    let filtered = retain(&batch, None, BATCH_BYTES_MAX, |offset, _| offset.0 >= from)?;
+    Ok(match filtered {
+        Filtered::Unchanged => Some(batch),
+        Filtered::Rebuilt(bytes) => Some(Batch::parse(&bytes)?),
+        Filtered::Empty => None,
+    })
 }
 
 fn is_abort(marker: &Batch) -> Result<bool> {

@@ -2,6 +2,7 @@
 //!
 //! The cluster changes under `create`, and the steps of `create` go on with what is left. They report nothing. At the
 //! end, [`Expected::losses`] compares the backup with what it should have, and the manifest stores the differences.
+//! [`super::older`] adds the records that only an older backup has.
 //! Each command that makes or reads the backup ends with the code from [`report`].
 //!
 //! A topic that was deleted between two backups is no loss. `create` mentions it once, and stores nothing about it.
@@ -22,6 +23,9 @@ pub(super) struct Loss {
     pub topic: String,
     /// What is missing, why, and what to do next.
     pub message: String,
+    /// The id of an older backup that has missing records. `prune` keeps it as long as this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub older: Option<String>,
 }
 
 /// What `create` has seen before it copies the records.
@@ -188,8 +192,15 @@ impl Expected {
             }
             if let Some(end) = saved.missed_end {
                 messages.push(format!(
-                    "offsets {0} to {1} of {at} are left out, because the broker's copy is damaged at offset {0}; keep \
-                     your older backups, and run `ottla cluster health`",
+                    "offsets {0} to {1} of {at} are left out, because the broker's copy is damaged at offset {0}; run \
+                     `ottla cluster health`",
+                    saved.end,
+                    end - 1
+                ));
+            } else if let Some(end) = self.ends.get(&at).filter(|end| saved.end < **end) {
+                messages.push(format!(
+                    "offsets {} to {} of {at} are left out, because the log was truncated during the backup; make \
+                     another backup",
                     saved.end,
                     end - 1
                 ));
@@ -212,8 +223,23 @@ impl Expected {
 
 impl Loss {
     fn new(topic: &str, message: String) -> Loss {
-        let topic = topic.to_owned();
-        Loss { topic, message }
+        Loss {
+            topic: topic.to_owned(),
+            message,
+            older: None,
+        }
+    }
+
+    pub fn in_older_backup(at: &TopicPartition, id: &str, is_damaged: bool) -> Loss {
+        let cause = if is_damaged { "damage" } else { "a truncation" };
+        let message = format!(
+            "an older backup has records of {at} that the cluster has lost through {cause}; restore them under another \
+             name with `--id {id}`, before `prune` deletes both backups"
+        );
+        Loss {
+            older: Some(id.to_owned()),
+            ..Loss::new(&at.topic, message)
+        }
     }
 
     /// `partition` is `TOPIC-NUMBER`.

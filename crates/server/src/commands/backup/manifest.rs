@@ -73,7 +73,7 @@ pub(super) struct Partition {
     /// The offsets of batches that cannot be decoded. `None` in old manifests: their chunks can have such batches, and
     /// count their records.
     pub unreadable: Option<Vec<Range<i64>>>,
-    /// Where the copy should have ended, if the leader could not read the batch at `end`. Only `create` needs it.
+    /// Where the copy should have ended, if the batch at `end` is damaged. Only `create` needs it.
     #[serde(skip)]
     pub missed_end: Option<i64>,
 }

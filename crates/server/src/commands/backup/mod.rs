@@ -10,6 +10,7 @@ mod loss;
 mod manifest;
 mod moment;
 mod offset_map;
+mod older;
 mod restore;
 mod s3;
 mod store;

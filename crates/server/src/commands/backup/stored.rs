@@ -44,6 +44,8 @@ pub(super) struct Verify {
 
 /// Delete old backups, and the records that no other backup has.
 ///
+/// An old backup stays as long as a newer one names it for records that the cluster has lost.
+///
 /// Do not run it while `backup create` writes to the same location.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -90,7 +92,7 @@ rows! {
         records: u64 => "RECORDS",
         /// Whether a restore gives each record the offset that it had.
         same_offsets: bool => "SAME-OFFSETS",
-        /// Whether all records are there and can be read.
+        /// Whether all its files can be read, and `backup create` has reported no loss for it.
         intact: bool => "INTACT",
     }
 }
@@ -140,14 +142,15 @@ pub(super) fn verify(args: &Verify, output: Output) -> Result<Exit> {
         tell!("backup {id}");
         let exit = loss::report(&manifest.losses);
         let (mut rows, mut progress) = (Vec::new(), Progress::new("checked", false));
+        let mut are_files_intact = true;
         for (name, topic) in &manifest.topics {
-            let mut intact = true;
+            let mut intact = manifest.losses.iter().all(|it| it.topic != *name);
             for (number, partition) in topic.partitions.iter().enumerate() {
                 for chunk in &partition.chunks {
                     if let Err(error) = verify_chunk(&store, chunk).await {
                         let (name, first, last) = (printable(name), chunk.start, chunk.end - 1);
                         tell!("ottla: {name}-{number}, offsets {first} to {last}: {error:#}");
-                        intact = false;
+                        (intact, are_files_intact) = (false, false);
                     }
                     progress.add(chunk.records, chunk.bytes);
                 }
@@ -162,7 +165,7 @@ pub(super) fn verify(args: &Verify, output: Output) -> Result<Exit> {
         }
         drop(progress);
         output::list(output, &rows)?;
-        if rows.iter().all(|it| it.intact) {
+        if are_files_intact {
             return Ok(exit);
         }
         tell!("next: `ottla backup create {store} --full` makes a new backup without these files");
@@ -192,20 +195,29 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
     let store = args.location.open_existing()?;
     connect::run(None, async |_, deadline| {
         let ids = Manifest::ids(&store).await?;
-        let (old, kept) = ids.split_at(ids.len().saturating_sub(args.keep.try_into()?));
+        let keep = usize::try_from(args.keep)?;
         let mut unused = BTreeSet::from_iter(store.list(CHUNKS).await?);
         // Without any backup, the files are those of a first `create` that can still go on.
-        unused.retain(|name| Chunk::is_name(name) && !kept.is_empty());
-        let mut is_safe = old.is_empty();
-        let mut topic_ids = BTreeSet::new();
-        for id in kept {
+        unused.retain(|name| Chunk::is_name(name) && !ids.is_empty());
+        let mut is_safe = ids.len() <= keep;
+        let (mut old, mut named, mut topic_ids) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        for (age, id) in ids.iter().rev().enumerate() {
+            if age >= keep {
+                if !named.contains(id) {
+                    old.insert(0, id);
+                    continue;
+                }
+                tell!("backup {id} stays: it has records that a newer one lacks");
+            }
             let manifest = Manifest::load(&store, id).await;
             let manifest = manifest
                 .context("nothing is deleted, because a backup that stays cannot be read")?;
             for chunk in manifest.chunks() {
                 unused.remove(&chunk.name());
             }
-            is_safe = is_safe || check_present(&store, manifest.chunks()).await.is_ok();
+            is_safe =
+                is_safe || age < keep && check_present(&store, manifest.chunks()).await.is_ok();
+            named.extend(manifest.losses.into_iter().filter_map(|it| it.older));
             topic_ids.extend(manifest.topics.into_values().map(|it| it.id));
         }
         ensure!(
@@ -213,9 +225,17 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
             "nothing is deleted, because each backup that stays lacks a file\nnext: make a new backup first"
         );
         let mut rows = Vec::new();
-        for id in old {
+        for &id in &old {
             match Manifest::load(&store, id).await {
                 Ok(manifest) => {
+                    for loss in &manifest.losses {
+                        if let Some(older) = loss.older.as_ref().filter(|it| old.contains(it)) {
+                            let name = printable(&loss.topic);
+                            tell!(
+                                "warning: backup {older} may have the last copy of some records of topic {name}"
+                            );
+                        }
+                    }
                     for (name, topic) in &manifest.topics {
                         if topic_ids.insert(topic.id.clone()) {
                             let name = printable(name);
@@ -242,7 +262,7 @@ pub(super) fn prune(args: &Prune, output: Output) -> Result<Exit> {
             );
         } else if args.consent.to(&plan, deadline).await? {
             // If this is interrupted, each backup that is left is complete, and the next run finds the other files.
-            for id in old {
+            for id in &old {
                 Manifest::delete(&store, id).await?;
             }
             let files = counted(unused.len(), "file");
