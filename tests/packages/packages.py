@@ -27,11 +27,14 @@ def archive(site):
     site.run("cat usr/share/doc/ottla/NOTICE.crates", "Tokio Contributors")
     site.run(f"diff -r usr/share/ottla/monitoring {ROOT}/crates/server/dist/monitoring")
     site.run("source usr/share/bash-completion/completions/ottla; complete -p ottla")
+    pages(site.folder / "usr")
 
 
 def package(site):
     site.run("dpkg-deb --raw-extract out/*.deb root; for script in root/DEBIAN/p*; do sh -n $script; done")
     unit = dict(re.findall(r"^(\w+)=(.*)", site.read("root/lib/systemd/system/ottla.service"), re.M))
+    pages(site.folder / "root/usr")
+    site.run("ls root" + unit["Documentation"].split("file:")[1])
     command = re.sub(r"(^| )/", r"\1root/", unit["ExecStart"])
     file = "root" + site.read("root/DEBIAN/conffiles").strip()
     site.run(f"stat -c %a {file}", "640")
@@ -57,6 +60,7 @@ def image(site):
     site.run(f"tar -tvf {layer} .{config['WorkingDir']}", config["User"].replace(":", "/"))
     site.run(f"mkdir root; tar --no-same-owner -xf {layer} -C root")
     root = site.folder / "root"
+    assert (root / "usr/share/doc/ottla/copyright").exists() and not list(root.rglob("*.md")), "the image has licences and no docs"
     program, *args = config["Entrypoint"] + config["Cmd"]
     if loader := list(root.glob("lib*/ld-linux*")):
         loader += ["--library-path", ":".join({str(file.parent) for file in root.rglob("lib*.so*")})]
@@ -70,6 +74,20 @@ def image(site):
     serve(site, [*loader, f"{root}{program}", *args], env, f"root{config['WorkingDir']}")
     [volume] = config["Volumes"]
     site.run(f"ls root{volume}/data/meta.properties")
+
+
+def pages(usr):
+    """The pages that the program and the alerts name are there, and all links lead to packed files."""
+    doc = usr / "share/doc/ottla"
+    for file in "bin/ottla", "share/ottla/monitoring/alerts.yaml":
+        named = set(re.findall(rb"docs/operating/[\w-]+\.md", (usr / file).read_bytes()))
+        missing = [name for name in named if not (doc / name.decode()).exists()]
+        assert named and not missing, f"{file} names {missing or 'no page'}"
+    for page in doc.rglob("*.md"):
+        for link in re.findall(r"\]\((?!\w+://)([^)#]+)", page.read_text()):
+            assert (page.parent / link).exists(), f"{page}: ({link}) leads nowhere"
+    assert "](../../crates/server/dist/compose/one-node/compose.yaml)" in (doc / "docs/operating/install.md").read_text()
+    assert "(`sim/launchers/ottla_cluster.py` in the sources)" in (doc / "docs/operating/testing.md").read_text()
 
 
 def serve(site, command, env, folder="."):

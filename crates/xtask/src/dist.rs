@@ -5,6 +5,7 @@ mod architecture;
 mod debian;
 mod image;
 mod notices;
+mod pages;
 
 use std::fs;
 use std::path::{Path, PathBuf, absolute};
@@ -88,6 +89,7 @@ fn install(stage: &Stage, root: &Path) -> Result<()> {
     }
     stage.run("mkdir usr/share/ottla")?;
     stage.run("cp -r source/monitoring usr/share/ottla")?;
+    pages::install(stage, root)?;
     notices::install(stage, root)
 }
 

@@ -160,7 +160,7 @@ fn links(root: &Path, known: &Tree, file: &str, text: &str, problems: &mut Vec<S
 }
 
 /// Converts a relative path in `file` into a path from the root.
-fn resolve(file: &str, path: &str) -> String {
+pub(crate) fn resolve(file: &str, path: &str) -> String {
     let mut parts: Vec<&str> = file.split('/').collect();
     parts.pop();
     for part in path.split('/') {

@@ -59,7 +59,8 @@ pub(super) fn pack(stage: &Stage) -> Result<String> {
 
 fn layer(stage: &Stage) -> Result<Blob> {
     stage.run("mkdir -p image/var/lib volume/var/lib/ottla")?;
-    stage.run("cp -r --parents usr/bin usr/share/doc image")?;
+    let files = "usr/bin usr/share/doc/ottla -maxdepth 1 -type f ! -name README.md";
+    stage.run(&format!("find {files} -exec cp --parents -t image {{}} +"))?;
     if !stage.is_static()? {
         let words = stage.run("ldd usr/bin/ottla")?;
         for library in words.split_whitespace().filter(|it| it.starts_with('/')) {
