@@ -1,0 +1,96 @@
+//! Checks of compaction and retention.
+
+use env::Wall;
+use ottla_storage::LogConfig;
+use proptest::test_runner::{Config as ProptestConfig, TestCaseError, TestRng, TestRunner};
+use records::{Codec, TransactionResult};
+use types::{NextOffset, Offset};
+
+use crate::common::compaction::{self, Model};
+use crate::common::{MemDisk, append, batch, config, create, flush, now};
+
+pub fn compacted_histories() {
+    let config = ProptestConfig {
+        cases: 200,
+        max_shrink_iters: 0,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    };
+    let rng = TestRng::deterministic_rng(config.rng_algorithm);
+    let histories = proptest::collection::vec(compaction::step(), 1..100);
+    let judged = TestRunner::new_with_rng(config, rng).run(&histories, |steps| {
+        compaction::run(&steps, compaction::small()).map_err(TestCaseError::fail)
+    });
+    judged.unwrap();
+}
+
+/// Without its marker, a committed transaction would still be open, and the next abort of its
+/// producer would include it.
+pub fn markers_outlive_their_batches() {
+    let mut model = Model::new(compaction::small(), compaction::SETTINGS);
+    let fill = |model: &mut Model, from: u8| {
+        // These records stay, so the segments are not merged. One key is the same as a marker's.
+        for key in from..from + 10 {
+            model.write(0, Codec::None, &[(key, Some(250)), (5, Some(1))]);
+        }
+    };
+    model.write(10, Codec::None, &[(1, Some(250))]);
+    fill(&mut model, 10);
+    model.end(10, TransactionResult::Commit);
+    for from in [20, 30, 40] {
+        fill(&mut model, from);
+        model.compact(1 << 20).unwrap();
+        model.time += 1_100;
+    }
+    model.write(10, Codec::None, &[(2, Some(250))]);
+    model.end(10, TransactionResult::Abort);
+    fill(&mut model, 50);
+    model.compact(1 << 20).unwrap();
+    model.check().unwrap();
+}
+
+pub fn tombstones_go_in_the_end() {
+    let mut model = Model::new(compaction::small(), compaction::SETTINGS);
+    model.write(0, Codec::None, &[(1, None)]);
+    for _ in 0..4 {
+        for _ in 0..20 {
+            model.write(0, Codec::None, &[(2, Some(50))]);
+        }
+        model.compact(1 << 20).unwrap();
+        model.time += 600;
+    }
+    let seen = compaction::read(&model.log, model.stable(), false).unwrap();
+    assert!(!seen.records.contains_key(&0));
+}
+
+pub fn what_was_deleted_is_not_replaced() {
+    let mut model = Model::new(compaction::small(), compaction::SETTINGS);
+    for _ in 0..40 {
+        model.write(0, Codec::None, &[(2, Some(50))]);
+    }
+    let mut pass = model.start(1 << 20).unwrap();
+    let replacement = now(pass.next(&compaction::Alone)).unwrap().unwrap();
+    assert!(model.log.delete_records_before(Offset(30)));
+    flush(&mut model.log, true).unwrap();
+    assert!(!model.log.replace_segments(replacement));
+    flush(&mut model.log, true).unwrap();
+    model.start = 30;
+    model.check().unwrap();
+}
+
+pub fn retention_stops_at_the_high_watermark() {
+    let mut log = create(
+        &MemDisk::default(),
+        &LogConfig {
+            segment_bytes: 1000,
+            retention_ms: 10,
+            ..config()
+        },
+    );
+    for i in 0..6 {
+        append(&mut log, &batch(i, 1, 900, 100), 0);
+    }
+    flush(&mut log, true).unwrap();
+    let kept = log.apply_retention(Wall(1_000), NextOffset(3));
+    assert_eq!(kept.log_start, Offset(3));
+}

@@ -1,0 +1,225 @@
+//! Checks with files that are damaged or cannot be read.
+
+use std::io::ErrorKind;
+
+use ottla_storage::{LogConfig, ReadError};
+use records::{Codec, TransactionResult};
+use types::{NextOffset, Offset};
+
+use super::fixtures::{five, large, segment};
+use crate::common::compaction::{self, Model};
+use crate::common::{
+    Fail, MemDisk, append, batch, config, create, dir, flush, now, open, read_all,
+};
+
+pub fn garbage_in_the_last_acknowledged_batch() {
+    let (disk, all) = five();
+    let at = all[..4].concat().len();
+    disk.damage(&segment(), |bytes| bytes[at + 100..at + 400].fill(0xee));
+    let (log, recovered) = open(&disk, &large()).unwrap();
+    assert_eq!(
+        (log.log_end_offset(), recovered.torn_bytes),
+        (NextOffset(5), 0)
+    );
+}
+
+pub fn a_damaged_last_sector_is_no_torn_tail() {
+    let (disk, mut all) = five();
+    let (mut log, _) = open(&disk, &large()).unwrap();
+    // Write first and sync separately, so that the claim is made after the write.
+    for (number, sync) in [(5, true), (6, false)] {
+        all.push(append(&mut log, &batch(number, 1, 300, 100), 0).2);
+        flush(&mut log, sync).unwrap();
+    }
+    let sync = log.start_sync().unwrap();
+    assert_eq!(log.finish_sync(now(sync)).durable, NextOffset(7));
+    disk.damage(&segment(), |bytes| bytes[all.concat().len() - 1] ^= 1);
+    let (log, recovered) = open(&disk, &large()).unwrap();
+    assert_eq!(
+        (log.log_end_offset(), recovered.faulty.len()),
+        (NextOffset(7), 1)
+    );
+}
+
+pub fn a_flipped_bit_does_not_shorten_the_log() {
+    let (disk, all) = five();
+    disk.damage(&segment(), |bytes| bytes[all[0].len() + 100] ^= 1);
+    let (log, recovered) = open(&disk, &large()).unwrap();
+    assert_eq!(
+        (log.log_end_offset(), recovered.faulty.len()),
+        (NextOffset(5), 1)
+    );
+}
+
+pub fn a_flipped_bit_is_not_served() {
+    let (disk, all) = five();
+    let (log, _) = open(&disk, &large()).unwrap();
+    disk.damage(&segment(), |bytes| bytes[all[0].len() + 100] ^= 1);
+    let read = now(log.read(Offset(1), NextOffset(2), 1, true).unwrap().run());
+    assert!(matches!(read, Err(ReadError::Faulty { .. })));
+}
+
+pub fn no_offset_is_given_out_twice() {
+    let (disk, all) = five();
+    let at = all[..4].concat().len();
+    disk.damage(&segment(), |bytes| bytes[at + 100..at + 400].fill(0xee));
+    let (mut log, _) = open(&disk, &large()).unwrap();
+    let (base, _, _) = append(&mut log, &batch(9, 1, 10, 1), 1);
+    assert_eq!(base, Offset(5));
+}
+
+pub fn a_damaged_state_is_not_an_empty_log() {
+    let (disk, all) = five();
+    disk.damage(&dir().join("log-state"), |bytes| bytes[30] ^= 1);
+    let (log, _) = open(&disk, &large()).unwrap();
+    assert_eq!(log.log_end_offset(), NextOffset(5));
+    assert!(read_all(&log, Offset(0), 1000).unwrap() == all.concat());
+    // Deleted records must not return.
+    let disk = MemDisk::default();
+    let small = LogConfig {
+        segment_bytes: 2000,
+        ..config()
+    };
+    let mut log = create(&disk, &small);
+    for i in 0..6 {
+        append(&mut log, &batch(i, 1, 900, 100), 0);
+    }
+    flush(&mut log, true).unwrap();
+    log.delete_records_before(Offset(4));
+    flush(&mut log, true).unwrap();
+    disk.damage(&dir().join("log-state"), |bytes| bytes[30] ^= 1);
+    let (log, _) = open(&disk, &small).unwrap();
+    assert_eq!(
+        (log.log_start_offset(), log.log_end_offset()),
+        (Offset(4), NextOffset(6))
+    );
+}
+
+pub fn an_unreadable_snapshot_keeps_no_log_closed() {
+    let disk = MemDisk::default();
+    let mut log = create(&disk, &config());
+    for i in 0..20 {
+        append(&mut log, &batch(i, 1, 600, 100), 0);
+    }
+    flush(&mut log, true).unwrap();
+    let names = disk.names(&dir());
+    let newest = names.iter().rfind(|name| name.ends_with(".snapshot"));
+    disk.unreadable(&dir().join(newest.unwrap()), Some(0..1));
+    assert!(open(&disk, &config()).is_ok());
+}
+
+pub fn an_unreadable_place_is_not_the_end() {
+    // One acknowledged job without a later one that confirms it.
+    let disk = MemDisk::default();
+    let mut log = create(&disk, &large());
+    append(&mut log, &batch(1, 1, 600, 100), 0);
+    assert_eq!(flush(&mut log, true).unwrap().durable, NextOffset(1));
+    let calls = {
+        let disk = disk.copy();
+        open(&disk, &large()).unwrap();
+        disk.calls()
+    };
+    for from in 1..=calls {
+        let disk = disk.copy();
+        let only = Some("read");
+        disk.fail(Some(Fail {
+            from,
+            count: 4,
+            kind: ErrorKind::Other,
+            partial: false,
+            only,
+        }));
+        let opened = open(&disk, &large());
+        disk.fail(None);
+        if let Ok((log, recovered)) = opened {
+            assert_eq!(
+                (log.log_end_offset(), recovered.torn_bytes),
+                (NextOffset(1), 0)
+            );
+        }
+    }
+}
+
+/// Without snapshots, the producers are replayed from a segment with a damaged abort marker.
+pub fn a_transaction_whose_marker_is_skipped_is_not_served() {
+    let config = LogConfig {
+        segment_bytes: 1200,
+        index_interval_bytes: 0,
+        ..config()
+    };
+    // In the header of the marker, and in its record.
+    for (byte, is_clean) in [(17, false), (70, false), (17, true)] {
+        let mut model = Model::new(config.clone(), compaction::SETTINGS);
+        model.write(0, Codec::None, &[(0, Some(100))]);
+        model.write(10, Codec::None, &[(1, Some(100))]);
+        let at = model.log.size_bytes() as usize + byte;
+        model.end(10, TransactionResult::Abort);
+        for key in 2..12 {
+            model.write(0, Codec::None, &[(key, Some(250))]);
+        }
+        flush(&mut model.log, true);
+        if is_clean {
+            now(model.log.take().close()).unwrap();
+        }
+        let disk = &model.disk;
+        for name in disk
+            .names(&dir())
+            .iter()
+            .filter(|it| it.ends_with(".snapshot"))
+        {
+            disk.remove(&dir().join(name));
+        }
+        disk.damage(&dir().join(format!("{:020}.log", 0)), |bytes| {
+            bytes[at] ^= 1
+        });
+        let (_, found) = open(disk, &config).unwrap();
+        let faulty: Vec<_> = found.faulty.iter().map(|it| (it.from.0, it.to.0)).collect();
+        assert_eq!((faulty, found.alarms.len()), (vec![(1, 3)], 1));
+    }
+}
+
+pub fn a_batch_of_another_partition() {
+    let config = LogConfig {
+        index_interval_bytes: 0,
+        ..large()
+    };
+    let disk = MemDisk::default();
+    let mut log = create(&disk, &config);
+    let first = append(&mut log, &batch(1, 1, 600, 100), 0).2;
+    for i in 0..3 {
+        append(&mut log, &batch(2 + i, 1, 600, 100), 0);
+    }
+    flush(&mut log, true).unwrap();
+    let foreign = crate::common::stored(&batch(77, 1, 600, 100), Offset(1), 0);
+    disk.damage(&segment(), |bytes| {
+        bytes[first.len()..first.len() + foreign.len()].copy_from_slice(&foreign);
+    });
+    let read = now(log.read(Offset(1), NextOffset(4), 1, true).unwrap().run());
+    assert!(matches!(read, Err(ReadError::Faulty { .. })));
+}
+
+pub fn recovery_refuses_a_batch_that_fits() {
+    let (disk, _) = five();
+    let foreign = crate::common::stored(&batch(77, 1, 600, 100), Offset(0), 0);
+    disk.damage(&segment(), |bytes| {
+        bytes[..foreign.len()].copy_from_slice(&foreign)
+    });
+    let (log, _) = open(&disk, &large()).unwrap();
+    assert!(log.read(Offset(0), NextOffset(5), 1, true).is_err());
+}
+
+pub fn a_block_of_another_partition_is_not_served() {
+    let (disk, all) = five();
+    let stray: Vec<u8> = (0..20)
+        .flat_map(|i| crate::common::stored(&batch(77 + i, 1, 200, 100), Offset(i as i64), 0))
+        .collect();
+    disk.damage(&segment(), |bytes| {
+        bytes[..2560].copy_from_slice(&stray[..2560]);
+    });
+    let (log, _) = open(&disk, &large()).unwrap();
+    for (offset, stored) in (0..).map(Offset).zip(&all) {
+        if let Ok(read) = log.read(offset, NextOffset(5), 1, true) {
+            assert_eq!(now(read.run()).unwrap().chunks.concat(), *stored);
+        }
+    }
+}
