@@ -6,10 +6,11 @@ mod common;
 
 use common::enumerator::{Story, empty};
 use common::journal::{self, BLOCK, Node, STRIDE, assert_complete, journals, unsettled};
-use common::{Op, now};
+use common::{Fail, NO_ANSWER, Op, now};
 use env::{Disk, Wall};
+use futures_util::FutureExt;
 use ottla_storage::placement::DataDir;
-use ottla_storage::{Logs, StorageError};
+use ottla_storage::{Logs, StorageError, names};
 use types::{NextOffset, Uuid};
 
 #[test]
@@ -67,6 +68,34 @@ fn a_log_that_is_set_aside_gets_its_records_first() {
 }
 
 #[test]
+fn a_log_that_is_replaced_gets_its_records_first() {
+    let (node, _log, story) = unsettled();
+    let mut node = Node::start(node.lose_power());
+    let replaced = (node.logs).replace(common::identity(), common::config(), Wall(0));
+    let (empty, _) = now(replaced).unwrap();
+    now(node.logs.delete(empty)).unwrap();
+    node.run_writer();
+    let data = node.logs.path();
+    let mut entries = now(node.disk.list(data)).unwrap().into_iter();
+    let old = entries.find(|it| it.name.ends_with(names::STRAY_SUFFIX));
+    now(node
+        .disk
+        .rename(&data.join(old.unwrap().name), &common::dir()))
+    .unwrap();
+    assert!(journals(&node.disk).is_empty());
+    assert_complete(&node.disk, &story);
+}
+
+#[test]
+fn a_log_that_cannot_take_its_records_is_replaced_anyway() {
+    let (node, _log, _) = unsettled();
+    let node = Node::start(node.lose_power());
+    (node.disk).unreadable(&common::dir().join(names::STATE), Some(0..512));
+    let replaced = (node.logs).replace(common::identity(), common::config(), Wall(0));
+    assert_eq!(now(replaced).unwrap().0.log_end_offset(), NextOffset(0));
+}
+
+#[test]
 fn a_log_does_not_move_without_its_records() {
     let (node, _log, _) = unsettled();
     let dirs = ["/data", "/more"].map(|path| DataDir::new(path.into(), Some(Uuid::ZERO)));
@@ -92,6 +121,27 @@ fn outdated_entries_are_not_replayed() {
 #[test]
 fn a_failed_sync_is_not_forgotten() {
     journal::a_failed_sync_is_not_forgotten();
+}
+
+/// The sync has lost data, and nobody has learnt that. The next one would succeed.
+#[test]
+fn a_cancelled_sync_counts_as_a_failed_one() {
+    let (mut node, mut log, mut story) = unsettled();
+    node.write(&mut log, 100, &mut story);
+    node.disk.drop_on_failed_sync(true);
+    node.disk.fail(Some(Fail {
+        from: 0,
+        count: u64::MAX,
+        kind: NO_ANSWER,
+        partial: false,
+        only: Some("sync"),
+    }));
+    assert!(log.start_job(true).unwrap().now_or_never().is_none());
+    node.disk.fail(None);
+    drop(log);
+    let disk = node.disk.clone();
+    node.stop();
+    assert_complete(&disk, &story);
 }
 
 #[test]

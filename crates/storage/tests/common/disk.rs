@@ -1,7 +1,7 @@
 //! A disk in memory that records every operation, and fails on request. Model M12 uses it, too.
 
 use std::collections::BTreeMap;
-use std::future::{Future, Ready, ready};
+use std::future::{Future, Ready, pending, ready};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -63,6 +63,8 @@ pub(super) struct State {
 
 /// Stands for `EMFILE`, which has no kind.
 pub const TOO_MANY_FILES: io::ErrorKind = io::ErrorKind::TooManyLinks;
+/// A sync that fails with this never answers.
+pub const NO_ANSWER: io::ErrorKind = io::ErrorKind::WouldBlock;
 
 /// An injected fault.
 #[derive(Clone, Copy, Debug)]
@@ -564,7 +566,10 @@ impl File for MemFile {
             state.record(Op::Sync { ino: self.ino });
             Ok(())
         });
-        ready(result)
+        match result {
+            Err(error) if error.kind() == NO_ANSWER => pending().left_future(),
+            result => ready(result).right_future(),
+        }
     }
 
     fn allocate(
