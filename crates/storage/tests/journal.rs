@@ -4,12 +4,15 @@
 
 mod common;
 
-use common::enumerator::{Story, empty};
+use std::cell::Cell;
+
+use common::enumerator::{Story, each_crash, empty};
 use common::journal::{self, BLOCK, Node, STRIDE, assert_complete, journals, unsettled};
 use common::{Fail, NO_ANSWER, Op, now};
 use env::{Disk, Wall};
 use futures_util::FutureExt;
 use ottla_storage::placement::DataDir;
+use ottla_storage::tools::verify;
 use ottla_storage::{Logs, StorageError, names};
 use types::{NextOffset, Uuid};
 
@@ -142,6 +145,27 @@ fn a_cancelled_sync_counts_as_a_failed_one() {
     let disk = node.disk.clone();
     node.stop();
     assert_complete(&disk, &story);
+}
+
+#[test]
+fn verify_reports_only_what_the_journal_does_not_have() {
+    let (mut node, mut log, mut story) = unsettled();
+    node.commit(&mut log, 900, &mut story);
+    let (disk, from) = (node.disk.clone(), node.disk.op_count());
+    node.stop();
+    let needed_journal = Cell::new(0);
+    each_crash("verify", &disk, from, |disk, _| {
+        let found = now(verify(disk, &common::dir())).unwrap();
+        assert!(found.is_sound(), "{:?}", found.findings);
+        let is_named = (found.findings.iter()).any(|it| it.what.contains("only in the journal"));
+        journals(disk).iter().for_each(|it| disk.remove(it));
+        let without = now(verify(disk, &common::dir())).unwrap();
+        assert_eq!(without.is_sound(), !is_named, "{:?}", without.findings);
+        needed_journal.update(|it| it + u32::from(is_named));
+        Ok(())
+    })
+    .unwrap();
+    assert!(needed_journal.get() > 0);
 }
 
 #[test]

@@ -4,10 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use env::{Disk, File, OpenOptions, SyncKind};
+use records::BatchHeader;
 use types::{Uuid, mutant, sometimes};
 
 use super::format::{Group, id_of};
@@ -138,6 +140,25 @@ impl Journal {
         self.load(disk).await?;
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
         Ok((self.lock().old_entries.get(&*name).cloned()).unwrap_or_default())
+    }
+
+    /// Whether a recovery of the log in `dir` would write all these offsets again.
+    pub(crate) async fn restores<D: Disk>(
+        &self,
+        disk: &D,
+        dir: &Path,
+        state: &StateFile,
+        mut offsets: Range<i64>,
+    ) -> bool {
+        let known = (state.claims_floor, state.recovery);
+        for (entry, batches) in self.old_entries(disk, dir).await.unwrap_or_default() {
+            if is_needed(&entry, state.identity.topic_id, known)
+                && BatchHeader::parse(&batches).is_ok_and(|it| it.base_offset.0 <= offsets.start)
+            {
+                offsets.start = offsets.start.max(entry.end.offset.0);
+            }
+        }
+        offsets.is_empty()
     }
 
     pub(super) fn drop_old_entries(&self, name: &str) {

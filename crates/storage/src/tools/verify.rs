@@ -1,6 +1,7 @@
 //! Checks a log directory without changing it.
 
 use std::fmt;
+use std::ops::Range;
 use std::path::Path;
 
 use env::{Disk, EntryKind, File, OpenOptions};
@@ -11,6 +12,7 @@ use crate::claims::Claims;
 use crate::error::StorageError;
 use crate::files;
 use crate::index::{IndexBuilder, decode_offsets, decode_times, decode_txns};
+use crate::journal::Journal;
 use crate::names::{self, parse_segment_file, segment_file};
 use crate::producer_snapshot;
 use crate::recovery::read_metadata;
@@ -144,10 +146,10 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
             state.log_start.0
         });
     out.log_end = out.log_start;
-    let mut epoch = LeaderEpoch::NONE;
+    let (mut epoch, mut holes) = (LeaderEpoch::NONE, Vec::new());
     for (i, base) in segments.iter().enumerate() {
         let last = i + 1 == segments.len();
-        verify_segment(disk, dir, *base, last, state.as_ref(), &mut epoch, &mut out).await;
+        holes = verify_segment(disk, dir, *base, last, state.as_ref(), &mut epoch, &mut out).await;
     }
     if let Some(end) = synced.filter(|end| end.position > 0 && end.offset.0 > out.log_end) {
         let what = format!(
@@ -155,11 +157,17 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
             out.log_end,
             end.offset.0 - 1
         );
+        if segments.contains(&end.segment) {
+            holes.push((out.findings.len(), out.log_end..end.offset.0));
+        }
         out.add(
             Severity::Damage,
             &segment_file(end.segment, names::LOG),
             what,
         );
+    }
+    if let Some(state) = &state {
+        look_in_journal(disk, dir, state, holes, &mut out).await;
     }
     for name in snapshots {
         let bytes = files::read_whole(disk, &dir.join(&name)).await;
@@ -172,6 +180,32 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
         }
     }
     Ok(out)
+}
+
+/// Offsets that a segment lacks, with the index of their finding.
+type Holes = Vec<(usize, Range<i64>)>;
+
+/// After a power loss, the last segment can lack records that are durable in the journal. That is no damage.
+async fn look_in_journal<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    state: &StateFile,
+    holes: Holes,
+    out: &mut Verified,
+) {
+    let Some(parent) = dir.parent() else { return };
+    let journal = Journal::new(parent.into());
+    for (index, offsets) in holes {
+        if !offsets.is_empty() && journal.restores(disk, dir, state, offsets.clone()).await {
+            let finding = &mut out.findings[index];
+            finding.severity = Severity::Note;
+            finding.what = format!(
+                "offsets {} to {} are only in the journal: start the node, or run `ottla log repair`",
+                offsets.start,
+                offsets.end - 1
+            );
+        }
+    }
 }
 
 async fn read_state<D: Disk>(disk: &D, dir: &Path, out: &mut Verified) -> Option<StateFile> {
@@ -251,16 +285,20 @@ async fn verify_segment<D: Disk>(
     state: Option<&StateFile>,
     epoch: &mut LeaderEpoch,
     out: &mut Verified,
-) {
+) -> Holes {
     let name = segment_file(base, names::LOG);
     let path = dir.join(&name);
-    let file = match disk.open(&path, OpenOptions::READ).await {
-        Ok(file) => file,
-        Err(error) => return out.add(Severity::Damage, &name, error.to_string()),
+    let mut holes = Holes::new();
+    let opened = async {
+        let file = disk.open(&path, OpenOptions::READ).await?;
+        file.len().await.map(|len| (file, len))
     };
-    let len = match file.len().await {
-        Ok(len) => len,
-        Err(error) => return out.add(Severity::Damage, &name, error.to_string()),
+    let (file, len) = match opened.await {
+        Ok(opened) => opened,
+        Err(error) => {
+            out.add(Severity::Damage, &name, error.to_string());
+            return holes;
+        }
     };
     let row = state.and_then(|state| state.segments.iter().find(|row| row.base == base));
     // A log of Kafka can have gaps anywhere, because Kafka may have compacted it.
@@ -343,6 +381,7 @@ async fn verify_segment<D: Disk>(
                     "{what} at position {at}, offsets {expected} to {}",
                     header.base_offset.0.saturating_sub(1)
                 );
+                holes.push((out.findings.len(), expected.0..header.base_offset.0));
                 out.add(Severity::Damage, &name, what);
                 at = position;
                 expected = header.base_offset;
@@ -378,6 +417,7 @@ async fn verify_segment<D: Disk>(
         }
     }
     verify_indexes(disk, dir, base, &positions, out).await;
+    holes
 }
 
 /// All entries must be correct. The interval between them does not matter.
