@@ -216,7 +216,10 @@ async fn leave_out_adding(admin: &mut Admin<TokioEnv>, topics: &mut [Topic]) {
 pub(crate) async fn damaged(admin: &mut Admin<TokioEnv>) -> Vec<String> {
     let cluster = admin.cluster();
     let timeout = cluster.options().timeout.min(DAMAGE_TIMEOUT);
-    let admin = &mut Admin::new(cluster.env(), cluster.options().clone().timeout(timeout));
+    let mut options = cluster.options().clone().timeout(timeout);
+    // No second try: a dead node refuses it, too, and is listed until the controller has fenced it.
+    (options.backoff, options.backoff_max) = (2 * timeout, 2 * timeout);
+    let admin = &mut Admin::new(cluster.env(), options);
     let Some(described) = if_answered(admin, async |it| it.describe_cluster(true).await).await
     else {
         return Vec::new();
