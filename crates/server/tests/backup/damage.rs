@@ -60,6 +60,21 @@ fn the_last_backup_with_damaged_records_is_named_and_kept() {
     assert_eq!(site.files("backups").len(), 1);
 }
 
+/// Compaction can have removed a record of the older backup, for a newer one that lies behind the damage.
+#[test]
+fn damage_in_a_compacted_log_names_a_shorter_backup_too() {
+    let (site, gate) = Gate::new();
+    site.on_old(&format!(
+        "ottla topic create t -c cleanup.policy=compact; echo a | ottla produce t -k a; ottla backup create b
+        for value in b {DAMAGED}; do echo $value | ottla produce t -k $value; done"
+    ));
+    let advice = format!("`--id {}`", site.newest_id());
+    gate.start_damage();
+    for _ in 0..2 {
+        expect_said(site.run(&site.old, "ottla backup create b"), 3, &advice);
+    }
+}
+
 #[test]
 fn a_trimmed_topic_gets_its_damaged_records_from_the_backup_before() {
     let site = Site::new();

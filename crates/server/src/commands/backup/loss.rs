@@ -230,11 +230,24 @@ impl Loss {
         }
     }
 
-    pub fn in_older_backup(at: &TopicPartition, id: &str, is_damaged: bool) -> Loss {
-        let cause = if is_damaged { "damage" } else { "a truncation" };
+    pub fn in_older_backup(at: &TopicPartition, id: &str, cause: &str) -> Loss {
+        let what = format!(
+            "an older backup may have records of {at} that the cluster has lost through {cause}"
+        );
+        Loss::kept_in(at, id, &what)
+    }
+
+    pub fn not_compared(at: &TopicPartition, id: &str) -> Loss {
+        let what = format!(
+            "{at} could not be compared with the backup before, which may have more of its records"
+        );
+        Loss::kept_in(at, id, &what)
+    }
+
+    fn kept_in(at: &TopicPartition, id: &str, what: &str) -> Loss {
         let message = format!(
-            "an older backup has records of {at} that the cluster has lost through {cause}; restore them under another \
-             name with `--id {id}`, before `prune` deletes both backups"
+            "{what}; restore them under another name with `--id {id}` and `--skip groups`, before `prune` deletes both \
+             backups"
         );
         Loss {
             older: Some(id.to_owned()),

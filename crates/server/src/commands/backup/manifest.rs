@@ -73,8 +73,8 @@ pub(super) struct Partition {
     /// The offsets of batches that cannot be decoded. `None` in old manifests: their chunks can have such batches, and
     /// count their records.
     pub unreadable: Option<Vec<Range<i64>>>,
-    /// Where the copy should have ended, if the batch at `end` is damaged. Only `create` needs it.
-    #[serde(skip)]
+    /// Where the copy should have ended, if the batch at `end` is damaged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missed_end: Option<i64>,
 }
 

@@ -7,7 +7,7 @@ use types::Uuid;
 
 use super::leader;
 use super::loss::Loss;
-use super::manifest::{Damaged, Manifest, Partition};
+use super::manifest::{Damaged, Manifest, Partition, Topic};
 use super::store::Store;
 
 /// Compares each partition of the new `manifest` with the last of the backups `ids`. If the partition is damaged, that
@@ -36,19 +36,28 @@ pub(super) async fn losses(
         for (at, topic_id, saved) in std::mem::take(&mut unresolved) {
             let topic = (older.topics.get(&*at.topic)).filter(|it| it.id == *topic_id);
             let before = topic.and_then(|it| it.partitions.get(at.partition as usize));
+            let is_compacted = topic.is_some_and(Topic::is_compacted);
             let is_damaged = saved.missed_end.is_some();
-            let lacks = match before.filter(|it| may_have_more(it, saved)) {
-                Some(before) if before.end > saved.end => true,
-                Some(before) if is_last => {
-                    is_replaced(admin, (&at, topic_id.parse()?), before).await
+            let cause = if is_damaged { "damage" } else { "a truncation" };
+            let lacks = Loss::in_older_backup(&at, id, cause);
+            let loss = match before.filter(|it| may_have_more(it, saved)) {
+                Some(before) if before.end > saved.end => Some(lacks),
+                // Compaction may have removed a record for a newer one behind the damage.
+                Some(before) if is_damaged && is_compacted && before.missed_end.is_none() => {
+                    Some(lacks)
                 }
-                _ => false,
+                Some(before) if is_last => {
+                    match is_replaced(admin, (&at, topic_id.parse()?), before).await {
+                        Ok(is_replaced) => is_replaced.then_some(lacks),
+                        Err(_) => Some(Loss::not_compared(&at, id)),
+                    }
+                }
+                _ => None,
             };
-            if lacks {
-                losses.push(Loss::in_older_backup(&at, id, is_damaged));
-            } else if is_damaged {
+            if loss.is_none() && is_damaged && before.is_none_or(|it| it.missed_end.is_some()) {
                 unresolved.push((at, topic_id, saved));
             }
+            losses.extend(loss);
         }
         is_last = false;
     }
@@ -65,20 +74,27 @@ async fn is_replaced(
     admin: &mut Admin<TokioEnv>,
     partition: (&TopicPartition, Uuid),
     before: &Partition,
-) -> bool {
+) -> Result<bool> {
     let last = before.end - 1;
     // The request for a deleted topic would be repeated until its timeout.
     if leader::is_deleted(admin, &partition.0.topic, partition.1).await {
-        return false;
+        return Ok(false);
     }
-    let Ok(Some(batch)) = leader::batch_at(admin, partition, last).await else {
-        return false;
+    let Some(batch) = leader::batch_at(admin, partition, last).await? else {
+        return Ok(false);
     };
     let it = batch.header();
-    // Compaction can remove the batch or change its checksum. It does not change its last offset or its epoch.
+    if it.base_offset.0 > last {
+        // Compaction has removed the batch. The leader still knows where its epoch ends.
+        let position = (before.end, before.last_epoch);
+        let data = leader::fetch(admin, partition, position, before.end).await?;
+        return Ok(data.diverging_epoch.epoch >= 0);
+    }
+    // Compaction can change the checksum of a batch, but not its last offset or its epoch.
     let is_compacted =
         it.records_count <= it.last_offset_delta || it.attributes.has_delete_horizon();
-    it.base_offset.0 <= last
-        && ((it.last_offset().0, it.leader_epoch.0) != (last, before.last_epoch)
-            || !is_compacted && it.crc != before.last_crc)
+    Ok(
+        (it.last_offset().0, it.leader_epoch.0) != (last, before.last_epoch)
+            || !is_compacted && it.crc != before.last_crc,
+    )
 }
