@@ -319,6 +319,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a leader with a full disk does not resign"),
     bug("OWN-growing", "partition", &["V5"], "broker",
         "min ISR counts the replicas that a reassignment is adding"),
+    bug("OWN-195c2", "broker", &["P2", "P4"], "",
+        "a later batch of a new producer overtakes a first one that was truncated"),
     bug("OWN-6637e", "storage", &["V1"], "storage",
         "the metadata log writes a claim before its batches are durable"),
     bug("OWN-acae1", "storage", &["L11", "L14"], "storage",

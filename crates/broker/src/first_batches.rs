@@ -3,7 +3,8 @@
 //! A partition accepts any sequence from a producer that it does not know, because it may have
 //! forgotten the producer. A producer sends several batches without waiting. So if its first batch
 //! is refused for a passing reason (this broker is not the leader yet, the disk is busy), the second
-//! could be appended, and the first never.
+//! could be appended, and the first never. The same holds if the first batch is appended, and then
+//! truncated after a change of the leader.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -18,9 +19,9 @@ const BATCHES_MAX: usize = 16_384;
 const KEEP_MS: i64 = 30_000;
 
 /// The topic id is zero if this node did not know the topic yet.
-type Key = (ProducerId, ProducerEpoch, PartitionIndex, Uuid);
+pub(crate) type Key = (ProducerId, ProducerEpoch, PartitionIndex, Uuid);
 
-/// The batches with sequence 0 that have reached this node, but not their log.
+/// The batches with sequence 0 that have reached this node, and that it has not acknowledged.
 #[derive(Default)]
 pub(crate) struct FirstBatches(Mutex<BTreeMap<Key, Mono>>);
 
@@ -44,11 +45,14 @@ impl FirstBatches {
         }
     }
 
-    pub fn appended(&self, topic: Uuid, index: PartitionIndex, batch: &BatchHeader) {
-        if batch.base_sequence == Sequence(0) {
-            for topic in [topic, Uuid::ZERO] {
-                self.lock().remove(&key(topic, index, batch));
-            }
+    /// `None` unless `batch` is the first of its producer.
+    pub fn key_of(topic: Uuid, index: PartitionIndex, batch: &BatchHeader) -> Option<Key> {
+        (batch.base_sequence == Sequence(0)).then(|| key(topic, index, batch))
+    }
+
+    pub fn acknowledged(&self, (producer, epoch, index, topic): Key) {
+        for topic in [topic, Uuid::ZERO] {
+            self.lock().remove(&(producer, epoch, index, topic));
         }
     }
 

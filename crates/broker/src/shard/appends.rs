@@ -1,7 +1,7 @@
 //! Appends and deletions in a partition, and their answers.
 
 use env::{Env, Seen};
-use partition::{Acks, Appended, Input, Origin, Replica};
+use partition::{Acks, Appended, Input, Origin};
 use records::BatchHeader;
 use state_machine::{Proposal, Refused};
 use storage::batch_meta;
@@ -12,14 +12,14 @@ use super::message::{DeleteRecords, Produce, Produced};
 use super::partition::Partition;
 use super::waiting::Request;
 use super::work::Work;
+use crate::first_batches::FirstBatches;
 
 impl<E: Env> Partition<E> {
     pub fn produce(&mut self, work: &mut Work<E>, produce: Produce, mut origin: Origin) {
         let (topic, index, header) = (self.id.topic_id, self.id.partition, produce.batch.header);
-        let is_known =
-            |replica: &Replica| replica.producers().producer(header.producer_id).is_some();
+        let producer = self.replica.producers().producer(header.producer_id);
         let first_batches = &work.config.first_batches;
-        if !is_known(&self.replica)
+        if producer.is_none()
             && first_batches.would_overtake(work.env.clock(), topic, index, &header)
         {
             origin = Origin::ClientFromZero;
@@ -28,9 +28,11 @@ impl<E: Env> Partition<E> {
             batch, acks, reply, ..
         } = produce;
         let deadline = (acks == Acks::All).then(|| work.deadline(produce.timeout_ms.into()));
+        let first_batch = FirstBatches::key_of(topic, index, &header);
         let request = Request::Produce {
             acks,
             reply,
+            first_batch,
             _held: produce.held,
         };
         let token = self.requests.add(request, deadline);
@@ -42,8 +44,11 @@ impl<E: Env> Partition<E> {
             expected: None,
         };
         self.step(work, input, Some((&batch.bytes, &header)));
-        if is_known(&self.replica) {
-            work.config.first_batches.appended(topic, index, &header);
+        if let Some(key) = first_batch
+            && (self.replica.producers().producer(header.producer_id)).is_some()
+            && types::mutant!("OWN-195c2")
+        {
+            work.config.first_batches.acknowledged(key);
         }
     }
 
@@ -83,7 +88,17 @@ impl<E: Env> Partition<E> {
         result: Result<Appended, ErrorCode>,
     ) {
         let (acks, reply) = match self.requests.take(token) {
-            Some(Request::Produce { acks, reply, .. }) => (acks, reply),
+            Some(Request::Produce {
+                acks,
+                reply,
+                first_batch,
+                ..
+            }) => {
+                if let Some(key) = first_batch.filter(|_| result.is_ok()) {
+                    work.config.first_batches.acknowledged(key);
+                }
+                (acks, reply)
+            }
             Some(Request::Marker(reply)) => {
                 let _ = reply.send(result.map(drop));
                 return;

@@ -14,6 +14,7 @@ pub(crate) enum Request {
     Produce {
         acks: Acks,
         reply: Reply<Produced>,
+        first_batch: Option<crate::first_batches::Key>,
         /// The batch uses this memory even if its client has gone.
         _held: Arc<Held>,
     },
