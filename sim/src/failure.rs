@@ -125,17 +125,26 @@ pub fn kind_of(violation: &Violation) -> String {
     {
         return format!("{invariant} {}", place.trim_end_matches(')'));
     }
+    let (action, text) = refused_action(detail).unzip();
     // Lists and errors vary with the run.
-    let start = detail.split([':', '[', '{']).next().unwrap_or_default();
-    let words = start
+    let start = text.unwrap_or(detail).split([':', '[', '{']).next();
+    let words = (start.unwrap_or_default())
         .split_whitespace()
         .map(|word| word.trim_end_matches(','));
     let words = words.filter(|word| word.chars().all(|letter| letter.is_ascii_lowercase()));
     let words: Vec<_> = [*invariant]
         .into_iter()
+        .chain(action)
         .chain(words.take(KIND_WORDS))
         .collect();
     words.join(" ")
+}
+
+/// The name of the action that a specification has refused, and the text of its guard.
+pub(crate) fn refused_action(detail: &str) -> Option<(&str, &str)> {
+    let (_, rest) = detail.split_once(": the action ")?;
+    let (action, guard) = rest.split_once(" is not allowed: ")?;
+    Some((action.split([' ', '(']).next()?, guard))
 }
 
 /// Writes a file, and makes its directory if needed.
@@ -259,6 +268,14 @@ mod tests {
                 "still waiting after 120000 ms without faults: health (timed out)"
             ),
             "V1 still waiting after ms without faults"
+        );
+        let refusal = refinement::Refusal::Guard {
+            action: "Commit { to: 38 }".to_owned(),
+            guard: "node 1 must have shown offset 38".to_owned(),
+        };
+        assert_eq!(
+            kind("R20", &format!("partition RMlhwL-0 on node 3: {refusal}")),
+            "R20 Commit node must have shown offset"
         );
         assert_eq!(
             kind(

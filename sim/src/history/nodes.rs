@@ -42,6 +42,8 @@ pub(super) struct Node {
     io_may_fail: bool,
     has_lost_power: bool,
     was_wiped: bool,
+    /// The logs that were destroyed. Each may open once without what it had.
+    wiped_logs: BTreeSet<TopicPartition>,
     /// A process has ended without a clean stop.
     has_crashed: bool,
     /// The offsets that were not synced when a power loss left garbage in a new sector.
@@ -334,17 +336,29 @@ impl Inner {
         match fault {
             Fault::LoseDurableState => {
                 let is_damaged = id == self.fragile && self.damage_of(at).any;
-                let node = id.and_then(|id| self.nodes.get(&id));
-                is_damaged
+                let node = id.and_then(|id| self.nodes.get_mut(&id));
+                // A partition's log that cannot be opened is replaced. The metadata log is not.
+                node.is_some_and(|it| {
+                    it.wiped_logs.remove(&at)
+                        || (it.io_may_fail && at != METADATA)
+                        || it.false_alarms.contains(&at)
+                }) || is_damaged
                     || self.moved.contains(&at)
-                    || node.is_some_and(|it| {
-                        it.was_wiped || it.io_may_fail || it.false_alarms.contains(&at)
-                    })
             }
             Fault::ElectUncleanly => {
                 // The last candidate can have stopped before it created the log (decision 18).
                 let is_empty = self.registers.get(&at).map_or(0, Register::committed_end) == 0;
-                is_empty || self.may_be_unclean(at) || !self.nodes.values().all(Node::has_good_disk)
+                let topic = self.catalog.image.topic_by_id(at.topic_id);
+                let assigned = topic.and_then(|it| it.partition(at.partition.0));
+                let mut replicas = (assigned.into_iter())
+                    .flat_map(|it| it.replicas.iter().copied())
+                    .chain(
+                        self.registers
+                            .get(&at)
+                            .into_iter()
+                            .flat_map(Register::nodes),
+                    );
+                is_empty || self.may_be_unclean(at) || replicas.any(|id| !self.has_good_disk(id))
             }
             Fault::HideDecision => self.damage_of(METADATA).any,
         }
@@ -449,13 +463,15 @@ impl History {
     /// The node's replica of a partition was destroyed, or with `None` its whole disk.
     pub fn wiped(&self, node: BrokerId, only: Option<TopicPartition>) {
         let inner = &mut *self.lock();
-        inner.nodes.entry(node).or_default().was_wiped = true;
+        let known = inner.nodes.entry(node).or_default();
+        known.was_wiped = true;
         for (at, register) in inner
             .registers
             .iter_mut()
             .filter(|(at, _)| only.is_none_or(|only| only == **at))
         {
-            inner.nodes.entry(node).or_default().logs.forget(at);
+            known.logs.forget(at);
+            known.wiped_logs.insert(*at);
             register.wiped(node);
         }
     }

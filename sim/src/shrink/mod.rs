@@ -10,7 +10,7 @@ use std::fmt;
 
 use world::TraceOptions;
 
-use crate::failure::kind_of;
+use crate::failure::{kind_of, refused_action};
 use crate::oracles::NO_PANIC;
 use crate::run::{RunFailure, run_scenario};
 use crate::scenario::Scenario;
@@ -58,11 +58,13 @@ pub fn shrink(
     is_over: &dyn Fn() -> bool,
 ) -> Shrunk {
     let wanted = &failure.violation;
+    // One invariant covers all panics, and one all guards of a specification.
+    let is_broad = wanted.invariant == NO_PANIC || refused_action(&wanted.detail).is_some();
     shrink_with(scenario, failure, effort, is_over, &|smaller| {
         let (outcome, _) = run_scenario(smaller, TraceOptions::default());
         outcome.failure.filter(|it| {
             it.violation.invariant == wanted.invariant
-                && (wanted.invariant != NO_PANIC || kind_of(&it.violation) == kind_of(wanted))
+                && (!is_broad || kind_of(&it.violation) == kind_of(wanted))
         })
     })
 }

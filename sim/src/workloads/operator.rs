@@ -58,8 +58,8 @@ pub async fn run(client: Client, spec: scenario::Operator) {
 }
 
 impl Operator {
-    /// Chooses a partition to move. Returns it with its replicas.
-    async fn choose(&mut self) -> Result<(Place, Vec<i32>)> {
+    /// Chooses a partition. Returns it with its replicas. If it moves, nodes may delete theirs.
+    async fn choose(&mut self, moves: bool) -> Result<(Place, Vec<i32>)> {
         let topics = self.admin.list_topics().await?;
         let all = topics
             .iter()
@@ -67,7 +67,9 @@ impl Operator {
         let chosen = all.cycle().nth(self.dice.index(64));
         let (topic, (index, partition)) =
             chosen.ok_or(Error::server(types::ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
-        self.client.history.moving(partition_of(topic.id, *index));
+        if moves {
+            self.client.history.moving(partition_of(topic.id, *index));
+        }
         Ok((
             Place::new(topic.name.clone(), *index),
             partition.replicas.clone(),
@@ -85,7 +87,7 @@ impl Operator {
     }
 
     async fn reassign(&mut self) -> Result<()> {
-        let (place, _) = self.choose().await?;
+        let (place, _) = self.choose(true).await?;
         let mut brokers = self.client.scenario.surviving_brokers();
         let least = self.client.scenario.cluster.min_isr().min(brokers.len());
         let count = least + self.dice.index(brokers.len() - least + 1);
@@ -100,7 +102,7 @@ impl Operator {
     }
 
     async fn ping_pong(&mut self) -> Result<()> {
-        let (place, mut replicas) = self.choose().await?;
+        let (place, mut replicas) = self.choose(false).await?;
         for _ in 0..1 + self.dice.below(4) {
             replicas.rotate_left(1);
             self.assign(&place, Some(replicas.clone())).await?;
@@ -113,7 +115,7 @@ impl Operator {
     }
 
     async fn change_log_dir(&mut self) -> Result<()> {
-        let (place, replicas) = self.choose().await?;
+        let (place, replicas) = self.choose(true).await?;
         let (broker, path) = (
             replicas[self.dice.index(replicas.len())],
             LOG_DIRS[self.dice.index(2)],

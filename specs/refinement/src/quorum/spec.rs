@@ -169,8 +169,9 @@ impl Quorum {
                 new.log.tip_at(new.high_watermark),
             );
             guard!(
-                new.log.contains(owed) || !old.log.contains(snapshot),
-                "the log must have what was durable, up to {owed:?}, unless a snapshot replaces it. It has {}",
+                new.log.contains(owed)
+                    || (!old.log.contains(snapshot) && self.is_committed(snapshot)),
+                "the log must have what was durable, up to {owed:?}, unless a committed snapshot replaces it. It has {}",
                 new.log
             );
         }
@@ -184,6 +185,11 @@ impl Quorum {
             },
         );
         self.store_vote(me, new.stored)
+    }
+
+    fn is_committed(&self, tip: Tip) -> bool {
+        let has_it = |term: &Term| term.high_watermark >= tip.end && term.log.contains(tip);
+        self.terms.values().any(has_it)
     }
 
     /// The fault `LoseDurableState`. The replica may use its epochs again.
@@ -221,9 +227,8 @@ impl Quorum {
         match *action {
             Action::StoreVote(stored) => return self.store_vote(me, stored),
             Action::InstallSnapshot { at, .. } => {
-                let has_it = |term: &Term| term.high_watermark >= at.end && term.log.contains(at);
                 guard!(
-                    self.terms.values().any(has_it),
+                    self.is_committed(at),
                     "a leader must have committed the snapshot's records"
                 );
             }

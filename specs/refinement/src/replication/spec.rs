@@ -41,7 +41,7 @@ struct Term {
     high_watermark: i64,
     /// The highest offset that each follower has fetched from.
     fetched: BTreeMap<Node, i64>,
-    /// Whether the leader has got a fetch.
+    /// Whether the leader has got a fetch of one of its replicas, or somebody has copied from it.
     is_shared: bool,
 }
 
@@ -194,6 +194,13 @@ impl Replication {
                 "the log must have what was durable, up to {owed:?}, but it has {}",
                 new.log
             );
+            let known = old.high_watermark.max(new.log.start);
+            let committed = (self.terms.values()).fold(known, |to, it| to.max(it.high_watermark));
+            guard!(
+                new.high_watermark <= committed,
+                "a leader must have committed the records below its high watermark {}",
+                new.high_watermark
+            );
         }
         self.replicas.insert(me, new.clone());
         Ok(())
@@ -318,7 +325,10 @@ impl Replication {
                 );
                 it.agreed = it.agreed.max(Some(high_watermark));
             }
-            Action::Copy { epoch, base, next } => it.copy(epoch, base, next, term)?,
+            Action::Copy { epoch, base, next } => {
+                it.copy(epoch, base, next, term)?;
+                term.is_shared = true;
+            }
             Action::Truncate { to, asked_in } => it.truncate(to, asked_in, term)?,
             Action::LearnCommit { to } => {
                 guard!(
@@ -380,7 +390,7 @@ impl Replica {
     }
 
     fn receive_fetch(&mut self, follower: Node, from: Tip, term: &mut Term) -> Guarded {
-        term.is_shared = true;
+        term.is_shared |= self.decision.replicas.contains(&follower);
         if self.log.contains(from) {
             let sent = term.fetched.get(&follower);
             guard!(
