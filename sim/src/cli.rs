@@ -107,9 +107,9 @@ Examples:
   ottla sim scoreboard --seeds 10000 --threads 2 --write scoreboard.md
 
 This needs a program that was built with the feature `mutants`.
-A bug gets no more seeds after ten finds. Ctrl-C ends the command with its report.
+Ctrl-C ends the command with its report.
 The same command goes on from there, also with other --seeds, --for or --threads.
-The exit code is 1 if a seed fails with nothing planted.")]
+The exit code is 1 if a seed fails with nothing planted, and with --no-misses if a bug is not found.")]
     Scoreboard(Scoreboard),
 }
 
@@ -541,7 +541,7 @@ impl Done {
             Done::Shrink(failed) => failed.is_some(),
             Done::View { .. } | Done::Draw(_) | Done::Child(_) => true,
             Done::Meta { verdict, .. } => matches!(verdict, Verdict::Same { .. }),
-            Done::Scoreboard(board) => board.control.is_empty(),
+            Done::Scoreboard(board) => board.failure().is_none(),
         }
     }
 

@@ -30,6 +30,6 @@ except Missing as reason:
     sys.exit(results.close())
 page = WORK / "viewer" / "run.html"
 # The program under test may have no simulator. CI has built this one before.
-simulator = "cargo run --quiet --profile sim -p ottla-sim --features tripwire --bin ottla-sim --".split()
+simulator = "cargo run --quiet --profile sim -p ottla-sim --features tripwire,mutants --bin ottla-sim --".split()
 subprocess.run([*simulator, "view", SCENARIO, "-o", page], cwd=HERE, check=True)
 sys.exit(subprocess.call([node, HERE / "checks.mjs", modules, chromium, page]))

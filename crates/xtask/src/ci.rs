@@ -36,6 +36,8 @@ const HUNTERS: &[&str] = &[
 /// The program that the README installs.
 const RELEASE_BUILD: &str = "build --quiet --release -p ottla-server --no-default-features";
 
+const GUEST_TESTS: &str = "test --quiet --locked --all-features";
+
 /// With `from`, skips the steps before the one of this name.
 pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()> {
     let start = Instant::now();
@@ -70,19 +72,19 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         steps.run("simulator", || simulate("gate --threads 2"))?;
         steps.run("determinism", || simulate("meta --seed 7"))?;
         steps.run("benchmarks", || bench::in_ci(root))?;
-        steps.run("turmoil and madsim", || {
-            // Cargo reads the compiler flags from the folder in which it runs.
-            let guest = root.join("sim/guest");
-            words(&guest, "fmt --check")?;
-            words(&guest, "test --quiet --locked --all-features")
-        })?;
         steps.run("release build", || {
-            if let Some(early) = &mut early {
-                early.0.wait()?;
-            }
+            InIdleTime::wait(&mut early)?;
             words(root, RELEASE_BUILD)
         })?;
+        // Cargo reads the compiler flags from the folder in which it runs.
+        let guest = root.join("sim/guest");
+        let mut early = InIdleTime::start(&guest, &format!("{GUEST_TESTS} --no-run"));
         steps.run("outside", || command(root, "bash", &["tests/run.sh"]))?;
+        steps.run("turmoil and madsim", || {
+            InIdleTime::wait(&mut early)?;
+            words(&guest, "fmt --check")?;
+            words(&guest, GUEST_TESTS)
+        })?;
         steps.run("hunt", || {
             // What it finds was there before: it is reported, and decides nothing.
             if let Err(error) = simulate("hunt --for 15s --threads 2") {
@@ -156,6 +158,13 @@ impl InIdleTime {
         command.args(line.split_whitespace()).current_dir(root);
         command.stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().ok().map(InIdleTime)
+    }
+
+    fn wait(started: &mut Option<InIdleTime>) -> Result<()> {
+        if let Some(started) = started {
+            started.0.wait()?;
+        }
+        Ok(())
     }
 }
 

@@ -6,8 +6,9 @@ use anyhow::{Result, ensure};
 
 use crate::{as_from_a_shell, cargo};
 
-/// All steps of CI use the same build.
-const BUILD: &str = "--quiet --profile sim -p ottla-sim --features tripwire --bin ottla-sim";
+/// All steps of CI use the same build, also `tests/viewer/viewer.py`. Its planted bugs are off.
+const BUILD: &str =
+    "--quiet --profile sim -p ottla-sim --features tripwire,mutants --bin ottla-sim";
 
 pub(crate) fn run(root: &Path, args: &[&str]) -> Result<()> {
     let build: Vec<&str> = BUILD.split(' ').collect();

@@ -37,6 +37,8 @@ use crate::progress::Progress;
 use crate::stop;
 use crate::swarm::Given;
 
+const FINDS: u64 = 10;
+
 /// The options of `scoreboard`.
 #[derive(Debug, Args)]
 pub struct Scoreboard {
@@ -46,6 +48,12 @@ pub struct Scoreboard {
     /// The first seed.
     #[arg(long, value_name = "SEED", default_value = "0", value_parser = seed)]
     start: u64,
+    /// A bug gets no more seeds after this number of finds.
+    #[arg(long, value_name = "N", default_value_t = FINDS, value_parser = clap::value_parser!(u64).range(1..))]
+    finds: u64,
+    /// Fail if a bug is not found.
+    #[arg(long)]
+    no_misses: bool,
     /// End after this time, even if seeds are left: `90s`, `10m` or `2h`.
     #[arg(long = "for", value_name = "TIME", value_parser = stop::duration)]
     time: Option<Duration>,
@@ -84,10 +92,31 @@ pub struct Board {
     pub start: u64,
     /// The number of seeds that have run.
     pub seeds: u64,
+    /// A bug has got no more seeds after so many finds.
+    pub finds_max: u64,
+    /// Whether each bug must be found.
+    pub no_misses: bool,
     /// The results.
     pub rows: Vec<(Mutant, Tally)>,
     /// Seeds that failed without a planted bug.
     pub control: Vec<(u64, String)>,
+}
+
+impl Board {
+    /// Why the command has failed, if it has.
+    #[must_use]
+    pub fn failure(&self) -> Option<String> {
+        let missed = self.rows.iter().filter(|(_, it)| it.first.is_none());
+        let missed: Vec<_> = missed.map(|(bug, _)| bug.name).collect();
+        if !self.control.is_empty() {
+            return Some(format!(
+                "{} seeds fail with nothing planted",
+                self.control.len()
+            ));
+        }
+        (self.no_misses && !missed.is_empty())
+            .then(|| format!("no seed has found {}", missed.join(", ")))
+    }
 }
 
 /// Runs seeds until each bug is found often enough, the seeds or the time are used up, or a signal comes.
@@ -109,7 +138,13 @@ pub(crate) fn run(args: &Scoreboard) -> Result<Done, SimError> {
     let hash = types::mutants::hash(&args.options());
     let path = args.state.join(format!("scoreboard-{hash:016x}.json"));
     let names = bugs.iter().map(|bug| bug.name);
-    let new = State::new(worker::program_checksum()?, commit(), args.start, names);
+    let new = State::new(
+        worker::program_checksum()?,
+        commit(),
+        args.start,
+        args.finds,
+        names,
+    );
     let (mut state, news) = new.resume(&path)?;
     progress.print(&news);
     // Find out before the runs whether the files can be written.
@@ -175,6 +210,7 @@ impl Scoreboard {
         } = self.given;
         let options = [
             (self.start != 0).then(|| format!("start {}", self.start)),
+            (self.finds != FINDS).then(|| format!("finds {}", self.finds)),
             nodes.map(|it| format!("nodes {it}")),
             transactions.then(|| "transactions".to_owned()),
             queues.then(|| "queues".to_owned()),
@@ -200,6 +236,8 @@ impl Scoreboard {
             is_general: self.given == Given::default(),
             start: state.start,
             seeds: state.seeds,
+            finds_max: state.finds_max,
+            no_misses: self.no_misses,
             rows: bugs.iter().filter_map(row).collect(),
             control: state.control.clone(),
         };

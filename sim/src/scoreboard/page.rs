@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Formatter};
 
-use super::state::FINDS_MAX;
 use super::statistics::{interval, median, seeds_for_99_percent};
 use super::{Board, Tally, invisible, unplanted};
 use crate::mutants::{MUTANTS, Mutant};
@@ -12,6 +11,8 @@ type Row = (Mutant, Tally);
 
 /// A bug counts for the first goal if it is found within so many seeds.
 const GOAL_SEEDS: u64 = 10_000;
+/// With fewer seeds, only the easy bugs are found.
+const SEEDS_MIN: u64 = 1_000;
 const GOAL_MEDIAN: u64 = 50;
 const GOAL_CONTROL: u64 = 100_000;
 
@@ -35,6 +36,9 @@ impl fmt::Display for Board {
         }
         for (seed, detail) in &self.control {
             writeln!(f, "* {seed:#x}: {}", detail.lines().next().unwrap_or(""))?;
+        }
+        if let Some(failure) = self.failure().filter(|_| self.control.is_empty()) {
+            writeln!(f, "\n**Failed: {failure}.**")?;
         }
         self.goals(f)?;
         self.bugs(f)?;
@@ -67,9 +71,10 @@ impl Score {
         for (bug, tally) in rows {
             score.bugs += 1;
             score.found += u64::from(tally.first.is_some());
-            score.found_in_time += u64::from(first(tally).is_some_and(|it| it <= GOAL_SEEDS));
+            let is_in_time = first(tally).is_some_and(|it| it <= GOAL_SEEDS);
+            score.found_in_time += u64::from(is_in_time);
             score.as_expected += u64::from(expected_finds(bug, tally) * 2 > tally.finds());
-            score.left_to_tests += u64::from(tally.first.is_none() && !bug.tests.is_empty());
+            score.left_to_tests += u64::from(!is_in_time && !bug.tests.is_empty());
         }
         score
     }
@@ -86,12 +91,12 @@ impl Board {
         let all = Score::of(&visible);
         let is_whole = self.is_general && self.rows.len() == MUTANTS.len();
         let verdict = |holds: bool, seeds_to_fail: u64| match holds {
-            _ if !is_whole => "not judged",
+            _ if !is_whole || !self.control.is_empty() => "not judged",
             true => "yes",
             false if self.seeds < seeds_to_fail => "needs more seeds",
             false => "no",
         };
-        let (missed, failed) = (all.bugs - all.found, self.control.len());
+        let (missed, failed) = (all.bugs - all.found_in_time, self.control.len());
         writeln!(
             f,
             "\n## Goals\n\n\
@@ -107,7 +112,10 @@ impl Board {
             all.median(),
             verdict(all.median.is_some_and(|it| it < GOAL_MEDIAN), GOAL_MEDIAN),
             share(all.as_expected, all.found),
-            verdict(all.found > 0 && all.as_expected * 10 >= all.found * 9, 0),
+            match self.seeds < SEEDS_MIN {
+                true => verdict(false, SEEDS_MIN),
+                false => verdict(all.found > 0 && all.as_expected * 10 >= all.found * 9, 0),
+            },
             share(all.left_to_tests, missed),
             verdict(all.left_to_tests == missed, GOAL_SEEDS),
             self.seeds,
@@ -134,17 +142,19 @@ impl Board {
     }
 
     fn bugs(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let finds = self.finds_max;
         writeln!(
             f,
             "\n## Bugs\n\n\
-             A bug gets no more seeds after {FINDS_MAX} finds. It changes the schedule, so a find can have another cause.\n\n\
+             A bug gets no more seeds after its find number {finds}. It changes the schedule, so a find can have another cause.\n\n\
              * First: the first seed that finds it. `ottla-sim --plant BUG run --start SEED --seeds 1` repeats the find, \
              with the same options of the swarm.\n\
-             * Probability: that one seed finds it, in percent, with the 95 % interval of Wilson. The stop at {FINDS_MAX} \
-             finds makes it too high by up to a ninth on average.\n\
-             * For 99 %: so many seeds find it with a probability of 99 %.\n\
+             * Probability: that one seed finds it, in percent, with the 95 % interval of Wilson. The stop \
+             makes it too high: on average by up to a ninth with ten finds, and by more with fewer.\n\
+             * For 99 %: so many seeds find it with a probability of 99 %, if the low end of the interval is right.\n\
              * Changed: the runs that it changed, of those that reached its place.\n\
-             * Broken: the invariants, and how often. Those in bold were expected.\n\
+             * Broken: the invariants, and how often. Those in bold were expected. R20 and K23 stand for all \
+             guards of a specification, so any of these counts.\n\
              * Tests: the crates whose tests or models are listed as finding it. This command does not run them.\n\n\
              | Bug | What is wrong | First | Finds | Probability | For 99 % | Changed | Broken | Tests |\n\
              |---|---|--:|---|---|--:|---|---|---|"
@@ -250,6 +260,8 @@ mod tests {
             is_general: true,
             start: 0,
             seeds,
+            finds_max: 10,
+            no_misses: false,
             rows: MUTANTS.iter().map(row).collect(),
             control: Vec::new(),
         }
@@ -282,18 +294,36 @@ mod tests {
             tally.first.iter_mut().for_each(|it| it.after = 50);
         }
         board.seeds = 9_999;
-        board.control.push((7, "R1".to_owned()));
         let more = "needs more seeds";
-        assert_eq!(verdicts(&board), format!("{more}, no, no, {more}, no"));
+        assert_eq!(verdicts(&board), format!("{more}, no, no, {more}, {more}"));
+        board.seeds = 999;
+        assert_eq!(
+            verdicts(&board),
+            format!("{more}, no, {more}, {more}, {more}")
+        );
+        board.control.push((7, "R1".to_owned()));
         assert!(board.to_string().contains("The board is void"));
-        board.rows.pop();
         assert_eq!(verdicts(&board), "not judged, ".repeat(4) + "no");
+        board.control.clear();
+        board.rows.pop();
+        assert_eq!(verdicts(&board), ["not judged"; 5].join(", "));
+    }
+
+    #[test]
+    fn a_missed_bug_fails_the_command_only_if_asked() {
+        let mut board = board(1_000);
+        board.rows[0].1 = Tally::default();
+        assert_eq!(board.failure(), None);
+        board.no_misses = true;
+        let missed = format!("no seed has found {}", MUTANTS[0].name);
+        assert_eq!(board.failure(), Some(missed));
     }
 
     #[test]
     fn a_row_has_the_probability_and_a_found_invisible_bug_is_pointed_out() {
         let page = board(1_000).to_string();
-        let row = "| 19 | 1 of 1000 | 0.10 (0.018 to 0.56) | 4603 | 2 of 30 | **X2** 1 | storage |";
+        let row =
+            "| 19 | 1 of 1000 | 0.10 (0.018 to 0.56) | 26083 | 2 of 30 | **X2** 1 | storage |";
         assert!(page.contains(row), "{page}");
         assert!(page.contains("so check this argument"));
     }

@@ -80,7 +80,7 @@ mod tests {
     const BUGS: [&str; 4] = ["always", "masked", "never", "seventh"];
 
     fn new(program: u32, bugs: &[&str]) -> State {
-        State::new(program, "abc".to_owned(), 100, bugs.iter().copied())
+        State::new(program, "abc".to_owned(), 100, 10, bugs.iter().copied())
     }
 
     /// Seed 102 fails with nothing planted. One bug hides another in its group, so that the counts show

@@ -16,15 +16,14 @@ use super::trial::{Effect, Job, Trial};
 use crate::cli::SimError;
 use crate::failure::replace;
 
-/// A bug gets no more seeds after so many finds.
-pub(super) const FINDS_MAX: u64 = 10;
-
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct State {
     /// The checksum of the program for which the counts hold.
     program: u32,
     pub commit: String,
     pub start: u64,
+    /// A bug gets no more seeds after so many finds.
+    pub finds_max: u64,
     /// The number of seeds that are counted.
     pub seeds: u64,
     pub control: Vec<(u64, String)>,
@@ -67,10 +66,6 @@ impl Tally {
     pub fn finds(&self) -> u64 {
         self.broken.values().sum()
     }
-
-    fn is_open(&self) -> bool {
-        self.finds() < FINDS_MAX
-    }
 }
 
 impl State {
@@ -78,12 +73,14 @@ impl State {
         program: u32,
         commit: String,
         start: u64,
+        finds_max: u64,
         bugs: impl Iterator<Item = &'a str>,
     ) -> State {
         State {
             program,
             commit,
             start,
+            finds_max,
             seeds: 0,
             control: Vec::new(),
             tallies: bugs.map(|it| (it.to_owned(), Tally::default())).collect(),
@@ -117,7 +114,7 @@ impl State {
 
     /// The bugs that get more seeds.
     pub fn open(&self) -> impl Iterator<Item = (&String, &Tally)> {
-        self.tallies.iter().filter(|(_, tally)| tally.is_open())
+        (self.tallies.iter()).filter(|(_, tally)| tally.finds() < self.finds_max)
     }
 
     /// Begins a round if the last one is over. Returns the value of `seeds` at which the round ends.
@@ -162,7 +159,11 @@ impl State {
             }
         };
         let mut news = String::new();
-        for (name, tally) in self.tallies.iter_mut().filter(|(_, it)| it.is_open()) {
+        for (name, tally) in self
+            .tallies
+            .iter_mut()
+            .filter(|(_, it)| it.finds() < self.finds_max)
+        {
             tally.seeds += 1;
             let Some(effect) = effects.get(name) else {
                 continue;

@@ -14,9 +14,10 @@ pub(super) fn interval(finds: u64, seeds: u64) -> (f64, f64) {
     (low / scale, ((middle + half) / scale).min(1.0))
 }
 
-/// The number of seeds that find the bug with a probability of 99 %. `None` without a find.
+/// The number of seeds that find the bug with a probability of 99 %, by the low end of the
+/// interval. `None` without a find.
 pub(super) fn seeds_for_99_percent(finds: u64, seeds: u64) -> Option<u64> {
-    let miss = 1.0 - finds as f64 / seeds as f64;
+    let miss = 1.0 - interval(finds, seeds).0;
     (finds > 0).then(|| ((0.01_f64.ln() / miss.ln()).ceil() as u64).max(1))
 }
 
@@ -51,9 +52,9 @@ mod tests {
 
     #[test]
     fn seeds_for_a_likely_find() {
-        assert_eq!(seeds_for_99_percent(10, 20), Some(7));
-        assert_eq!(seeds_for_99_percent(1, 1_000), Some(4_603));
-        assert_eq!(seeds_for_99_percent(10, 10), Some(1));
+        assert_eq!(seeds_for_99_percent(10, 20), Some(13));
+        assert_eq!(seeds_for_99_percent(1, 1_000), Some(26_083));
+        assert_eq!(seeds_for_99_percent(10, 10), Some(4));
         assert_eq!(seeds_for_99_percent(0, 10), None);
     }
 
