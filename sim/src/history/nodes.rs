@@ -187,6 +187,12 @@ impl Inner {
         // A replica cannot tell a log that it never made, or deleted in a move, from a lost one.
         let may_be_missing =
             self.moved.contains(&at) || self.registers.get(&at).is_some_and(|it| it.is_blank(id));
+        // Nobody reports damage before the log start, but it still takes the state of producers.
+        if let Seen::LogOpened { log_start, .. } = event.seen
+            && harmed.any
+        {
+            self.ledger.damaged(at, 0..log_start.0);
+        }
         let node = self.nodes.entry(id).or_default();
         match event.seen {
             Seen::LogOpened {
