@@ -5,6 +5,7 @@ use env::OpenMode;
 use types::BrokerId;
 use world::{Damage, Profile};
 
+use crate::faults::ambush::Cue;
 use crate::faults::{Fault, Planned, Target};
 use crate::history::Redundancy;
 use crate::scenario::{Cluster, Operation, Role, Scenario, node_id};
@@ -202,6 +203,10 @@ pub(crate) fn profile(scenario: &Scenario) -> Profile {
         // A transaction needs dozens of syncs within a timeout of a second, and each hundredth sync
         // of a healthy disk takes up to 100 times as long (seed 0x1b03f).
         profile.disk.sync_ns = profile.disk.sync_ns.min(4 * MS);
+    }
+    if scenario.plans(|it| matches!(it, Fault::Ambush(it) if matches!(it.cue, Cue::Sync(_)))) {
+        // A start needs dozens of syncs, and the node must do some work between its many crashes.
+        profile.disk.sync_ns = profile.disk.sync_ns.min(MS);
     }
     // One stalled disk stalls all partitions that it has a replica of.
     profile.disk.stall_ppm /= scenario.cluster.nodes.len() as u32;

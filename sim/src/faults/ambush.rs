@@ -3,6 +3,7 @@
 
 use protocol::ApiKey;
 use serde::{Deserialize, Serialize};
+use storage::names;
 use world::tap::Route;
 use world::{NodeId, World};
 
@@ -21,9 +22,12 @@ pub struct Ambush {
     pub skip: u32,
     /// If the cue is a message: how long that is held back, in ms.
     pub hold_ms: u64,
+    /// How long after the cue the fault comes, in ms.
+    #[serde(default)]
+    pub delay_ms: u64,
     /// Whom the fault hits.
     pub victim: Victim,
-    /// The fault. It never damages or destroys data.
+    /// The fault. It never damages or destroys durable data.
     pub fault: Option<Box<Fault>>,
 }
 
@@ -47,6 +51,38 @@ pub enum Cue {
     Election,
     /// It renames a file.
     Rename,
+    /// It begins to sync records of a partition. The many syncs of a start do not count, and only the
+    /// oldest ambush counts each sync, so that the node gets back to work between two faults.
+    Sync(FileKind),
+    /// It reports that a log starts at a higher offset.
+    LogStart,
+    /// It opens an empty log of a partition.
+    EmptyLog,
+}
+
+/// The files whose syncs make records durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FileKind {
+    /// A segment of a log.
+    Segment,
+    /// The claims of a log.
+    Claims,
+    /// The journal of a log directory.
+    Journal,
+}
+
+impl FileKind {
+    /// `None` for all other files.
+    #[must_use]
+    pub fn of(path: &str) -> Option<FileKind> {
+        match path.rsplit('/').next()? {
+            names::CLAIMS => Some(FileKind::Claims),
+            name if name.ends_with(".log") => Some(FileKind::Segment),
+            name if name.starts_with(names::JOURNAL_PREFIX) => Some(FileKind::Journal),
+            _ => None,
+        }
+    }
 }
 
 /// Whom an ambush hits.
@@ -94,7 +130,7 @@ pub fn spring(world: &mut World, site: &Site, cue: Cue, actor: NodeId, route: Op
             }
         });
         // The oracles first get the other events of this poll.
-        site.later(world, 0, move |world, site| {
+        site.later(world, ambush.delay_ms, move |world, site| {
             apply(
                 world,
                 site,

@@ -116,6 +116,10 @@ fn hit_node(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
     match *fault {
         Fault::Kill { down_ms } => site.crash(world, server, false, down_ms),
         Fault::PowerLoss { down_ms } => site.crash(world, server, true, down_ms),
+        Fault::LostSectors { down_ms } => {
+            files::lose_power_and_some_sectors(world, machine);
+            site.crash(world, server, true, down_ms);
+        }
         Fault::SlowBoot {
             down_ms,
             factor,
@@ -241,6 +245,11 @@ fn hit_disk(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
         Fault::MisplacedBlock { down_ms } => {
             site.crash(world, server, true, down_ms);
             if server.state().disk_in == DiskIn::Own && files::misplace_block(world, machine) {
+                site.history.exercised(fault.name());
+            }
+        }
+        Fault::MisplacedStart => {
+            if server.state().disk_in == DiskIn::Own && files::misplace_start(world, machine) {
                 site.history.exercised(fault.name());
             }
         }

@@ -1,4 +1,4 @@
-//! Damage that is aimed at what the next start reads.
+//! Damage and losses that are aimed at what the next start reads.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,10 +7,25 @@ use bytes::Bytes;
 use storage::claims::Claims;
 use storage::names;
 use storage::state::StateFile;
+
 use world::seed::Draw;
-use world::{NodeId, World};
+use world::{NodeId, Piece, World};
+
+use super::ambush::FileKind;
 
 const SECTOR: usize = 512;
+
+/// Takes the power. Up to a quarter of the unsynced sectors do not reach the disk, and all else does.
+pub(super) fn lose_power_and_some_sectors(world: &mut World, machine: NodeId) {
+    let mut dice = world.stream("lost sectors", world.now_ns());
+    let (lost_ppm, mut is_lost) = (dice.between(50_000, 250_000) as u32, BTreeMap::new());
+    world.lose_power_keeping(machine, |piece| match piece {
+        Piece::Sector { file, sector } => {
+            !*(is_lost.entry((file, sector))).or_insert_with(|| dice.chance(lost_ppm))
+        }
+        Piece::Name { .. } | Piece::Length { .. } => true,
+    });
+}
 
 /// Flips a bit shortly before the end of a log. Returns false if there is no durable byte.
 pub(super) fn damage_end(world: &mut World, machine: NodeId, log: usize, back: u64) -> bool {
@@ -51,7 +66,12 @@ pub(super) fn damage_newest(
         return false;
     }
     let (path, bytes) = &files[dice.index(files.len())];
-    let offset = dice.index(bytes.len()) as u64;
+    // Most of a journal is padding and unused space.
+    let used: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
+    let offset = match ending {
+        names::JOURNAL_PREFIX => used[dice.index(used.len())],
+        _ => dice.index(bytes.len()),
+    } as u64;
     if unreadable {
         world.lose_sector_at(machine, path, offset).is_some()
     } else {
@@ -91,6 +111,33 @@ pub(super) fn misplace_block(world: &mut World, machine: NodeId) -> bool {
     world.misplace(machine, &path, (to * SECTOR) as u64, block)
 }
 
+/// Copies the first sectors of a segment into one with the same name. Returns false if there are no two
+/// such segments.
+pub(super) fn misplace_start(world: &mut World, machine: NodeId) -> bool {
+    let mut dice = world.stream("damage", world.now_ns());
+    let paths = world.files(machine).into_keys();
+    let paths = paths.filter(|it| it.ends_with(".log") && !it.contains("/__cluster_metadata-"));
+    let paths: Vec<_> = paths.map(PathBuf::from).collect();
+    let pairs = (paths.iter()).flat_map(|from| paths.iter().map(move |to| (from, to)));
+    let pairs: Vec<_> = pairs
+        .filter(|(from, to)| from != to && from.file_name() == to.file_name())
+        .collect();
+    if pairs.is_empty() {
+        return false;
+    }
+    let (from, to) = pairs[dice.index(pairs.len())];
+    let source = world.written_bytes(machine, from);
+    let target = world.written_bytes(machine, to);
+    // Nothing proves records that were never synced (decision 27).
+    let proven = proven_bytes(world, machine, to).unwrap_or(0);
+    let room = source
+        .len()
+        .min(proven)
+        .min(starts(&target).last().unwrap_or(0));
+    let len = (room / SECTOR).min(1 + dice.index(8)) * SECTOR;
+    len > 0 && world.misplace(machine, to, 0, &source[..len])
+}
+
 /// How much of a segment `log-state` or the claims prove.
 fn proven_bytes(world: &World, machine: NodeId, segment: &Path) -> Option<usize> {
     let read = |name| world.durable_bytes(machine, &segment.with_file_name(name));
@@ -118,11 +165,15 @@ fn starts(segment: &Bytes) -> impl Iterator<Item = usize> {
 }
 
 /// The last file with this ending in each directory, and its content up to the last byte that is not zero.
+/// The id in the name of a journal does not count.
 fn newest(world: &World, machine: NodeId, ending: &str) -> Vec<(PathBuf, Bytes)> {
     let paths = world
         .files(machine)
         .into_keys()
-        .filter(|it| it.ends_with(ending))
+        .filter(|it| match FileKind::of(it) {
+            Some(FileKind::Journal) => ending == names::JOURNAL_PREFIX,
+            _ => it.ends_with(ending),
+        })
         .map(PathBuf::from);
     let by_dir: BTreeMap<_, _> = paths.map(|it| (it.with_file_name(""), it)).collect();
     let read = |path: PathBuf| {

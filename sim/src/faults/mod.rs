@@ -56,6 +56,9 @@ pub enum Fault {
     Kill { down_ms: u64 },
     /// The node's machine loses power and is started again.
     PowerLoss { down_ms: u64 },
+    /// The same, and all unsynced writes reach the disk except a few sectors. A random power loss
+    /// mostly leaves so little that recovery cannot overlook it.
+    LostSectors { down_ms: u64 },
     /// The node crashes several times, each time soon after its start.
     CrashLoop { times: u32, up_ms: u64, power: bool },
     /// The node is stopped cleanly and started again.
@@ -156,6 +159,9 @@ pub enum Fault {
     },
     /// The node loses power. While it is down, a block of one log lands in another.
     MisplacedBlock { down_ms: u64 },
+    /// The first sectors of a segment land in the segment with the same name in another log. Their
+    /// batches have valid checksums and the expected offsets.
+    MisplacedStart,
 }
 
 /// Which direction of a link is interrupted, as the node that is hit sees it.
@@ -201,6 +207,7 @@ impl Fault {
         match self {
             Fault::Kill { .. } => "kill",
             Fault::PowerLoss { .. } => "power-loss",
+            Fault::LostSectors { .. } => "lost-sectors",
             Fault::CrashLoop { .. } => "crash-loop",
             Fault::CleanRestart { .. } => "clean-restart",
             Fault::Pause { .. } => "pause",
@@ -237,6 +244,7 @@ impl Fault {
             Fault::NoSpaceIn { .. } => "no-space-in",
             Fault::DamagedFile { .. } => "damaged-file",
             Fault::MisplacedBlock { .. } => "misplaced-block",
+            Fault::MisplacedStart => "misplaced-start",
         }
     }
 
@@ -247,6 +255,7 @@ impl Fault {
             Fault::Ambush(ambush) => ambush.fault.as_deref().is_none_or(Fault::keeps_data),
             Fault::Kill { .. }
             | Fault::PowerLoss { .. }
+            | Fault::LostSectors { .. }
             | Fault::CrashLoop { .. }
             | Fault::CleanRestart { .. }
             | Fault::RollingRestart { .. }
@@ -267,11 +276,12 @@ impl Fault {
     }
 
     /// The names of all faults.
-    pub const NAMES: [&'static str; 38] = [
+    pub const NAMES: [&'static str; 40] = [
         "ambush",
         "no-space-in",
         "damaged-file",
         "misplaced-block",
+        "misplaced-start",
         "lose-log",
         "replace-disk",
         "lose-node",
@@ -283,6 +293,7 @@ impl Fault {
         "rolling-restart",
         "kill",
         "power-loss",
+        "lost-sectors",
         "crash-loop",
         "clean-restart",
         "pause",
@@ -310,10 +321,11 @@ impl Fault {
 
     /// Faults that are counted when they are applied, because they have an immediate effect on a
     /// running process. The others are counted in [`world::STRIKES`].
-    pub const ACTED: [&'static str; 43] = [
+    pub const ACTED: [&'static str; 45] = [
         "ambush",
         "damaged-file",
         "misplaced-block",
+        "misplaced-start",
         "all-disks-but-one",
         "odd-request-answered",
         "lose-log",
@@ -327,6 +339,7 @@ impl Fault {
         "rolling-restart",
         "kill",
         "power-loss",
+        "lost-sectors",
         "crash-loop",
         "clean-restart",
         "pause",

@@ -125,12 +125,21 @@ impl Site {
         self.plan().ambushes.push(ambush);
     }
 
+    /// Whether an ambush waits for a sync.
+    #[must_use]
+    pub fn awaits_a_sync(&self) -> bool {
+        (self.plan().ambushes.iter()).any(|it| matches!(it.cue, Cue::Sync(_)))
+    }
+
     /// Removes and returns the ambushes that this cue starts.
     #[must_use]
     pub fn take_ambushes(&self, cue: Cue) -> Vec<Ambush> {
+        let mut is_used_up = false;
         let is_due = |it: &mut Ambush| {
-            let is_due = it.cue == cue && it.skip == 0;
-            it.skip = it.skip.saturating_sub(u32::from(it.cue == cue));
+            let counts = it.cue == cue && !is_used_up;
+            is_used_up |= counts && matches!(cue, Cue::Sync(_));
+            let is_due = counts && it.skip == 0;
+            it.skip = it.skip.saturating_sub(u32::from(counts));
             is_due
         };
         self.plan().ambushes.extract_if(.., is_due).collect()

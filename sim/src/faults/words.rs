@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use protocol::ApiKey;
 
-use super::ambush::{Ambush, Cue, Victim};
+use super::ambush::{Ambush, Cue, FileKind, Victim};
 use super::{Direction, Fault, Planned, Target};
 
 impl Display for Planned {
@@ -48,6 +48,12 @@ impl Display for Fault {
                 write!(f, "is killed, and down for {down_ms} ms")
             }
             Fault::PowerLoss { down_ms } => write!(f, "loses power for {down_ms} ms"),
+            Fault::LostSectors { down_ms } => {
+                write!(
+                    f,
+                    "loses power for {down_ms} ms, and a few unsynced sectors"
+                )
+            }
             Fault::CrashLoop {
                 times,
                 up_ms,
@@ -117,7 +123,13 @@ impl Display for Ambush {
             Victim::Actor | Victim::Receiver => "that node",
             Victim::Laggards => "each node outside an ISR",
         };
-        (self.fault.iter()).try_for_each(|fault| write!(f, ", {victim} {fault}"))
+        let Some(fault) = &self.fault else {
+            return Ok(());
+        };
+        match self.delay_ms {
+            0 => write!(f, ", {victim} {fault}"),
+            ms => write!(f, ", {ms} ms later {victim} {fault}"),
+        }
     }
 }
 
@@ -132,6 +144,11 @@ impl Display for Cue {
             Cue::Truncation => f.write_str("a node's truncation"),
             Cue::Election => f.write_str("a node's election"),
             Cue::Rename => f.write_str("a node's renaming of a file"),
+            Cue::Sync(FileKind::Segment) => f.write_str("a node's sync of a segment"),
+            Cue::Sync(FileKind::Claims) => f.write_str("a node's sync of claims"),
+            Cue::Sync(FileKind::Journal) => f.write_str("a node's sync of a journal"),
+            Cue::LogStart => f.write_str("a node's move of a log start"),
+            Cue::EmptyLog => f.write_str("a node's opening of an empty log"),
         }
     }
 }

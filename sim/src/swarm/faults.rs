@@ -109,6 +109,7 @@ pub(super) fn at_an_append(rng: &mut ChaCha8Rng, fault: Fault) -> Planned {
         cue: Cue::Append,
         skip: rng.below(40) as u32,
         hold_ms: 0,
+        delay_ms: 0,
         victim: Victim::Actor,
         fault: Some(Box::new(fault)),
     };
@@ -263,6 +264,7 @@ impl Planner<'_> {
                 } else {
                     rng.magnitude(200, 4_000)
                 },
+                delay_ms: 0,
                 victim,
                 fault: fault.map(Box::new),
             };

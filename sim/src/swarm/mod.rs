@@ -9,6 +9,7 @@ mod cluster;
 mod faults;
 mod pipeline;
 mod queue;
+mod storage;
 mod stories;
 mod tenants;
 
@@ -71,7 +72,9 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
             .unwrap_or([1, 1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5][rng.index(16)]),
     );
     let has_pipeline = given.transactions || (seed % 8 == 7 && !given.queues);
-    let has_queue = given.queues || (seed % 32 == 27 && !given.transactions);
+    // A queue costs little on a single node.
+    let is_queue_due = seed % 32 == 27 || (nodes == 1 && stream("more queues").chance(150_000));
+    let has_queue = given.queues || (is_queue_due && !has_pipeline);
     let size = if rng.chance(40_000) {
         Size::Large
     } else {
@@ -162,9 +165,14 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
     if has_plain_brokers && !damage && rng.chance(200_000) {
         scenario.ending = Ending::AllDisksButOne;
     }
-    if !damage && !has_pipeline && !has_queue && (given.stories || seed % 11 == 10) {
-        stories::add(&mut stream("stories"), &mut scenario);
+    if !has_pipeline && !has_queue {
+        if !damage && nodes > 1 && (given.stories || seed % 11 == 10) {
+            stories::add(&mut stream("stories"), &mut scenario);
+        } else {
+            storage::add(&mut stream("storage"), &mut scenario);
+        }
     }
+    storage::add_faults(&mut stream("storage faults"), &mut scenario);
     // A prime, so that some of these seeds have transactions.
     if given.secure || seed % 19 == 18 {
         tenants::add(&mut stream("tenants"), &mut scenario);

@@ -164,6 +164,7 @@ pub(super) fn disturb_coordinators(
             cue: [Cue::Request(api), Cue::Response(api)][rng.index(2)],
             skip: rng.below(3) as u32,
             hold_ms: rng.magnitude(30, 3_000),
+            delay_ms: 0,
             victim: [Victim::Actor, Victim::Receiver][rng.index(2)],
             fault: rng.chance(400_000).then(|| Box::new(kill)),
         };
@@ -182,6 +183,7 @@ fn delay_verifications(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             cue: Cue::Response(ApiKey::ADD_PARTITIONS_TO_TXN.0),
             skip: rng.below(3) as u32,
             hold_ms: rng.between(50, 200),
+            delay_ms: 0,
             victim: Victim::Actor,
             fault: None,
         };

@@ -4,7 +4,9 @@ use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::pipeline::{aim_faults, disturb_coordinators, lose_a_moment, make_room};
+use super::storage::stall_an_append;
 use super::text;
+use crate::faults::Fault;
 use crate::scenario::Scenario;
 use crate::workloads::queue::{Queue, Reset, TARGETS};
 
@@ -71,6 +73,11 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }
     for _ in 0..rng.below(3) {
         lose_a_moment(rng, scenario);
+    }
+    // A node must not act on an append that is not durable.
+    let is_alone = scenario.cluster.nodes.len() == 1;
+    for _ in 0..rng.below(if is_alone { 5 } else { 2 }) {
+        stall_an_append(rng, scenario, Fault::PowerLoss { down_ms: 10 });
     }
     scenario.queue = Some(queue);
 }

@@ -4,7 +4,7 @@
 mod decisions;
 pub(crate) mod frames;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -15,11 +15,11 @@ use protocol::{
 };
 use records::Batches;
 use types::Uuid;
-use world::tap::{ConnectionId, Route, Tapped};
+use world::tap::{ConnectionId, FileId, Route, Tapped};
 use world::{NodeId, SeenAt, World};
 
 use self::frames::Frames;
-use crate::faults::ambush::{self, Cue};
+use crate::faults::ambush::{self, Cue, FileKind};
 use crate::faults::process::DiskIn;
 use crate::faults::supervisor::Site;
 use crate::history::METADATA;
@@ -46,6 +46,8 @@ struct Watcher {
     quorum: Quorum,
     /// The offset of the last change of voters that the leader of an epoch has sent.
     voter_changes: BTreeMap<i32, i64>,
+    /// The nodes that have appended to a partition since they last opened their metadata log.
+    at_work: BTreeSet<NodeId>,
 }
 
 /// Watches the nodes for the rest of the run.
@@ -56,10 +58,12 @@ pub fn start(world: &mut World, site: Site, roles: Vec<Role>) {
         connections: BTreeMap::new(),
         quorum: Quorum::default(),
         voter_changes: BTreeMap::new(),
+        at_work: BTreeSet::new(),
     };
     world.tap(watcher.roles.len(), move |world, tapped| match tapped {
         Tapped::Sent(route, bytes) => watcher.sent(world, route, bytes),
         Tapped::Renamed(node, path) => watcher.renamed(world, node, &path),
+        Tapped::Syncing(node, file) => watcher.syncing(world, node, file),
         Tapped::Reported(event) => watcher.reported(world, &event),
     });
 }
@@ -196,6 +200,17 @@ impl Watcher {
         ambush::spring(world, &self.site, Cue::Rename, node, None);
     }
 
+    fn syncing(&self, world: &mut World, node: NodeId, file: FileId) {
+        if self.at_work.contains(&node)
+            && self.site.awaits_a_sync()
+            && let Some(path) = world.path_of(node, file)
+            && !path.starts_with(METADATA_DIR)
+            && let Some(kind) = FileKind::of(&path)
+        {
+            ambush::spring(world, &self.site, Cue::Sync(kind), node, None);
+        }
+    }
+
     fn reported(&mut self, world: &mut World, event: &SeenAt) {
         let server = &self.site.servers[event.node.index()];
         let Some(at) = partition_in(&event.seen).filter(|_| server.state().disk_in == DiskIn::Own)
@@ -207,9 +222,18 @@ impl Watcher {
                 return self.read_metadata(world, event.node);
             }
             Seen::Appended { .. } if at == METADATA => Cue::MetadataAppend,
-            Seen::Appended { .. } => Cue::Append,
+            Seen::Appended { .. } => {
+                self.at_work.insert(event.node);
+                Cue::Append
+            }
+            Seen::LogOpened { .. } if at == METADATA => {
+                self.at_work.remove(&event.node);
+                return;
+            }
             Seen::Truncated { .. } => Cue::Truncation,
             Seen::BecameLeader { .. } => Cue::Election,
+            Seen::LogStart { .. } if at != METADATA => Cue::LogStart,
+            Seen::LogOpened { log_end, .. } if log_end.0 == 0 => Cue::EmptyLog,
             _ => return,
         };
         ambush::spring(world, &self.site, cue, event.node, None);

@@ -48,9 +48,10 @@ pub async fn run(client: Client, spec: scenario::Admin, incarnation: u64) {
             4 => {
                 if !mine.is_empty() {
                     let topic = mine.swap_remove(dice.index(mine.len()));
-                    let is_gone = delete(&client, &mut admin, &topic).await;
-                    if is_gone && dice.coin() {
+                    if dice.coin() {
                         mine.extend(renew(&client, &mut admin, topic).await);
+                    } else {
+                        delete(&client, &mut admin, &topic).await;
                     }
                 }
             }
@@ -170,11 +171,9 @@ async fn create(
     None
 }
 
-/// Creates a deleted topic again at once, while the old files are still being deleted. Each
-/// partition of the new topic must accept a record, or this client never finishes.
+/// Deletes a topic and creates it again at once, while the old files are still being deleted. A producer
+/// knows the old topic. Each partition of the new one must accept its record, or this client never finishes.
 async fn renew(client: &Client, admin: &mut Admin<SimEnv>, topic: Topic) -> Option<Topic> {
-    let topic = create(client, admin, topic.name, topic.partitions).await?;
-    client.history.exercised("topic-renewed");
     let options = ProducerOptions {
         idempotent: false,
         delivery_timeout: Duration::from_millis(client.patience_ms),
@@ -182,22 +181,14 @@ async fn renew(client: &Client, admin: &mut Admin<SimEnv>, topic: Topic) -> Opti
         ..ProducerOptions::default()
     };
     let producer = Producer::new(&client.env, client.options(), options).expect("valid options");
+    write(client, &producer, &topic, 0).await;
+    if !delete(client, admin, &topic).await {
+        return None;
+    }
+    let topic = create(client, admin, topic.name, topic.partitions).await?;
+    client.history.exercised("topic-renewed");
     for partition in 0..topic.partitions {
-        loop {
-            let record = ProducerRecord {
-                // The client's clock may be far ahead of the broker's.
-                timestamp: Some(TimestampMs(0)),
-                ..ProducerRecord::new(topic.name.as_str(), Bytes::from_static(b"new"))
-            };
-            let sent = producer.send(record.partition(partition as i32)).await;
-            let result = match sent {
-                Ok(delivery) => delivery.await.map_err(|failed| failed.error),
-                Err(error) => Err(error),
-            };
-            match result {
-                Ok(_) => break,
-                Err(error) => client.judge(&error),
-            }
+        while !write(client, &producer, &topic, partition).await {
             client.sleep_ms(100).await;
         }
     }
@@ -206,6 +197,25 @@ async fn renew(client: &Client, admin: &mut Admin<SimEnv>, topic: Topic) -> Opti
         client.judge(&error);
     }
     Some(topic)
+}
+
+/// Sends one record. Returns whether it was acknowledged.
+async fn write(
+    client: &Client,
+    producer: &Producer<SimEnv>,
+    topic: &Topic,
+    partition: usize,
+) -> bool {
+    let record = ProducerRecord {
+        // The client's clock may be far ahead of the broker's.
+        timestamp: Some(TimestampMs(0)),
+        ..ProducerRecord::new(topic.name.as_str(), Bytes::from_static(b"new"))
+    };
+    let result = match producer.send(record.partition(partition as i32)).await {
+        Ok(delivery) => delivery.await.map_err(|failed| failed.error),
+        Err(error) => Err(error),
+    };
+    result.inspect_err(|error| client.judge(error)).is_ok()
 }
 
 /// Returns whether the topic is certainly deleted.

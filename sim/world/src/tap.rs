@@ -1,10 +1,11 @@
-//! Shows what some nodes send to each other and which files they rename, as a packet capture and a
-//! trace of system calls would.
+//! Shows what some nodes send to each other and which files they rename and sync, as a packet
+//! capture and a trace of system calls would.
 
 use std::path::PathBuf;
 
 use bytes::Bytes;
 
+use crate::disk::tree::Ino;
 use crate::network::ConnectionKey;
 use crate::node::NodeId;
 use crate::world::World;
@@ -12,6 +13,10 @@ use crate::world::World;
 /// A connection. Its id is never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId(pub(crate) ConnectionKey);
+
+/// A file on the disk of a node.
+#[derive(Clone, Copy, Debug)]
+pub struct FileId(pub(crate) Ino);
 
 /// One direction of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +38,8 @@ pub enum Tapped {
     Sent(Route, Bytes),
     /// It has given a file or a directory this name.
     Renamed(NodeId, PathBuf),
+    /// It has begun to sync a file. Nothing of that is durable yet.
+    Syncing(NodeId, FileId),
     /// It has reported an event, and the observers have accepted it.
     Reported(crate::SeenAt),
 }
@@ -45,6 +52,12 @@ impl World {
     pub fn tap(&mut self, nodes: usize, tap: impl FnMut(&mut World, Tapped) + Send + 'static) {
         self.core().tapped_nodes = nodes as u32;
         self.tap = Some(Box::new(tap));
+    }
+
+    /// The path of a file, unless it is deleted. This searches the whole disk.
+    #[must_use]
+    pub fn path_of(&self, node: NodeId, file: FileId) -> Option<String> {
+        self.core().disk_of(node.0).tree.path_of(file.0)
     }
 
     /// Nothing arrives on this route for a while.

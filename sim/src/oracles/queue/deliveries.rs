@@ -215,6 +215,14 @@ impl Queue {
         });
     }
 
+    /// Whether a member has got the record after this delivery.
+    #[must_use]
+    pub fn is_delivered_again(&self, delivery: &Delivery) -> bool {
+        let all = self.tasks.get(&delivery.place).map(|it| &it.deliveries);
+        all.and_then(|it| it.last())
+            .is_some_and(|it| it.received > delivery.received)
+    }
+
     /// An operator asks to release these records. Returns the number of the request.
     pub fn taking(&mut self, places: Range<Place>) -> usize {
         self.taken.push((places, Time::MAX));

@@ -150,6 +150,7 @@ pub async fn run(client: &Client, role: Role) {
         dice: client.dice(),
         admin: Admin::new(&client.env, client.options()),
         calm: None,
+        calm_tricks: 1,
     };
     let work = async {
         while role != Role::Dispatcher && !actor.has_happened(PREPARED) {
@@ -178,6 +179,8 @@ struct Actor<'a> {
     admin: Admin<SimEnv>,
     /// The terms of the share coordinators after the last fault, and since when they are the same.
     calm: Option<(u32, Time)>,
+    /// How often a worker may still misbehave after the last fault.
+    calm_tricks: u32,
 }
 
 impl Actor<'_> {

@@ -130,7 +130,7 @@ async fn work(actor: &mut Actor<'_>, session: &mut Session, partitions: &[i32]) 
     let mut held = session.fetch(actor, partitions, &[]).await?;
     while !held.is_empty() {
         let mut may_fetch = actor.dice.coin();
-        match is_mischievous(actor).then(|| actor.dice.below(7)) {
+        match plays_a_trick(actor).then(|| actor.dice.below(7)) {
             Some(0) => {
                 client.history.exercised("lock-overrun");
                 client.sleep_ms(lock_ms + actor.dice.below(400)).await;
@@ -146,6 +146,7 @@ async fn work(actor: &mut Actor<'_>, session: &mut Session, partitions: &[i32]) 
                 may_fetch = false;
             }
             Some(2) => return session.close(actor).await,
+            Some(3) => return release_late(actor, session, &held).await,
             _ => client.pause(&mut actor.dice, 50).await,
         }
         let said: Vec<_> = held
@@ -158,6 +159,31 @@ async fn work(actor: &mut Actor<'_>, session: &mut Session, partitions: &[i32]) 
         held = session.fetch(actor, partitions, &said).await?;
     }
     Ok(())
+}
+
+/// Lets its locks end, and releases a record at the moment when another worker has got it.
+async fn release_late(actor: &mut Actor<'_>, session: &mut Session, held: &[Held]) -> Result<()> {
+    actor.client.sleep_ms(actor.spec.lock_ms * 9 / 10).await;
+    for _ in 0..100 {
+        let is_taken = |it: &&Held| actor.note(|queue, _| queue.is_delivered_again(&it.delivery));
+        if let Some(taken) = held.iter().find(is_taken) {
+            actor.client.history.exercised("released-late");
+            let said = [(&taken.delivery, Verdict::Release)];
+            return session.acknowledge(actor, &said).await.map(drop);
+        }
+        actor.client.sleep_ms(5).await;
+    }
+    Ok(())
+}
+
+/// A few tricks come after the last fault, when no new leader makes up for what they have caused.
+fn plays_a_trick(actor: &mut Actor<'_>) -> bool {
+    if !actor.client.history.is_draining() {
+        return is_mischievous(actor);
+    }
+    let plays = actor.calm_tricks > 0 && actor.dice.chance(actor.spec.mischief_ppm);
+    actor.calm_tricks -= u32::from(plays);
+    plays
 }
 
 fn is_mischievous(actor: &mut Actor<'_>) -> bool {

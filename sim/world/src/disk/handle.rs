@@ -17,7 +17,7 @@ use crate::executor::Due;
 use crate::node::NodeId;
 use crate::seed::Draw;
 use crate::shared::{Core, Handle};
-use crate::tap::Tapped;
+use crate::tap::{FileId, Tapped};
 use crate::trace::Event;
 
 /// The disk of a node.
@@ -162,6 +162,10 @@ impl DiskCall {
             Request::Sync { ino, upto } => {
                 let file = disk.tree.file(*ino).ok_or_else(|| os_error(libc::EBADF))?;
                 (*upto, bytes) = (file.sequence, file.dirty_bytes());
+                if node < core.tapped_nodes {
+                    core.tapped
+                        .push(Tapped::Syncing(NodeId(node), FileId(*ino)));
+                }
             }
             Request::SyncDir { upto, .. } => *upto = disk.tree.sequence(),
             Request::Write { buffers, .. } => bytes = buffers.iter().map(|b| b.len() as u64).sum(),

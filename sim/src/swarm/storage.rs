@@ -1,0 +1,165 @@
+//! Aims faults at the steps that make records durable. A crash at a random time mostly meets an idle disk.
+
+use storage::names::JOURNAL_PREFIX;
+use world::seed::{ChaCha8Rng, Draw};
+
+use crate::cluster::has_full_disk;
+use crate::faults::ambush::{Ambush, Cue, FileKind, Victim};
+use crate::faults::{AfterSync, Fault, Planned, Target};
+use crate::scenario::{Admin, Operation, Operator, Scenario};
+
+/// Gives some scenarios busy logs, and many faults in the middle of their work. Most of them have a single
+/// node, where a crash costs little.
+pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let is_alone = scenario.cluster.nodes.len() == 1;
+    if is_alone && scenario.seed % 5 < 3 && !has_full_disk(scenario) {
+        keep_logs_busy(rng, scenario);
+        for _ in 0..rng.between(4, 12) {
+            ambush_a_write(rng, scenario);
+        }
+        if rng.coin() {
+            // Appends pile up behind the write that fails.
+            let topic = "load".to_owned();
+            stall_an_append(rng, scenario, Fault::NoSpaceIn { topic });
+        }
+    } else if !is_alone && rng.chance(80_000) {
+        move_replicas(rng, scenario);
+    }
+}
+
+/// The faults that suit all kinds of clients.
+pub(super) fn add_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let (world, storm_ms) = (scenario.world, scenario.storm_ms);
+    let (at_ms, down_ms) = (
+        rng.between(storm_ms / 4, storm_ms - 1),
+        rng.magnitude(1, 500),
+    );
+    let mut plan = |fault| {
+        let on = Target::Fragile;
+        scenario.faults.push(Planned { at_ms, on, fault });
+    };
+    if world.damage_hides {
+        if !scenario.seed.is_multiple_of(3) {
+            plan(Fault::MisplacedStart);
+        }
+    } else if world.damage && scenario.cluster.journal_bytes > 0 {
+        // Only after a power loss does the journal have the only copy of a record.
+        plan(Fault::PowerLoss { down_ms });
+        plan(Fault::DamagedFile {
+            ending: JOURNAL_PREFIX.to_owned(),
+            unreadable: rng.coin(),
+            down_ms,
+        });
+    } else if scenario.cluster.nodes.len() == 1 && scenario.seed.is_multiple_of(17) {
+        plan(Fault::LostSectors { down_ms });
+    }
+}
+
+/// A node's disk stalls at an append, and `fault` comes before the stall ends.
+pub(super) fn stall_an_append(rng: &mut ChaCha8Rng, scenario: &mut Scenario, fault: Fault) {
+    let (at_ms, skip) = (rng.below(scenario.storm_ms), rng.below(4) as u32);
+    for (delay_ms, fault) in [(0, Fault::StallDisk { ms: 300 }), (250, fault)] {
+        (scenario.faults).push(ambush(at_ms, (Cue::Append, skip), delay_ms, fault));
+    }
+}
+
+fn keep_logs_busy(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let cluster = &mut scenario.cluster;
+    if rng.chance(600_000) {
+        // The smallest journal is full after a few syncs.
+        cluster.journal_bytes = 64 << 10;
+    }
+    scenario.world.buggify |= rng.coin();
+    scenario.world.quick_disk = true;
+    for topic in &mut scenario.topics {
+        topic.synced |= rng.coin();
+    }
+    // Tables and damage need small segments.
+    let has_large_batches = rng.coin() && scenario.tables.is_empty() && !scenario.world.damage;
+    if has_large_batches {
+        cluster.segment_bytes_max = 200_000;
+    }
+    for producer in &mut scenario.producers {
+        producer.records = producer.records.max(40);
+        producer.pause_ms_max = 2 * scenario.storm_ms / u64::from(producer.records);
+        if has_large_batches {
+            // A sync has several blocks, or is too large for the journal.
+            producer.value_bytes_max = rng.between(10_000, 30_000);
+        }
+    }
+    if rng.coin() {
+        operate(rng, scenario, Operation::DeleteRecords);
+    }
+}
+
+fn ambush_a_write(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let cue = match rng.below(12) {
+        0..6 => Cue::Sync(FileKind::Claims),
+        6 => Cue::Sync(FileKind::Segment),
+        7 => Cue::Sync(FileKind::Journal),
+        8 | 9 => Cue::LogStart,
+        10 => Cue::Rename,
+        _ => Cue::Append,
+    };
+    let down_ms = rng.magnitude(1, 50);
+    let fault = match (cue, rng.below(8)) {
+        (Cue::Sync(_), 0..3) => Fault::FailSync {
+            after: [AfterSync::Dropped, AfterSync::Kept][rng.index(2)],
+        },
+        (Cue::Sync(_), 3..7) => Fault::LostSectors { down_ms },
+        (Cue::Append, 0..6) => Fault::NoSpace { calls: 1 },
+        _ => Fault::PowerLoss { down_ms },
+    };
+    let skip = rng.below(if cue == Cue::LogStart { 1 } else { 4 }) as u32;
+    let at_ms = rng.below(scenario.storm_ms);
+    scenario.faults.push(ambush(at_ms, (cue, skip), 0, fault));
+}
+
+/// Replicas leave nodes and return, and nodes crash while their new logs are young.
+fn move_replicas(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    // The journal remembers the earlier logs.
+    scenario.cluster.journal_bytes = 1 << 20;
+    operate(rng, scenario, Operation::Reassign);
+    if rng.coin() {
+        // Its topics get new leaders before it deletes them.
+        scenario.admins = vec![Admin {
+            operations: 20,
+            pause_ms_max: scenario.storm_ms / 12,
+            deletes_records: false,
+        }];
+    }
+    for _ in 0..3 {
+        let at_ms = rng.between(scenario.storm_ms / 4, scenario.storm_ms - 1);
+        let (delay_ms, down_ms) = (rng.magnitude(1, 30) - 1, rng.magnitude(1, 300));
+        let fault = match rng.coin() {
+            true => Fault::Kill { down_ms },
+            false => Fault::LostSectors { down_ms },
+        };
+        (scenario.faults).push(ambush(at_ms, (Cue::EmptyLog, 0), delay_ms, fault));
+    }
+}
+
+fn operate(rng: &mut ChaCha8Rng, scenario: &mut Scenario, operation: Operation) {
+    let before = scenario.operator.take().into_iter();
+    let mut operations: Vec<_> = before.flat_map(|it| it.operations).collect();
+    operations.push(operation);
+    scenario.operator = Some(Operator {
+        operations,
+        pause_ms_max: rng.between(300, 800),
+    });
+}
+
+fn ambush(at_ms: u64, (cue, skip): (Cue, u32), delay_ms: u64, fault: Fault) -> Planned {
+    Planned {
+        at_ms,
+        on: Target::All,
+        fault: Fault::Ambush(Ambush {
+            cue,
+            skip,
+            hold_ms: 0,
+            delay_ms,
+            victim: Victim::Actor,
+            fault: Some(Box::new(fault)),
+        }),
+    }
+}
