@@ -103,10 +103,9 @@ impl Report {
             .iter()
             .filter_map(|it| self.exercised.get(*it))
             .sum();
-        let share = 100.0 - 100.0 * faults as f64 / (replication + quorum).max(1) as f64;
         format!(
             "specifications: {replication} steps of partitions and {quorum} of the quorum; \
-             {share:.3} % were checked with all guards, {faults} needed a fault\n"
+             {faults} needed a fault\n"
         )
     }
 

@@ -109,7 +109,7 @@ Examples:
 This needs a program that was built with the feature `mutants`.
 Ctrl-C ends the command with its report.
 The same command goes on from there, also with other --seeds, --for or --threads.
-The exit code is 1 if a seed fails with nothing planted, and with --no-misses if a bug is not found.")]
+The exit code is 1 if a seed fails with nothing planted, or if --no-misses is not met.")]
     Scoreboard(Scoreboard),
 }
 

@@ -33,6 +33,10 @@ const HUNTERS: &[&str] = &[
     "ottla-storage",
 ];
 
+/// Planted bugs that few seeds find. If the swarm misses one, a fault or a check has gone silent.
+const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,GRP-02,JRN-floor,OTT-i,REP-01,REP-06,\
+    REP-15,SEC-f,SHR-02,STO-18,STO-35,TXN-01,TXN-06,TXN-42,WIR-06";
+
 /// The program that the README installs.
 const RELEASE_BUILD: &str = "build --quiet --release -p ottla-server --no-default-features";
 
@@ -70,6 +74,10 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         steps.run("mutants", || mutants(root))?;
         let simulate = |line: &str| simulator::run(root, &line.split(' ').collect::<Vec<_>>());
         steps.run("simulator", || simulate("gate --threads 2"))?;
+        steps.run("scoreboard", || {
+            let options = "--finds 1 --seeds 500 --no-misses --threads 2";
+            simulate(&format!("scoreboard {options} --only {EASY_BUGS}"))
+        })?;
         steps.run("determinism", || simulate("meta --seed 7"))?;
         steps.run("benchmarks", || bench::in_ci(root))?;
         steps.run("release build", || {

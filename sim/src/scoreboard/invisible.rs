@@ -40,7 +40,6 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("SHR-pause", Harmless("the other keys go on when the dead letter is written; it costs time only")),
     ("STO-26", Hidden("the driver of a log runs one sync at a time, and reports only a durable end that has grown")),
     ("TXN-16", Hidden("the coordinator checks its records before it writes them, and loads again")),
-    ("WIR-11", Harmless("other connections stay in the backlog during the pause; it costs time only")),
 ];
 
 /// Why this bug cannot be seen from outside. `None` if it can.
