@@ -116,7 +116,7 @@ impl<D: Disk> Logs<D> {
         }
     }
 
-    fn check_owner(&self, identity: &LogIdentity) -> Result<(), StorageError> {
+    pub(crate) fn check_owner(&self, identity: &LogIdentity) -> Result<(), StorageError> {
         let owners = self.owners.read().unwrap_or_else(PoisonError::into_inner);
         let name = identity.dir_name();
         match owners.get(&name) {
@@ -155,7 +155,10 @@ impl<D: Disk> Logs<D> {
         if dir.exists().await? {
             // Thousands of logs can wait for their turn, and this future is large.
             match Box::pin(Log::open_in(dir.clone(), config.clone(), now)).await {
-                Err(StorageError::Identity { found, .. }) => {
+                // No topic has had the name of the metadata log, so that is damage.
+                Err(StorageError::Identity { found, .. })
+                    if !dir.identity().is_metadata() || mutant!("OWN-34e74") =>
+                {
                     self.set_aside_old_topic(&dir, found).await?
                 }
                 opened => return opened,

@@ -236,6 +236,10 @@ impl<D: Disk> Logs<D> {
             return Ok(());
         }
         placement.check_not_lost(assignment)?;
+        // A newer topic with this name would keep the lease for ever.
+        if !types::mutant!("OWN-34c74") {
+            self.check_owner(identity)?;
+        }
         let _lease = self.leases.take(identity.dir_name()).await;
         let _turn = self.budget.turn().await;
         let mut copies = Vec::new();
