@@ -85,6 +85,8 @@ pub struct Inner {
     nodes: BTreeMap<BrokerId, Node>,
     /// Partitions that the operator has tried to move.
     moved: BTreeSet<TopicPartition>,
+    /// The same by name: the topic can have been created again when the request arrives.
+    moved_names: BTreeSet<(String, i32)>,
     /// Partitions for which an unclean election was requested.
     unclean: BTreeSet<TopicPartition>,
     /// Partitions whose last eligible replica was damaged. A replica repairs itself only from a leader.

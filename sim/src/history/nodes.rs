@@ -312,6 +312,8 @@ impl Inner {
             let Some((_, new)) = find(before)
                 .zip(find(&self.catalog.image))
                 .filter(|(old, new)| !old.has_leader() && new.has_leader())
+                // An eligible replica is elected before it can report that its log is gone.
+                .filter(|(old, new)| !old.elr.contains(&new.leader))
             else {
                 continue;
             };
@@ -462,8 +464,8 @@ impl History {
 
     /// Whether the operator has tried to move a partition.
     #[must_use]
-    pub fn was_moved(&self, at: TopicPartition) -> bool {
-        self.lock().moved.contains(&at)
+    pub fn was_moved(&self, topic: &str, index: i32) -> bool {
+        self.lock().moved_names.contains(&(topic.to_owned(), index))
     }
 
     /// The node's replica of a partition was destroyed, or with `None` its whole disk.
@@ -483,8 +485,10 @@ impl History {
     }
 
     /// The operator moves a partition, so nodes may delete their replicas.
-    pub fn moving(&self, at: TopicPartition) {
-        self.lock().moved.insert(at);
+    pub fn moving(&self, topic: &str, at: TopicPartition) {
+        let mut inner = self.lock();
+        inner.moved.insert(at);
+        inner.moved_names.insert((topic.to_owned(), at.partition.0));
     }
 
     /// A node has this batch in its metadata log. The catalog takes it if it is the next committed one.

@@ -126,7 +126,7 @@ async fn check(client: &Client, admin: &mut Admin<SimEnv>) -> Result<(), String>
             // Added partitions get as many replicas as the first one has by then.
             let is_placed = *index > 0
                 || partition.replicas.len() == client.scenario.cluster.replicas()
-                || client.history.was_moved(partition_of(topic.id, *index));
+                || client.history.was_moved(&topic.name, *index);
             if partition.leader < 0 || !is_placed || !due.all(|id| partition.isr.contains(&id.0)) {
                 return Err(format!(
                     "{}-{index} ({}): {partition:?}",

@@ -68,7 +68,9 @@ impl Operator {
         let (topic, (index, partition)) =
             chosen.ok_or(Error::server(types::ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
         if moves {
-            self.client.history.moving(partition_of(topic.id, *index));
+            self.client
+                .history
+                .moving(&topic.name, partition_of(topic.id, *index));
         }
         Ok((
             Place::new(topic.name.clone(), *index),

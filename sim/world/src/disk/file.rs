@@ -44,6 +44,14 @@ pub(crate) fn pages_of(offset: u64, len: u64) -> std::ops::Range<u64> {
 }
 
 impl FileNode {
+    /// Whether a write to this page waits for a sync.
+    pub(crate) fn is_dirty(&self, page: u64) -> bool {
+        self.pending.iter().any(|pending| match &pending.change {
+            Change::Write { offset, data } => pages_of(*offset, data.len() as u64).contains(&page),
+            Change::SetLen(_) => false,
+        })
+    }
+
     /// Whether a write to some of these bytes is not durable yet.
     pub(crate) fn awaits_sync(&self, at: u64, len: u64) -> bool {
         self.pending.iter().any(|it| match &it.change {

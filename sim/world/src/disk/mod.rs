@@ -241,9 +241,10 @@ impl DiskState {
             .failed_sync
             .evict(&mut self.rng, file, &mut self.faults.strikes);
         if direct && !file.phantom.is_empty() {
-            // Direct I/O does not see what the failed sync left in the cache.
+            // Direct I/O does not see what the failed sync left in the cache. But Linux writes a
+            // page first that has become dirty again.
             let mut seen = file.visible.clone();
-            for page in &file.phantom {
+            for page in file.phantom.iter().filter(|it| !file.is_dirty(**it)) {
                 seen.put_page(*page, file.durable.page(*page).cloned());
             }
             return Ok(seen.read(offset, len));

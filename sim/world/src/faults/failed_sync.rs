@@ -123,11 +123,7 @@ impl FailedSync {
 fn drop_phantom(file: &mut FileNode) {
     for index in std::mem::take(&mut file.phantom) {
         // Pages that were written later are dirty, and stay.
-        let dirty = file.pending.iter().any(|pending| match &pending.change {
-            Change::Write { offset, data } => pages_of(*offset, data.len() as u64).contains(&index),
-            Change::SetLen(_) => false,
-        });
-        if !dirty {
+        if !file.is_dirty(index) {
             file.visible
                 .put_page(index, file.durable.page(index).cloned());
         }
