@@ -324,7 +324,7 @@ pub const MUTANTS: &[Mutant] = &[
     bug("OWN-34c74", "storage", &["V5"], "",
         "the log of a deleted topic waits for the directory of its successor"),
     bug("OWN-34e74", "storage", &["K4"], "",
-        "a metadata log with the state of another log is set aside"),
+        "a log with the state of another topic is set aside"),
     bug("OWN-6637e", "storage", &["V1"], "storage",
         "the metadata log writes a claim before its batches are durable"),
     bug("OWN-acae1", "storage", &["L11", "L14"], "storage",

@@ -155,10 +155,7 @@ impl<D: Disk> Logs<D> {
         if dir.exists().await? {
             // Thousands of logs can wait for their turn, and this future is large.
             match Box::pin(Log::open_in(dir.clone(), config.clone(), now)).await {
-                // No topic has had the name of the metadata log, so that is damage.
-                Err(StorageError::Identity { found, .. })
-                    if !dir.identity().is_metadata() || mutant!("OWN-34e74") =>
-                {
+                Err(StorageError::Identity { found, .. }) => {
                     self.set_aside_old_topic(&dir, found).await?
                 }
                 opened => return opened,
@@ -280,7 +277,10 @@ impl<D: Disk> Logs<D> {
             // It was deleted meanwhile.
             return Ok(());
         }
-        if !is_anothers(&self.disk, dir.path(), found).await? {
+        // A misdirected write can give a log the `log-state` of another.
+        let named = read_metadata(&self.disk, dir.path()).await?;
+        let is_ours = named == Some(dir.identity().topic_id) && !mutant!("OWN-34e74");
+        if is_ours || !is_anothers(&self.disk, dir.path(), found).await? {
             return Err(StorageError::Identity {
                 dir: dir.path().to_path_buf(),
                 found,

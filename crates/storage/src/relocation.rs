@@ -94,8 +94,13 @@ impl<D: Disk> Relocation<D> {
     }
 
     /// Waits until the owner has closed the log, and keeps it closed.
-    pub async fn lock(&mut self) {
+    ///
+    /// # Errors
+    /// A newer topic has the name, and would keep its log open for ever.
+    pub async fn lock(&mut self) -> Result<(), StorageError> {
+        self.logs.check_owner(&self.identity)?;
         self.lease = Some(self.logs.leases.take(self.identity.dir_name()).await);
+        Ok(())
     }
 
     /// Step 2. Afterwards the placement names the new directory.

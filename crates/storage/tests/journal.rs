@@ -104,7 +104,7 @@ fn a_log_does_not_move_without_its_records() {
     let dirs = ["/data", "/more"].map(|path| DataDir::new(path.into(), Some(Uuid::ZERO)));
     let logs = Logs::in_dirs(node.lose_power(), dirs.into(), 1000);
     let mut relocation = now(logs.relocate(common::identity(), 1)).unwrap();
-    now(relocation.lock());
+    now(relocation.lock()).unwrap();
     let error = now(relocation.switch()).unwrap_err().to_string();
     assert!(error.contains("only in the journal"), "{error}");
 }

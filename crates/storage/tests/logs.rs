@@ -114,6 +114,22 @@ fn records_make_way_only_if_both_files_say_that_they_are_anothers() {
 }
 
 #[test]
+fn a_log_with_the_state_of_another_topic_is_not_replaced() {
+    let state = data().join("orders-0/log-state");
+    let (other, logs) = node();
+    left_behind(&logs, 2);
+    let (disk, logs) = node();
+    left_behind(&logs, 1);
+    disk.damage(&state, |bytes| *bytes = other.read(&state).unwrap());
+    let refused = open(&logs, 1).err().unwrap();
+    assert!(
+        matches!(refused, StorageError::Identity { .. }),
+        "{refused}"
+    );
+    assert_eq!(directories(&disk), ["orders-0"]);
+}
+
+#[test]
 fn many_logs_that_are_used_at_once_keep_the_limit_of_open_files() {
     let (disk, _) = node();
     let logs = Logs::new(disk.clone(), data(), 20);

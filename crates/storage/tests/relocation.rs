@@ -35,7 +35,7 @@ fn half_moved() -> (Follower, Logs<MemDisk>, Relocation<MemDisk>) {
     for step in [Step::Truncate(10), FETCH, FETCH, Step::Job { sync: false }] {
         follower.run(step);
     }
-    now(relocation.lock());
+    now(relocation.lock()).unwrap();
     (follower, logs, relocation)
 }
 
@@ -92,4 +92,15 @@ fn neither_copy_is_opened_until_the_metadata_has_decided() {
     drop(relocation);
     assert!(now(logs.open(identity(), config(), Wall(0))).is_err());
     assert!(now(start(&follower.disk).place(&identity(), UNKNOWN)).is_err());
+}
+
+#[test]
+fn a_move_does_not_wait_for_a_newer_topic_with_the_same_name() {
+    let logs = start(&three_segments().disk);
+    now(logs.place(&identity(), UNKNOWN)).unwrap();
+    let mut relocation = now(logs.relocate(identity(), 1)).unwrap();
+    let mut newer = identity();
+    newer.topic_id = Uuid([0xee; 16]);
+    logs.set_owner(&newer.topic, newer.topic_partition());
+    assert!(now(relocation.lock()).is_err());
 }

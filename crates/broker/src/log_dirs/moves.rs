@@ -166,7 +166,8 @@ async fn copy<E: Env>(
             pause(&context.env, CLOSE_INTERVAL_MS).await;
         }
     };
-    race(relocation.lock(), close).await;
+    let Either::First(locked) = race(relocation.lock(), close).await;
+    locked?;
     Ok(relocation.switch().await?)
 }
 
