@@ -4,7 +4,7 @@
 //! A node that ends is started again after a pause.
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::TcpListener;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -14,6 +14,7 @@ use env::{Clock, Either3, Env as _, race3};
 use env_tokio::{Runtime, RuntimeOptions, Signals, TokioEnv, Workers};
 use rustix::process::{Pid, Signal, kill_process};
 use storage::dir::LogDir;
+use tokio::net::TcpSocket;
 use tokio::sync::mpsc;
 use types::Mono;
 
@@ -115,7 +116,7 @@ pub(super) fn run(
         let next = "choose another directory with `--data DIR`: each node gets a directory in it";
         return Err(Failure::new(Exit::Precondition, text).next(next).into());
     }
-    let addresses = addresses(args.listen.as_deref().unwrap_or(FIRST_PORT), count)?;
+    let (addresses, _reserved) = addresses(args.listen.as_deref().unwrap_or(FIRST_PORT), count)?;
     // Child processes die with the thread that started them, so all work is done on this one.
     let runtime = Runtime::new(&RuntimeOptions {
         workers: Workers::Caller,
@@ -161,8 +162,9 @@ pub(super) fn run(
     end
 }
 
-/// The addresses of the nodes: `first` and the ports after it, or free ports if its port is 0.
-fn addresses(first: &str, count: u16) -> Result<Vec<String>> {
+/// The addresses of the nodes: `first` and the ports after it, or free ports if its port is 0. Free ports stay
+/// reserved as long as the sockets live.
+fn addresses(first: &str, count: u16) -> Result<(Vec<String>, Vec<TcpSocket>)> {
     let (host, port) = first.rsplit_once(':').context("an address has a port")?;
     if is_wildcard(host.trim_matches(['[', ']'])) {
         let text = format!("--listen {first}: the nodes cannot connect to this address");
@@ -178,16 +180,35 @@ fn addresses(first: &str, count: u16) -> Result<Vec<String>> {
                 "--listen {first}: there are not {count} ports from {port} on"
             ))
         })?;
-        return Ok((port..=port + (count - 1))
-            .map(|port| format!("{host}:{port}"))
-            .collect());
+        let ports = port..=port + (count - 1);
+        return Ok((
+            ports.map(|port| format!("{host}:{port}")).collect(),
+            Vec::new(),
+        ));
     }
-    // The nodes must know each other's ports before they start. All are bound at the same time, so they differ.
-    let bound = (0..count).map(|_| TcpListener::bind((host.trim_matches(['[', ']']), 0)));
-    let bound = bound.collect::<std::io::Result<Vec<_>>>();
-    let bound = bound.with_context(|| format!("--listen {first}"))?;
-    let address = |listener: &TcpListener| Ok(format!("{host}:{}", listener.local_addr()?.port()));
-    bound.iter().map(address).collect()
+    // The nodes must know each other's ports before they start.
+    let sockets = (0..count).map(|_| reserve_port(host.trim_matches(['[', ']'])));
+    let sockets = sockets.collect::<std::io::Result<Vec<_>>>();
+    let sockets = sockets.with_context(|| format!("--listen {first}"))?;
+    let address = |socket: &TcpSocket| Ok(format!("{host}:{}", socket.local_addr()?.port()));
+    Ok((sockets.iter().map(address).collect::<Result<_>>()?, sockets))
+}
+
+/// The socket does not listen. So a node can use its port, but Linux gives it to no other program as a free one.
+fn reserve_port(host: &str) -> std::io::Result<TcpSocket> {
+    let bind = |address: SocketAddr| {
+        let socket = match address {
+            SocketAddr::V4(_) => TcpSocket::new_v4()?,
+            SocketAddr::V6(_) => TcpSocket::new_v6()?,
+        };
+        socket.set_reuseaddr(true)?;
+        socket.bind(address).map(|()| socket)
+    };
+    let mut reserved = Err(std::io::ErrorKind::AddrNotAvailable.into());
+    for address in (host, 0).to_socket_addrs()? {
+        reserved = reserved.or_else(|_: std::io::Error| bind(address));
+    }
+    reserved
 }
 
 /// The cluster of the existing nodes in `data`, or a new one.
@@ -466,7 +487,10 @@ mod tests {
 
     #[test]
     fn each_node_has_a_port() {
-        let at = |first: &str, count| addresses(first, count).map_err(|error| error.to_string());
+        let at = |first: &str, count| {
+            let chosen = addresses(first, count).map_err(|error| error.to_string());
+            chosen.map(|(addresses, _)| addresses)
+        };
         assert_eq!(
             at("localhost:9092", 3).unwrap(),
             ["localhost:9092", "localhost:9093", "localhost:9094"]
