@@ -205,7 +205,7 @@ impl Scoreboard {
             transactions,
             queues,
             misdirect,
-            stories,
+            story,
             secure,
         } = self.given;
         let options = [
@@ -215,7 +215,7 @@ impl Scoreboard {
             transactions.then(|| "transactions".to_owned()),
             queues.then(|| "queues".to_owned()),
             misdirect.then(|| "misdirect".to_owned()),
-            stories.then(|| "stories".to_owned()),
+            story.map(|it| format!("story {}", it.name)),
             secure.then(|| "secure".to_owned()),
             self.only.as_ref().map(|it| format!("only {it}")),
             self.sample.map(|it| format!("sample {it}")),

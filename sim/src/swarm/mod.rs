@@ -16,6 +16,7 @@ mod tenants;
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
 use self::pipeline::Focus;
+pub use self::stories::Story;
 use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Ending, Role, Scenario, WorldFaults};
 
@@ -46,9 +47,9 @@ pub struct Given {
     /// Let a disk misdirect writes in every seed that allows it.
     #[arg(long)]
     pub misdirect: bool,
-    /// Allow unclean elections, or keep one disk full, in every seed that suits.
-    #[arg(long)]
-    pub stories: bool,
+    /// Plan this chain of events in every seed.
+    #[arg(long, value_name = "NAME", value_parser = stories::parser(), conflicts_with_all = ["nodes", "transactions", "queues", "misdirect", "secure"])]
+    pub story: Option<&'static Story>,
     /// Run with logins, ACLs and quotas in every seed that allows it.
     #[arg(long)]
     pub secure: bool,
@@ -63,6 +64,14 @@ pub fn draw(seed: u64) -> Scenario {
 /// The same with some choices made.
 #[must_use]
 pub fn draw_with(seed: u64, given: Given) -> Scenario {
+    let in_turn = stories::of_seed(seed).filter(|_| given == Given::default());
+    match given.story.or(in_turn) {
+        Some(story) => story.draw(seed),
+        None => draw_at_random(seed, given),
+    }
+}
+
+fn draw_at_random(seed: u64, given: Given) -> Scenario {
     // Each part has its own random numbers, so that a change of one leaves the others as they are.
     let stream = |part: &str| Mixer::new(seed).with("scenario").with(part).stream();
     let rng = &mut stream("run");
@@ -166,11 +175,7 @@ pub fn draw_with(seed: u64, given: Given) -> Scenario {
         scenario.ending = Ending::AllDisksButOne;
     }
     if !has_pipeline && !has_queue {
-        if !damage && nodes > 1 && (given.stories || seed % 11 == 10) {
-            stories::add(&mut stream("stories"), &mut scenario);
-        } else {
-            storage::add(&mut stream("storage"), &mut scenario);
-        }
+        storage::add(&mut stream("storage"), &mut scenario);
     }
     storage::add_faults(&mut stream("storage faults"), &mut scenario);
     // A prime, so that some of these seeds have transactions.

@@ -1,36 +1,32 @@
-//! Long chains of events in a cluster, which faults at random times almost never form.
+//! Stories about leaders, followers and the controller.
 
 use world::seed::{ChaCha8Rng, Draw};
 
-use super::text;
+use super::{Story, calm_down, is_plain};
 use crate::faults::{Fault, Planned, Target};
-use crate::scenario::{Ending, Operation, Operator, Role, Scenario};
+use crate::scenario::{Operation, Operator, Role, Scenario};
+use crate::swarm::text;
 
-/// Replaces the faults of the scenario by those of a story, if its cluster suits one.
-pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    let cluster = &scenario.cluster;
-    let has_plain_brokers = cluster.nodes.iter().any(|it| it.role == Role::Broker);
-    if cluster.begins_old || cluster.replicas() < 2 {
-        return;
-    }
-    if has_plain_brokers && cluster.founders().len() == 1 {
-        take_turns(rng, scenario);
-    } else if cluster.replicas() > cluster.min_isr() {
-        fill_one_disk(rng, scenario);
-    }
-}
-
-/// Nothing fails but what the story plans, so a replaced leader is always dead.
-fn calm_down(scenario: &mut Scenario) {
-    scenario.warm_up_ms = 10_000;
-    scenario.faults.clear();
-    scenario.admins.clear();
-    scenario.explorers.clear();
-    scenario.operator = None;
-    scenario.ending = Ending::Nothing;
-    let world = &mut scenario.world;
-    (world.network, world.disk_errors, world.disk_slow) = (false, false, false);
-}
+pub(super) const STORIES: &[Story] = &[
+    Story {
+        name: "take-turns",
+        about: "brokers run in turns, with unclean elections",
+        nodes: 4,
+        suits: |it| {
+            is_plain(it)
+                && it.cluster.founders().len() == 1
+                && it.cluster.nodes[1].role == Role::Broker
+        },
+        tell: take_turns,
+    },
+    Story {
+        name: "one-full-disk",
+        about: "a leader's disk stays full",
+        nodes: 3,
+        suits: |it| is_plain(it) && it.cluster.replicas() > it.cluster.min_isr(),
+        tell: fill_one_disk,
+    },
+];
 
 /// The topics allow unclean elections, and most of the time only one broker runs. So offsets are lost
 /// and used again, while records are deleted.

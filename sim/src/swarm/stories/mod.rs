@@ -1,0 +1,99 @@
+//! Chains of events that faults at random times almost never form.
+//!
+//! A story takes a random scenario that suits it, and plans its own faults and clients there. The settings, the
+//! times and the schedule stay random, and the usual checks judge the run. The stories take turns in every sixth seed.
+
+mod coordinators;
+mod disks;
+mod logs;
+mod replication;
+
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use world::seed::{ChaCha8Rng, Draw, Mixer};
+
+use super::{Given, draw_at_random};
+use crate::scenario::{Ending, Scenario};
+
+/// A chain of events.
+#[derive(Debug)]
+pub struct Story {
+    /// Its name for `--story`.
+    pub name: &'static str,
+    /// What happens, in one line.
+    about: &'static str,
+    /// The number of nodes.
+    nodes: u8,
+    /// Whether it can begin with this scenario. About one in a hundred must do.
+    suits: fn(&Scenario) -> bool,
+    tell: fn(&mut ChaCha8Rng, &mut Scenario),
+}
+
+impl PartialEq for Story {
+    fn eq(&self, other: &Story) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for Story {}
+
+fn all() -> impl Iterator<Item = &'static Story> {
+    let lists = [
+        replication::STORIES,
+        disks::STORIES,
+        coordinators::STORIES,
+        logs::STORIES,
+    ];
+    lists.into_iter().flatten()
+}
+
+/// Reads the name of a story.
+pub(super) fn parser() -> impl TypedValueParser<Value = &'static Story> {
+    PossibleValuesParser::new(all().map(|it| PossibleValue::new(it.name).help(it.about)))
+        .map(|name| all().find(|it| it.name == name).expect("it is listed"))
+}
+
+/// The story that this seed tells in the general swarm, if any.
+pub(super) fn of_seed(seed: u64) -> Option<&'static Story> {
+    // The odd seeds have the transactions and most of the queues.
+    let turn = (seed % 6 == 4).then_some(seed / 6)?;
+    all().nth((turn % all().count() as u64) as usize)
+}
+
+impl Story {
+    pub(super) fn draw(&self, seed: u64) -> Scenario {
+        let rng = &mut Mixer::new(seed).with("story").stream();
+        let given = Given {
+            nodes: Some(self.nodes),
+            ..Given::default()
+        };
+        let mut scenario = (0..100_000)
+            .map(|_| draw_at_random(rng.below(u64::MAX), given))
+            .find(self.suits)
+            .expect("some scenarios suit each story");
+        (scenario.seed, scenario.schedule) = (seed, seed);
+        (self.tell)(rng, &mut scenario);
+        scenario.faults.sort_by_key(|planned| planned.at_ms);
+        scenario
+    }
+}
+
+/// Whether the scenario has only plain producers and consumers, and disks that keep their data.
+fn is_plain(scenario: &Scenario) -> bool {
+    scenario.pipeline.is_none()
+        && scenario.queue.is_none()
+        && scenario.tenants.is_none()
+        && !scenario.world.damage
+        && !scenario.cluster.begins_old
+}
+
+/// Nothing fails but what the story plans.
+fn calm_down(scenario: &mut Scenario) {
+    scenario.warm_up_ms = 10_000;
+    scenario.faults.clear();
+    scenario.admins.clear();
+    scenario.explorers.clear();
+    scenario.operator = None;
+    scenario.ending = Ending::Nothing;
+    let world = &mut scenario.world;
+    (world.network, world.disk_errors, world.disk_slow) = (false, false, false);
+}
