@@ -8,7 +8,7 @@
 //! *trial* comes first: the replica fetches all that it would cut, and throws it away. If the leader
 //! cannot read it, nothing is cut.
 
-use types::{BrokerId, LeaderEpoch, NextOffset, Offset, sometimes};
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset, mutant, sometimes};
 
 use crate::defect::{Defect, Membership, Remedy, Standing};
 use crate::effect::Cut;
@@ -112,6 +112,7 @@ impl Condition {
             return Defect::DroppedAppends.report(now, None);
         }
         let first = self.first_damaged(faulty, replica.log_start());
+        let first = first.filter(|_| !(replica.is_leader() && mutant!("STO-42")));
         self.damage = first.map(|from| self.damage_at(from, now));
         let extent = Some(Extent {
             last_epoch: replica.last_epoch().unwrap_or(LeaderEpoch::NONE),

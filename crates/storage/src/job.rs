@@ -330,6 +330,11 @@ async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Fa
             .map_err(step("writing a snapshot"))?;
         done.snapshots += 1;
     }
+    if let Some(swap) = plan.swaps.first()
+        && types::mutant!("STO-43")
+    {
+        place(&plan, swap).await?;
+    }
     if let Some(state) = &plan.state
         && !(plan.start_copy.is_some() && types::mutant!("CMP-20"))
     {

@@ -106,6 +106,10 @@ const MUTANTS: &[(&str, Check)] = &[
     ("STO-25/c", follower::reads_that_race_a_truncation),
     ("STO-27/b", follower::crashes_while_fetching_gaps),
     ("STO-28", damage::no_offset_is_given_out_twice),
+    (
+        "STO-29",
+        compaction::what_was_merged_with_deleted_records_stays,
+    ),
     ("STO-30", follower::a_compaction_that_races_a_truncation),
     ("STO-31", damage::an_unreadable_place_is_not_the_end),
     (
@@ -118,6 +122,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ("STO-35", crashes::crashes_of_unsynced_batches),
     ("STO-36", crashes::crashes_while_deleting),
     ("STO-40", failures::refused_batches_do_not_come_back),
+    ("STO-43", compaction::crashes_while_segments_are_replaced),
     ("STO-45", crashes::a_clean_stop_is_believed),
     ("STO-48", crashes::crashes_of_synced_batches),
     ("STO-checkpoint", checkpoints::crashes_around_checkpoints),

@@ -2,15 +2,13 @@
 
 use std::fmt;
 
-use self::Reason::{DoesNotApply, NotYet, PlantedAs};
+use self::Reason::{DoesNotApply, PlantedAs};
 
 enum Reason {
     /// Ottla lacks the feature or the structure in which the bug was.
     DoesNotApply(&'static str),
     /// This planted bug is the nearest one in Ottla's terms.
     PlantedAs(&'static str),
-    /// It could be planted, and nobody has done that.
-    NotYet(&'static str),
 }
 
 /// The names, what was wrong, and the reason.
@@ -35,7 +33,7 @@ const UNPLANTED: &[(&str, &str, Reason)] = &[
     ("CON-50", "a node that is no voter counts for a commit",
         PlantedAs("CON-03")),
     ("CON-52", "after a network partition, the side with the longer uptime wins",
-        NotYet("CON-52/b is another bug")),
+        PlantedAs("CON-07/b")),
     ("CTL-03", "a controller that has resigned still writes",
         PlantedAs("CON-08")),
     ("CTL-13", "a broker takes the registration of its predecessor",
@@ -56,14 +54,8 @@ const UNPLANTED: &[(&str, &str, Reason)] = &[
         PlantedAs("CTL-06")),
     ("STO-16", "two readers build a lazy index at once",
         DoesNotApply("a loaded index is immutable, and a `OnceLock` holds it")),
-    ("STO-29", "retention removes a segment that compaction has just merged with a live one",
-        NotYet("CMP-18 is the opposite order")),
     ("STO-34", "the applied offset is stored apart from the state, and is ahead of it",
         PlantedAs("CON-29")),
-    ("STO-42", "a leader never repairs its own damaged batch, and its follower tries for ever",
-        NotYet("OTT-repair is a wrong repair, not a missing one")),
-    ("STO-43", "a crash during the swap of compacted segments loses one",
-        NotYet("it needs the files of a pass to be renamed in the wrong order")),
     ("TIR-02 TIR-04 TIR-05 TIR-07 TIR-08 TIR-09 TIR-10 TIR-12 TIR-13 TIR-14 TIR-15 TIR-16 TIR-18", "bugs of tiered storage",
         DoesNotApply("Ottla has no tiered storage")),
     ("TXN-18", "a coordinator's state changes although its append has failed",
@@ -72,12 +64,6 @@ const UNPLANTED: &[(&str, &str, Reason)] = &[
         DoesNotApply("the runtime never sees that epoch")),
     ("TXN-40", "a lock is taken on the wrong transactional id",
         DoesNotApply("the coordinator has no locks, and decides one request at a time")),
-    ("WIR-03", "a quota below one batch blocks a consumer for ever",
-        NotYet("Ottla has such quotas")),
-    ("WIR-04", "the quota for replication slows consumers",
-        NotYet("Ottla has this quota")),
-    ("WIR-05", "a client is throttled twice",
-        NotYet("SEC-g is the other half, in which it is never throttled")),
     ("WIR-10", "a search in an index skips equal timestamps",
         PlantedAs("WIR-10/b")),
 ];
@@ -92,7 +78,6 @@ pub(super) fn table(f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let why = match reason {
             DoesNotApply(why) => format!("does not apply: {why}"),
             PlantedAs(other) => format!("{other} stands for it"),
-            NotYet(note) => format!("**not planted yet**; {note}"),
         };
         writeln!(f, "| {} | {what} | {why} |", names.replace(' ', ", "))?;
     }

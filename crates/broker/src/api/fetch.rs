@@ -23,7 +23,7 @@ use storage::error::ReadError;
 use storage::read::{ReadPlan, ReadResult};
 use storage::transactions::AbortedPlan;
 use tokio::sync::oneshot;
-use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
+use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uuid, mutant};
 
 use self::long_poll::Poll;
 use super::Call;
@@ -155,7 +155,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
                 .counters
                 .sent_to_consumer(&context.image(), &response),
         }
+        if bytes > quota_bytes_max && mutant!("WIR-03") {
+            response.responses.clear();
+        }
         response.throttle_time_ms = meter.spend(quota::Kind::Fetch, bytes as f64);
+        if response.throttle_time_ms > 0 && mutant!("WIR-05") {
+            meter.wait().await;
+        }
         match to.frame(&response) {
             Outcome::Frame(chunks) => Outcome::Held(chunks, held),
             other => other,

@@ -3,7 +3,7 @@
 use env::Env;
 use partition::{ProducerRow, Readable};
 use storage::error::ReadError;
-use types::{ErrorCode, LeaderEpoch, NextOffset};
+use types::{ErrorCode, LeaderEpoch, NextOffset, mutant};
 
 use super::message::{
     Budget, EpochAnswer, EpochQuery, Fetch, FetchAnswer, FetchPartition, Isolation, OffsetFound,
@@ -19,7 +19,7 @@ impl<E: Env> Partition<E> {
         work: &mut Work<E>,
         fetch: &Fetch<E::Disk>,
         wanted: &FetchPartition,
-        budget: Budget,
+        mut budget: Budget,
     ) -> FetchAnswer<E::Disk> {
         let mut answer = match &fetch.reader {
             Reader::Follower(follower) => {
@@ -33,6 +33,14 @@ impl<E: Env> Partition<E> {
                 // The records may already be there and only need a sync.
                 self.sync_for_readers(work);
                 self.consumers.add(&fetch.waiter, wanted.number);
+                let throttle = &work.config.replication.leader_throttle;
+                let throttled = &self.config.leader_throttled_replicas;
+                if throttled.contains(self.id.partition.0, work.config.me)
+                    && mutant!("WIR-04")
+                    && throttle.closed_until(work.now().mono).is_some()
+                {
+                    budget = Budget::default();
+                }
                 match work.config.followers_serve && !rack.is_empty() {
                     true => self.read_by_rack(work, rack, wanted, (*isolation).into(), budget),
                     false => self.read_as_leader(wanted, (*isolation).into(), budget),

@@ -39,6 +39,10 @@ const OWN: &[(&str, fn())] = &[
     ("SHR-patience", queues::new_records_do_not_wait_long_for_a_share_coordinator),
     ("SHR-slow", queues::new_records_do_not_wait_long_for_the_disk_of_another_partition),
     ("SHR-epoch", queues::a_leader_that_has_missed_another_leader_reads_the_state_again),
+    ("STO-42", replication::a_damaged_leader_resigns_and_repairs_its_log),
+    ("WIR-03", crate::quotas::a_consumer_gets_batches_that_are_larger_than_its_quota),
+    ("WIR-04", replication::a_throttled_reassignment_does_not_slow_consumers),
+    ("WIR-05", crate::quotas::a_consumer_gets_batches_that_are_larger_than_its_quota),
     // The share partition's own check fails.
     ("SHR-jobs", queues::a_dead_letter_from_before_a_reset_does_not_count_after_it),
     // The coordinator's own check fails.

@@ -46,7 +46,7 @@ pub fn a_producer_waits_as_told_even_on_a_new_connection() {
 }
 
 #[test]
-fn a_consumer_gets_batches_that_are_larger_than_its_quota() {
+pub fn a_consumer_gets_batches_that_are_larger_than_its_quota() {
     Site::new(limits(), &[]).client(|env| async move {
         let mut wire = Wire::connect(&env).await;
         wire.create(&TOPIC, 1).await;

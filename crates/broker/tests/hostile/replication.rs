@@ -225,6 +225,21 @@ fn a_throttled_reassignment_keeps_its_rate() {
     }
 }
 
+#[test]
+pub fn a_throttled_reassignment_does_not_slow_consumers() {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1]);
+    cluster.fill(&topic, 10);
+    cluster.set(None, "leader.replication.throttled.rate", "1000");
+    cluster.set(Some(&topic), "leader.replication.throttled.replicas", "*");
+    cluster.reassign(&topic, &[1, 2]);
+    for offset in 0..10 {
+        cluster.wait(200);
+        assert!(has_records(&cluster.fetch(1, &topic, offset, "")));
+    }
+    assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1]));
+}
+
 /// The answer of a broker to a batch, after its partition has moved away.
 pub fn answer_of_a_removed_leader() -> ErrorCode {
     let mut cluster = Cluster::new(&[]);
@@ -403,7 +418,7 @@ pub fn an_empty_follower_does_not_delete_what_came_after_an_unclean_election() {
 }
 
 #[test]
-fn a_damaged_leader_resigns_and_repairs_its_log() {
+pub fn a_damaged_leader_resigns_and_repairs_its_log() {
     let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
     let log = cluster.log(1, &topic);
     cluster.damage(1, &topic, 4);

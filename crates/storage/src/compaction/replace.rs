@@ -189,6 +189,9 @@ impl<D: Disk> Log<D> {
             sources,
             segment,
         } = replacement;
+        // Retention may have chosen the first source meanwhile. The records merged with it must stay.
+        let is_chosen = (sources.first()).is_some_and(|row| row.next <= self.start.wanted().0);
+        let segment = segment.filter(|_| !(is_chosen && mutant!("STO-29")));
         let row = segment.as_ref().map(|segment| segment.row);
         let index = segment
             .as_ref()

@@ -7,7 +7,7 @@ use records::{Codec, TransactionResult};
 use types::{NextOffset, Offset};
 
 use crate::common::compaction::{self, Model};
-use crate::common::{MemDisk, append, batch, config, create, flush, now};
+use crate::common::{Crash, MemDisk, append, batch, config, create, flush, now, open};
 
 pub fn compacted_histories() {
     let config = ProptestConfig {
@@ -76,6 +76,42 @@ pub fn what_was_deleted_is_not_replaced() {
     flush(&mut model.log, true).unwrap();
     model.start = 30;
     model.check().unwrap();
+}
+
+pub fn what_was_merged_with_deleted_records_stays() {
+    let mut model = three_segments();
+    let mut pass = model.start(1 << 20).unwrap();
+    let replacement = now(pass.next(&compaction::Alone)).unwrap().unwrap();
+    assert!(model.log.delete_records_before(Offset(1)));
+    assert!(model.log.replace_segments(replacement));
+    flush(&mut model.log, true).unwrap();
+    model.start = 1;
+    model.check().unwrap();
+}
+
+pub fn crashes_while_segments_are_replaced() {
+    let mut model = three_segments();
+    let (before, from) = (model.disk.copy(), model.disk.op_count());
+    model.compact(1 << 20).unwrap();
+    let ops = model.disk.ops().split_off(from);
+    for crash_at in 0..=ops.len() {
+        let disk = Crash::new(&before, &ops[..crash_at]).rebuild(|_| true);
+        let (log, recovered) = open(&disk, &model.config).unwrap();
+        assert_eq!(recovered.alarms, Vec::<String>::new());
+        compaction::check(&log, &model).unwrap();
+    }
+}
+
+/// Each has one record, and a pass merges them.
+fn three_segments() -> Model {
+    let mut model = Model::new(compaction::small(), compaction::SETTINGS);
+    for key in [1, 1, 2] {
+        model.write(0, Codec::None, &[(key, Some(10))]);
+        let state = model.log.state.clone();
+        model.log.roll(&state, Wall(model.time));
+        flush(&mut model.log, true);
+    }
+    model
 }
 
 pub fn retention_stops_at_the_high_watermark() {
