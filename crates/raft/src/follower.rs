@@ -20,7 +20,9 @@ impl QuorumReplica {
             Role::Prospective { lost, .. } => Some(lost).filter(|lost| *lost != BrokerId::NONE),
             Role::Unattached | Role::Candidate(_) => None,
         };
-        let all_is_durable = self.durable_end == self.log_end || mutant!("CON-39");
+        let all_is_durable = self.durable_end == self.log_end
+            || mutant!("CON-39")
+            || (self.last_epoch() < self.epoch() && mutant!("CON-12"));
         if self.asked.is_some() || !all_is_durable {
             return;
         }

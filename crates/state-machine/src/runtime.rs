@@ -187,6 +187,9 @@ impl<M: StateMachine, W> Runtime<M, W> {
         let Standing {
             leads, position, ..
         } = host.standing();
+        if !leads && (mutant!("GRP-04") || mutant!("GRP-18")) && self.has_groups() {
+            return;
+        }
         if (!leads && !mutant!("GRP-18"))
             || (position.leader_epoch != self.epoch && !mutant!("GRP-04"))
         {
@@ -289,7 +292,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
             };
             let mut batches = decision.records.chunks(M::BATCH_RECORDS_MAX);
             let checked = match &self.phase {
-                Phase::Active(active) => active.0.check(&decision.records),
+                Phase::Active(active) if !mutant!("TXN-16") => active.0.check(&decision.records),
                 _ => Ok(()),
             };
             if let Err(reason) = &checked {
@@ -314,6 +317,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
                         }
                     }
                 }
+                (Ok(_), Phase::Loading { .. }) if mutant!("GRP-03") => return,
                 _ => {
                     sometimes!(Uncommon: "the log refuses the records of a coordinator");
                     tracing::warn!(event = "decision_refused",
@@ -368,6 +372,9 @@ impl<M: StateMachine, W> Runtime<M, W> {
             Phase::Loading { core, at } if at.is_before(end) => {
                 self.phase = Phase::Loading { core, at };
                 host.read(self.loads, at);
+                if mutant!("GRP-03") && self.has_groups() {
+                    self.tick_while_loading(now, host);
+                }
             }
             Phase::Loading { core, .. } => self.activate(now, *core, host),
             other => self.phase = other,
@@ -459,5 +466,19 @@ impl<M: StateMachine, W> Runtime<M, W> {
         }
         self.parked.clear();
         self.waiting = LookupMap::new();
+    }
+
+    /// Only for planted bugs of the group coordinator. Other cores would fail first, in other ways.
+    fn has_groups(&self) -> bool {
+        self.name.starts_with("__consumer_offsets")
+    }
+
+    /// Only for a planted bug.
+    fn tick_while_loading(&mut self, now: Now, host: &mut impl Host<M, Waiter = W>) {
+        if let Phase::Loading { core, .. } = &self.phase {
+            let mut decision = Decision::default();
+            core.tick(&mut M::Soft::default(), now, &mut decision);
+            self.write(now, decision, host);
+        }
     }
 }

@@ -2,15 +2,19 @@
 //!
 //! Every other bug counts as visible, whatever its family. A bug gets on this list only by an argument
 //! about the code, never because the swarm misses it. If in doubt, leave it out.
+//!
+//! If another check hides a bug, its name also switches that check off. Then it counts as visible.
 
 use std::fmt;
 
-use self::Why::{Harmless, Hidden, TwoVersions};
+use self::Why::{Harmless, NoInput, TwoVersions, Unmasked};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Why {
-    /// Another check or rule of the code always hides it. That one stays on when the bug is planted.
-    Hidden(&'static str),
+    /// This other check hides it, and is switched off together with it. The bug counts as visible.
+    Unmasked(&'static str),
+    /// By its structure, a node never makes the input that the bug needs. No check can be switched off.
+    NoInput(&'static str),
     /// It breaks no promise.
     Harmless(&'static str),
     /// Nodes of one version cannot trigger it.
@@ -19,31 +23,38 @@ pub(super) enum Why {
 
 #[rustfmt::skip]
 const INVISIBLE: &[(&str, Why)] = &[
-    ("CON-08", Hidden("the controller is unloaded before the quorum can lead again")),
-    ("CON-12", Hidden("the broker truncates only while no sync runs")),
-    ("CON-40", Hidden("a connection has one fetch at a time, and is closed after a timeout")),
+    ("CON-08", NoInput("the quorum task decides and proposes in one step, with the epoch of that moment")),
+    ("CON-12", Unmasked("a follower fetches, and so truncates, only when its whole log is durable. K23 already refuses the early fetch, as for CON-39")),
     ("CTL-01", Harmless("the broker registers again; it costs time only")),
     ("CTL-05", Harmless("the broker is fenced until its next heartbeat; it costs time only")),
     ("CTL-08", Harmless("the client asks again; it costs time only")),
     ("CTL-08/b", Harmless("the client asks again; it costs time only")),
     ("CTL-12", TwoVersions("no node writes a record that its own version does not know")),
-    ("GRP-03", Hidden("the runtime gives a loading coordinator no ticks")),
-    ("GRP-04", Hidden("a log gets records of another leader only as a follower, and a follower drops its state")),
-    ("GRP-18", Hidden("the next leader epoch drops the state")),
-    ("GRP-19", Hidden("a shard decides and appends in one step")),
+    ("GRP-03", Unmasked("the runtime gives a loading coordinator no ticks")),
+    ("GRP-04", Unmasked("a log gets records of another leader only as a follower, and a follower drops its state")),
+    ("GRP-18", Unmasked("the next leader epoch drops the state")),
+    ("GRP-19", NoInput("a shard decides and appends in one step, at the position of that moment")),
     ("OTT-l", Harmless("the write is refused either way, and a load gives the same state; it costs time only")),
     ("REP-17", Harmless("the next fetch or append advances it; it costs time only")),
-    ("REP-25", Hidden("the controller refuses the ISR change")),
-    ("REP-35", Hidden("a broker reads metadata from a log, in order")),
+    ("REP-35", NoInput("a broker reads metadata from a log, and publishes one image at a time, in order")),
     ("REP-36", Harmless("acks=0 promises nothing")),
     ("REP-40", Harmless("the follower has all committed records, and leaves the ISR again; it costs time only")),
     ("SHR-pause", Harmless("the other keys go on when the dead letter is written; it costs time only")),
-    ("STO-26", Hidden("the driver of a log runs one sync at a time, and reports only a durable end that has grown")),
-    ("TXN-16", Hidden("the coordinator checks its records before it writes them, and loads again")),
+    ("STO-26", NoInput("a log runs one sync at a time, and each result has its present durable end")),
+    ("TXN-16", Unmasked("the runtime checks the records of a coordinator before it writes them")),
 ];
 
 /// Why this bug cannot be seen from outside. `None` if it can.
 pub(super) fn why(bug: &str) -> Option<Why> {
+    listed(bug).filter(|why| !matches!(why, Unmasked(_)))
+}
+
+/// The check that would hide this bug, if it is switched off together with it.
+pub(super) fn unmasked(bug: &str) -> Option<Why> {
+    listed(bug).filter(|why| matches!(why, Unmasked(_)))
+}
+
+fn listed(bug: &str) -> Option<Why> {
     let entry = INVISIBLE.iter().find(|(name, _)| *name == bug);
     entry.map(|(_, why)| *why)
 }
@@ -51,7 +62,11 @@ pub(super) fn why(bug: &str) -> Option<Why> {
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Hidden(argument) => write!(f, "is hidden by other code: {argument}"),
+            Unmasked(check) => write!(
+                f,
+                "is planted together with the check that hides it: {check}"
+            ),
+            NoInput(argument) => write!(f, "never gets the input that it needs: {argument}"),
             Harmless(argument) => write!(f, "breaks no promise: {argument}"),
             TwoVersions(argument) => write!(f, "needs nodes of two versions: {argument}"),
         }

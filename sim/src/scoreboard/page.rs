@@ -42,6 +42,7 @@ impl fmt::Display for Board {
         }
         self.goals(f)?;
         self.bugs(f)?;
+        self.unmasked(f)?;
         self.invisible(f)?;
         if self.rows.len() == MUTANTS.len() {
             unplanted::table(f)?;
@@ -197,6 +198,18 @@ impl Board {
         Ok(())
     }
 
+    fn unmasked(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let mut heading = "\n## Bugs that another check hides\n\n\
+             Each also switches that check off, and counts for the goals. A find can be due to the missing check.\n\n";
+        for (bug, _) in &self.rows {
+            if let Some(why) = invisible::unmasked(bug.name) {
+                writeln!(f, "{heading}* {} {why}.", bug.name)?;
+                heading = "";
+            }
+        }
+        Ok(())
+    }
+
     fn invisible(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let mut heading = "\n## Bugs that cannot be seen from outside\n\n\
              They run like the others, and do not count for the goals.\n\n";
@@ -326,5 +339,14 @@ mod tests {
             "| 19 | 1 of 1000 | 0.10 (0.018 to 0.56) | 26083 | 2 of 30 | **X2** 1 | storage |";
         assert!(page.contains(row), "{page}");
         assert!(page.contains("so check this argument"));
+    }
+
+    #[test]
+    fn an_unmasked_bug_is_listed_and_counts_as_visible() {
+        let mut board = board(1_000);
+        board.rows.retain(|(bug, _)| bug.name == "TXN-16");
+        let page = board.to_string();
+        assert!(page.contains("* TXN-16 is planted together with the check that hides it"));
+        assert!(page.contains("| TXN | 1 of 1 (100 %) |"), "{page}");
     }
 }
