@@ -48,6 +48,8 @@ pub(crate) struct FilePlan<D: Disk> {
     /// The size of the whole segment.
     pub(crate) total: u32,
     pub(crate) file: FileCell<D>,
+    /// Whether it uses the page cache in spite of `mode`.
+    pub(crate) is_cached: bool,
     pub(crate) replaced: Replaced,
     /// The indexes, which the first read loads. For the active segment, only the needed part.
     pub(crate) index: IndexCell,
@@ -193,6 +195,7 @@ impl<D: Disk> Log<D> {
             row,
             total,
             file: Arc::clone(file),
+            is_cached: false,
             replaced: Arc::clone(replaced),
             index,
             from,
@@ -321,12 +324,16 @@ impl<D: Disk> FilePlan<D> {
     }
 
     async fn open(&self) -> Result<D::File, ReadError> {
-        if let Some(file) = self.file.get() {
+        let (handle, mode) = match self.is_cached {
+            true => (&self.file.cached, OpenMode::Buffered),
+            false => (&self.file.handle, self.mode),
+        };
+        if let Some(file) = handle.get() {
             return Ok(file.clone());
         }
         let path = self.dir.segment_file(self.row.base, names::LOG);
         let disk = self.dir.disk();
-        let file = match disk.open(&path, OpenOptions::READ.mode(self.mode)).await {
+        let file = match disk.open(&path, OpenOptions::READ.mode(mode)).await {
             // Some file systems do not support direct I/O.
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                 disk.open(&path, OpenOptions::READ).await
@@ -339,7 +346,7 @@ impl<D: Disk> FilePlan<D> {
             return Ok(file);
         }
         // Another read may have opened it first. Both handles can be used.
-        Ok(self.file.get_or_init(|| file).clone())
+        Ok(handle.get_or_init(|| file).clone())
     }
 
     /// The indexes of the closed segment. They are loaded, or rebuilt if they are missing.

@@ -5,21 +5,25 @@
 //! All readers of a segment share its pieces. Pieces belong to an open file, not to a name, so the
 //! pieces of a deleted or replaced segment are not used.
 //!
+//! A segment that was written without the page cache is read without it, too. But a piece that is
+//! read a second time goes through the page cache, so that further readers spare the disk.
+//!
 //! If a piece is not there yet, its reader waits for it. If reading it failed, or if there was no
 //! memory for it, the reader reads the file itself.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
-use env::Disk;
+use env::{Disk, OpenMode};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use types::{NextOffset, Offset, mutant};
+use types::{NextOffset, Offset, mutant, sometimes};
 
 use crate::error::ReadError;
 use crate::index::SegmentIndex;
 use crate::read::{Checked, FilePlan};
+use crate::segment::ReadFile;
 
 /// The largest size of a piece.
 pub(crate) const PIECE_BYTES_MAX: u32 = 1 << 20;
@@ -39,7 +43,7 @@ pub struct ReadAhead<D: Disk> {
 }
 
 struct Piece<D: Disk> {
-    file: Weak<OnceLock<D::File>>,
+    file: Weak<ReadFile<D>>,
     /// The number of the piece in the file.
     number: u32,
     reading: Reading,
@@ -108,7 +112,7 @@ impl<D: Disk> ReadAhead<D> {
             end = read.end();
             chunks.push(read.bytes);
         }
-        if plan.file.get().is_none() {
+        if plan.file.handle.get().is_none() {
             // The node is short of file descriptors, and each piece would take one.
             return Ok(chunks);
         }
@@ -191,7 +195,10 @@ impl<D: Disk> ReadAhead<D> {
                 Err(_) => return,
             }
         };
+        let is_cached = plan.mode == OpenMode::Direct && !lock(&plan.file.read_once).insert(number);
+        sometimes!(Rare: "a piece is read again, through the page cache" if is_cached);
         let piece = FilePlan {
+            is_cached,
             from: Offset(plan.row.base + offset),
             max: NextOffset(plan.row.next),
             max_bytes: (span.end - span.start) as usize,
@@ -216,7 +223,7 @@ impl<D: Disk> ReadAhead<D> {
     }
 
     fn pieces(&self) -> MutexGuard<'_, Vec<Piece<D>>> {
-        self.pieces.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pieces)
     }
 }
 
@@ -225,6 +232,10 @@ impl<D: Disk> Piece<D> {
         let same_file = std::ptr::eq(self.file.as_ptr(), Arc::as_ptr(&plan.file));
         self.number == number && (same_file || mutant!("STO-22/e"))
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Removes the oldest piece that was read.

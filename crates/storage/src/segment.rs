@@ -1,6 +1,7 @@
 //! A segment in memory: closed, or active.
 
-use std::sync::{Arc, OnceLock};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, OnceLock};
 
 use env::{Disk, Wall};
 use partition::{EpochCache, LogState};
@@ -12,8 +13,32 @@ use crate::state::{Mark, SegmentRow};
 use crate::tail::Place;
 use crate::transactions::unstable;
 
-/// A file that the first reader opens.
-pub(crate) type FileCell<D> = Arc<OnceLock<<D as Disk>::File>>;
+pub(crate) type FileCell<D> = Arc<ReadFile<D>>;
+
+/// The file of a segment, as its readers share it. The first reader opens it.
+pub(crate) struct ReadFile<D: Disk> {
+    pub(crate) handle: OnceLock<D::File>,
+    /// If `handle` bypasses the page cache, this one does not.
+    pub(crate) cached: OnceLock<D::File>,
+    /// The pieces that were read ahead without the page cache.
+    pub(crate) read_once: Mutex<BTreeSet<u32>>,
+}
+
+impl<D: Disk> Default for ReadFile<D> {
+    fn default() -> Self {
+        ReadFile {
+            handle: OnceLock::new(),
+            cached: OnceLock::new(),
+            read_once: Mutex::default(),
+        }
+    }
+}
+
+impl<D: Disk> ReadFile<D> {
+    fn open_handles(&self) -> usize {
+        self.handle.get().iter().chain(&self.cached.get()).count()
+    }
+}
 
 /// Indexes that the first reader loads.
 pub(crate) type IndexCell = Arc<OnceLock<Arc<SegmentIndex>>>;
@@ -76,7 +101,12 @@ impl<D: Disk> Segment<D> {
     pub(crate) fn compacted(row: SegmentRow, index: SegmentIndex, file: D::File) -> Segment<D> {
         let mut segment = Segment::new(row);
         segment.set_index(index);
-        segment.file = Arc::new(OnceLock::from(file));
+        // The name of the segment still leads to the old file, so nobody may open it.
+        segment.file = Arc::new(ReadFile {
+            handle: OnceLock::from(file.clone()),
+            cached: OnceLock::from(file),
+            read_once: Mutex::default(),
+        });
         segment.is_out_of_place = true;
         segment
     }
@@ -122,11 +152,10 @@ impl<D: Disk> Segment<D> {
 
     /// Closes the file that readers opened. Returns the number of closed files.
     pub(crate) fn close_file(&mut self) -> usize {
-        let is_open = !self.is_out_of_place && self.file.get().is_some();
-        if is_open {
-            self.file = FileCell::<D>::default();
+        if self.is_out_of_place || self.file.open_handles() == 0 {
+            return 0;
         }
-        usize::from(is_open)
+        std::mem::take(&mut self.file).open_handles()
     }
 
     /// Closes the file, and drops the indexes if they can be loaded again.
@@ -228,8 +257,7 @@ impl<D: Disk> Active<D> {
 
     /// Closes the file that readers opened. Returns the number of closed files.
     pub(crate) fn close_file(&mut self) -> usize {
-        let file = std::mem::take(&mut self.file);
-        usize::from(file.get().is_some())
+        std::mem::take(&mut self.file).open_handles()
     }
 
     /// Rolls back to `place`.

@@ -121,6 +121,25 @@ fn the_disk_is_asked_for_large_pieces_and_once() {
 }
 
 #[test]
+fn only_the_first_reader_bypasses_the_page_cache() {
+    let disk = MemDisk::default();
+    let direct = LogConfig {
+        segment_bytes: 1 << 20,
+        mode: env::OpenMode::Direct,
+        direct_bytes_min: 0,
+        ..config()
+    };
+    let (log, ahead) = (written(&disk, &direct, &[250; 400]), ahead());
+    let [first, second] = [(); 2].map(|()| {
+        let before = disk.direct_reads();
+        (read_to_end(&log, &ahead, 600), disk.direct_reads() - before)
+    });
+    assert!(first.0 == second.0);
+    // A reader gets its first batches without a piece.
+    assert!(first.1 > 20 && second.1 <= 2, "{} {}", first.1, second.1);
+}
+
+#[test]
 fn a_piece_that_failed_is_read_by_who_wants_it() {
     let disk = MemDisk::default();
     let log = written(&disk, &config(), &[500; 12]);

@@ -51,6 +51,7 @@ pub(super) struct State {
     dirs: Vec<PathBuf>,
     ops: Vec<Op>,
     calls: u64,
+    direct_reads: u64,
     /// Which calls must fail.
     fail: Option<Fail>,
     capacity: Option<usize>,
@@ -126,6 +127,10 @@ impl MemDisk {
 
     pub fn calls(&self) -> u64 {
         self.with(|state| state.calls)
+    }
+
+    pub fn direct_reads(&self) -> u64 {
+        self.with(|state| state.direct_reads)
     }
 
     pub fn fail(&self, fail: Option<Fail>) {
@@ -493,6 +498,7 @@ impl File for MemFile {
     ) -> impl Future<Output = io::Result<Bytes>> + Send + 'static {
         self.disk.call("read", |state| {
             self.check_aligned(offset, len)?;
+            state.direct_reads += u64::from(self.mode == OpenMode::Direct);
             let file = &state.files[self.ino];
             let from = (offset as usize).min(file.len());
             let to = (from + len).min(file.len());
