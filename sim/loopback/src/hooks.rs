@@ -96,6 +96,9 @@ impl Requests {
     /// The node does not get the request. The answer has this error for each partition, topic or group
     /// of the request. As in Kafka, a producer with `acks=0` loses its connection instead.
     ///
+    /// If the error is retriable and hits the first batch of an idempotent producer, the requests that
+    /// would overtake it get `NOT_ENOUGH_REPLICAS`. No hook counts them.
+    ///
     /// # Panics
     /// A hook cannot make an error for this API. The message lists those for which it can.
     pub fn fail(self, error: ErrorCode) -> Hook {

@@ -22,6 +22,7 @@
     reason = "native: threads, sockets and directories of the operating system"
 )]
 
+mod first_batches;
 mod hooks;
 mod node;
 mod refusals;

@@ -15,7 +15,9 @@ use protocol::frame::SIZE_BYTES;
 use protocol::{ApiKey, FetchRequest, Message as _, ProduceRequest, Reader, decode_request_header};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use types::ErrorCode;
 
+use crate::first_batches::FirstBatches;
 use crate::hooks::{Action, Hooks};
 use crate::refusals;
 
@@ -84,9 +86,10 @@ impl Relay {
     ) -> io::Result<()> {
         let mut from_client = BufReader::new(from_client);
         let bytes_max = Limits::default().request_bytes_max;
+        let mut first_batches = FirstBatches::default();
         loop {
             let frame = read_frame(&mut from_client, bytes_max).await?;
-            let plan = self.plan(&frame).unwrap_or(Plan {
+            let plan = self.plan(&frame, &mut first_batches).unwrap_or(Plan {
                 // The node knows what to do with a request that cannot be read.
                 is_forwarded: true,
                 has_answer: true,
@@ -106,12 +109,15 @@ impl Relay {
         }
     }
 
-    fn plan(&self, frame: &Bytes) -> Option<Plan> {
+    fn plan(&self, frame: &Bytes, first_batches: &mut FirstBatches) -> Option<Plan> {
         let mut body = Reader::new(frame.slice(SIZE_BYTES..));
         let header = decode_request_header(&mut body).ok()?;
         let (api, version) = (header.api_key, header.api_version);
-        let has_answer =
-            api != ApiKey::PRODUCE || ProduceRequest::decode(&mut body, version).ok()?.acks != 0;
+        let produce = match api {
+            ApiKey::PRODUCE => Some(ProduceRequest::decode(&mut body, version).ok()?),
+            _ => None,
+        };
+        let has_answer = produce.as_ref().is_none_or(|it| it.acks != 0);
         let is_in_session = api == ApiKey::FETCH
             && FetchRequest::decode(&mut body, version).ok()?.session_epoch > 0;
         let refusal = |error| match refusals::answer(frame, error).filter(|_| has_answer) {
@@ -119,7 +125,18 @@ impl Relay {
             None => Reply::Close,
         };
         let answer = |delay| Reply::Answer { delay };
-        let (is_forwarded, reply) = match self.hooks.take(self.node_id, &header, is_in_session) {
+        let action = match &produce {
+            // Each client sends such a request again, and knows that nothing was written.
+            Some(it) if first_batches.would_overtake(it) => {
+                Some(Action::Fail(ErrorCode::NOT_ENOUGH_REPLICAS))
+            }
+            _ => self.hooks.take(self.node_id, &header, is_in_session),
+        };
+        if let Some(request) = &produce {
+            let comes_again = matches!(action, Some(Action::Fail(error)) if error.is_retriable());
+            first_batches.note(request, comes_again);
+        }
+        let (is_forwarded, reply) = match action {
             None => (true, answer(Duration::ZERO)),
             Some(Action::Delay(delay)) => (true, answer(delay)),
             Some(Action::Fail(error)) => (false, refusal(error)),

@@ -171,6 +171,20 @@ fn hooks_take_turns_and_only_some_let_the_record_through() {
 }
 
 #[test]
+fn no_batch_overtakes_a_first_one_that_a_hook_has_refused() {
+    with_nodes(1, async |cluster| {
+        let hook = (cluster.on(ApiKey::PRODUCE)).fail(ErrorCode::NOT_ENOUGH_REPLICAS);
+        let eager = client_with(cluster, |it| {
+            (it.producer.batch_bytes, it.producer.in_flight_max) = (1, 5);
+        });
+        let values: Vec<_> = (0..20).map(|n| n.to_string()).collect();
+        let records = (values.iter()).map(|it| ProducerRecord::new("orders", it.clone()));
+        eager.producer().unwrap().send_all(records).await.unwrap();
+        assert_eq!((hook.hits(), read(cluster, 20).await), (1, values));
+    });
+}
+
+#[test]
 fn a_delayed_answer_comes_after_the_effect_and_acks_0_gets_none() {
     with_nodes(1, async |cluster| {
         cluster.on(ApiKey::PRODUCE).delay(10 * PATIENCE);
