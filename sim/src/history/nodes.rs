@@ -46,6 +46,8 @@ pub(super) struct Node {
     wiped_logs: BTreeSet<TopicPartition>,
     /// A process has ended without a clean stop.
     has_crashed: bool,
+    /// The partitions in whose ISR it was since then, with all committed records.
+    caught_up: BTreeSet<TopicPartition>,
     /// The offsets that were not synced when a power loss left garbage in a new sector.
     garbled: BTreeMap<TopicPartition, Range<i64>>,
     /// The logs in which recovery took such garbage for damage.
@@ -241,6 +243,7 @@ impl Inner {
         let may_lose_unsynced =
             node.has_lost_power || node.was_wiped || node.disk_may_fail || harmed.any;
         // KIP-966: without syncs, a partition survives `min.insync.replicas - 1` unclean stops.
+        // A stop counts until its replica has caught up.
         let replicas = self
             .registers
             .get(&at)
@@ -248,7 +251,7 @@ impl Inner {
             .flat_map(Register::nodes);
         let unclean = replicas
             .map(|id| &self.nodes[&id])
-            .filter(|it| it.has_crashed || it.disk_may_fail);
+            .filter(|it| (it.has_crashed && !it.caught_up.contains(&at)) || it.disk_may_fail);
         // Then the longest log wins, even on a node that has lost nothing itself.
         let is_gone = || {
             self.registers
@@ -277,6 +280,9 @@ impl Inner {
         let leader = register.leader();
         let found = register.seen((id, event.incarnation), &event.seen, terms, &mut self.judge);
         let is_replaced = leader.is_some() && leader != register.leader();
+        if matches!(event.seen, Seen::HighWatermark { .. }) && register.has_caught_up(id) {
+            self.nodes.entry(id).or_default().caught_up.insert(at);
+        }
         let mut count = |what| *self.exercised.entry(what).or_default() += 1;
         match (event.seen, at == METADATA) {
             (_, true) if is_replaced => count("controller-changed"),
@@ -429,7 +435,10 @@ impl History {
         inner.queue.stopped(node.0);
         let is_healed = inner.draining;
         let known = inner.nodes.entry(node).or_default();
-        known.has_crashed |= !is_clean;
+        if !is_clean {
+            known.has_crashed = true;
+            known.caught_up.clear();
+        }
         known.io_may_fail &= !is_healed;
         for register in inner.registers.values_mut() {
             register.stopped(node);

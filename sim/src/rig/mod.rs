@@ -29,8 +29,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use client::{
-    Client, Config, ConsumerRecord, Isolation, Offset, OffsetSpec, ProducerRecord, Start,
-    TopicPartition,
+    Client, Config, ConsumerRecord, Delivered, Isolation, Offset, OffsetSpec, ProducerRecord,
+    Start, TopicPartition,
 };
 use env::entropy::ChaCha8Rng;
 use world::seed::Draw;
@@ -190,14 +190,29 @@ impl Rig {
     }
 
     /// Writes `count` records with the values `0`, `1`, ... Returns all records of the topic.
+    /// The topic must have each of them at the offset that the broker has acknowledged.
     pub fn produce(&mut self, topic: &str, count: usize) -> Sent {
         let record = |n: usize| ProducerRecord::new(topic, n.to_string()).key(n.to_string());
-        self.produce_all((0..count).map(record));
-        Sent(self.read_all(topic))
+        let delivered = self.produce_all((0..count).map(record));
+        let stored = self.read_all(topic);
+        let place = |it: &ConsumerRecord| (it.at.partition, Some(it.offset));
+        let values: BTreeMap<_, _> = stored.iter().map(|it| (place(it), &it.value)).collect();
+        for (n, it) in delivered.iter().enumerate() {
+            let value = values.get(&(it.partition, it.offset));
+            assert!(
+                value.and_then(|it| it.as_deref()) == Some(n.to_string().as_bytes()),
+                "the brokers have lost the acknowledged record {n} of {topic}-{}",
+                it.partition
+            );
+        }
+        Sent(stored)
     }
 
     /// Writes ten records a second while faults strike, and waits until all are written.
-    pub fn produce_all(&mut self, records: impl IntoIterator<Item = ProducerRecord>) {
+    pub fn produce_all(
+        &mut self,
+        records: impl IntoIterator<Item = ProducerRecord>,
+    ) -> Vec<Delivered> {
         let (queue, mut queued) = tokio::sync::mpsc::unbounded_channel();
         let (done, deliveries) = tokio::sync::oneshot::channel();
         let client = self.client();
@@ -221,10 +236,12 @@ impl Rig {
         }
         drop(queue);
         self.run(|_| async {
+            let mut delivered = Vec::new();
             for delivery in deliveries.await.expect("the producer runs") {
-                delivery.await.expect("the broker takes the record");
+                delivered.push(delivery.await.expect("the broker takes the record"));
             }
-        });
+            delivered
+        })
     }
 
     /// Ends all faults, and runs until no topic has grown for 70 simulated seconds.

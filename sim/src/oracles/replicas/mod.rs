@@ -210,6 +210,14 @@ impl Register {
         copy.is_some_and(|copy| copy.high_watermark >= self.committed_end())
     }
 
+    /// Whether the node is in the ISR and has the last committed batch.
+    #[must_use]
+    pub fn has_caught_up(&self, node: BrokerId) -> bool {
+        let last = self.copies.get(&node).zip(self.committed.last_key_value());
+        (self.members).is_some_and(|it| it.isr.iter().any(|id| id == node))
+            && last.is_some_and(|(copy, (base, batch))| copy.has(*base, *batch))
+    }
+
     /// Whether a node believes that it leads, although another one has taken over.
     #[must_use]
     pub fn has_stale_leader(&self) -> bool {
