@@ -50,6 +50,7 @@ struct Ring {
     half_bytes: usize,
     older: Vec<Bytes>,
     newer: Half,
+    has_warned: bool,
 }
 
 #[derive(Default)]
@@ -152,6 +153,13 @@ impl Ring {
         let fits = self.newer.state_bytes + needed <= self.half_bytes / 2;
         if fits && self.newer.bytes() + needed > self.half_bytes {
             self.turn();
+        }
+        if !fits && !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                event = "flight_recording_failed",
+                topic,
+                "the flight recorder has no room for the state of a replica, and leaves it out: raise ottla.flight.recorder.bytes"
+            );
         }
         let half = &mut self.newer;
         let before = half.tail.len();

@@ -60,9 +60,10 @@ fn running_leaders_and_followers_write_recordings_without_records() {
         .ask(&["topic", "trim", "orders", "--before=1", "--yes"])
         .expect(0);
     let mut all = String::new();
+    // The parent passes it on to each node.
+    signal("-USR1", &cluster.pid());
     for node in cluster.ready["nodes"].as_array().unwrap() {
         let file = Path::new(node["data"].as_str().unwrap()).join("last.flight");
-        signal("-USR1", &node["pid"].to_string());
         let deadline = Instant::now() + Duration::from_secs(120);
         while !file.exists() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(10));
@@ -94,6 +95,9 @@ fn a_node_that_stops_writes_its_newest_steps_if_the_recorder_is_on() {
     let file = dir.join("data/last.flight");
     assert!(code == 0 && !file.exists());
 
+    let other = dir.join("other");
+    std::fs::write(&other, "kept").unwrap();
+    std::os::unix::fs::symlink(&other, dir.join("data/unfinished.flight")).unwrap();
     let node = Node::start_in(dir, |command| {
         command.arg("-Xottla.flight.recorder.bytes=1");
     });
@@ -103,6 +107,7 @@ fn a_node_that_stops_writes_its_newest_steps_if_the_recorder_is_on() {
         .expect(0);
     let (code, _dir) = node.stop();
     assert!(code == 0 && file.metadata().unwrap().len() < 18 * 1024);
+    assert_eq!(std::fs::read(&other).unwrap(), b"kept");
     let text = replay(&file, &[]);
     assert!(
         text.contains("written at a stop") && text.contains("high watermark 400"),

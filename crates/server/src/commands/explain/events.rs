@@ -54,8 +54,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Check the disk with `ottla doctor host`.";
     "duplicate_node_id" "Another process has registered with the node.id of this one."
         "Nothing if that was this node before a crash. Otherwise give one of them another id.";
-    "flight_recording_failed" "The node has not written a flight recording. Clients notice nothing."
-        "Set ottla.flight.recorder.bytes, and check that the first data directory has that much space.";
+    "flight_recording_failed" "The node has not written a flight recording, or leaves a replica out of it. Clients notice nothing."
+        "Set or raise ottla.flight.recorder.bytes, and check that the first data directory has that much space.";
     "flight_recording_written" "The newest steps of the node's replicas are in the file that the field `file` names."
         "`ottla sim replay FILE` shows them. After a failure, add the file to your report: it has no records.";
     "group_too_large" "A change of a group does not fit into one batch, so the group cannot rebalance."

@@ -15,6 +15,8 @@ use types::BrokerId;
 const LAST: &str = "last.flight";
 /// Another name, so that the next stop does not replace it.
 const FAILURE: &str = "failure.flight";
+/// In a crash loop, the later failures are often only consequences.
+const FIRST_FAILURE: &str = "first-failure.flight";
 
 pub(super) struct Flight {
     env: TokioEnv,
@@ -60,10 +62,12 @@ impl Flight {
     }
 
     pub fn write_at_end(&self, has_failed: bool) {
-        match has_failed {
-            true => self.write(FAILURE, "after a failure"),
-            false => self.write(LAST, "at a stop"),
+        if !has_failed {
+            return self.write(LAST, "at a stop");
         }
+        self.write(FAILURE, "after a failure");
+        // This fails if there is a first one already, or if the recorder is off.
+        let _ = fs::hard_link(self.dir.join(FAILURE), self.dir.join(FIRST_FAILURE));
     }
 
     fn write(&self, name: &str, why: &str) {
@@ -92,7 +96,9 @@ impl Flight {
 fn replace(path: &Path, pieces: &[bytes::Bytes]) -> io::Result<()> {
     let unfinished = path.with_file_name("unfinished.flight");
     let write = || {
-        let mut file = File::create(&unfinished)?;
+        // What has this name may be a link to another file.
+        let _ = fs::remove_file(&unfinished);
+        let mut file = File::create_new(&unfinished)?;
         pieces.iter().try_for_each(|piece| file.write_all(piece))?;
         file.sync_all()?;
         fs::rename(&unfinished, path)

@@ -15,6 +15,7 @@ use env_tokio::{Runtime, RuntimeOptions, Signals, TokioEnv, Workers};
 use rustix::process::{Pid, Signal, kill_process};
 use storage::dir::LogDir;
 use tokio::net::TcpSocket;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use types::Mono;
 
@@ -89,7 +90,12 @@ enum State {
 }
 
 enum Event {
-    Ready { index: usize, http: Option<String> },
+    /// SIGUSR1 has come.
+    RecordingWanted,
+    Ready {
+        index: usize,
+        http: Option<String>,
+    },
     Ended(usize, std::io::Result<ExitStatus>),
 }
 
@@ -312,6 +318,11 @@ impl Cluster {
     ) -> Result<Exit> {
         let clock = *self.env.clock();
         let mut was_ready = false;
+        let mut asked = signal(SignalKind::user_defined1()).context("cannot listen for signals")?;
+        let events = self.events.clone();
+        tokio::spawn(async move {
+            while asked.recv().await.is_some() && events.send(Event::RecordingWanted).is_ok() {}
+        });
         loop {
             self.start_due()?;
             self.reload_due();
@@ -365,7 +376,21 @@ impl Cluster {
                         PAUSE.as_secs()
                     );
                 }
+                Either3::Second(Some(Event::RecordingWanted)) => self.ask_for_recordings(),
                 Either3::Second(None) | Either3::Third(()) => {}
+            }
+        }
+    }
+
+    /// A node that is still starting would end at this signal.
+    fn ask_for_recordings(&self) {
+        for state in &self.states {
+            if let State::Running {
+                pid,
+                is_ready: true,
+            } = state
+            {
+                let _ = kill_process(*pid, Signal::USR1);
             }
         }
     }
