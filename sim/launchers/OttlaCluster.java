@@ -14,7 +14,7 @@ import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 
 /**
- * A cluster of Ottla for a test. Copy this file, and add your package. It needs Java 17, Linux, and
+ * A cluster of Ottla for a test. Copy this file, and add your package. It needs Java 17, Linux with setsid, and
  * {@code ottla} on the PATH or in OTTLA_BIN.
  *
  * <pre>{@code
@@ -69,7 +69,8 @@ public final class OttlaCluster implements AutoCloseable {
         this.settings.put("controller.quorum.voters", voters.collect(Collectors.joining(",")));
         this.settings.putAll(settings);
         directory = Files.createTempDirectory("ottla-");
-        janitor = new ProcessBuilder("sh", "-c", JANITOR, directory.toString())
+        // In a session of its own, it outlives a signal to our process group, as from `timeout`.
+        janitor = new ProcessBuilder("setsid", "sh", "-c", JANITOR, directory.toString())
                 .redirectOutput(Redirect.DISCARD).redirectError(Redirect.DISCARD).start();
         try {
             restart(ids);

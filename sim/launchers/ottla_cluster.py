@@ -63,6 +63,8 @@ class OttlaCluster:
             bufsize=0,
             start_new_session=True,
         )
+        # A forked child, as of `multiprocessing`, would keep the pipe open after this process has died.
+        os.register_at_fork(after_in_child=self._janitor.stdin.close)
         try:
             self.restart(*self._addresses)
             for topic, partitions in (topics or {}).items():
@@ -113,7 +115,7 @@ class OttlaCluster:
         """Ends the nodes and deletes their data."""
         if not self._janitor.stdin.closed:
             self.kill(*self._addresses)
-            # A forked child of this process can keep the pipe open.
+            # A child that a C library has forked can keep the pipe open.
             self._janitor.stdin.write(b"end\n")
             self._janitor.stdin.close()
             self._janitor.wait()

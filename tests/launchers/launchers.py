@@ -50,16 +50,21 @@ def java(temporary):
 LANGUAGES = {"Python": python, "Java": java, "JavaScript": javascript}
 
 
-def node_states(temporary):
-    """The state of each node with data in this directory: T if it is paused."""
-    states = []
+def statuses(argument, field):
+    """A field of the status of each process whose command line has this text."""
+    found = []
     for process in Path("/proc").glob("[0-9]*"):
         try:
-            if f"--data={temporary}/".encode() in (process / "cmdline").read_bytes():
-                states.append(re.search(r"State:\s(\w)", (process / "status").read_text())[1])
+            if argument.encode() in (process / "cmdline").read_bytes():
+                found.append(re.search(rf"{field}:\s(\w+)", (process / "status").read_text())[1])
         except OSError:
             pass  # It has ended.
-    return sorted("T" if it == "T" else "running" for it in states)
+    return found
+
+
+def node_states(temporary):
+    """The state of each node with data in this directory: T if it is paused."""
+    return sorted("T" if it == "T" else "running" for it in statuses(f"--data={temporary}/", "State"))
 
 
 def eventually(condition):
@@ -89,6 +94,8 @@ def problems(temporary, command, variables):
         print(file=story.stdin, flush=True)
     watch.cancel()
     is_waiting = story.poll() is None
+    if str(os.getpgrp()) in statuses(f"\0{temporary}/ottla-", "NSpgid"):
+        found.append("a signal to the process group of the test would kill the janitor, too")
     story.kill()
     story.wait()
     if told != STORY or not is_waiting:
@@ -96,6 +103,7 @@ def problems(temporary, command, variables):
         found.append(f"the story is {told}: {pipes['stderr'].read()[-2000:]}")
     if not eventually(lambda: not node_states(temporary) and not list(temporary.glob("ottla-*"))):
         found.append(f"after kill -9 there are {node_states(temporary)} and {list(temporary.iterdir())}")
+    story.stdin.close()
     return found
 
 

@@ -1,5 +1,7 @@
 """The story of launchers.py, with confluent-kafka."""
 
+import os
+
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from ottla_cluster import OttlaCluster
 
@@ -38,4 +40,7 @@ print(f"closed, and the directory exists: {cluster.directory.exists()}".lower())
 
 abandoned = OttlaCluster()
 abandoned.pause(1)
+if os.fork() == 0:  # This child outlives its parent, until the test closes the input.
+    os.read(0, 1)
+    os._exit(0)
 look("T")
