@@ -70,6 +70,7 @@ pub(crate) fn of(path: &[&str]) -> Option<Value> {
                 explain::ErrorExplained::shape(),
                 Vec::<config::explain::KeyExplained>::shape(),
                 explain::InvariantExplained::shape(),
+                Vec::<explain::InvariantExplained>::shape(),
                 Vec::<explain::EventExplained>::shape(),
             ]
         }),

@@ -26,7 +26,8 @@ Examples:
   ottla explain disk_full                the field `event` of a log line
   ottla explain events                   all log events
   ottla explain G1a                      an anomaly that `ottla check` has found
-  ottla explain R10                      an invariant that `ottla sim run` has found broken")]
+  ottla explain R10                      an invariant that `ottla sim run` has found broken
+  ottla explain invariants               all invariants")]
 pub(crate) struct Explain {
     #[arg(
         value_name = "ERROR|KEY|EVENT|ANOMALY|INVARIANT",
@@ -63,11 +64,11 @@ rows! {
     /// An invariant of the simulator.
     struct InvariantExplained {
         /// Id of the invariant.
-        id: String,
+        id: String => "ID",
         /// Name of the invariant.
-        name: String,
+        name: String => "NAME",
         /// What must always be true.
-        about: String,
+        about: String => "ABOUT",
     }
 }
 
@@ -84,6 +85,9 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
             return output::list_as(output, std::slice::from_ref(it), &text).map(|()| Exit::Ok);
         }
         all => return output::list(output, all).map(|()| Exit::Ok),
+    }
+    if what == "invariants" && cfg!(feature = "simulator") {
+        return output::list(output, &invariants()).map(|()| Exit::Ok);
     }
     let code = match what.parse::<i16>() {
         Ok(number) => {
@@ -121,7 +125,8 @@ pub(crate) fn run(args: &Explain, output: Output) -> Result<Exit> {
     if let Some(why) = configs::removed::why(what) {
         return Err(failure.next(why).into());
     }
-    if !cfg!(feature = "simulator") && matches!(what.as_bytes(), [b'A'..=b'Z', b'0'..=b'9', ..]) {
+    let is_id = matches!(what.as_bytes(), [b'A'..=b'Z', b'0'..=b'9', ..]);
+    if !cfg!(feature = "simulator") && (is_id || what == "invariants") {
         let next = "this build has no simulator, so it knows no invariants: build it without `--no-default-features`";
         return Err(failure.next(next).into());
     }
@@ -158,6 +163,21 @@ fn events(what: &str) -> Vec<EventExplained> {
     found.map(row).collect()
 }
 
+/// A build without the simulator has none.
+fn invariants() -> Vec<InvariantExplained> {
+    #[cfg(feature = "simulator")]
+    let all = sim::oracles::INVARIANTS
+        .iter()
+        .map(|it| InvariantExplained {
+            id: it.id.to_owned(),
+            name: it.name.to_owned(),
+            about: it.about.to_owned(),
+        });
+    #[cfg(not(feature = "simulator"))]
+    let all = std::iter::empty();
+    all.collect()
+}
+
 /// The anomaly and the invariant with this name, each with a title.
 fn checks(what: &str) -> Vec<(String, InvariantExplained)> {
     let row = |id: &str, name: &str, about: &str| InvariantExplained {
@@ -176,16 +196,8 @@ fn checks(what: &str) -> Vec<(String, InvariantExplained)> {
             row(it.name(), it.name(), it.about()),
         )
     });
-    #[cfg(feature = "simulator")]
-    let invariants = sim::oracles::INVARIANTS.iter().map(|it| {
-        (
-            format!("{} {} (invariant)", it.id, it.name),
-            row(it.id, it.name, it.about),
-        )
-    });
-    #[cfg(not(feature = "simulator"))]
-    let invariants = [];
-    let all = anomalies.chain(invariants);
+    let titled = |it: InvariantExplained| (format!("{} {} (invariant)", it.id, it.name), it);
+    let all = anomalies.chain(invariants().into_iter().map(titled));
     all.filter(|(_, it)| it.id.eq_ignore_ascii_case(what) || it.name == what)
         .collect()
 }
