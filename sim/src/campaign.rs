@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Instant;
 
 use serde::Serialize;
 use world::{STRIKES, TraceOptions};
@@ -14,7 +15,7 @@ use crate::oracles::{INVARIANTS, NO_PANIC};
 use crate::run::{Outcome, record, run_scenario};
 use crate::shrink::{Effort, shrink};
 use crate::sometimes::Reached;
-use crate::swarm;
+use crate::{stop, swarm};
 
 /// The seeds to run, and what to do with failures.
 #[derive(Clone, Debug)]
@@ -33,6 +34,8 @@ pub struct Campaign {
     pub given: swarm::Given,
     /// Whether to count what the runs reach.
     pub coverage: bool,
+    /// No seed starts after this moment.
+    pub until: Option<Instant>,
 }
 
 impl Campaign {
@@ -47,7 +50,12 @@ impl Campaign {
             step: 1,
             given: swarm::Given::default(),
             coverage: false,
+            until: None,
         }
+    }
+
+    fn is_over(&self) -> bool {
+        stop::is_asked() || self.until.is_some_and(|it| Instant::now() >= it)
     }
 }
 
@@ -94,9 +102,25 @@ impl Report {
         faults.chain(invariants).chain(points).collect()
     }
 
-    /// How many steps the specifications have judged, and how many of them only a fault explains.
+    /// Three lines: the faults and invariants, the steps that the specifications have judged, and the points.
     #[must_use]
-    pub fn refinement(&self) -> String {
+    pub fn summary(&self) -> String {
+        let kinds = Fault::ACTED.iter().chain(STRIKES);
+        let struck = (kinds.clone()).filter(|it| self.exercised.contains_key(**it));
+        let is_checked = |id| id == NO_PANIC || self.evaluations.contains_key(id);
+        let checked = INVARIANTS.iter().filter(|it| is_checked(it.id));
+        format!(
+            "exercised: {} of {} kinds of faults and their effects, {} of {} invariants\n{}{}",
+            struck.count(),
+            kinds.count(),
+            checked.count(),
+            INVARIANTS.len(),
+            self.refinement(),
+            self.sometimes.summary()
+        )
+    }
+
+    fn refinement(&self) -> String {
         let steps = |id| self.evaluations.get(id).copied().unwrap_or(0);
         let (replication, quorum) = (steps(REPLICATION), steps(QUORUM));
         let faults: u64 = FAULT_STEPS
@@ -105,7 +129,7 @@ impl Report {
             .sum();
         format!(
             "specifications: {replication} steps of partitions and {quorum} of the quorum; \
-             {faults} needed a fault\n"
+             {faults} were allowed only because of a fault\n"
         )
     }
 
@@ -136,7 +160,7 @@ pub fn run_with(campaign: &Campaign, mut after_seed: impl FnMut(Option<&str>)) -
         start: campaign.start,
         ..Report::default()
     };
-    for number in 0..campaign.seeds {
+    for number in (0..campaign.seeds).take_while(|_| !campaign.is_over()) {
         let seed = campaign.start + number * campaign.step;
         let scenario = swarm::draw_with(seed, campaign.given);
         let outcome = if campaign.coverage {
@@ -151,10 +175,13 @@ pub fn run_with(campaign: &Campaign, mut after_seed: impl FnMut(Option<&str>)) -
             after_seed(None);
             continue;
         };
-        let shrunk = shrink(&scenario, failure, Effort::default(), &|| !campaign.shrink);
+        let is_over = || !campaign.shrink || campaign.is_over();
+        let shrunk = shrink(&scenario, failure, Effort::default(), &is_over);
         let mut failed = Failed::new(&scenario, &shrunk);
-        let saved = (campaign.failures.as_ref())
-            .map(|dir| failed.save(&shrunk.scenario, &dir.join(format!("{seed:x}.toml"))));
+        let saved = campaign.failures.as_ref().map(|dir| {
+            let file = failed.write_in(dir, &format!("{seed:x}"), &shrunk.scenario)?;
+            failed.save(&shrunk.scenario, &file)
+        });
         after_seed(Some(&match saved {
             Some(Err(error)) => format!("{failed}not saved: {error}\n"),
             _ => failed.to_string(),

@@ -6,8 +6,8 @@ use std::ffi::OsString;
 use std::fmt::{self, Write as _};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::sync::OnceLock;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use tracing_subscriber::EnvFilter;
@@ -17,17 +17,18 @@ use world::TraceOptions;
 use world::meta::{self, Ask, MetaError, Verdict};
 
 use crate::bench::{self, Bench};
-use crate::campaign::{Campaign, Report, merge, run_with};
-use crate::failure::{Failed, write};
+use crate::failure::{Failed, planted_in, write};
 use crate::flight::{self, Flight};
 use crate::gate::{self, Gate};
 use crate::hunt::{self, Hunt, Hunted};
-use crate::progress::Progress;
-use crate::run::{quiet_panics, run_scenario};
+use crate::oracles::Violation;
+use crate::panics::{self, Uncaught};
+use crate::range::{self, Ran, Run};
+use crate::run::run_scenario;
 use crate::scenario::Scenario;
 use crate::scoreboard::{Board, Scoreboard};
 use crate::shrink::Effort;
-use crate::{junit, scoreboard, swarm};
+use crate::{scoreboard, swarm};
 
 /// The commands of the simulator.
 #[derive(Debug, Subcommand)]
@@ -37,11 +38,12 @@ pub enum Command {
 Examples:
   ottla sim run
   ottla sim run --seeds 2000 --threads 2 --no-holes
-  ottla sim run --start 0x1eb --seeds 1 --no-shrink --output json
-  ottla sim run --start today --junit report.xml --coverage coverage.txt
+  ottla sim run --seed 0x1eb --no-shrink --output json
+  ottla sim run --start today --for 10m --junit report.xml --coverage coverage.txt
 
-Each failure is shrunk, and written to a file for `ottla sim replay` and to a page for a browser. `ottla explain ID` \
-explains the invariant that was broken.
+Each failure is shrunk, and written to a file for `ottla sim view` and to a page for a browser. `ottla explain ID` \
+explains the invariant that was broken, and `ottla explain invariants` lists all.
+Ctrl-C ends the command with its report.
 The exit code is 1 if a seed failed.")]
     Run(Run),
     /// Look for new failures for some time. Runs that reach something new are varied.
@@ -113,37 +115,6 @@ The exit code is 1 if a seed fails with nothing planted, or if --no-misses is no
     Scoreboard(Scoreboard),
 }
 
-/// The options of `run`.
-#[derive(Debug, Args)]
-pub struct Run {
-    /// Number of seeds.
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
-    seeds: u64,
-    /// The first seed. `today` is the same all day (UTC), and a million seeds further each day.
-    #[arg(long, value_name = "SEED", default_value = "0", value_parser = seed)]
-    start: u64,
-    /// Number of threads.
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
-    threads: u64,
-    #[command(flatten)]
-    given: swarm::Given,
-    /// Directory for the files of failures.
-    #[arg(long, value_name = "DIR", default_value = "failures")]
-    failures: PathBuf,
-    /// Do not remove what a failure does not need.
-    #[arg(long)]
-    no_shrink: bool,
-    /// Fail if a kind of fault, an invariant or a common point was never exercised, and list them.
-    #[arg(long)]
-    no_holes: bool,
-    /// Count what the runs reach, and write all points to this file.
-    #[arg(long, value_name = "FILE")]
-    coverage: Option<PathBuf>,
-    /// Also write the result to this file, as JUnit XML.
-    #[arg(long, value_name = "FILE")]
-    junit: Option<PathBuf>,
-}
-
 /// The options of `view`.
 #[derive(Debug, Args)]
 pub struct View {
@@ -194,6 +165,7 @@ const FLIGHT_STEPS: usize = 20;
 /// The options of `draw`.
 #[derive(Debug, Args)]
 pub struct Draw {
+    /// The seed: a number such as 491 or 0x1eb, or `today`.
     #[arg(long, value_name = "SEED", value_parser = seed)]
     seed: u64,
     #[command(flatten)]
@@ -203,6 +175,7 @@ pub struct Draw {
 /// The options of `meta`.
 #[derive(Debug, Args)]
 pub struct Meta {
+    /// The seed: a number such as 491 or 0x1eb, or `today`.
     #[arg(long, value_name = "SEED", default_value = "1", value_parser = seed)]
     seed: u64,
     /// What the child process reports to its parent.
@@ -228,9 +201,25 @@ pub(crate) fn unix_seconds() -> u64 {
 /// The bug that `ottla-sim --plant` has switched on.
 static PLANTED: OnceLock<String> = OnceLock::new();
 
+pub(crate) fn planted() -> Option<&'static str> {
+    PLANTED.get().map(String::as_str)
+}
+
+/// Text from a file must not control the terminal.
+pub(crate) fn escape_controls(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter.is_control() && !matches!(letter, '\n' | '\t') {
+            true => safe.extend(letter.escape_default()),
+            false => safe.push(letter),
+        }
+    }
+    safe
+}
+
 /// How the commands begin that reports suggest.
 pub(crate) fn program() -> String {
-    (PLANTED.get()).map_or("ottla sim".to_owned(), |bug| {
+    planted().map_or("ottla sim".to_owned(), |bug| {
         format!("ottla-sim --plant {bug}")
     })
 }
@@ -239,14 +228,7 @@ pub(crate) fn program() -> String {
 #[derive(Debug)]
 pub enum Done {
     /// The result of `run`.
-    Run {
-        /// The result of all seeds.
-        report: Report,
-        /// Real time in seconds.
-        seconds: f64,
-        /// Whether faults, invariants and common points that were never exercised count as a failure.
-        no_holes: bool,
-    },
+    Run(Box<Ran>),
     /// The result of `hunt`.
     Hunt(Box<Hunted>),
     /// The result of `view`.
@@ -305,6 +287,8 @@ pub enum SimError {
     Recording(PathBuf, String),
     /// The last seed would be above the largest one.
     Seeds,
+    /// The arguments make no sense. The text says what to do.
+    Usage(String),
     /// The log filter is invalid.
     Log(String),
     /// The two processes cannot be compared.
@@ -326,6 +310,7 @@ impl fmt::Display for SimError {
                 write!(f, "{} cannot be replayed: {error}", path.display())
             }
             SimError::Seeds => f.write_str("the last seed would be above 2^64-1"),
+            SimError::Usage(text) => f.write_str(text),
             SimError::Log(error) => write!(f, "--log: {error}"),
             SimError::Meta(error) => error.fmt(f),
             SimError::NoSuchBug(name) => {
@@ -351,7 +336,17 @@ enum Output {
 
 /// Run brokers and clients in a simulation with faults.
 #[derive(Debug, Parser)]
-#[command(name = "ottla-sim", no_binary_name = true)]
+#[command(
+    name = "ottla-sim",
+    no_binary_name = true,
+    after_help = "\
+Examples:
+  ottla-sim run --for 1m
+  ottla-sim --plant TXN-01 run --transactions --seeds 3
+  ottla-sim --plant TXN-01 view failures/0.toml
+
+`--help` after a command shows more. Those examples begin with `ottla sim`, which has the same commands."
+)]
 struct Alone {
     /// Format of the result of `run` and `bench`.
     #[arg(long, global = true, value_enum, default_value_t = Output::Text)]
@@ -378,7 +373,7 @@ enum Own {
 }
 
 /// Runs the command line of `ottla-sim`. Returns the exit code: 0 for success, 1 for a failure that was found, 2 for wrong
-/// usage.
+/// usage, 130 for a `run` that a signal has cut short.
 pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> u8 {
     let alone = match Alone::try_parse_from(arguments) {
         Ok(alone) => alone,
@@ -387,29 +382,33 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
             return if error.use_stderr() { 2 } else { 0 };
         }
     };
+    let _uncaught = Uncaught(None);
     let planted = alone.plant.as_deref().map_or(Ok(()), plant);
     let result = planted.and_then(|()| match &alone.command {
         Own::Shared(command) => run(command, &alone.log).map(|done| {
             let text = match (&done, alone.output) {
-                (Done::Run { report, .. }, Output::Json) => {
-                    let text = serde_json::to_string_pretty(report);
+                (Done::Run(ran), Output::Json) => {
+                    let text = serde_json::to_string_pretty(&ran.report);
                     text.expect("maps, lists and scalars") + "\n"
                 }
                 _ => done.text(),
             };
-            (text, done.is_good())
+            match &done {
+                Done::Run(ran) if ran.is_only_interrupted() => (text, 130),
+                _ => (text, u8::from(!done.is_good())),
+            }
         }),
-        Own::Gate(args) => gate::gate(args),
-        Own::Bench(args) => Ok((bench::run(args, alone.output == Output::Json), true)),
+        Own::Gate(args) => gate::gate(args).map(|(text, is_good)| (text, u8::from(!is_good))),
+        Own::Bench(args) => Ok((bench::run(args, alone.output == Output::Json), 0)),
     });
     match result {
-        Ok((text, is_good)) => {
+        Ok((text, code)) => {
             // If the pipe is closed, there is nobody to tell.
-            let _ = write!(io::stdout(), "{text}");
-            u8::from(!is_good)
+            let _ = write!(io::stdout(), "{}", escape_controls(&text));
+            code
         }
         Err(error) => {
-            let _ = writeln!(io::stderr(), "{error}");
+            let _ = writeln!(io::stderr(), "{}", escape_controls(&error.to_string()));
             2
         }
     }
@@ -431,9 +430,10 @@ fn plant(name: &str) -> Result<(), SimError> {
 /// # Errors
 /// The command could not run.
 pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
-    quiet_panics();
+    panics::quiet();
+    let _uncaught = Uncaught(None);
     match command {
-        Command::Run(args) => run_seeds(args),
+        Command::Run(args) => range::run(args).map(|it| Done::Run(Box::new(it))),
         Command::Hunt(args) => hunt::hunt(args).map(|it| Done::Hunt(Box::new(it))),
         Command::View(args) => view(args),
         Command::Shrink(args) => shrink(args),
@@ -452,51 +452,54 @@ pub fn run(command: &Command, log: &str) -> Result<Done, SimError> {
     }
 }
 
-fn run_seeds(args: &Run) -> Result<Done, SimError> {
-    if args.start.checked_add(args.seeds).is_none() {
-        return Err(SimError::Seeds);
-    }
-    // Find out before the runs whether the files can be written.
-    for path in args.coverage.iter().chain(&args.junit) {
-        write(path, "")?;
-    }
-    let campaign = Campaign {
-        failures: Some(args.failures.clone()),
-        shrink: !args.no_shrink,
-        given: args.given,
-        coverage: args.coverage.is_some(),
-        ..Campaign::new(args.start, args.seeds)
-    };
-    let begun = Instant::now();
-    let report = in_threads(&campaign, args.threads);
-    let seconds = begun.elapsed().as_secs_f64();
-    if let Some(path) = &args.coverage {
-        write(path, &report.coverage.table())?;
-    }
-    if let Some(path) = &args.junit {
-        let holes = if args.no_holes {
-            report.holes()
-        } else {
-            Vec::new()
-        };
-        write(path, &junit::report("run", seconds, &report.failed, &holes))?;
-    }
-    Ok(Done::Run {
-        report,
-        seconds,
-        no_holes: args.no_holes,
-    })
-}
-
+/// Reads a scenario. Says on stderr if it was found with a planted bug that is off.
 pub(crate) fn read_scenario(file: &Path) -> Result<Scenario, SimError> {
-    let text =
-        std::fs::read_to_string(file).map_err(|error| SimError::File(file.to_path_buf(), error))?;
+    let (content, name) = (read(file)?, file.display());
+    if flight::is_recording(&content) {
+        return Err(SimError::Usage(format!(
+            "{name} is a flight recording, not a scenario; `{} replay {name}` shows its steps",
+            program()
+        )));
+    }
+    let text = String::from_utf8_lossy(&content);
+    if let Some(bug) = planted_in(&text).filter(|bug| Some(*bug) != planted()) {
+        let note = format!(
+            "note: {name} was found with `ottla-sim --plant {bug}`, and that bug is off now"
+        );
+        let _ = writeln!(io::stderr(), "{}", escape_controls(&note));
+    }
     Scenario::from_toml(&text).map_err(|error| SimError::Scenario(file.to_path_buf(), error))
 }
 
+fn read(file: &Path) -> Result<Vec<u8>, SimError> {
+    std::fs::read(file).map_err(|error| match file.to_str() {
+        Some(name) if error.kind() == io::ErrorKind::NotFound && seed(name).is_ok() => {
+            SimError::Usage(format!(
+                "{name} is a seed, not a file; `{} draw --seed {name} > {name}.toml` writes its scenario",
+                program()
+            ))
+        }
+        _ => SimError::File(file.to_path_buf(), error),
+    })
+}
+
+/// Refuses a page that would replace a scenario.
+fn check_page(page: &Path, scenario: &Path) -> Result<(), SimError> {
+    let is_same = page == scenario
+        || matches!((page.canonicalize(), scenario.canonicalize()), (Ok(a), Ok(b)) if a == b);
+    if is_same || page.extension().is_some_and(|it| it == "toml") {
+        return Err(SimError::Usage(format!(
+            "the page {} would replace a scenario; end the name of a page with .html, and that of a scenario with .toml",
+            page.display()
+        )));
+    }
+    Ok(())
+}
+
 fn view(args: &View) -> Result<Done, SimError> {
+    (args.page.iter()).try_for_each(|page| check_page(page, &args.file))?;
     let view = crate::view::View::of(&read_scenario(&args.file)?, &args.file);
-    let failure = view.violation.as_ref().map(ToString::to_string);
+    let failure = (view.violation.as_ref()).map(|it| broken(it, view.recording.in_words(it)));
     let events = view.recording.entries.len();
     let text = match &args.page {
         None => view.text(args.all),
@@ -516,7 +519,15 @@ fn view(args: &View) -> Result<Done, SimError> {
     })
 }
 
+/// The id and the name of the invariant, and these words.
+fn broken(violation: &Violation, detail: String) -> String {
+    let invariant = violation.invariant;
+    Violation { invariant, detail }.to_string()
+}
+
 fn shrink(args: &Shrink) -> Result<Done, SimError> {
+    let page = args.to.with_extension("html");
+    check_page(&page, &args.to).and_then(|()| check_page(&page, &args.file))?;
     let scenario = read_scenario(&args.file)?;
     let Some(failure) = run_scenario(&scenario, TraceOptions::default()).0.failure else {
         return Ok(Done::Shrink(None));
@@ -532,9 +543,7 @@ impl Done {
     #[must_use]
     pub fn is_good(&self) -> bool {
         match self {
-            Done::Run {
-                report, no_holes, ..
-            } => report.failed.is_empty() && (!*no_holes || report.holes().is_empty()),
+            Done::Run(ran) => ran.is_good(),
             Done::Replay(replayed) => replayed.failure.is_none(),
             Done::Flight(flight) => flight.failure.is_none(),
             Done::Hunt(hunted) => hunted.findings.is_empty(),
@@ -549,11 +558,7 @@ impl Done {
     #[must_use]
     pub fn text(&self) -> String {
         match self {
-            Done::Run {
-                report,
-                seconds,
-                no_holes,
-            } => report_text(report, *seconds, *no_holes),
+            Done::Run(ran) => ran.to_string(),
             Done::Replay(replayed) => replayed.text(),
             Done::Flight(flight) => flight.to_string(),
             Done::Draw(scenario) => scenario.to_toml(),
@@ -565,92 +570,6 @@ impl Done {
             Done::View { text, .. } | Done::Child(text) => text.clone(),
         }
     }
-}
-
-/// Runs a campaign in some threads, each of which takes every so many-th seed.
-pub(crate) fn in_threads(campaign: &Campaign, threads: u64) -> Report {
-    quiet_panics();
-    let progress = Mutex::new((Progress::new(), 0_u64, 0_u64));
-    let after_seed = |failure: Option<&str>| {
-        let (progress, done, failed) = &mut *progress.lock().expect("printing does not panic");
-        *done += 1;
-        if let Some(failure) = failure {
-            *failed += 1;
-            progress.print(failure);
-        }
-        progress.update(|seconds| {
-            let (all, rate) = (campaign.seeds, *done as f64 / seconds);
-            format!("{done} of {all} seeds, {failed} failed, {rate:.1} seeds/s")
-        });
-    };
-    let after_seed = &after_seed;
-    let reports: Vec<Report> = std::thread::scope(|scope| {
-        let parts = (0..threads.min(campaign.seeds)).map(|thread| {
-            let part = Campaign {
-                seeds: (campaign.seeds - thread).div_ceil(threads),
-                start: campaign.start + thread,
-                step: threads,
-                ..campaign.clone()
-            };
-            scope.spawn(move || run_with(&part, after_seed))
-        });
-        let parts: Vec<_> = parts.collect();
-        let joined = parts.into_iter().map(|part| part.join());
-        joined
-            .map(|report| report.expect("the simulator catches panics"))
-            .collect()
-    });
-    let mut report = Report {
-        start: campaign.start,
-        ..Report::default()
-    };
-    for part in reports {
-        merge(&mut report, part);
-    }
-    report
-}
-
-fn report_text(report: &Report, seconds: f64, lists_holes: bool) -> String {
-    // Writing to a String cannot fail.
-    let mut text = String::new();
-    let _ = writeln!(
-        text,
-        "{} seeds from {} in {seconds:.1} s ({:.1} seeds/s), {} events, {:.0} s simulated: {} failed",
-        report.seeds,
-        report.start,
-        report.seeds as f64 / seconds.max(1e-3),
-        report.events,
-        report.simulated_s,
-        report.failed.len(),
-    );
-    text.push_str("faults and events (how often, in how many seeds):\n");
-    for (what, times) in &report.exercised {
-        let seeds = report.exercised_in.get(what).copied().unwrap_or(0);
-        let _ = writeln!(text, "  {what:<24} {times:>9} {seeds:>7}");
-    }
-    text.push_str("invariants (how often checked):\n");
-    for (id, times) in &report.evaluations {
-        let name = crate::oracles::name_of(id);
-        let _ = writeln!(text, "  {id:<4} {name:<28} {times:>9}");
-    }
-    if report.coverage.runs > 0 {
-        text.push_str(&report.coverage.summary());
-    }
-    text.push_str(&report.refinement());
-    text.push_str(&report.sometimes.summary());
-    let holes = report.holes();
-    if lists_holes {
-        for hole in holes {
-            let _ = writeln!(text, "never exercised: {hole}");
-        }
-    } else if !holes.is_empty() {
-        let _ = writeln!(
-            text,
-            "{} faults, invariants and common points were never exercised: run more seeds; `--no-holes` lists them",
-            holes.len()
-        );
-    }
-    text
 }
 
 /// Simulated time, the machine, and the number of the event. A node's machine has the node's id.
@@ -667,7 +586,7 @@ impl FormatTime for WorldTime {
 
 fn replay(args: &Replay, log: &str) -> Result<Done, SimError> {
     let (file, tail) = (&args.file, args.trace.then_some(args.tail));
-    let content = std::fs::read(file).map_err(|error| SimError::File(file.clone(), error))?;
+    let content = read(file)?;
     let replayed = match (flight::is_recording(&content), args.partition.as_deref()) {
         (true, only) => flight::replay(&content.into(), only, tail.unwrap_or(FLIGHT_STEPS)),
         (false, Some(_)) => Err("it is no flight recording, so leave `--partition` out".to_owned()),
@@ -697,7 +616,7 @@ fn replay_scenario(file: &Path, tail: Option<usize>, log: &str) -> Result<Done, 
         tail: outcome.tail,
         failure: outcome
             .failure
-            .map(|failure| (failure.violation.to_string(), failure.at_ns as f64 / 1e9)),
+            .map(|it| (broken(&it.violation, it.words), it.at_ns as f64 / 1e9)),
         events: outcome.events,
         hash: outcome.fingerprint.hash,
     }))
@@ -719,8 +638,7 @@ impl Replayed {
 }
 
 fn compare(seed: u64) -> Result<Done, SimError> {
-    let program = std::env::current_exe()
-        .map_err(|error| SimError::File(PathBuf::from("the path of this program"), error))?;
+    let program = crate::program::path()?;
     // `ottla sim` has words before `meta`, `ottla-sim` has none.
     let lead: Vec<OsString> = std::env::args_os()
         .skip(1)
@@ -772,6 +690,8 @@ mod tests {
         let parsed = |line: &str| Alone::try_parse_from(line.split(' ')).is_ok();
         assert!(parsed("run --seeds 1 --start 0x1eb"));
         assert!(parsed("run --output json"));
+        assert!(parsed("run --seed 5"));
+        assert!(!parsed("run --seed 5 --seeds 2"));
         assert!(!parsed("run --seeds 0"));
         assert!(!parsed("run --threads 0"));
         assert!(!parsed("draw --seed x"));
@@ -782,20 +702,6 @@ mod tests {
             2
         );
         assert_eq!(main(["replay", "/nowhere/at/all"]), 2);
-    }
-
-    #[test]
-    fn events_are_counted_in_full() {
-        let report = Report {
-            seeds: 2,
-            events: 12_345,
-            ..Report::default()
-        };
-        let text = report_text(&report, 0.0, false);
-        assert!(
-            text.starts_with("2 seeds from 0 in 0.0 s (2000.0 seeds/s), 12345 events, "),
-            "{text}"
-        );
     }
 
     #[test]

@@ -1,18 +1,22 @@
 //! A failure: its description, and its files.
 
 use std::fmt::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::cli::{SimError, program};
+use crate::cli::{SimError, escape_controls, planted, program};
+use crate::faults::Target;
 use crate::oracles::{NO_PANIC, Violation, name_of};
-use crate::scenario::Scenario;
+use crate::recording::plain;
+use crate::scenario::{Role, Scenario};
 use crate::shrink::{Gain, Shrunk, Size};
 use crate::view::View;
 
 /// So many words of a violation tell its kind.
 const KIND_WORDS: usize = 10;
+/// In a file, the name of the planted bug follows this.
+const PLANTED: &str = "Planted bug: ";
 
 /// A scenario that failed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -45,14 +49,52 @@ impl Failed {
         Failed {
             seed: scenario.seed,
             invariant: violation.invariant.to_owned(),
-            detail: violation.detail.clone(),
-            commit: commit(),
+            detail: shrunk.failure.words.clone(),
+            commit: crate::program::commit(),
             scenario: summary(scenario),
             shrunk: (shrunk.runs > 0).then(|| Gain(Size::of(original), Size::of(scenario))),
-            faults: scenario.faults.iter().map(ToString::to_string).collect(),
+            faults: (scenario.faults.iter())
+                .map(|it| plain(&it.to_string()))
+                .collect(),
             file: None,
             page: None,
         }
+    }
+
+    /// The content of the scenario's file.
+    fn text(&self, scenario: &Scenario) -> String {
+        let (invariant, detail) = (&self.invariant, &self.detail);
+        // Writing to a String cannot fail.
+        let mut head = format!("{invariant} {}: {detail}\n", name_of(invariant));
+        let _ = writeln!(head, "Found on commit {}.", self.commit);
+        if let Some(bug) = planted() {
+            let _ = writeln!(head, "{PLANTED}{bug}");
+        }
+        if let Some(gain) = self.shrunk {
+            let _ = writeln!(head, "Shrunk: {gain}.");
+        }
+        let head = escape_controls(&head);
+        let head: String = head.lines().map(|line| format!("# {line}\n")).collect();
+        head + &scenario.to_toml()
+    }
+
+    /// Writes the scenario to `NAME.toml` in `dir`. If that file has another content, which somebody
+    /// may have shrunk or edited, it takes `NAME-2.toml`, and so on.
+    pub(crate) fn write_in(
+        &mut self,
+        dir: &Path,
+        name: &str,
+        scenario: &Scenario,
+    ) -> Result<PathBuf, SimError> {
+        let text = self.text(scenario);
+        let (mut file, mut number) = (dir.join(format!("{name}.toml")), 1);
+        while std::fs::read(&file).is_ok_and(|old| old != text.as_bytes()) {
+            number += 1;
+            file = dir.join(format!("{name}-{number}.toml"));
+        }
+        write(&file, &text)?;
+        self.file = Some(file.display().to_string());
+        Ok(file)
     }
 
     /// Writes the scenario to `file`, and its page beside it.
@@ -60,20 +102,7 @@ impl Failed {
     /// # Errors
     /// A file cannot be written.
     pub fn save(&mut self, scenario: &Scenario, file: &Path) -> Result<(), SimError> {
-        let Failed {
-            invariant,
-            detail,
-            commit,
-            ..
-        } = self;
-        // Writing to a String cannot fail.
-        let mut head = format!("{invariant} {}: {detail}\n", name_of(invariant));
-        let _ = writeln!(head, "Found on commit {commit}.");
-        if let Some(gain) = self.shrunk {
-            let _ = writeln!(head, "Shrunk: {gain}.");
-        }
-        let head: String = head.lines().map(|line| format!("# {line}\n")).collect();
-        write(file, &format!("{head}{}", scenario.to_toml()))?;
+        write(file, &self.text(scenario))?;
         self.file = Some(file.display().to_string());
         let page = file.with_extension("html");
         write(&page, &View::of(scenario, file).page())?;
@@ -105,13 +134,19 @@ impl fmt::Display for Failed {
             writeln!(f, "{:>4}  {fault}", number + 1)?;
         }
         if let Some(file) = &self.file {
-            writeln!(f, "replay: {} replay {file} --trace", program())?;
+            writeln!(f, "view:   {} view {file}", program())?;
+            writeln!(f, "replay: {} replay {file}", program())?;
         }
         if let Some(page) = &self.page {
             writeln!(f, "open:   {page}")?;
         }
         Ok(())
     }
+}
+
+/// The planted bug with which the scenario in this text was found.
+pub(crate) fn planted_in(text: &str) -> Option<&str> {
+    (text.lines()).find_map(|line| line.strip_prefix("# ")?.strip_prefix(PLANTED))
 }
 
 /// What violations with the same cause probably have in common: the invariant, and the first words
@@ -161,28 +196,23 @@ pub(crate) fn replace(path: &Path, text: &str) -> Result<(), SimError> {
     std::fs::rename(new, path).map_err(|error| SimError::File(path.to_path_buf(), error))
 }
 
-/// The commit of the sources, if they are still where the program was built. Otherwise its version.
-pub(crate) fn commit() -> String {
-    let mut git = std::process::Command::new("git");
-    git.args([
-        "-C",
-        env!("CARGO_MANIFEST_DIR"),
-        "describe",
-        "--always",
-        "--dirty",
-    ]);
-    match git.output() {
-        Ok(output) if output.status.success() => {
-            String::from_utf8_lossy(&output.stdout).trim().to_owned()
-        }
-        _ => format!("of version {}", env!("CARGO_PKG_VERSION")),
-    }
-}
-
 fn summary(scenario: &Scenario) -> String {
     let (cluster, world) = (&scenario.cluster, scenario.world);
-    let roles: Vec<_> = cluster.nodes.iter().map(|node| node.role).collect();
+    let roles = cluster.nodes.iter().map(|node| match node.role {
+        Role::Combined => "combined",
+        Role::Controller => "controller",
+        Role::Broker => "broker",
+        Role::Joiner => "joiner",
+    });
+    let nodes = match &roles.collect::<Vec<_>>()[..] {
+        [_] => "1 node".to_owned(),
+        all if all.iter().all(|it| *it == "combined") => format!("{} nodes", all.len()),
+        all => format!("{} nodes ({})", all.len(), all.join(", ")),
+    };
+    let fragile = format!(", node {} is fragile", cluster.fragile + 1);
+    let is_hit = world.damage || (scenario.faults.iter()).any(|it| it.on == Target::Fragile);
     let classes = [
+        (is_hit && cluster.nodes.len() > 1, fragile.as_str()),
         (world.network, ", network faults"),
         (world.disk_errors, ", disk errors"),
         (world.disk_slow, ", slow disks"),
@@ -197,8 +227,7 @@ fn summary(scenario: &Scenario) -> String {
         .filter_map(|(is_on, name)| is_on.then_some(*name))
         .collect();
     format!(
-        "{roles:?}, node {} is fragile, {} replicas, min ISR {}{classes}",
-        cluster.fragile + 1,
+        "{nodes}, replication factor {}, min ISR {}{classes}",
         cluster.replicas(),
         cluster.min_isr()
     )
@@ -207,7 +236,7 @@ fn summary(scenario: &Scenario) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::faults::{Fault, Planned, Target};
+    use crate::faults::{Fault, Planned};
 
     #[test]
     fn a_failure_reads_like_this() {
@@ -241,12 +270,27 @@ mod tests {
         FAIL no-acked-loss R10  seed 0x1eb  commit 4aa4678
           partition 1fd2..-3 offset 22 (0/7, Synced) was acknowledged and is gone
           3 replicas
-          shrunk: 30 -> 2 faults, 5 -> 3 nodes, 1 -> 1 partitions, 20 -> 20 records, 4000 -> 400 ms
+          shrunk: 30 -> 2 faults, 5 -> 3 nodes, 4000 -> 400 ms
            1     0.188s  the controller has a disk 8 times as slow for 49 ms
            2     0.367s  the controller loses power for 5 ms
-        replay: ottla sim replay failures/1eb.toml --trace
+        view:   ottla sim view failures/1eb.toml
+        replay: ottla sim replay failures/1eb.toml
         open:   failures/1eb.html
         ");
+    }
+
+    #[test]
+    fn a_file_with_another_content_is_kept() {
+        let dir = std::env::temp_dir().join(format!("ottla-sim-kept-{}", std::process::id()));
+        let names = [1, 2, 1].map(|seed| {
+            let file = Failed::default().write_in(&dir, "a", &crate::swarm::draw(seed));
+            file.expect("it can be written")
+        });
+        std::fs::remove_dir_all(&dir).expect("it is ours");
+        assert_eq!(
+            names,
+            ["a.toml", "a-2.toml", "a.toml"].map(|it| dir.join(it))
+        );
     }
 
     #[test]

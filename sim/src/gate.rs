@@ -9,8 +9,9 @@ use std::path::PathBuf;
 use clap::Args;
 
 use crate::campaign::{Campaign, Report, merge, run_with};
-use crate::cli::{SimError, in_threads};
+use crate::cli::SimError;
 use crate::known::Known;
+use crate::range::in_threads;
 
 /// The options of `gate`.
 #[derive(Debug, Args)]
@@ -46,7 +47,8 @@ pub fn gate(args: &Gate) -> Result<(String, bool), SimError> {
     for seed in known.seeds().filter(|seed| *seed >= args.seeds) {
         merge(&mut report, run_with(&Campaign::new(seed, 1), |_| {}));
     }
-    let (mut text, mut is_good) = verdict(&report, &known);
+    let (verdict, mut is_good) = verdict(&report, &known);
+    let mut text = report.summary();
     for seed in known.pass_again(&report) {
         let _ = writeln!(
             text,
@@ -54,13 +56,11 @@ pub fn gate(args: &Gate) -> Result<(String, bool), SimError> {
             args.known.display()
         );
     }
-    text.push_str(&report.refinement());
-    text.push_str(&report.sometimes.summary());
     for hole in report.holes() {
         let _ = writeln!(text, "never exercised: {hole}");
         is_good = false;
     }
-    Ok((text, is_good))
+    Ok((text + &verdict, is_good))
 }
 
 fn verdict(report: &Report, known: &Known) -> (String, bool) {

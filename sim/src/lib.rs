@@ -13,7 +13,8 @@
 //! | [`damage`] | which files were damaged, and what the checks allow because of that |
 //! | [`history`] | the state of all checks |
 //! | [`cluster`], [`run`] | the settings of the nodes; runs a scenario |
-//! | [`campaign`], [`cli`] | runs many seeds; the command line |
+//! | `validate` | refuses a scenario file with a mistake |
+//! | [`campaign`], [`range`], [`cli`] | runs many seeds; the command `run`; the command line |
 //! | [`gate`], [`known`] | the seeds that each change must pass, and known bugs |
 //! | [`rig`] | tests your own application beside real brokers |
 //! | `bench` | micro-benchmarks of the broker and the simulator |
@@ -48,8 +49,11 @@ pub mod junit;
 pub mod known;
 pub mod mutants;
 pub mod oracles;
+mod panics;
 pub mod payload;
+mod program;
 mod progress;
+pub mod range;
 pub mod recording;
 pub mod rig;
 pub mod run;
@@ -59,6 +63,7 @@ pub mod shrink;
 pub mod sometimes;
 mod stop;
 pub mod swarm;
+mod validate;
 pub mod view;
 pub mod watch;
 pub mod workloads;

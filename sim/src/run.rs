@@ -1,7 +1,6 @@
 //! Runs a scenario: first with faults, then without, until all clients have finished. Then
 //! everything is read back and checked.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use crate::faults::process::{DiskIn, Server};
 use crate::faults::supervisor::Site;
 use crate::history::History;
 use crate::oracles::{NO_PANIC, Violation, files, liveness};
+use crate::panics::{self, Uncaught};
 use crate::recording::{Recorder, Recording};
 use crate::scenario::{Ending, Role, Scenario};
 use crate::workloads::start::{add_auditor, add_clients};
@@ -27,28 +27,13 @@ const DRAIN_MS: u64 = 120_000;
 /// How long after the last fault the cluster must work again.
 const RECOVERY_MS: u64 = 30_000;
 
-thread_local! {
-    /// The file and line of the last panic on this thread.
-    static PANIC_PLACE: Cell<Option<String>> = const { Cell::new(None) };
-}
-
-/// From now on, a panic is reported with the failure of its run, not printed where it happens.
-pub fn quiet_panics() {
-    std::panic::set_hook(Box::new(|panic| {
-        PANIC_PLACE.set(panic.location().map(ToString::to_string))
-    }));
-}
-
-/// Where the last panic was, to append to its message.
-pub(crate) fn panic_place() -> String {
-    (PANIC_PLACE.take()).map_or(String::new(), |place| format!(" (at {place})"))
-}
-
 /// A broken invariant, and the time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunFailure {
     /// The broken invariant.
     pub violation: Violation,
+    /// What happened, for people: with the names of topics.
+    pub words: String,
     /// The simulated time when it was found.
     pub at_ns: u64,
 }
@@ -90,11 +75,15 @@ pub fn record(scenario: &Scenario) -> (Outcome, Recording) {
     let recorder = Recorder::start(&mut world);
     let (outcome, world) = run(world, scenario, &history);
     let mut recording = recorder.finish(&world, outcome.failure.is_some());
-    let load = history.topics().into_iter().map(|it| (it.id, it.name));
-    recording.topics.extend(load);
-    let image = &history.lock().catalog.image;
-    (recording.topics).extend(image.topics().map(|it| (it.id, it.name.to_string())));
+    recording.topics = topic_names(&history);
     (outcome, recording)
+}
+
+fn topic_names(history: &History) -> BTreeMap<types::Uuid, String> {
+    let load = history.topics().into_iter().map(|it| (it.id, it.name));
+    let image = &history.lock().catalog.image;
+    let all = image.topics().map(|it| (it.id, it.name.to_string()));
+    load.chain(all).collect()
 }
 
 /// Whether a run passes with exactly these events. It stops early if it does not.
@@ -122,17 +111,26 @@ fn new_world(scenario: &Scenario, trace: TraceOptions) -> World {
 }
 
 fn run(mut world: World, scenario: &Scenario, history: &History) -> (Outcome, World) {
+    let _uncaught = Uncaught(Some(scenario.seed));
     coverage::watch();
     let end = drive(&mut world, scenario, history);
     if let Err(failure) = end {
         judge_failure(&failure, history);
     }
-    let inner = history.lock();
-    let outcome = Outcome {
-        failure: inner.judge.violation.clone().map(|violation| RunFailure {
+    let failure = history.violation().map(|violation| {
+        let names = Recording {
+            topics: topic_names(history),
+            ..Recording::default()
+        };
+        RunFailure {
+            words: names.in_words(&violation),
             violation,
             at_ns: world.now_ns(),
-        }),
+        }
+    });
+    let inner = history.lock();
+    let outcome = Outcome {
+        failure,
         fingerprint: world.fingerprint(),
         exercised: BTreeMap::new(),
         evaluations: inner.judge.evaluations.clone(),
@@ -164,7 +162,7 @@ fn judge_failure(failure: &Failure, history: &History) {
         | Failure::TimedOut
         | Failure::Stopped(_) => "V1",
     };
-    history.violated(invariant, format!("{failure}{}", panic_place()));
+    history.violated(invariant, format!("{failure}{}", panics::place()));
 }
 
 /// Adds all machines. The nodes come first, so a node and its machine have the same index.

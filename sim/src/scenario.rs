@@ -1,9 +1,12 @@
 //! A run as data: the cluster, the clients and the faults. Everything else depends on a seed.
+//!
+//! docs/internals/scenarios.md describes the file.
 
 use serde::{Deserialize, Serialize};
 use types::BrokerId;
 
-use crate::faults::{Fault, Planned, Target};
+use crate::faults::{Fault, Planned};
+use crate::recording::plain;
 
 /// A run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -476,40 +479,8 @@ impl Scenario {
     /// Returns what is wrong with it.
     pub fn from_toml(text: &str) -> Result<Scenario, String> {
         let scenario: Scenario = toml::from_str(text).map_err(|error| error.to_string())?;
-        let cluster = &scenario.cluster;
-        if scenario.surviving_brokers().is_empty()
-            || cluster.founders().is_empty()
-            || cluster.fragile >= cluster.nodes.len()
-        {
-            return Err(
-                "the cluster needs a broker and a voter, and `fragile` must be the index of a node"
-                    .to_owned(),
-            );
-        }
-        if cluster.shards == 0 || scenario.topics.is_empty() {
-            return Err("it needs a shard and a topic".to_owned());
-        }
-        let ids = 1..=cluster.nodes.len() as i32;
-        for planned in &scenario.faults {
-            if matches!(&planned.on, Target::Nodes(hit) if !hit.iter().all(|id| ids.contains(id))) {
-                let (at_ms, last) = (planned.at_ms, ids.end());
-                return Err(format!(
-                    "the fault at {at_ms} ms names a node outside 1 to {last}"
-                ));
-            }
-        }
-        let topics = scenario.topics.len();
-        let named = (scenario.producers.iter().map(|p| p.topic))
-            .chain(scenario.consumers.iter().map(|c| c.topic))
-            .chain(scenario.groups.iter().map(|g| g.topic))
-            .chain(scenario.teams.iter().map(|t| t.topic));
-        match named.into_iter().find(|topic| *topic >= topics) {
-            Some(topic) => Err(format!(
-                "a client names topic {topic}, and the last is {}",
-                topics - 1
-            )),
-            None => Ok(scenario),
-        }
+        crate::validate::scenario(&scenario)?;
+        Ok(scenario)
     }
 
     /// The content of a scenario file. The faults stand near the top, each on a line.
@@ -532,13 +503,17 @@ impl Scenario {
             );
         }
         lines.push("\nfaults = [".to_owned());
-        for Planned { at_ms, on, fault } in &self.faults {
+        for planned @ Planned { at_ms, on, fault } in &self.faults {
+            lines.push(format!("    # {}", plain(planned.to_string().trim())));
             let on = toml::Value::try_from(on).expect(PLAIN);
             let fault = toml::Value::try_from(fault).expect(PLAIN);
             lines.push(format!(
                 "    {{ at_ms = {at_ms}, on = {on}, fault = {fault} }},"
             ));
         }
+        let (index, id) = (self.cluster.fragile, node_id(self.cluster.fragile).0);
+        let fragile = format!("\nfragile = {index}");
+        let tables = tables.replacen(&fragile, &format!("{fragile} # node {id}"), 1);
         format!("{}\n]\n\n{tables}", lines.join("\n"))
     }
 }

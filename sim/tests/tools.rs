@@ -10,8 +10,9 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
+use broker::flight::FlightRecorder;
 use ottla_sim::coverage::points;
 use ottla_sim::recording::What;
 use ottla_sim::run::{record, run_scenario};
@@ -40,6 +41,14 @@ fn sim(dir: &Path, line: &str, code: i32) -> String {
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{line}: {text}");
     text
+}
+
+/// Returns the exit code.
+fn interrupt(mut process: Child) -> Option<i32> {
+    let kill = format!("kill -INT {}", process.id());
+    let status = Command::new("sh").args(["-c", &kill]).status();
+    assert!(status.unwrap().success());
+    process.wait().unwrap().code()
 }
 
 fn read(dir: &Path, name: &str) -> String {
@@ -98,7 +107,43 @@ fn a_failure_is_shrunk_to_its_fault_and_shown() {
     }
     std::fs::write(dir.join("typo.toml"), FAILING.replace("[1, 2]", "[1, 4]")).unwrap();
     let error = sim(&dir, "view typo.toml", 2);
-    assert!(error.contains("names a node outside 1 to 3"), "{error}");
+    assert!(error.contains("of the nodes 1 to 3"), "{error}");
+}
+
+#[test]
+fn wrong_files_are_refused_and_no_scenario_is_lost() {
+    let dir = directory("files");
+    let recording = FlightRecorder::new(0, 1).file("\x1b[2J", types::Mono(0));
+    std::fs::write(dir.join("last.flight"), recording.concat()).unwrap();
+    std::fs::write(dir.join("planted"), "# Planted bug: REP-10\n").unwrap();
+    for (line, code, part) in [
+        ("view failing.toml -o failing.toml", 2, "would replace"),
+        ("view planted -o ./planted", 2, "would replace"),
+        ("shrink failing.toml -o small.html", 2, "would replace"),
+        ("view 0x27", 2, "draw --seed 0x27"),
+        ("view last.flight", 2, "replay last.flight"),
+        ("replay last.flight", 0, "\\u{1b}[2J"),
+        ("replay planted", 2, "--plant REP-10"),
+    ] {
+        let text = sim(&dir, line, code);
+        assert!(text.contains(part), "{line}: {text}");
+    }
+    assert_eq!(read(&dir, "failing.toml"), FAILING);
+}
+
+#[test]
+fn a_run_ends_in_time_or_at_a_signal_with_its_report() {
+    let dir = directory("run");
+    assert!(sim(&dir, "run --for 0s", 0).contains("passed: 0 of 0 seeds"));
+    let mut run = command(&dir, "run --for 2h --nodes 1 --junit report.xml");
+    let mut run = run.stdout(Stdio::null()).spawn().unwrap();
+    // It makes the file when it listens for signals.
+    while !dir.join("report.xml").exists() {
+        assert_eq!(run.try_wait().unwrap(), None);
+        std::thread::yield_now();
+    }
+    assert_eq!(interrupt(run), Some(130));
+    assert!(read(&dir, "report.xml").contains("a signal ended the command"));
 }
 
 #[test]
@@ -115,31 +160,28 @@ fn a_hunt_ends_at_a_signal_and_goes_on() {
         .unwrap();
     let mut lines = BufReader::new(hunt.stderr.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "going on after 2 runs");
-    let kill = format!("kill -INT {}", hunt.id());
-    assert!(
-        Command::new("sh")
-            .args(["-c", &kill])
-            .status()
-            .unwrap()
-            .success()
-    );
-    assert_eq!(hunt.wait().unwrap().code(), Some(0));
+    assert_eq!(interrupt(hunt), Some(0));
     assert_eq!(state()["next"], state()["coverage"]["runs"]);
     assert!(read(&dir, "failures/coverage.txt").contains("  check L1\n"));
 
-    // A failure of an earlier hunt counts for as long as its file fails.
+    // A failure of an earlier hunt counts until its file passes, wherever that hunt ran.
     let mut with_failure = state();
     let first = ottla_sim::failure::Failed {
         invariant: "V5".to_owned(),
-        file: Some("failing.toml".to_owned()),
+        file: Some("elsewhere/failing.toml".to_owned()),
         ..Default::default()
     };
     with_failure["findings"]["V5"] = serde_json::json!({ "runs": 3, "first": first });
     std::fs::write(dir.join("failures/hunt.json"), with_failure.to_string()).unwrap();
+    let file = dir.join("failures/failing.toml");
+    std::fs::write(&file, FAILING.replace("drain_ms", "renamed_ms")).unwrap();
+    let text = sim(&dir, "hunt --runs 0", 1);
+    assert!(text.contains("correct or delete"), "{text}");
+    std::fs::write(&file, FAILING).unwrap();
     let text = sim(&dir, "hunt --runs 0 --junit report.xml", 1);
     assert!(text.contains("3 x V5"), "{text}");
     assert!(read(&dir, "report.xml").contains("failures=\"1\""));
-    std::fs::write(dir.join("failing.toml"), swarm::draw(0).to_toml()).unwrap();
+    std::fs::write(&file, swarm::draw(0).to_toml()).unwrap();
     let text = sim(&dir, "hunt --runs 0", 0);
     assert!(text.contains("failing.toml passes now"), "{text}");
 }

@@ -112,7 +112,7 @@ const NEEDS: &[(&str, Need)] = &[
         "--seeds 2000",
         Instead("--seeds 2 --seeds 2000", "--seeds 2"),
     ),
-    ("--seeds 1", Instead("--seeds 2 --start", "--start")),
+    ("sim run --seed ", Instead("--seeds 2 --seed ", "--seed ")),
     ("--no-holes", Code(1)),
     ("ottla sim hunt", Instead("--for 60m", "--runs 2 --start 0")),
     ("--start today", Instead("today", "0")),

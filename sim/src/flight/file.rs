@@ -10,6 +10,9 @@ use types::{Mono, PartitionIndex};
 pub(super) const MALFORMED: &str =
     "it has an entry that this program does not know; use the version of Ottla that has written it";
 
+/// No node has so many shards. Each takes two bytes in a file, and hundreds in the replay.
+const SHARDS_MAX: usize = 65_536;
+
 pub(super) struct File<'a> {
     pub description: String,
     pub written_at: Mono,
@@ -60,6 +63,11 @@ impl File<'_> {
         }
         let rest = &mut lines.next().unwrap_or_default();
         let (written_at, count) = <(Mono, usize)>::unpack(rest).ok_or(MALFORMED)?;
+        if count > SHARDS_MAX {
+            return Err(format!(
+                "it claims {count} shards, so no node has written it"
+            ));
+        }
         let shards = (0..count).map(|_| {
             let (has_panicked, length) = <(bool, usize)>::unpack(rest)?;
             Some(Shard {

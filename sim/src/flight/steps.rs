@@ -9,7 +9,7 @@ use types::Mono;
 
 use super::file::{Entry, MALFORMED, Shard};
 use super::words;
-use crate::run::panic_place;
+use crate::panics;
 
 /// An assertion prints the whole replica, which can have thousands of producers.
 const MESSAGE_CHARS_MAX: usize = 400;
@@ -102,7 +102,7 @@ fn compare(replica: &mut Replica, step: &Step) -> Option<Stop> {
         let message = world::panic_message(&*panic);
         let cut = message.char_indices().nth(MESSAGE_CHARS_MAX);
         let message = cut.map_or(message.clone(), |(at, _)| format!("{} ...", &message[..at]));
-        message + &panic_place()
+        message + &panics::place()
     });
     let replayed = || words::effects(&effects);
     let (is_failure, what) = match (&panic, &step.effects) {

@@ -255,3 +255,10 @@ fn damage_is_an_error_and_never_a_panic() {
     assert!(error(later.into()).is_some_and(|it| it.contains("format 99") && it.contains("9.9")));
     assert!(replay(&file, Some("orders-2"), 9).is_err());
 }
+
+#[test]
+fn too_many_shards_are_refused() {
+    let file = FlightRecorder::new(0, 65_537).file("", Mono(0));
+    let error = replay(&file.concat().into(), None, 0).err();
+    assert!(error.is_some_and(|it| it.contains("65537 shards")));
+}

@@ -7,7 +7,10 @@
 mod state;
 mod vary;
 
+use std::collections::btree_map::Entry;
 use std::fmt;
+use std::io::ErrorKind;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -19,7 +22,8 @@ pub use self::state::{Finding, Tally};
 use self::state::{Job, State};
 use crate::cli::{SimError, program, read_scenario, seed, unix_seconds};
 use crate::coverage::{Coverage, points};
-use crate::failure::{Failed, commit, kind_of, write};
+use crate::failure::{Failed, kind_of, write};
+use crate::panics::Uncaught;
 use crate::progress::Progress;
 use crate::run::{RunFailure, record, run_scenario};
 use crate::shrink::{Effort, Shrunk, shrink};
@@ -106,9 +110,13 @@ pub fn hunt(args: &Hunt) -> Result<Hunted, SimError> {
         }),
     };
     let ended = std::thread::scope(|scope| {
-        let work = || (hunter.work()).inspect_err(|_| stop::ask());
+        let work = || {
+            let _uncaught = Uncaught(None);
+            hunter.work().inspect_err(|_| stop::ask())
+        };
         let threads: Vec<_> = (0..args.threads).map(|_| scope.spawn(work)).collect();
-        (threads.into_iter()).try_for_each(|it| it.join().expect("the simulator catches panics"))
+        (threads.into_iter())
+            .try_for_each(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic)))
     });
     let seconds = hunter.begun.elapsed().as_secs_f64();
     let Shared { state, runs, .. } = hunter.shared.into_inner().expect("no thread has panicked");
@@ -129,7 +137,8 @@ pub fn hunt(args: &Hunt) -> Result<Hunted, SimError> {
 }
 
 fn resume(args: &Hunt, progress: &Progress) -> Result<State, SimError> {
-    let setup = format!("{} {} {:?}", program(), commit(), args.given);
+    let checksum = crate::program::checksum()?;
+    let setup = format!("{} {checksum:08x} {:?}", program(), args.given);
     let mut state = State::load(&args.failures)?.unwrap_or_else(|| {
         // A million seeds further on with each second.
         State::starting_at(unix_seconds() * 1_000_000)
@@ -143,17 +152,40 @@ fn resume(args: &Hunt, progress: &Progress) -> Result<State, SimError> {
         state = State::starting_at(state.next);
         (state.setup, state.findings) = (setup, findings);
     }
-    state.findings.retain(|_, finding| {
-        let file = finding.first.file.as_deref().unwrap_or_default();
-        let scenario = read_scenario(Path::new(file));
-        let outcome = scenario.map(|it| run_scenario(&it, TraceOptions::default()).0);
-        let still_fails = outcome.is_ok_and(|it| it.failure.is_some());
-        if !still_fails {
-            progress.print(&format!("{file} passes now, or is gone\n"));
-        }
-        still_fails
-    });
+    (state.findings).retain(|_, finding| is_open(&mut finding.first, &args.failures, progress));
     Ok(state)
+}
+
+/// Whether a failure of an earlier hunt still counts. It does until its file passes or is deleted.
+fn is_open(failed: &mut Failed, dir: &Path, progress: &Progress) -> bool {
+    // That hunt may have had another working directory, and the directory may have moved.
+    for path in [&mut failed.file, &mut failed.page].into_iter().flatten() {
+        let name = Path::new(path).file_name().unwrap_or_default();
+        *path = dir.join(name).display().to_string();
+    }
+    let Some(file) = &failed.file else {
+        return false;
+    };
+    let fails = |it| {
+        run_scenario(&it, TraceOptions::default())
+            .0
+            .failure
+            .is_some()
+    };
+    let (counts, news) = match read_scenario(Path::new(file)).map(fails) {
+        Ok(true) => return true,
+        Ok(false) => (false, format!("{file} passes now")),
+        Err(SimError::File(_, error)) if error.kind() == ErrorKind::NotFound => (
+            false,
+            format!("{file} was deleted, so its failure no longer counts"),
+        ),
+        Err(error) => (
+            true,
+            format!("{error}\nIts failure counts until you correct or delete the file."),
+        ),
+    };
+    progress.print(&(news + "\n"));
+    counts
 }
 
 impl Hunter<'_> {
@@ -197,28 +229,29 @@ impl Hunter<'_> {
             failure,
             runs: 0,
         };
-        let is_new = {
-            // The entry comes first, so that no other thread shrinks the same kind meanwhile.
-            let findings = &mut self.shared().state.findings;
-            let finding = findings.entry(kind.clone()).or_insert_with(|| Finding {
-                runs: 0,
-                first: Failed::new(scenario, &whole),
-            });
-            finding.runs += 1;
-            finding.runs == 1
+        let name = match job.is_varied {
+            true => format!("{:x}-varied-{:x}", scenario.seed, job.number),
+            false => format!("{:x}", scenario.seed),
         };
-        if !is_new {
-            return Ok(());
-        }
+        // The entry comes first, so that no other thread shrinks the same kind meanwhile. It has a
+        // file from the start, because the process can be killed while it shrinks.
+        let file = match self.shared().state.findings.entry(kind.clone()) {
+            Entry::Occupied(mut known) => {
+                known.get_mut().runs += 1;
+                return Ok(());
+            }
+            Entry::Vacant(place) => {
+                let mut first = Failed::new(scenario, &whole);
+                let file = first.write_in(&self.args.failures, &name, scenario)?;
+                place.insert(Finding { runs: 1, first });
+                file
+            }
+        };
         let shrunk = shrink(scenario, &whole.failure, Effort::default(), &|| {
             self.is_over()
         });
         let mut failed = Failed::new(scenario, &shrunk);
-        let name = match job.is_varied {
-            true => format!("{:x}-varied-{:x}.toml", scenario.seed, job.number),
-            false => format!("{:x}.toml", scenario.seed),
-        };
-        let saved = failed.save(&shrunk.scenario, &self.args.failures.join(name));
+        let saved = failed.save(&shrunk.scenario, &file);
         let mut shared = self.shared();
         shared.progress.print(&failed.to_string());
         (shared.state.findings.entry(kind)).and_modify(|it| it.first = failed);

@@ -20,6 +20,7 @@ use world::{Event, Stop, World};
 use self::messages::Connections;
 pub use self::messages::Message;
 pub use self::replicas::{Replica, Replicas};
+pub(crate) use self::text::plain;
 
 /// A recorded run.
 #[derive(Debug, Default)]

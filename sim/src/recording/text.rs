@@ -7,6 +7,7 @@ use types::{ErrorCode, Uuid};
 use world::Stop;
 
 use super::{Recording, What};
+use crate::oracles::{INVARIANTS, NO_PANIC, Violation};
 
 /// Longer texts are cut.
 const TEXT_BYTES_MAX: usize = 1_200;
@@ -68,9 +69,9 @@ impl Recording {
             What::Paused(false) => "continues".to_owned(),
             What::Link { to, is_cut: true } => format!("cannot reach {}", self.machines[*to]),
             What::Link { to, .. } => format!("reaches {} again", self.machines[*to]),
-            What::Fault(_, text) => text.clone(),
+            What::Fault(_, text) => plain(text),
             What::Effect(kind) => kind.replace('-', " "),
-            What::Healed => "the faults end".to_owned(),
+            What::Healed => "the faults end, also those that were to last longer".to_owned(),
             What::Log(_, text) => self.with_names(cut(text.trim().to_owned())),
             What::Violation => "an invariant is broken".to_owned(),
         }
@@ -82,6 +83,17 @@ impl Recording {
         let text = value(&mut fields);
         let inner = text.strip_prefix('{').and_then(|it| it.strip_suffix('}'));
         cut(self.with_names(inner.unwrap_or(&text).to_owned()))
+    }
+
+    /// What happened, with the names of topics. The message of a panic keeps its other words.
+    #[must_use]
+    pub fn in_words(&self, violation: &Violation) -> String {
+        let Violation { invariant, detail } = violation;
+        let is_check = *invariant != NO_PANIC && INVARIANTS.iter().any(|it| it.id == *invariant);
+        self.with_names(match is_check {
+            true => plain(detail),
+            false => detail.clone(),
+        })
     }
 
     /// Replaces the ids of topics with their names.
@@ -99,6 +111,59 @@ impl Recording {
         }
         text
     }
+}
+
+/// Types whose names say nothing that the sentence around them does not.
+const WRAPPERS: [&str; 10] = [
+    "Some",
+    "BrokerId",
+    "LeaderEpoch",
+    "NextOffset",
+    "Offset",
+    "PartitionEpoch",
+    "PartitionIndex",
+    "ProducerEpoch",
+    "ProducerId",
+    "Sequence",
+];
+
+/// Rewrites the `Debug` output in a sentence: `Cut { to: Some(0) }` becomes `Cut (to: 0)`.
+pub(crate) fn plain(mut rest: &str) -> String {
+    // For each open bracket, whether it is left out.
+    let (mut text, mut brackets) = (String::new(), Vec::new());
+    while !rest.is_empty() {
+        let end = rest.find(|it: char| !it.is_alphanumeric());
+        let word = take(&mut rest, end.unwrap_or(usize::MAX));
+        if word == "TopicPartition"
+            && let Some(fields) = rest.strip_prefix(" { topic_id: ")
+            && let Some((id, fields)) = fields.split_once(", partition: PartitionIndex(")
+            && let Some((index, after)) = fields.split_once(") }")
+        {
+            let _ = write!(text, "partition {id:.6}-{index}");
+            rest = after;
+            continue;
+        }
+        let is_wrapper = WRAPPERS.contains(&word) && rest.starts_with('(');
+        text.push_str(match word {
+            _ if is_wrapper => "",
+            "None" => "none",
+            _ => word,
+        });
+        let long = ["{ ", " }", " ()"].iter().find(|it| rest.starts_with(*it));
+        let bytes = long.map_or(rest.ceil_char_boundary(1), |it| it.len());
+        text.push_str(match take(&mut rest, bytes) {
+            "(" => {
+                brackets.push(is_wrapper);
+                if is_wrapper { "" } else { "(" }
+            }
+            ")" if brackets.pop() == Some(true) => "",
+            "{ " => "(",
+            " }" => ")",
+            " ()" => "",
+            other => other,
+        });
+    }
+    text
 }
 
 fn describe_replica(name: &str, seen: &Seen) -> String {
@@ -202,7 +267,7 @@ fn value(rest: &mut &str) -> String {
         items.extend(Some(item).filter(|it| !it.is_empty()));
         *rest = rest.trim_start();
     }
-    take(rest, rest.len().min(1));
+    take(rest, 1);
     match open {
         _ if items.is_empty() => String::new(),
         '(' => items.join(", "),
@@ -238,7 +303,7 @@ fn quoted(rest: &mut &str) -> String {
 
 fn take<'a>(rest: &mut &'a str, bytes: usize) -> &'a str {
     let taken;
-    (taken, *rest) = rest.split_at(bytes);
+    (taken, *rest) = rest.split_at(bytes.min(rest.len()));
     taken
 }
 
@@ -255,10 +320,31 @@ mod tests {
         );
     }
 
+    #[test]
+    fn a_violation_has_names_and_no_rust() {
+        let at = crate::history::partition_of(Uuid([7; 16]), 2);
+        let recording = Recording {
+            topics: [(at.topic_id, "orders".to_owned())].into(),
+            ..Recording::default()
+        };
+        let words = |invariant, detail| recording.in_words(&Violation { invariant, detail });
+        let action = "Cut { to: Some(NextOffset(0)), asked_in: None } (ISR {1, 2}), health ()";
+        assert_eq!(
+            words(
+                "R20",
+                format!("{}: {action}", crate::oracles::log::show(at))
+            ),
+            "partition orders-2: Cut (to: 0, asked_in: none) (ISR {1, 2}), health"
+        );
+        assert_eq!(words("P2", format!("{at:?} é")), "partition orders-2 é");
+        assert_eq!(words(NO_PANIC, action.to_owned()), action);
+    }
+
     proptest::proptest! {
         #[test]
         fn any_text_is_read_to_an_end(text in r#"[\[\]{}(),:"\\ bé1]{0,30}"#) {
             let _ = Recording::default().brief(&text);
+            plain(&text);
         }
     }
 }

@@ -31,7 +31,7 @@ pub use self::state::{Find, Tally};
 pub(crate) use self::trial::{activate, is_built_in};
 use self::worker::Worker;
 use crate::cli::{Done, SimError, seed};
-use crate::failure::{commit, write};
+use crate::failure::write;
 use crate::mutants::{MUTANTS, Mutant};
 use crate::progress::Progress;
 use crate::stop;
@@ -139,8 +139,8 @@ pub(crate) fn run(args: &Scoreboard) -> Result<Done, SimError> {
     let path = args.state.join(format!("scoreboard-{hash:016x}.json"));
     let names = bugs.iter().map(|bug| bug.name);
     let new = State::new(
-        worker::program_checksum()?,
-        commit(),
+        crate::program::checksum()?,
+        crate::program::commit(),
         args.start,
         args.finds,
         names,

@@ -105,7 +105,7 @@ impl Board {
              | Goal | Measured | Met |\n|---|---|---|\n\
              | 95 % are found within 10,000 seeds | {} | {} |\n\
              | The median of the seeds until the first find is below 50 | {} | {} |\n\
-             | Of 90 % of those found, most finds are by an expected invariant | {} | {} |\n\
+             | 90 % of the found bugs break an expected invariant in most of their finds | {} | {} |\n\
              | A test or a model is listed for each of the rest | {} | {} |\n\
              | Control: 100,000 seeds pass with nothing planted | {failed} of {} failed | {} |",
             share(all.found_in_time, all.bugs),

@@ -20,7 +20,7 @@ pub(super) struct Worker {
 
 impl Worker {
     pub fn start() -> Result<Worker, SimError> {
-        let program = program()?;
+        let program = crate::program::path()?;
         let mut command = Command::new(&program);
         command.args(std::env::args_os().skip(1)).arg("--child");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -73,21 +73,4 @@ pub(super) fn serve(given: Given) {
             return;
         }
     }
-}
-
-/// Identifies the code that runs. The commit would not: it can change after the build, and it says
-/// nothing about changes that are not committed.
-pub(super) fn program_checksum() -> Result<u32, SimError> {
-    let path = program()?;
-    let checksum = std::fs::File::open(&path).and_then(|file| {
-        let mut reader = flate2::CrcReader::new(file);
-        io::copy(&mut reader, &mut io::sink())?;
-        Ok(reader.crc().sum())
-    });
-    checksum.map_err(|error| SimError::File(path, error))
-}
-
-fn program() -> Result<PathBuf, SimError> {
-    std::env::current_exe()
-        .map_err(|error| SimError::File(PathBuf::from("the path of this program"), error))
 }

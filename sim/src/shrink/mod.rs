@@ -200,20 +200,19 @@ pub struct Gain(pub Size, pub Size);
 impl fmt::Display for Gain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Gain(from, to) = self;
-        write!(
-            f,
-            "{} -> {} faults, {} -> {} nodes, {} -> {} partitions, {} -> {} records, {} -> {} ms",
-            from.faults,
-            to.faults,
-            from.nodes,
-            to.nodes,
-            from.partitions,
-            to.partitions,
-            from.records,
-            to.records,
-            from.storm_ms,
-            to.storm_ms
-        )
+        let parts = [
+            (from.faults as u64, to.faults as u64, "faults"),
+            (from.nodes as u64, to.nodes as u64, "nodes"),
+            (from.partitions as u64, to.partitions as u64, "partitions"),
+            (from.records.into(), to.records.into(), "records"),
+            (from.storm_ms, to.storm_ms, "ms"),
+        ];
+        let changed = parts.iter().filter(|(from, to, _)| from != to);
+        let changed = changed.map(|(from, to, what)| format!("{from} -> {to} {what}"));
+        match changed.collect::<Vec<_>>().join(", ").as_str() {
+            "" => f.write_str("the same faults, nodes and time"),
+            text => f.write_str(text),
+        }
     }
 }
 
@@ -242,6 +241,7 @@ mod tests {
                 invariant: "R3",
                 detail: String::new(),
             },
+            words: String::new(),
             at_ns: u64::MAX,
         };
         shrink_with(&scenario, &failure, effort, &|| false, &|smaller| {

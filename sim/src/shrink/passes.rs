@@ -121,7 +121,9 @@ fn time(search: &mut Search<'_>) {
         search.repeat(|it| {
             let before = index.checked_sub(1).map_or(0, |last| it.faults[last].at_ms);
             let wait = it.faults[index].at_ms.saturating_sub(before);
-            let gain = if wait > TIME_MS_MIN { wait / 2 } else { 0 };
+            // In a file that is not in order, the storm could then end before an earlier line.
+            let may_move = wait > TIME_MS_MIN && it.faults.is_sorted_by_key(|it| it.at_ms);
+            let gain = if may_move { wait / 2 } else { 0 };
             for planned in &mut it.faults[index..] {
                 planned.at_ms = planned.at_ms.saturating_sub(gain);
             }

@@ -8,6 +8,7 @@ mod story;
 mod terminal;
 
 use self::story::Story;
+use crate::failure::refused_action;
 use crate::oracles::{INVARIANTS, Violation};
 use crate::recording::{Recording, What};
 use crate::run::record;
@@ -62,7 +63,11 @@ impl View {
 
     fn describe(&self, what: &What) -> String {
         match (what, &self.violation) {
-            (What::Violation, Some(it)) => self.recording.with_names(it.detail.clone()),
+            (What::Violation, Some(it)) if refused_action(&it.detail).is_some() => format!(
+                "{}. The run ends at this step, so the logs may not show its effect.",
+                self.recording.in_words(it).trim_end_matches('.')
+            ),
+            (What::Violation, Some(it)) => self.recording.in_words(it),
             _ => self.recording.describe(what),
         }
     }

@@ -73,7 +73,7 @@ impl View {
         let (story, recording) = (self.story(), &self.recording);
         let run = Run {
             seed: format!("{:#x}", self.seed),
-            commit: crate::failure::commit(),
+            commit: crate::program::commit(),
             command: &self.command,
             scenario: self.scenario.as_deref(),
             invariant: self.invariant(),

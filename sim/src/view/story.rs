@@ -123,7 +123,8 @@ fn subject(recording: &Recording, detail: &str) -> Option<TopicPartition> {
         .into_iter()
         .filter_map(|at| {
             let name = (at != METADATA).then(|| recording.name_of(at));
-            Some((place(show(at)).or_else(|| place(name?))?, at))
+            let by_id = place(show(at)).or_else(|| place(format!("{at:?}")));
+            Some((by_id.or_else(|| place(name?))?, at))
         });
     places.min().map(|(_, at)| at)
 }
@@ -151,6 +152,26 @@ fn offset_in(detail: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partition_is_found_however_a_check_prints_it() {
+        let [first, second] =
+            [0, 1].map(|it| crate::history::partition_of(types::Uuid([7; 16]), it));
+        let entry = |partition| Entry {
+            at_ns: 0,
+            machine: Some(0),
+            what: What::Replica(partition, Seen::WentOffline { partition }),
+        };
+        let recording = Recording {
+            entries: vec![entry(first), entry(second)],
+            topics: [(first.topic_id, "orders".to_owned())].into(),
+            ..Recording::default()
+        };
+        for name in [show(second), format!("{second:?}"), "orders-1".to_owned()] {
+            let found = subject(&recording, &format!("{name} lacks a batch"));
+            assert_eq!(found, Some(second), "{name}");
+        }
+    }
 
     #[test]
     fn the_offset_of_a_violation() {

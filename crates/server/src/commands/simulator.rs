@@ -17,6 +17,11 @@ use crate::output::{self, Output, rows};
 /// The real broker and real clients run with a simulated clock, network and disks. Load and faults are drawn from a
 /// seed. The same seed always gives the same run.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ottla sim run
+  ottla sim draw --seed 7 > scenario.toml
+  ottla sim view scenario.toml")]
 pub(crate) struct SimArgs {
     #[command(subcommand)]
     command: sim::cli::Command,
@@ -187,9 +192,8 @@ pub(crate) fn run(args: &SimArgs, log: Option<&str>, output: Output) -> Result<E
     sim::tripwire::switch_off();
     let done = sim::cli::run(&args.command, log.unwrap_or("info")).map_err(failure)?;
     match &done {
-        Done::Run {
-            report, seconds, ..
-        } => {
+        Done::Run(ran) => {
+            let report = &ran.report;
             let shown = SimReport {
                 start: report.start,
                 seeds: report.seeds,
@@ -200,7 +204,7 @@ pub(crate) fn run(args: &SimArgs, log: Option<&str>, output: Output) -> Result<E
                 holes: report.holes(),
                 events: report.events,
                 simulated_s: report.simulated_s,
-                took_ms: (seconds * 1000.0).round(),
+                took_ms: (ran.seconds * 1000.0).round(),
             };
             output::value(output, &shown, &done.text())?;
         }
@@ -288,9 +292,10 @@ pub(crate) fn run(args: &SimArgs, log: Option<&str>, output: Output) -> Result<E
         // The parent process reads this text.
         Done::Child(text) => io::stdout().lock().write_all(text.as_bytes())?,
     }
-    Ok(match done.is_good() {
-        true => Exit::Ok,
-        false => Exit::Failed,
+    Ok(match &done {
+        Done::Run(ran) if ran.is_only_interrupted() => Exit::Interrupted,
+        _ if done.is_good() => Exit::Ok,
+        _ => Exit::Failed,
     })
 }
 
@@ -348,9 +353,11 @@ fn failure(error: SimError) -> anyhow::Error {
         SimError::Scenario(..) => Failure::usage(text)
             .next("`ottla sim draw --seed 1` prints a valid scenario")
             .into(),
-        SimError::Recording(..) | SimError::Seeds | SimError::Log(_) | SimError::NoSuchBug(_) => {
-            Failure::usage(text).into()
-        }
+        SimError::Recording(..)
+        | SimError::Seeds
+        | SimError::Usage(_)
+        | SimError::Log(_)
+        | SimError::NoSuchBug(_) => Failure::usage(text).into(),
         SimError::NotBuiltIn => Failure::new(Exit::Precondition, text)
             .next("build `ottla-sim` with `--features mutants`")
             .into(),
