@@ -120,8 +120,11 @@ async fn serve(
         return Ok(false);
     };
     if is_foreign {
-        history.judge("L14", started.is_err(), || {
-            "the node serves a disk that is not its own".to_owned()
+        // A later error means that the node has begun to use the directory.
+        let is_refused = matches!(started, Err(StartError::Storage(_)));
+        history.judge("L14", is_refused, || {
+            let error = started.as_ref().err();
+            format!("the node accepts a disk that is not its own; later error: {error:?}")
         });
     }
     if let Err(StartError::Storage(error @ StorageError::ForeignDisk { .. })) = &started {

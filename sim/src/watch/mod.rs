@@ -3,6 +3,7 @@
 
 mod decisions;
 pub(crate) mod frames;
+mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,6 +20,7 @@ use world::tap::{ConnectionId, FileId, Route, Tapped};
 use world::{NodeId, SeenAt, World};
 
 use self::frames::Frames;
+use self::recovery::RecoveryFiles;
 use crate::faults::ambush::{self, Cue, FileKind};
 use crate::faults::process::DiskIn;
 use crate::faults::supervisor::Site;
@@ -48,6 +50,8 @@ struct Watcher {
     voter_changes: BTreeMap<i32, i64>,
     /// The nodes that have appended to a partition since they last opened their metadata log.
     at_work: BTreeSet<NodeId>,
+    recovery: RecoveryFiles,
+    syncs: u64,
 }
 
 /// Watches the nodes for the rest of the run.
@@ -59,6 +63,8 @@ pub fn start(world: &mut World, site: Site, roles: Vec<Role>) {
         quorum: Quorum::default(),
         voter_changes: BTreeMap::new(),
         at_work: BTreeSet::new(),
+        recovery: RecoveryFiles::default(),
+        syncs: 0,
     };
     world.tap(watcher.roles.len(), move |world, tapped| match tapped {
         Tapped::Sent(route, bytes) => watcher.sent(world, route, bytes),
@@ -197,10 +203,24 @@ impl Watcher {
                 inner.catalog.judge_snapshot(end, &voters, &mut inner.judge);
             }
         }
+        if self.has_sound_files(node) {
+            (self.recovery).renamed(world, &self.site.history, node, path);
+        } else if self.roles.len() == 1 {
+            recovery::judge_stray(world, &self.site.history, node, path);
+        }
         ambush::spring(world, &self.site, Cue::Rename, node, None);
     }
 
-    fn syncing(&self, world: &mut World, node: NodeId, file: FileId) {
+    fn syncing(&mut self, world: &mut World, node: NodeId, file: FileId) {
+        // It takes long to find the path of a file, so only some syncs are checked.
+        self.syncs += 1;
+        if self.syncs.is_multiple_of(7)
+            && self.has_sound_files(node)
+            && let Some(path) = world.path_of(node, file)
+            && FileKind::of(&path) == Some(FileKind::Claims)
+        {
+            (self.recovery).claiming(world, &self.site.history, node, path.as_ref());
+        }
         if self.at_work.contains(&node)
             && self.site.awaits_a_sync()
             && let Some(path) = world.path_of(node, file)
@@ -217,6 +237,10 @@ impl Watcher {
         else {
             return;
         };
+        let is_fragile = event.node == self.site.fragile().machine;
+        // Damage to an index excuses nothing else, but it needs a scan.
+        let is_sound = || !is_fragile || world.harms(event.node).is_empty();
+        (self.recovery).reported(world, &self.site.history, at, event, is_sound);
         let cue = match event.seen {
             Seen::HighWatermark { .. } if at == METADATA => {
                 return self.read_metadata(world, event.node);

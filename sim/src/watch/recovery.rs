@@ -1,0 +1,202 @@
+//! Checks the files that recovery believes, at the moment when a node writes them.
+//!
+//! `log-state`, a claim and a checkpoint each say that a segment is durable up to some place. If one is
+//! written too early, only a power loss in the next milliseconds shows it. These checks need none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use env::Seen;
+use records::Batches;
+use storage::claims::Claims;
+use storage::names;
+use storage::state::{CleanMarker, StateFile};
+use types::{NextOffset, TopicPartition};
+use world::{NodeId, SeenAt, World};
+
+use crate::cluster::LOG_DIRS;
+use crate::history::{History, METADATA};
+use crate::oracles::log::show;
+
+#[derive(Default)]
+pub(super) struct RecoveryFiles {
+    /// The durable ends that nodes have reported. The newest records can be in a journal only.
+    synced: BTreeMap<(NodeId, TopicPartition), NextOffset>,
+    /// The logs that had the marker of a clean stop when their node started, until they are opened.
+    marked: BTreeSet<(NodeId, TopicPartition)>,
+    /// The newest process of each node. Its first event is about the metadata log, before others open.
+    processes: BTreeMap<NodeId, u32>,
+    /// The logs that have reported damage.
+    broken: BTreeSet<(NodeId, TopicPartition)>,
+}
+
+impl RecoveryFiles {
+    /// Checks a file that has just got its name, on a disk without damage.
+    pub fn renamed(&self, world: &World, history: &History, node: NodeId, path: &Path) {
+        let is_checkpoint = path.ends_with(names::CHECKPOINT);
+        if !is_checkpoint && !path.ends_with(names::STATE) {
+            return;
+        }
+        let Some(state) = self.sound_state(world, node, path) else {
+            return;
+        };
+        let (end, last) = (state.recovery, state.segments.last());
+        let is_compacting = || {
+            let files = world.list(node, &path.with_file_name(""));
+            files.iter().any(|it| it.contains(names::COMPACTED))
+        };
+        let place = match last {
+            _ if is_checkpoint => checkpoint_place(&world.written_bytes(node, path)),
+            // `log-state` names a compacted segment before that gets its place.
+            Some(row) if end.position == 0 && !is_compacting() => Some((row.base, row.size)),
+            _ => Some((end.segment, end.position)),
+        };
+        if let Some(place) = place {
+            judge_durable(world, history, node, path, place);
+        }
+    }
+
+    /// Checks the newest claim in a file whose sync begins, on a disk without damage.
+    pub fn claiming(&self, world: &World, history: &History, node: NodeId, path: &Path) {
+        let Some(state) = self.sound_state(world, node, path) else {
+            return;
+        };
+        let (bytes, log) = (world.written_bytes(node, path), &state.identity);
+        let Claims::Intact(Some(claim)) =
+            Claims::decode(Some(&bytes), log.seed(), state.claims_floor)
+        else {
+            return;
+        };
+        let synced = self.synced.get(&(node, log.topic_partition()));
+        let end = match synced {
+            // A node cannot start with a doubt about its metadata, so that log announces nothing.
+            _ if log.is_metadata() => claim.intended,
+            Some(synced) if claim.confirmed.offset <= *synced => return,
+            _ => claim.confirmed,
+        };
+        judge_durable(world, history, node, path, (end.segment, end.position));
+    }
+
+    /// Checks an event of a log. `is_sound` tells whether the node's disk is without damage.
+    pub fn reported(
+        &mut self,
+        world: &World,
+        history: &History,
+        at: TopicPartition,
+        event: &SeenAt,
+        is_sound: impl Fn() -> bool,
+    ) {
+        let (node, process) = (event.node, event.incarnation);
+        if self.processes.insert(node, process) != Some(process) {
+            self.find_markers(world, node);
+        }
+        match event.seen {
+            Seen::Synced { upto, .. } => drop(self.synced.insert((node, at), upto)),
+            Seen::LogOpened { log_end, clean, .. } if at != METADATA => {
+                self.synced.insert((node, at), log_end);
+                if self.marked.remove(&(node, at)) && is_sound() {
+                    history.judge("L15", clean, || {
+                        format!(
+                            "{} has the marker of a clean stop, and is scanned",
+                            show(at)
+                        )
+                    });
+                }
+            }
+            Seen::Faulty { to, .. } if self.broken.insert((node, at)) => {
+                judge_damage(world, history, (node, at), to);
+            }
+            _ => {}
+        }
+    }
+
+    fn find_markers(&mut self, world: &World, node: NodeId) {
+        self.marked.retain(|(other, _)| *other != node);
+        let data = Path::new(LOG_DIRS[0]);
+        for dir in world.list(node, data) {
+            let marker = data.join(dir).join(names::CLEAN);
+            // A truncation deletes the marker after it has changed `log-state`.
+            if world.visible_bytes(node, &marker).is_some()
+                && let Some(state) = self.sound_state(world, node, &marker)
+                && state.truncation.is_none()
+            {
+                self.marked.insert((node, state.identity.topic_partition()));
+            }
+        }
+    }
+
+    /// The `log-state` beside a file, unless the log has damage or is an unfinished copy.
+    fn sound_state(&self, world: &World, node: NodeId, file: &Path) -> Option<StateFile> {
+        let bytes = world.visible_bytes(node, &file.with_file_name(names::STATE))?;
+        let state = StateFile::decode(&bytes).ok()?;
+        let is_sound = file.parent()?.ends_with(state.identity.dir_name())
+            && state.faulty.is_empty()
+            && !(self.broken).contains(&(node, state.identity.topic_partition()));
+        is_sound.then_some(state)
+    }
+}
+
+/// The segment and the position of a checkpoint. Its first part has the format of the marker.
+fn checkpoint_place(bytes: &[u8]) -> Option<(i64, u32)> {
+    let (len, rest) = bytes.get(8..)?.split_first_chunk()?;
+    let marker = CleanMarker::decode(rest.get(..u64::from_be_bytes(*len) as usize)?)?;
+    Some((marker.end.mark.segment, marker.end.mark.position))
+}
+
+/// `file` says that the segment beside it is durable up to `position`.
+fn judge_durable(
+    world: &World,
+    history: &History,
+    node: NodeId,
+    file: &Path,
+    (segment, position): (i64, u32),
+) {
+    let name = names::segment_file(segment, names::LOG);
+    let bytes = world.durable_bytes(node, &file.with_file_name(&name));
+    let durable: usize = Batches::new(bytes.unwrap_or_default())
+        .map_while(|batch| batch.ok().filter(|it| it.verify_crc().is_ok()))
+        .map(|batch| batch.bytes().len())
+        .sum();
+    history.judge("L9", durable >= position as usize, || {
+        format!(
+            "{} on node {} says that {position} bytes of {name} are durable, and only {durable} are",
+            file.display(),
+            node.index() + 1
+        )
+    });
+}
+
+/// A single node with a damaged snapshot of the metadata uses an older one, or does not start. It
+/// never forgets a topic. `path` is the new name of a file or a directory.
+pub(super) fn judge_stray(world: &World, history: &History, node: NodeId, path: &Path) {
+    let name = path.to_string_lossy();
+    if name.starts_with("/data/load-") && name.ends_with(names::STRAY_SUFFIX) {
+        let harms = world.harms(node);
+        let is_excused = harms.iter().any(|it| !it.path.ends_with(".checkpoint"));
+        history.judge("C6", is_excused, || {
+            format!("{name} is set aside, and only a snapshot of the metadata was damaged")
+        });
+    }
+}
+
+/// A damaged `log-state` takes no records. Without it, only a torn write can pass for damage.
+fn judge_damage(
+    world: &World,
+    history: &History,
+    (node, at): (NodeId, TopicPartition),
+    to: NextOffset,
+) {
+    let harms = world.harms(node);
+    let is_synced = (history.topics().iter()).any(|it| it.id == at.topic_id && it.synced);
+    let is_shared = history.lock().is_shared(at);
+    let has_records = !harms.is_empty() && harms.iter().all(|it| it.path.ends_with(names::STATE));
+    if has_records && is_synced && !is_shared {
+        history.judge("L6", to.0 > history.committed_end(at), || {
+            format!(
+                "{} has a broken range before offset {}, and only log-state was damaged",
+                show(at),
+                to.0
+            )
+        });
+    }
+}
