@@ -120,6 +120,10 @@ fn hit_node(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
             files::lose_power_and_some_sectors(world, machine);
             site.crash(world, server, true, down_ms);
         }
+        Fault::LostNames { down_ms } => {
+            world.lose_power_keeping(machine, |it| !matches!(it, world::Piece::Name { .. }));
+            site.crash(world, server, true, down_ms);
+        }
         Fault::SlowBoot {
             down_ms,
             factor,
@@ -219,12 +223,14 @@ fn hit_disk(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
         Fault::StaleReads => world.stale_reads_after_next_write(machine),
         Fault::DamagedEnd {
             power,
+            unreadable,
             down_ms,
             log,
             back,
         } => {
             site.crash(world, server, power, down_ms);
-            if server.state().disk_in == DiskIn::Own && files::damage_end(world, machine, log, back)
+            if server.state().disk_in == DiskIn::Own
+                && files::damage_end(world, machine, (log, back), unreadable)
             {
                 site.history.exercised(fault.name());
             }
@@ -248,8 +254,12 @@ fn hit_disk(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
                 site.history.exercised(fault.name());
             }
         }
-        Fault::MisplacedStart => {
-            if server.state().disk_in == DiskIn::Own && files::misplace_start(world, machine) {
+        Fault::MisplacedStart | Fault::MisplacedState => {
+            let misplace = match fault {
+                Fault::MisplacedStart => files::misplace_start,
+                _ => files::misplace_state,
+            };
+            if server.state().disk_in == DiskIn::Own && misplace(world, machine) {
                 site.history.exercised(fault.name());
             }
         }

@@ -27,8 +27,13 @@ pub(super) fn lose_power_and_some_sectors(world: &mut World, machine: NodeId) {
     });
 }
 
-/// Flips a bit shortly before the end of a log. Returns false if there is no durable byte.
-pub(super) fn damage_end(world: &mut World, machine: NodeId, log: usize, back: u64) -> bool {
+/// Damages a log shortly before its end. Returns false if there is no durable byte.
+pub(super) fn damage_end(
+    world: &mut World,
+    machine: NodeId,
+    (log, back): (usize, u64),
+    unreadable: bool,
+) -> bool {
     let is_log = |path: &&String| path.ends_with(".log") && !path.contains("/__cluster_metadata-");
     let files = world.files(machine);
     let ends: Vec<(PathBuf, u64)> = (files.keys().filter(is_log))
@@ -44,11 +49,22 @@ pub(super) fn damage_end(world: &mut World, machine: NodeId, log: usize, back: u
         return false;
     }
     let (path, last) = &ends[log % ends.len()];
+    // No checksum covers the leader epoch of a batch, and nothing proves one that was never synced.
+    // Recovery believes it then.
+    let proven = proven_bytes(world, machine, path).unwrap_or(0);
+    let unproven: Vec<_> = (starts(&world.written_bytes(machine, path)))
+        .filter(|start| *start >= proven && !unreadable)
+        .map(|start| start as u64 + 12..start as u64 + 16)
+        .collect();
     // Only durable bytes can be damaged.
     let mut places = (0..)
         .map_while(|sector| last.checked_sub(back + sector * 512))
-        .take(16);
-    places.any(|offset| world.rot_at(machine, path, offset).is_some())
+        .take(16)
+        .filter(|offset| !unproven.iter().any(|epoch| epoch.contains(offset)));
+    places.any(|offset| match unreadable {
+        true => world.lose_sector_at(machine, path, offset).is_some(),
+        false => world.rot_at(machine, path, offset).is_some(),
+    })
 }
 
 /// Damages the newest file with this ending in some directory. Returns false if there is none.
@@ -128,14 +144,31 @@ pub(super) fn misplace_start(world: &mut World, machine: NodeId) -> bool {
     let (from, to) = pairs[dice.index(pairs.len())];
     let source = world.written_bytes(machine, from);
     let target = world.written_bytes(machine, to);
-    // Nothing proves records that were never synced (decision 27).
+    // Nothing proves records that were never synced (decision 27). Recovery can only tell those of
+    // the quorum from them.
     let proven = proven_bytes(world, machine, to).unwrap_or(0);
+    if proven == 0 && to.ends_with(names::segment_file(0, names::LOG)) {
+        let first =
+            Path::new("/data/__cluster_metadata-0").join(names::segment_file(0, names::LOG));
+        let source = world.written_bytes(machine, &first);
+        return source.len() >= SECTOR && world.misplace(machine, to, 0, &source[..SECTOR]);
+    }
     let room = source
         .len()
         .min(proven)
         .min(starts(&target).last().unwrap_or(0));
     let len = (room / SECTOR).min(1 + dice.index(8)) * SECTOR;
     len > 0 && world.misplace(machine, to, 0, &source[..len])
+}
+
+/// Copies the `log-state` of one topic of the load over that of another. Returns false if no two fit.
+pub(super) fn misplace_state(world: &mut World, machine: NodeId) -> bool {
+    let mut states = newest(world, machine, names::STATE);
+    states.retain(|(path, _)| path.to_string_lossy().starts_with("/data/load-"));
+    let topic = |bytes| Some(StateFile::decode(bytes).ok()?.identity.topic_id);
+    let pairs = (states.iter()).flat_map(|from| states.iter().map(move |to| (from, to)));
+    let mut pairs = pairs.filter(|(from, to)| topic(&from.1) != topic(&to.1));
+    pairs.any(|((_, source), (path, _))| world.misplace(machine, path, 0, source))
 }
 
 /// How much of a segment `log-state` or the claims prove.

@@ -59,6 +59,8 @@ pub enum Fault {
     /// The same, and all unsynced writes reach the disk except a few sectors. A random power loss
     /// mostly leaves so little that recovery cannot overlook it.
     LostSectors { down_ms: u64 },
+    /// The same, and all unsynced writes reach the disk, but no unsynced change of a directory.
+    LostNames { down_ms: u64 },
     /// The node crashes several times, each time soon after its start.
     CrashLoop { times: u32, up_ms: u64, power: bool },
     /// The node is stopped cleanly and started again.
@@ -104,9 +106,11 @@ pub enum Fault {
     /// Reads return old data for a while after the next write.
     StaleReads,
     /// The node crashes, and while it is down, a bit flips near the end of a log, in the records
-    /// of the last sync.
+    /// of the last sync. Or that sector becomes unreadable.
     DamagedEnd {
         power: bool,
+        #[serde(default)]
+        unreadable: bool,
         down_ms: u64,
         log: usize,
         back: u64,
@@ -160,8 +164,11 @@ pub enum Fault {
     /// The node loses power. While it is down, a block of one log lands in another.
     MisplacedBlock { down_ms: u64 },
     /// The first sectors of a segment land in the segment with the same name in another log. Their
-    /// batches have valid checksums and the expected offsets.
+    /// batches have valid checksums and the expected offsets. A log that has synced nothing gets the
+    /// start of the metadata log.
     MisplacedStart,
+    /// The `log-state` of one topic lands in that of another.
+    MisplacedState,
 }
 
 /// Which direction of a link is interrupted, as the node that is hit sees it.
@@ -206,7 +213,7 @@ impl Fault {
     pub fn name(&self) -> &'static str {
         match self {
             Fault::Kill { .. } => "kill",
-            Fault::PowerLoss { .. } => "power-loss",
+            Fault::PowerLoss { .. } | Fault::LostNames { .. } => "power-loss",
             Fault::LostSectors { .. } => "lost-sectors",
             Fault::CrashLoop { .. } => "crash-loop",
             Fault::CleanRestart { .. } => "clean-restart",
@@ -243,7 +250,7 @@ impl Fault {
             Fault::Ambush(_) => "ambush",
             Fault::NoSpaceIn { .. } => "no-space-in",
             Fault::DamagedFile { .. } => "damaged-file",
-            Fault::MisplacedBlock { .. } => "misplaced-block",
+            Fault::MisplacedBlock { .. } | Fault::MisplacedState => "misplaced-block",
             Fault::MisplacedStart => "misplaced-start",
         }
     }
@@ -256,6 +263,7 @@ impl Fault {
             Fault::Kill { .. }
             | Fault::PowerLoss { .. }
             | Fault::LostSectors { .. }
+            | Fault::LostNames { .. }
             | Fault::CrashLoop { .. }
             | Fault::CleanRestart { .. }
             | Fault::RollingRestart { .. }

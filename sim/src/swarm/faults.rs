@@ -383,6 +383,7 @@ impl Planner<'_> {
         });
         self.class(60, 4, |rng| Fault::DamagedEnd {
             power: rng.coin(),
+            unreadable: false,
             down_ms: down(rng),
             log: rng.index(64),
             back: rng.below(512),

@@ -149,7 +149,7 @@ fn operate(rng: &mut ChaCha8Rng, scenario: &mut Scenario, operation: Operation) 
     });
 }
 
-fn ambush(at_ms: u64, (cue, skip): (Cue, u32), delay_ms: u64, fault: Fault) -> Planned {
+pub(super) fn ambush(at_ms: u64, (cue, skip): (Cue, u32), delay_ms: u64, fault: Fault) -> Planned {
     Planned {
         at_ms,
         on: Target::All,

@@ -1,5 +1,266 @@
 //! Stories about crashes, damage and the recovery of one node.
 
-use super::Story;
+use storage::names;
+use world::seed::{ChaCha8Rng, Draw};
 
-pub(super) const STORIES: &[Story] = &[];
+use super::{Story, calm_down, is_plain};
+use crate::faults::ambush::{Cue, FileKind};
+use crate::faults::{AfterSync, Direction, Fault, Planned, Target};
+use crate::scenario::{Ending, Operation, Operator, Role, Scenario, Sending};
+use crate::swarm::storage::ambush;
+use crate::swarm::text;
+
+pub(super) const STORIES: &[Story] = &[
+    Story {
+        name: "one-kind-of-damage",
+        about: "only one kind of file is damaged, so little is excused",
+        nodes: 1,
+        suits: is_plain,
+        tell: damage_one_kind,
+    },
+    Story {
+        name: "twin-logs",
+        about: "blocks land in logs whose batches have the same sizes",
+        nodes: 1,
+        suits: is_plain,
+        tell: confuse_twins,
+    },
+    Story {
+        name: "stop-then-crash",
+        about: "clean stops and crashes alternate under transactions",
+        nodes: 1,
+        suits: |it| it.pipeline.is_some() && !it.world.damage && it.producers.is_empty(),
+        tell: stop_then_crash,
+    },
+    Story {
+        name: "busy-journal",
+        about: "syncs fail while a small journal overflows",
+        nodes: 1,
+        suits: is_plain,
+        tell: overflow_the_journal,
+    },
+    Story {
+        name: "many-records",
+        about: "one segment has about 100,000 records",
+        nodes: 1,
+        suits: |it| is_plain(it) && !it.consumers.is_empty(),
+        tell: fill_a_segment,
+    },
+    Story {
+        name: "replicas-return",
+        about: "replicas leave and return, and nodes crash while their logs are new",
+        nodes: 2,
+        suits: |it| is_plain(it) && it.cluster.brokers().len() == 2 && it.cluster.min_isr() == 1,
+        tell: return_replicas,
+    },
+    Story {
+        name: "torn-truncation",
+        about: "replaced leaders lose power while they truncate",
+        nodes: 3,
+        suits: |it| {
+            let cluster = &it.cluster;
+            is_plain(it)
+                && cluster.nodes[0].role == Role::Controller
+                && cluster.replicas() > cluster.min_isr()
+        },
+        tell: tear_truncations,
+    },
+];
+
+/// Leaves one synced topic that keeps its records, and producers that write to it all the time.
+fn write_steadily(scenario: &mut Scenario, partitions: i32, storm_ms: u64) {
+    calm_down(scenario);
+    (scenario.storm_ms, scenario.last_jump_ms) = (storm_ms, 0);
+    scenario.groups.clear();
+    scenario.teams.clear();
+    scenario.tables.clear();
+    scenario.hostiles.clear();
+    scenario.topics.truncate(1);
+    let topic = &mut scenario.topics[0];
+    (topic.partitions, topic.synced) = (partitions, true);
+    topic.configs.retain(|key, _| key == "index.interval.bytes");
+    for consumer in &mut scenario.consumers {
+        (consumer.topic, consumer.version_max) = (0, consumer.version_max.max(11));
+    }
+    for producer in &mut scenario.producers {
+        (producer.topic, producer.records) = (0, 60);
+        producer.pause_ms_max = storm_ms / 30;
+    }
+}
+
+fn plan(scenario: &mut Scenario, at_ms: u64, fault: Fault) {
+    let on = Target::All;
+    scenario.faults.push(Planned { at_ms, on, fault });
+}
+
+fn allow_damage(scenario: &mut Scenario, hides: bool) {
+    (scenario.world.damage, scenario.world.damage_hides) = (true, hides);
+    // The journal would write the newest records again.
+    (scenario.cluster.journal_bytes, scenario.drain_ms) = (0, 8_000);
+}
+
+fn damage_one_kind(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 2, 2_000);
+    allow_damage(scenario, false);
+    let cluster = &mut scenario.cluster;
+    cluster.segment_bytes_max = rng.between(1_500, 4_000) as u32;
+    let key = "metadata.log.max.record.bytes.between.snapshots".to_owned();
+    cluster.configs.insert(key, text(rng.between(50, 400)));
+    for producer in &mut scenario.producers {
+        producer.value_bytes_max = u64::from(cluster.segment_bytes_max) / 5;
+    }
+    let (kind, at_ms) = (rng.index(5), rng.between(1_000, 1_900));
+    if kind > 2 {
+        // Only the end of the active segment can pass for a torn write.
+        (cluster.segment_bytes_max, scenario.world.buggify) = (200_000, false);
+    }
+    for _ in 0..2 {
+        let down_ms = rng.magnitude(1, 100);
+        let fault = match [names::STATE, ".checkpoint", ".snapshot"].get(kind) {
+            Some(ending) => Fault::DamagedFile {
+                ending: text(ending),
+                unreadable: rng.chance(if kind == 2 { 700_000 } else { 100_000 }),
+                down_ms,
+            },
+            None => Fault::DamagedEnd {
+                power: false,
+                unreadable: kind == 3,
+                down_ms,
+                log: rng.index(64),
+                back: rng.magnitude(1, 200) - 1,
+            },
+        };
+        plan(scenario, at_ms, fault);
+    }
+}
+
+/// Only the checksum chain and the ids in the files tell such logs apart.
+fn confuse_twins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 2, 2_000);
+    allow_damage(scenario, true);
+    scenario.cluster.segment_bytes_max = 200_000;
+    // Closed segments and checkpoints would spare recovery the scan.
+    scenario.world.buggify = false;
+    scenario.producers.truncate(1);
+    let producer = &mut scenario.producers[0];
+    (producer.sending, producer.codec, producer.keyed) = (Sending::All, 0, false);
+    (producer.value_bytes_max, producer.linger_ms) = (1, 0);
+    let (at_ms, down_ms) = (rng.between(1_000, 1_900), rng.between(5, 100));
+    let (crash, fault) = match rng.below(4) {
+        0 => {
+            // Nothing proves records that were never synced.
+            scenario.topics[0].synced = false;
+            (Fault::LostSectors { down_ms }, Fault::MisplacedStart)
+        }
+        1 => {
+            let (mut topic, mut producer) = (scenario.topics[0].clone(), producer.clone());
+            (topic.name, producer.topic) = (text("load-1"), 1);
+            scenario.topics.push(topic);
+            scenario.producers.push(producer);
+            (Fault::Kill { down_ms }, Fault::MisplacedState)
+        }
+        _ => (Fault::PowerLoss { down_ms }, Fault::MisplacedStart),
+    };
+    plan(scenario, at_ms, crash);
+    plan(scenario, at_ms + 1, fault);
+}
+
+/// Recovery meets the files of an earlier clean stop, which describe a part of the active segment.
+fn stop_then_crash(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    calm_down(scenario);
+    scenario.storm_ms = 5_000;
+    scenario.world.quick_disk = true;
+    let mut at_ms = rng.between(1_000, 2_000);
+    while at_ms < scenario.storm_ms {
+        let (down_ms, patience_ms) = (rng.magnitude(1, 30), 1_000);
+        let stop = Fault::CleanRestart {
+            down_ms,
+            patience_ms,
+        };
+        plan(scenario, at_ms, stop);
+        let crash = match rng.coin() {
+            true => Fault::Kill { down_ms },
+            false => Fault::PowerLoss { down_ms },
+        };
+        let cue = (Cue::Append, rng.between(2, 10) as u32);
+        scenario.faults.push(ambush(at_ms + 50, cue, 0, crash));
+        at_ms += rng.between(1_000, 2_000);
+    }
+}
+
+/// Logs settle all the time, some because the journal refuses their large batches.
+fn overflow_the_journal(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 1 + rng.below(2) as i32, 3_000);
+    let cluster = &mut scenario.cluster;
+    (cluster.journal_bytes, cluster.segment_bytes_max) = (64 << 10, 200_000);
+    scenario.ending = Ending::PowerLoss;
+    for producer in &mut scenario.producers {
+        (producer.value_bytes_max, producer.codec) = (rng.between(5_000, 20_000), 0);
+    }
+    for _ in 0..rng.between(2, 5) {
+        let after = [AfterSync::Dropped, AfterSync::Kept][rng.index(2)];
+        let (at_ms, cue) = (rng.below(2_500), (Cue::Sync(FileKind::Segment), 1));
+        (scenario.faults).push(ambush(at_ms, cue, 0, Fault::FailSync { after }));
+    }
+}
+
+/// Offsets and positions in the indexes need more than 16 bits.
+fn fill_a_segment(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 1, 3_000);
+    (scenario.cluster.segment_bytes_max, scenario.world.buggify) = (16 << 20, false);
+    scenario.ending = [Ending::CleanRestart, Ending::Kill][rng.index(2)];
+    scenario.consumers.clear();
+    scenario.producers.truncate(1);
+    let producer = &mut scenario.producers[0];
+    (producer.sending, producer.records) = (Sending::All, rng.between(90_000, 130_000) as u32);
+    (producer.value_bytes_max, producer.pause_ms_max) = (1, 0);
+}
+
+/// The journal still has the entries of a node's earlier log of the partition.
+fn return_replicas(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 1, 4_000);
+    let cluster = &mut scenario.cluster;
+    (cluster.journal_bytes, cluster.second_log_dir) = (4 << 20, false);
+    scenario.world.quick_disk = true;
+    scenario.operator = Some(Operator {
+        operations: vec![Operation::Reassign],
+        pause_ms_max: rng.between(200, 600),
+    });
+    for _ in 0..2 {
+        let (at_ms, delay_ms) = (rng.between(1_000, 3_000), rng.magnitude(1, 10) - 1);
+        let down_ms = rng.magnitude(1, 100);
+        let crash = match rng.coin() {
+            true => Fault::Kill { down_ms },
+            false => Fault::PowerLoss { down_ms },
+        };
+        (scenario.faults).push(ambush(at_ms, (Cue::EmptyLog, 0), delay_ms, crash));
+    }
+}
+
+/// A leader is cut off from the other nodes, takes more records, and must remove them when it returns.
+fn tear_truncations(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let session_ms = scenario.cluster.number("broker.session.timeout.ms");
+    let ms = session_ms.unwrap_or(0) as u64 + rng.between(1_000, 2_000);
+    write_steadily(scenario, 1, ms + 2_500);
+    scenario.producers[0].sending = Sending::Leader;
+    // The next sync of a segment is mostly that of the truncation.
+    (
+        scenario.cluster.segment_bytes_max,
+        scenario.world.quick_disk,
+    ) = (200_000, true);
+    let fault = Fault::Isolate {
+        ms,
+        direction: Direction::Both,
+        from_clients: false,
+    };
+    let (at_ms, on) = (rng.between(300, 800), Target::Leader(1));
+    scenario.faults.push(Planned { at_ms, on, fault });
+    let down_ms = rng.magnitude(1, 100);
+    let crash = match rng.below(4) {
+        0 => Fault::PowerLoss { down_ms },
+        _ => Fault::LostNames { down_ms },
+    };
+    let skip = u32::from(scenario.cluster.journal_bytes > 0 && rng.coin());
+    let at_a_sync = ambush(0, (Cue::Sync(FileKind::Segment), skip), 0, crash).fault;
+    (scenario.faults).push(ambush(at_ms + ms, (Cue::Truncation, 0), 0, at_a_sync));
+}
