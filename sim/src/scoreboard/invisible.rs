@@ -40,7 +40,12 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("REP-36", Harmless("acks=0 promises nothing")),
     ("REP-40", Harmless("the follower has all committed records, and leaves the ISR again; it costs time only")),
     ("SHR-pause", Harmless("the other keys go on when the dead letter is written; it costs time only")),
+    ("STO-11", NoInput("a log that takes appends back starts no further job: its owner drops it, and opens it again from its files")),
+    ("STO-15", NoInput("as for STO-11: the index of a log that takes appends back is dropped with that log")),
+    ("STO-20", NoInput("a replica chooses the offset and appends in one step, from the end that its log had when it was opened")),
     ("STO-26", NoInput("a log runs one sync at a time, and each result has its present durable end")),
+    ("STO-40", NoInput("as for STO-11: the cut runs only if no append was taken back, and then the file has no batch after the end")),
+    ("STO-checkpoint/b", Harmless("a read reports the damage instead of the start, as for all damage before a checkpoint (decision 51)")),
     ("TXN-16", Unmasked("the runtime checks the records of a coordinator before it writes them")),
 ];
 
