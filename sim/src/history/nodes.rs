@@ -42,7 +42,7 @@ pub(super) struct Node {
     io_may_fail: bool,
     has_lost_power: bool,
     was_wiped: bool,
-    /// The logs that were destroyed. Each may open once without what it had.
+    /// The logs that were destroyed, or perhaps cut in a gap. Each may open once without what it had.
     wiped_logs: BTreeSet<TopicPartition>,
     /// A process has ended without a clean stop.
     has_crashed: bool,
@@ -135,7 +135,11 @@ impl Inner {
     /// If a log directory fails before the controller knows where a new replica is, that replica
     /// counts as lost (`docs/operating/disks.md`). Whether this can have hit the last candidate.
     fn is_misplaced(&self, at: TopicPartition) -> bool {
+        let topic = self.catalog.image.topic_by_id(at.topic_id);
+        let assigned = topic.and_then(|it| it.partition(at.partition.0));
+        // A sole replica needs no operator: it counts again when its directory is back.
         self.redundancy.has_log_dirs
+            && assigned.is_none_or(|it| it.replicas.len() > 1)
             && self.registers.get(&at).is_some_and(|it| {
                 it.depends_on(BrokerId::NONE) && it.nodes().any(|id| self.nodes[&id].disk_may_fail)
             })
@@ -607,6 +611,13 @@ impl History {
         // If the last candidate misses its log, the controller elects another replica unasked.
         if matches!(event.seen, Seen::WentOffline { .. }) && inner.has_double_fault(at) {
             inner.unclean.insert(at);
+        }
+        // After an unclean election a cut can fall into a gap of compaction. Then the log ends before the gap.
+        if matches!(event.seen, Seen::Truncated { .. })
+            && inner.may_hold_groups(at)
+            && inner.ledger.has_lost(&at)
+        {
+            inner.nodes.entry(id).or_default().wiped_logs.insert(at);
         }
         inner.check_log(id, at, event, harmed);
         inner.check_replicas(id, at, event, harmed);
