@@ -121,7 +121,9 @@ impl Replica {
         self.partition_epoch = partition_epoch;
         self.in_sync = InSync::default();
         // It may have led an epoch without records.
-        (self.log.epochs).truncate_from_end(self.log_end, self.log_end);
+        if !mutant!("REP-30/b") {
+            (self.log.epochs).truncate_from_end(self.log_end, self.log_end);
+        }
         // The new leader may have these batches, so the error must leave the outcome open.
         let error = match mutant!("OTT-m") {
             true => ErrorCode::NOT_LEADER_OR_FOLLOWER,

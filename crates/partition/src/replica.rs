@@ -132,7 +132,9 @@ impl Replica {
         // The epochs can be newer than the log, because they are stored before the first record of
         // an epoch.
         log.epochs.truncate_from_start(log_start);
-        log.epochs.truncate_from_end(log_end, log_end);
+        if !mutant!("REP-30/b") {
+            log.epochs.truncate_from_end(log_end, log_end);
+        }
         let high_watermark = high_watermark
             .unwrap_or(log_start.end_before())
             .clamp(log_start.end_before(), log_end);
