@@ -1,5 +1,7 @@
 //! In any period, a user gets no more than its quota, its burst and one request (Q1).
 
+use std::time::Duration;
+
 use types::Mono;
 
 use super::Judge;
@@ -43,4 +45,14 @@ impl Usage {
         }
         self.served.push((sent, bytes));
     }
+}
+
+/// A throttled answer is sent at once, and then the connection is muted (KIP-219). If the next answer comes
+/// sooner, the node has not muted it, or has held the first answer back and makes the client wait twice.
+pub fn judge_wait(throttle_ms: i32, next_answer: Duration, judge: &mut Judge) {
+    const TRANSIT_MS_MAX: f64 = 100.0;
+    let waited_ms = next_answer.as_secs_f64() * 1_000.0 * CLOCK_RATIO_MAX + TRANSIT_MS_MAX;
+    judge.check("Q1", f64::from(throttle_ms) <= waited_ms, || {
+        format!("a fetch is told to wait for {throttle_ms} ms, and the next answer comes after {next_answer:?}")
+    });
 }

@@ -298,6 +298,7 @@ fn take(
             (client.history).left_out(at, read.asked[index], *high_watermark, took_ms);
         }
     }
+    judge_progress(client, topic, &answer, &asked, read);
     for partition in answer.responses.into_iter().flat_map(|t| t.partitions) {
         let index = partition.partition_index;
         let Some(from) = asked.get(&index).copied() else {
@@ -348,6 +349,33 @@ fn take(
         }
     }
     !moved
+}
+
+/// An answer without any batch must not say that there is more to read, unless a log has changed meanwhile.
+fn judge_progress(
+    client: &Client,
+    topic: &TopicFacts,
+    answer: &FetchResponse,
+    asked: &BTreeMap<i32, i64>,
+    read: &Read,
+) {
+    let partitions = || answer.responses.iter().flat_map(|it| &it.partitions);
+    let mut inner = client.history.lock();
+    let is_empty = partitions().all(|it| {
+        let at = partition_of(topic.id, it.partition_index);
+        let changes = read.asked.get(&it.partition_index).map(|it| it.changes);
+        it.error_code == 0
+            && it.records.as_ref().is_none_or(protocol::Records::is_empty)
+            && changes == Some(inner.changes(at))
+            && !inner.harmed(at).any
+    });
+    for it in partitions().filter(|_| is_empty) {
+        let (index, end) = (it.partition_index, it.last_stable_offset);
+        let from = asked.get(&index).copied().unwrap_or(end);
+        inner.judge.check("W5", end <= from, || {
+            format!("a fetch of {}-{index} gets no batch at offset {from}, although it can read up to {end}", topic.name)
+        });
+    }
 }
 
 /// Asks for the first and the last offset of a partition.

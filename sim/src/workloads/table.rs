@@ -33,6 +33,8 @@ const SLOW_COMMIT_MS: u64 = 400;
 /// How long compaction may take after the last fault. A log rests for a minute after a failed pass.
 const COMPACTION_MS: u64 = 80_000;
 
+const FILLER: &[u8] = b"filler";
+
 type Found = (Offset, Update);
 
 struct Keeper<'a> {
@@ -138,10 +140,18 @@ impl<'a> Keeper<'a> {
 
     /// Whether the table may be unreadable for good.
     fn is_harmed(&self) -> bool {
+        self.is_damaged() || self.has_lost()
+    }
+
+    fn is_damaged(&self) -> bool {
         self.partition().is_none_or(|at| {
             let mut inner = self.client.history.lock();
-            inner.harmed(at).any || inner.harmed_metadata().any || inner.ledger.has_lost(&at)
+            inner.harmed(at).any || inner.harmed_metadata().any
         })
+    }
+
+    fn has_lost(&self) -> bool {
+        (self.partition()).is_some_and(|at| self.client.history.lock().ledger.has_lost(&at))
     }
 
     async fn create(&self) {
@@ -241,7 +251,7 @@ impl<'a> Keeper<'a> {
         loop {
             for _ in 0..2 {
                 let filler = Update {
-                    key: Bytes::from_static(b"filler"),
+                    key: Bytes::from_static(FILLER),
                     number: Some(dice.word()),
                 };
                 self.write(
@@ -254,10 +264,11 @@ impl<'a> Keeper<'a> {
             let pause_ms = (500 + waited_ms / 2).min(5_000);
             self.client.sleep_ms(pause_ms).await;
             waited_ms += pause_ms;
-            let left = self
-                .inspect()
-                .await
-                .map(|it| superfluous(&it, last, tombstones_expire));
+            let records = match self.has_lost() {
+                true => self.read_after_a_loss().await,
+                false => self.inspect().await,
+            };
+            let left = records.map(|it| superfluous(&it, last, tombstones_expire));
             // Waiting out the rest after a failed pass costs as much as ten seeds.
             let may_rest = waited_ms > 3_000
                 && scenario.cluster.nodes.len() > 1
@@ -266,7 +277,7 @@ impl<'a> Keeper<'a> {
                     .brokers()
                     .iter()
                     .all(|id| history.lock().has_good_disk(*id));
-            if !is_due || may_rest || self.is_harmed() {
+            if !is_due || may_rest || self.is_damaged() {
                 return;
             }
             if left == Some(None) || waited_ms > COMPACTION_MS {
@@ -275,6 +286,13 @@ impl<'a> Keeper<'a> {
                 });
             }
         }
+    }
+
+    /// Nobody knows which values are right, but compaction must go on. Fillers take lost offsets, so they do not count.
+    async fn read_after_a_loss(&self) -> Option<Vec<Found>> {
+        let mut records = records_in(&read_batches(self.client, &self.spec.topic).await.ok()?);
+        records.retain(|(_, it)| it.key != FILLER);
+        Some(records)
     }
 
     async fn inspect_until<T>(&self, done: impl Future<Output = T>) -> T {
@@ -299,14 +317,7 @@ impl<'a> Keeper<'a> {
             .await
             .inspect_err(|error| self.client.judge(error))
             .ok()?;
-        let records = batches
-            .iter()
-            .flat_map(|batch| batch.records(16 << 20))
-            .flatten()
-            .flatten();
-        let records: Vec<_> = records
-            .map(|it| (it.offset, Update::of(it.key, it.value)))
-            .collect();
+        let records = records_in(&batches);
         let end = batches
             .last()
             .map(|batch| batch.header().next_offset().position());
@@ -416,4 +427,11 @@ impl<'a> Keeper<'a> {
         rows.judge(records, terms, &mut inner.judge);
         true
     }
+}
+
+fn records_in(batches: &[records::Batch]) -> Vec<Found> {
+    let records = batches.iter().flat_map(|batch| batch.records(16 << 20));
+    (records.flatten().flatten())
+        .map(|it| (it.offset, Update::of(it.key, it.value)))
+        .collect()
 }

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use client::admin::NewTopic;
-use client::{Admin, ClientOptions, Error, Repeat, Result};
+use client::{
+    Admin, ClientOptions, Error, Producer, ProducerOptions, ProducerRecord, Repeat, Result,
+};
 use protocol::AlterUserScramCredentialsRequest;
 use protocol::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use security::acl::Operation::{All, Alter, Read, Write};
@@ -15,10 +17,11 @@ use security::acl::{Acl, CLUSTER};
 use security::quota::{Entity, Kind};
 use security::sasl::scram::{ITERATIONS_DEFAULT, Salt};
 use security::{Principal, Secret};
-use types::{BrokerId, ErrorCode};
+use types::{BrokerId, ErrorCode, TimestampMs};
 use world::SimEnv;
 use world::seed::Draw;
 
+use super::requests::value;
 use super::{
     ADMINISTRATOR, GROUP, HASH, LOAD, NODE, PASSWORDS, TOPIC, Tenants, USERS, as_super_user, oracle,
 };
@@ -58,6 +61,7 @@ pub(super) async fn run(client: &Client, spec: &Tenants) {
             // A user with their name must not lock the nodes out.
             1 => it.set_password(NODE, 0).await,
             2..6 => it.set_password(user, dice.index(2)).await,
+            6 | 7 => it.shut_out_readers().await,
             _ => {
                 let rules = rules(user);
                 it.toggle(&rules[dice.index(rules.len())]).await
@@ -158,6 +162,35 @@ impl Administrator<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Takes the right to read while fetches wait, and then writes a record that they must not get.
+    async fn shut_out_readers(&mut self) -> Result<()> {
+        let client = self.client;
+        self.let_in().await?;
+        client.sleep_ms(2 * RETRY_MS).await;
+        let denials = USERS.map(|user| {
+            let [.., may_not_read] = rules(user);
+            may_not_read
+        });
+        self.admin.create_acls(&denials).await?;
+        for broker in client.scenario.cluster.brokers() {
+            self.show(broker).await?;
+        }
+        let options = ProducerOptions {
+            idempotent: false,
+            allow_auto_create: false,
+            linger: Duration::ZERO,
+            delivery_timeout: client.options().timeout,
+            ..ProducerOptions::default()
+        };
+        let producer = Producer::new(&client.env, client.options(), options)?;
+        let record = ProducerRecord {
+            timestamp: Some(TimestampMs(0)),
+            ..ProducerRecord::new(TOPIC, value(oracle(client, |it, _| it.new_record())))
+        };
+        let delivered = producer.send(record).await?.await;
+        delivered.map(drop).map_err(|failed| failed.error)
     }
 
     fn exists(&self, rule: &Acl) -> bool {

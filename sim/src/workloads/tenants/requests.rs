@@ -10,14 +10,13 @@ use super::TOPIC;
 
 pub(super) const VALUE_BYTES: usize = 500;
 
+pub(super) fn value(record: usize) -> String {
+    format!("{record:0VALUE_BYTES$}")
+}
+
 pub(super) fn produce(record: usize) -> ProduceRequest {
     let mut batch = BatchBuilder::new(Codec::None);
-    batch.append(
-        TimestampMs(-1),
-        None,
-        Some(format!("{record:0VALUE_BYTES$}").as_bytes()),
-        &[],
-    );
+    batch.append(TimestampMs(-1), None, Some(value(record).as_bytes()), &[]);
     ProduceRequest {
         acks: -1,
         timeout_ms: 500,

@@ -25,7 +25,7 @@ use super::requests::{self, VALUE_BYTES};
 use super::{GROUP, HASH, PASSWORDS, TOPIC, Tenants, oracle};
 use crate::cluster::{PORT, host_of, quorum_listener};
 use crate::oracles::access::{Deed, Shown};
-use crate::oracles::quotas::{CLOCK_RATIO_MAX, Usage};
+use crate::oracles::quotas::{CLOCK_RATIO_MAX, Usage, judge_wait};
 use crate::scenario::node_id;
 use crate::workloads::Client;
 
@@ -71,6 +71,8 @@ struct Visit {
     logged_in: Mono,
     sent: Mono,
     before: Shown,
+    /// When the answer to a fetch arrived, and its `throttle_time_ms`.
+    throttled: Option<(Mono, i32)>,
 }
 
 /// `None` ends a visit.
@@ -103,6 +105,7 @@ impl Tenant<'_> {
             logged_in: now,
             sent: now,
             before: Shown::default(),
+            throttled: None,
         };
         self.log_in(visit).await?;
         if is_broker {
@@ -209,6 +212,7 @@ impl Tenant<'_> {
             self.dice.magnitude(50, 800) as i32,
         );
         let mut answer = self.call(visit, &request, 12).await?;
+        visit.throttled = Some((self.now(), answer.throttle_time_ms)).filter(|it| it.1 > 0);
         let partition = answer.responses.pop()?.partitions.pop()?;
         let (code, records) = (
             ErrorCode(partition.error_code),
@@ -311,6 +315,16 @@ impl Tenant<'_> {
                 .judge("A4", answer.is_err() || may_have_frozen, || {
                     format!("node {} answers {age:?} after the login", visit.node.0)
                 });
+        }
+        // Only on a calm network does an answer arrive when it is sent.
+        let scenario = &self.client.scenario;
+        if let Some((told, throttle_ms)) = visit.throttled.take()
+            && answer.is_ok()
+            && scenario.faults.is_empty()
+            && !scenario.world.network
+        {
+            let judge = &mut self.client.history.lock().judge;
+            judge_wait(throttle_ms, self.now().since(told), judge);
         }
         let decoded = decode_response::<R>(answer.ok()?.into(), version);
         Some(decoded.expect("a broker sends valid answers").1)
