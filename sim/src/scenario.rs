@@ -443,6 +443,8 @@ pub enum Operation {
     ChangeLogDir,
     /// Deletes most committed records of a partition, so that followers fall behind the log start.
     DeleteRecords,
+    /// Deletes a topic of its own and creates it again, when a broker has just registered.
+    RenewTopic,
     /// Raises all feature levels. The controller must refuse while a node is old.
     Upgrade,
 }

@@ -60,7 +60,7 @@ pub enum Cue {
     EmptyLog,
 }
 
-/// The files whose syncs make records durable.
+/// The files whose syncs are cues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FileKind {
@@ -70,6 +70,8 @@ pub enum FileKind {
     Claims,
     /// The journal of a log directory.
     Journal,
+    /// `meta.properties`, which a node syncs each second to probe its further log directories.
+    Probe,
 }
 
 impl FileKind {
@@ -78,6 +80,7 @@ impl FileKind {
     pub fn of(path: &str) -> Option<FileKind> {
         match path.rsplit('/').next()? {
             names::CLAIMS => Some(FileKind::Claims),
+            "meta.properties" => Some(FileKind::Probe),
             name if name.ends_with(".log") => Some(FileKind::Segment),
             name if name.starts_with(names::JOURNAL_PREFIX) => Some(FileKind::Journal),
             _ => None,

@@ -147,6 +147,7 @@ impl Display for Cue {
             Cue::Sync(FileKind::Segment) => f.write_str("a node's sync of a segment"),
             Cue::Sync(FileKind::Claims) => f.write_str("a node's sync of claims"),
             Cue::Sync(FileKind::Journal) => f.write_str("a node's sync of a journal"),
+            Cue::Sync(FileKind::Probe) => f.write_str("a probe of a log directory"),
             Cue::LogStart => f.write_str("a node's move of a log start"),
             Cue::EmptyLog => f.write_str("a node's opening of an empty log"),
         }

@@ -163,7 +163,7 @@ fn team(rng: &mut ChaCha8Rng, scenario: &Scenario) -> Team {
 }
 
 /// Adds a table in a compacted topic, and makes the brokers compact all the time.
-fn add_table(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+pub(super) fn add_table(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let configs = &mut scenario.cluster.configs;
     let mut set = |key: &str, value: u64| configs.insert(key.to_owned(), text(value));
     set("log.cleaner.backoff.ms", rng.magnitude(100, 1_000));

@@ -221,11 +221,11 @@ impl Watcher {
         {
             (self.recovery).claiming(world, &self.site.history, node, path.as_ref());
         }
-        if self.at_work.contains(&node)
-            && self.site.awaits_a_sync()
+        if self.site.awaits_a_sync()
             && let Some(path) = world.path_of(node, file)
             && !path.starts_with(METADATA_DIR)
             && let Some(kind) = FileKind::of(&path)
+            && (self.at_work.contains(&node) || kind == FileKind::Probe)
         {
             ambush::spring(world, &self.site, Cue::Sync(kind), node, None);
         }

@@ -49,7 +49,7 @@ pub async fn run(client: Client, spec: scenario::Admin, incarnation: u64) {
                 if !mine.is_empty() {
                     let topic = mine.swap_remove(dice.index(mine.len()));
                     if dice.coin() {
-                        mine.extend(renew(&client, &mut admin, topic).await);
+                        mine.extend(renew(&client, &mut admin, topic, async {}).await);
                     } else {
                         delete(&client, &mut admin, &topic).await;
                     }
@@ -171,9 +171,38 @@ async fn create(
     None
 }
 
-/// Deletes a topic and creates it again at once, while the old files are still being deleted. A producer
-/// knows the old topic. Each partition of the new one must accept its record, or this client never finishes.
-async fn renew(client: &Client, admin: &mut Admin<SimEnv>, topic: Topic) -> Option<Topic> {
+/// Makes a topic, and renews it each time that a broker registers and begins to open its logs.
+pub(super) async fn renew_at_starts(
+    client: &Client,
+    admin: &mut Admin<SimEnv>,
+    dice: &mut ChaCha8Rng,
+) {
+    let epochs = || {
+        let image = &client.history.lock().catalog.image;
+        image.brokers().map(|it| it.epoch).max()
+    };
+    let name = format!("renewed-{}", client.env.now_ns());
+    let mut next = create(client, admin, name, 3 + dice.index(4)).await;
+    while let Some(topic) = next.filter(|_| !client.history.is_draining()) {
+        let before = epochs();
+        let start = async {
+            while epochs() == before && !client.history.is_draining() {
+                client.sleep_ms(10).await;
+            }
+            client.pause(dice, 20).await;
+        };
+        next = renew(client, admin, topic, start).await;
+    }
+}
+
+/// After `moment`, deletes a topic and creates it again at once, while the old files are still being deleted. A
+/// producer knows the old topic. Each partition of the new one must accept its record, or this client never finishes.
+async fn renew(
+    client: &Client,
+    admin: &mut Admin<SimEnv>,
+    topic: Topic,
+    moment: impl Future<Output = ()>,
+) -> Option<Topic> {
     let options = ProducerOptions {
         idempotent: false,
         delivery_timeout: Duration::from_millis(client.patience_ms),
@@ -182,6 +211,7 @@ async fn renew(client: &Client, admin: &mut Admin<SimEnv>, topic: Topic) -> Opti
     };
     let producer = Producer::new(&client.env, client.options(), options).expect("valid options");
     write(client, &producer, &topic, 0).await;
+    moment.await;
     if !delete(client, admin, &topic).await {
         return None;
     }

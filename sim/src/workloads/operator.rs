@@ -40,6 +40,11 @@ pub async fn run(client: Client, spec: scenario::Operator) {
             Operation::PingPong => ("leadership-passed-around", operator.ping_pong().await),
             Operation::ChangeLogDir => ("log-dir-changed", operator.change_log_dir().await),
             Operation::DeleteRecords => ("log-start-moved", operator.delete_records().await),
+            Operation::RenewTopic => {
+                super::admin::renew_at_starts(&client, &mut operator.admin, &mut operator.dice)
+                    .await;
+                ("topic-renewed-at-a-start", Ok(()))
+            }
             Operation::Upgrade => ("upgraded", operator.upgrade().await),
             Operation::Drain => ("drained", operator.drain().await),
             Operation::ChangeVoters => ("voters-changed", operator.change_voters_twice().await),
