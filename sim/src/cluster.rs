@@ -54,8 +54,8 @@ pub(crate) fn has_one_full_disk(scenario: &Scenario) -> bool {
 
 pub(crate) fn redundancy(scenario: &Scenario) -> Redundancy {
     let cluster = &scenario.cluster;
-    let removes_voters =
-        (scenario.operator.iter()).any(|it| it.operations.contains(&Operation::ChangeVoters));
+    let removes_voters = (scenario.operator.iter().flat_map(|it| &it.operations))
+        .any(|it| matches!(it, Operation::ChangeVoters | Operation::ShrinkQuorum));
     // A voter with a new disk is removed before it is added again.
     let replaces_a_voter =
         scenario.world.damage || scenario.plans(|fault| matches!(fault, Fault::ReplaceDisk { .. }));

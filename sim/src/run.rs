@@ -197,7 +197,9 @@ fn build(world: &mut World, scenario: &Scenario, history: &History) -> Result<Si
             env::Seen::LogOpened { partition, .. } => state.offline.remove(&partition),
             _ => None,
         };
-        if state.disk_in == DiskIn::Empty {
+        if history.lock().judge.is_suspended {
+            Ok(())
+        } else if state.disk_in == DiskIn::Empty {
             history.seen_on_an_empty_disk(event)
         } else {
             history.seen(event)
@@ -246,6 +248,10 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     if site.servers.len() > 1 {
         files::compare(world, &site);
         files::compare_tables(world, &site, scenario);
+    }
+    if scenario.ending == Ending::FoundedAgain {
+        verdict(history)?;
+        faults::found_again(world, &site, &scenario.cluster)?;
     }
     verdict(history)
 }
@@ -306,7 +312,7 @@ fn end(world: &mut World, scenario: &Scenario, site: &Site) -> Result<(), Failur
     }
     for server in site.servers.iter() {
         match scenario.ending {
-            Ending::Nothing | Ending::AllDisksButOne => {}
+            Ending::Nothing | Ending::AllDisksButOne | Ending::FoundedAgain => {}
             Ending::CleanRestart => site.stop_cleanly(world, server, 5_000, 10),
             Ending::Kill => site.crash(world, server, false, 10),
             Ending::PowerLoss => site.crash(world, server, true, 10),

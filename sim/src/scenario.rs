@@ -85,6 +85,8 @@ pub enum Ending {
     PowerLoss,
     /// All brokers but one get an empty disk, except those that are voters.
     AllDisksButOne,
+    /// Nothing. After the reading, all voters get an empty disk, and found the cluster again.
+    FoundedAgain,
 }
 
 /// The cluster.
@@ -437,6 +439,8 @@ pub enum Operation {
     Drain,
     /// Removes a voter, or adds it again.
     ChangeVoters,
+    /// Removes the voter with the shortest log, but never the first founder.
+    ShrinkQuorum,
     /// Changes `min.insync.replicas` or a throttle.
     ChangeSettings,
     /// Moves a replica to the other log directory of its broker.

@@ -12,7 +12,7 @@ use super::{Fault, Planned, Target, apply};
 use crate::recording::{What, note};
 use crate::scenario::node_id;
 
-/// A fault that waits for a cue.
+/// A fault that waits for a cue. Only the nodes in [`Planned::on`] give the cue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ambush {
@@ -27,7 +27,7 @@ pub struct Ambush {
     pub delay_ms: u64,
     /// Whom the fault hits.
     pub victim: Victim,
-    /// The fault. It never damages or destroys durable data.
+    /// The fault. Only the fragile node may lose durable data by it.
     pub fault: Option<Box<Fault>>,
 }
 
@@ -98,12 +98,17 @@ pub enum Victim {
     Receiver,
     /// The other nodes that have a replica outside its ISR.
     Laggards,
+    /// The leader of the quorum.
+    Controller,
+    /// All nodes.
+    All,
 }
 
 /// Starts the faults that wait for this cue of `actor`.
 pub fn spring(world: &mut World, site: &Site, cue: Cue, actor: NodeId, route: Option<Route>) {
     let id = |machine: NodeId| node_id(machine.index()).0;
-    for ambush in site.take_ambushes(cue) {
+    let ids = |target: &Target| site.resolve(target).iter().map(|it| it.id.0).collect();
+    for ambush in site.take_ambushes(cue, actor) {
         site.history.exercised("ambush");
         if let Some(route) = route {
             world.hold(route, ambush.hold_ms * 1_000_000);
@@ -123,6 +128,8 @@ pub fn spring(world: &mut World, site: &Site, cue: Cue, actor: NodeId, route: Op
         let on = Target::Nodes(match ambush.victim {
             Victim::Actor => vec![id(actor)],
             Victim::Receiver => vec![id(route.map_or(actor, |it| it.to))],
+            Victim::Controller => ids(&Target::Controller),
+            Victim::All => ids(&Target::All),
             Victim::Laggards => {
                 let inner = site.history.lock();
                 let all = inner

@@ -78,7 +78,7 @@ pub fn apply(world: &mut World, site: &Site, planned: &Planned) {
             let links = links::between(&hit, &others, Direction::Out);
             links::cut_until_replaced(world, site, links, links::leader_changes(site));
         }
-        Fault::Ambush(ref ambush) => return site.lay_ambush(ambush.clone()),
+        Fault::Ambush(ref ambush) => return site.lay_ambush(ambush.clone(), &hit),
         Fault::RollingRestart { down_ms } => roll(world, site, hit, down_ms),
         _ => {
             for server in &hit {

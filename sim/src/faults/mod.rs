@@ -4,6 +4,7 @@ pub mod ambush;
 mod apply;
 mod disks;
 mod files;
+mod founding;
 mod links;
 pub mod process;
 pub mod supervisor;
@@ -11,6 +12,7 @@ mod words;
 
 pub use apply::apply;
 pub use disks::{Spares, prepare_disks};
+pub use founding::found_again;
 
 use serde::{Deserialize, Serialize};
 

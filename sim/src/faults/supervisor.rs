@@ -27,7 +27,8 @@ struct Plan {
     /// Machines that stay down until this time.
     down_until: BTreeMap<NodeId, u64>,
     is_healing: bool,
-    ambushes: Vec<Ambush>,
+    /// Each with the machines that can give its cue.
+    ambushes: Vec<(Ambush, Vec<NodeId>)>,
 }
 
 /// The machines of a run.
@@ -120,29 +121,32 @@ impl Site {
         });
     }
 
-    /// The ambush waits for its cue until the faults end.
-    pub fn lay_ambush(&self, ambush: Ambush) {
-        self.plan().ambushes.push(ambush);
+    /// The ambush waits for a cue of one of the `actors`, until the faults end.
+    pub fn lay_ambush(&self, ambush: Ambush, actors: &[Server]) {
+        let machines = actors.iter().map(|it| it.machine).collect();
+        self.plan().ambushes.push((ambush, machines));
     }
 
     /// Whether an ambush waits for a sync.
     #[must_use]
     pub fn awaits_a_sync(&self) -> bool {
-        (self.plan().ambushes.iter()).any(|it| matches!(it.cue, Cue::Sync(_)))
+        (self.plan().ambushes.iter()).any(|(it, _)| matches!(it.cue, Cue::Sync(_)))
     }
 
     /// Removes and returns the ambushes that this cue starts.
     #[must_use]
-    pub fn take_ambushes(&self, cue: Cue) -> Vec<Ambush> {
+    pub fn take_ambushes(&self, cue: Cue, actor: NodeId) -> Vec<Ambush> {
         let mut is_used_up = false;
-        let is_due = |it: &mut Ambush| {
-            let counts = it.cue == cue && !is_used_up;
+        let is_due = |(it, actors): &mut (Ambush, Vec<NodeId>)| {
+            let counts = it.cue == cue && actors.contains(&actor) && !is_used_up;
             is_used_up |= counts && matches!(cue, Cue::Sync(_));
             let is_due = counts && it.skip == 0;
             it.skip = it.skip.saturating_sub(u32::from(counts));
             is_due
         };
-        self.plan().ambushes.extract_if(.., is_due).collect()
+        let mut plan = self.plan();
+        let due = plan.ambushes.extract_if(.., is_due);
+        due.map(|(it, _)| it).collect()
     }
 
     /// Keeps a machine down for `ms`.

@@ -11,7 +11,8 @@ impl Display for Planned {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{:>8.3}s  ", self.at_ms as f64 / 1e3)?;
         match &self.fault {
-            Fault::Ambush(ambush) => write!(f, "{ambush}"),
+            Fault::Ambush(ambush) if self.on == Target::All => write!(f, "{ambush}"),
+            Fault::Ambush(ambush) => write!(f, "only for {}: {ambush}", self.on),
             fault @ (Fault::KillClient { .. } | Fault::PauseClient { .. }) => {
                 write!(f, "a client {fault}")
             }
@@ -122,6 +123,8 @@ impl Display for Ambush {
             Victim::Receiver if is_message => "the receiver",
             Victim::Actor | Victim::Receiver => "that node",
             Victim::Laggards => "each node outside an ISR",
+            Victim::Controller => "the controller",
+            Victim::All => "each node",
         };
         let Some(fault) = &self.fault else {
             return Ok(());

@@ -1,5 +1,6 @@
 //! The state of all checks. Clients and nodes report events here, and each is checked at once.
 
+mod min_isr;
 mod nodes;
 mod readers;
 pub mod steps;

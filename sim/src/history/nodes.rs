@@ -519,6 +519,7 @@ impl History {
             let before = inner.catalog.image.clone();
             inner.catalog.commit(batch, may_pass_over, &mut inner.judge);
             inner.check_unclean_elections(&before);
+            inner.check_candidates(&before);
             inner.judge_decisions(&before);
         }
     }

@@ -80,6 +80,7 @@ impl StepObserver for Steps {
         effects: &[partition::Effect],
     ) {
         let at = replica.partition();
+        self.history.lock().check_refusals(replica, effects);
         self.judge(at, |it, environment| {
             (it.partitions.entry(at).or_default()).stepped(replica, input, effects, environment)
         });
@@ -133,7 +134,7 @@ impl Inner {
         has_own_disk: bool,
         step: impl FnOnce(&mut Specifications, Environment<'_>) -> Result<(), Refusal>,
     ) {
-        if self.judge.violation.is_some() {
+        if self.judge.violation.is_some() || self.judge.is_suspended {
             return;
         }
         let cluster = usize::from(!has_own_disk);

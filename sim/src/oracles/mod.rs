@@ -73,13 +73,15 @@ pub struct Judge {
     pub evaluations: BTreeMap<&'static str, u64>,
     /// The first violation.
     pub violation: Option<Violation>,
+    /// While it is set, nothing is checked.
+    pub is_suspended: bool,
 }
 
 impl Judge {
     /// Checks an invariant. `detail` is called only if it is broken.
     pub fn check(&mut self, invariant: &'static str, holds: bool, detail: impl FnOnce() -> String) {
         *self.evaluations.entry(invariant).or_default() += 1;
-        if !holds && self.violation.is_none() {
+        if !holds && self.violation.is_none() && !self.is_suspended {
             let detail = detail();
             crate::recording::note_violation();
             self.violation = Some(Violation { invariant, detail });

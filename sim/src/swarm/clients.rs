@@ -136,6 +136,12 @@ fn fit_to_cluster(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     if scenario.cluster.second_log_dir && rng.coin() {
         operations.push(Operation::ChangeLogDir);
     }
+    if scenario.cluster.replicas() == 1 && !loses_a_disk && scenario.seed.is_multiple_of(2) {
+        // A partition with fewer replicas than its minimum gets more.
+        let configs = &mut scenario.topics[scenario.producers[0].topic].configs;
+        configs.insert("min.insync.replicas".to_owned(), text(2));
+        operations.push(Operation::Reassign);
+    }
     operations.extend(scenario.cluster.begins_old.then_some(Operation::Upgrade));
     scenario.operator = (!operations.is_empty()).then(|| Operator {
         operations,

@@ -173,6 +173,8 @@ fn draw_at_random(seed: u64, given: Given) -> Scenario {
         .any(|it| it.role == Role::Broker);
     if has_plain_brokers && !damage && rng.chance(200_000) {
         scenario.ending = Ending::AllDisksButOne;
+    } else if has_plain_brokers && !damage && stream("founding").chance(150_000) {
+        scenario.ending = Ending::FoundedAgain;
     }
     if !has_pipeline && !has_queue {
         storage::add(&mut stream("storage"), &mut scenario);

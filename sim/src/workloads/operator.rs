@@ -12,7 +12,7 @@ use protocol::add_raft_voter_request::Listener;
 use protocol::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use protocol::{AddRaftVoterRequest, AlterReplicaLogDirsRequest, RemoveRaftVoterRequest};
-use types::BrokerId;
+use types::{BrokerId, Uuid};
 use world::SimEnv;
 use world::seed::Draw;
 
@@ -48,6 +48,7 @@ pub async fn run(client: Client, spec: scenario::Operator) {
             Operation::Upgrade => ("upgraded", operator.upgrade().await),
             Operation::Drain => ("drained", operator.drain().await),
             Operation::ChangeVoters => ("voters-changed", operator.change_voters_twice().await),
+            Operation::ShrinkQuorum => ("quorum-shrunk", operator.shrink_quorum().await),
             Operation::ChangeSettings => (
                 "replication-setting-changed",
                 operator.change_settings().await,
@@ -250,20 +251,12 @@ impl Operator {
         let (voter_id, voter_directory_id) = (chosen.replica_id, chosen.replica_directory_id);
         let is_voter = quorum.voters.contains(chosen);
         tracing::info!(voter_id, is_voter, "changing the voters");
+        if is_voter {
+            return self.remove_voter(voter_id, voter_directory_id).await;
+        }
         let (name, port) = quorum_listener(cluster);
         let nodes = self.admin.cluster();
         let deadline = nodes.deadline();
-        if is_voter {
-            let build = |_| RemoveRaftVoterRequest {
-                cluster_id: Some(CLUSTER.into()),
-                voter_id,
-                voter_directory_id,
-            };
-            let answer = nodes
-                .call_any(Repeat::WhenNotDone, deadline, build, |_| Ok(()))
-                .await?;
-            return Error::check(answer.error_code, answer.error_message.as_deref());
-        }
         let build = |_| AddRaftVoterRequest {
             cluster_id: Some(CLUSTER.into()),
             timeout_ms: 1_000,
@@ -276,6 +269,35 @@ impl Operator {
             }],
             ..AddRaftVoterRequest::default()
         };
+        let answer = nodes
+            .call_any(Repeat::WhenNotDone, deadline, build, |_| Ok(()))
+            .await?;
+        Error::check(answer.error_code, answer.error_message.as_deref())
+    }
+
+    async fn shrink_quorum(&mut self) -> Result<()> {
+        let scenario = self.client.scenario.clone();
+        // The faults begin when the topics exist.
+        self.client.topic(&scenario.topics[0].name).await;
+        self.client.sleep_ms(100).await;
+        let first = scenario.cluster.founders()[0];
+        let quorum = self.admin.describe_quorum().await?;
+        let voter = (quorum.voters.iter())
+            .filter(|it| it.replica_id != first.0)
+            .min_by_key(|it| it.log_end_offset)
+            .ok_or(Error::server(types::ErrorCode::VOTER_NOT_FOUND))?;
+        self.remove_voter(voter.replica_id, voter.replica_directory_id)
+            .await
+    }
+
+    async fn remove_voter(&mut self, voter_id: i32, voter_directory_id: Uuid) -> Result<()> {
+        let build = |_| RemoveRaftVoterRequest {
+            cluster_id: Some(CLUSTER.into()),
+            voter_id,
+            voter_directory_id,
+        };
+        let nodes = self.admin.cluster();
+        let deadline = nodes.deadline();
         let answer = nodes
             .call_any(Repeat::WhenNotDone, deadline, build, |_| Ok(()))
             .await?;

@@ -566,9 +566,9 @@ impl Register {
         let mut cut =
             (copy.batches.iter().rev()).take_while(|(_, batch)| batch.next > to.max(copy.start));
         let committed = cut.find(|(base, batch)| self.committed.get(base) == Some(batch));
-        let is_in_sync =
-            (self.members).is_some_and(|members| members.isr.iter().any(|it| it == node));
-        let repairs = (terms.is_damaged || terms.io_may_fail) && !is_in_sync;
+        let is_candidate = (self.members)
+            .is_some_and(|it| it.isr.iter().chain(it.elr.iter()).any(|id| id == node));
+        let repairs = (terms.is_damaged || terms.io_may_fail) && !is_candidate;
         judge.check(self.id("R14", "K8"), committed.is_none() || repairs, || {
             format!(
                 "{} is cut to {to}, and loses the committed {committed:?}",

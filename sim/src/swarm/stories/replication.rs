@@ -1,11 +1,18 @@
 //! Stories about leaders, followers and the controller.
 
+use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::{Story, calm_down, is_plain};
-use crate::faults::{Fault, Planned, Target};
-use crate::scenario::{Operation, Operator, Role, Scenario};
+use crate::faults::ambush::{Ambush, Cue, Victim};
+use crate::faults::{AfterSync, Direction, Fault, Planned, Target};
+use crate::scenario::{Operation, Operator, Role, Scenario, Sending};
 use crate::swarm::text;
+
+/// The numbers of two clients after [`write_one_partition`].
+const PRODUCER: usize = 0;
+const OPERATOR: usize = 2;
+const SESSION: &str = "broker.session.timeout.ms";
 
 pub(super) const STORIES: &[Story] = &[
     Story {
@@ -26,40 +33,86 @@ pub(super) const STORIES: &[Story] = &[
         suits: |it| is_plain(it) && it.cluster.replicas() > it.cluster.min_isr(),
         tell: fill_one_disk,
     },
+    Story {
+        name: "come-back",
+        about: "a broker returns with less than it had, while old requests are under way",
+        nodes: 3,
+        suits: is_plain,
+        tell: come_back,
+    },
+    Story {
+        name: "damaged-replica",
+        about: "a replica with short epochs is damaged, and may have to lead",
+        nodes: 3,
+        suits: is_plain,
+        tell: damage_a_replica,
+    },
+    Story {
+        name: "deposed-leader",
+        about: "a leader is cut off at an append, and later leads again",
+        nodes: 3,
+        suits: is_plain,
+        tell: depose_a_leader,
+    },
+    Story {
+        name: "stale-leader",
+        about: "a replaced leader still answers the members of a group",
+        nodes: 3,
+        suits: |it| {
+            !it.world.damage
+                && it.tenants.is_none()
+                && (it.pipeline.as_ref().and_then(|it| it.group.as_ref()))
+                    .is_some_and(|it| it.copies)
+        },
+        tell: keep_a_stale_leader,
+    },
+    Story {
+        name: "hard-elections",
+        about: "voters fail during the founding, or while one truncates its log",
+        nodes: 3,
+        suits: is_plain,
+        tell: disturb_elections,
+    },
+    Story {
+        name: "shrinking-quorum",
+        about: "the voters are removed while one is away, and the others restart",
+        nodes: 3,
+        suits: is_plain,
+        tell: shrink_the_quorum,
+    },
+    Story {
+        name: "damaged-metadata",
+        about: "a single node's metadata log has short epochs, and loses sectors",
+        nodes: 1,
+        suits: is_plain,
+        tell: damage_metadata,
+    },
 ];
 
 /// The topics allow unclean elections, and most of the time only one broker runs. So offsets are lost
 /// and used again, while records are deleted.
 fn take_turns(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     calm_down(scenario);
-    let cluster = &mut scenario.cluster;
     // The voter must stay, and a broker that always runs would prevent every unclean election.
-    cluster.nodes[0].role = Role::Controller;
-    cluster.controller_listener = true;
-    let brokers = cluster.brokers();
-    let replicas = text(brokers.len().min(3));
-    for (key, value) in [
-        ("default.replication.factor", &replicas),
-        ("offsets.topic.replication.factor", &replicas),
-        ("transaction.state.log.replication.factor", &replicas),
-        ("min.insync.replicas", &text(1)),
-        ("transaction.state.log.min.isr", &text(1)),
-    ] {
-        cluster.configs.insert(key.to_owned(), value.clone());
-    }
+    set_roles(scenario, Role::Controller, Role::Broker);
+    set_replicas(scenario, 3, 1);
     for topic in &mut scenario.topics {
         let key = "unclean.leader.election.enable".to_owned();
         topic.configs.insert(key, text(true));
     }
-    scenario.operator = Some(Operator {
-        operations: vec![Operation::DeleteRecords],
-        pause_ms_max: rng.magnitude(200, 3_000),
-    });
+    if rng.coin() {
+        return delete_alone(rng, scenario);
+    }
+    operate(
+        scenario,
+        Operation::DeleteRecords,
+        rng.magnitude(200, 3_000),
+    );
     scenario.storm_ms = rng.between(5_000, 9_000);
     for producer in &mut scenario.producers {
         producer.pause_ms_max = 2 * scenario.storm_ms / u64::from(producer.records);
     }
-    for id in brokers {
+    for id in scenario.cluster.brokers() {
         let mut at_ms = rng.below(1_500);
         while at_ms < scenario.storm_ms {
             let down_ms = rng.between(500, 3_000);
@@ -71,6 +124,42 @@ fn take_turns(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             at_ms += down_ms + rng.between(300, 2_000);
         }
     }
+}
+
+/// One broker takes and deletes records by itself. Then the others use these offsets again, and delete nothing.
+fn delete_alone(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_one_partition(scenario, 7_000, 200);
+    operate(scenario, Operation::DeleteRecords, rng.magnitude(20, 200));
+    let (turn_ms, ms) = (rng.between(1_000, 2_000), rng.magnitude(100, 700));
+    plan(
+        scenario,
+        0,
+        Target::Nodes(vec![3, 4]),
+        Fault::Kill { down_ms: turn_ms },
+    );
+    plan(
+        scenario,
+        turn_ms - ms,
+        Target::All,
+        Fault::PauseClient {
+            client: PRODUCER,
+            ms,
+        },
+    );
+    let (client, down_ms) = (OPERATOR, scenario.storm_ms);
+    plan(
+        scenario,
+        turn_ms,
+        Target::All,
+        Fault::KillClient { client, down_ms },
+    );
+    let down_ms = rng.between(2_000, 5_000);
+    plan(
+        scenario,
+        turn_ms,
+        Target::Nodes(vec![2]),
+        Fault::Kill { down_ms },
+    );
 }
 
 /// One disk is full for the whole time, and the other replicas must take the records.
@@ -88,4 +177,352 @@ fn fill_one_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             bytes_left: rng.magnitude(1, 10_000) - 1,
         },
     });
+}
+
+/// The fragile broker fails in rounds. The other one keeps its disk, so nothing may be lost.
+fn come_back(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let other = pair_of_brokers(rng, scenario, 2);
+    let session_ms = setting(scenario, SESSION);
+    let round_ms = 2 * session_ms + 1_000;
+    write_one_partition(scenario, 2 * round_ms, 200);
+    let first = rng.below(3);
+    for round in 0..2 {
+        let (at_ms, down_ms) = (500 + round * round_ms, rng.magnitude(1, 200));
+        match (first + round) % 3 {
+            // It restarts while the leader asks to take it into the ISR.
+            0 => {
+                plan(
+                    scenario,
+                    at_ms,
+                    Target::Fragile,
+                    Fault::Kill {
+                        down_ms: rng.between(200, 1_000),
+                    },
+                );
+                let cue = Cue::Request(ApiKey::ALTER_PARTITION.0);
+                let late = Ambush {
+                    hold_ms: rng.between(300, 2_000),
+                    ..ambush(cue, Victim::Laggards, Fault::Kill { down_ms })
+                };
+                plan(scenario, at_ms, Target::All, Fault::Ambush(late));
+            }
+            // Its last heartbeat arrives when it has a new disk.
+            1 => {
+                let cue = Cue::Request(ApiKey::BROKER_HEARTBEAT.0);
+                let late = Ambush {
+                    hold_ms: rng.between(session_ms / 2, session_ms),
+                    ..ambush(cue, Victim::Actor, Fault::ReplaceDisk { down_ms })
+                };
+                plan(scenario, at_ms, Target::Fragile, Fault::Ambush(late));
+            }
+            // It resigns, and returns without its log while the leader is away.
+            _ => {
+                let fault = Fault::FailSync {
+                    after: AfterSync::Dirty,
+                };
+                plan(scenario, at_ms, Target::Fragile, fault);
+                let at_ms = at_ms + rng.between(300, 1_000);
+                plan(
+                    scenario,
+                    at_ms,
+                    other.clone(),
+                    stop(rng.between(500, 2_000)),
+                );
+                let fault = Fault::LoseLog { down_ms, log: 0 };
+                plan(scenario, at_ms + rng.below(400), Target::Fragile, fault);
+            }
+        }
+    }
+}
+
+/// Most epochs have one batch, so damage can hide a whole epoch. Often the other replica is away then.
+fn damage_a_replica(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let other = pair_of_brokers(rng, scenario, 2);
+    allow_damage(scenario);
+    write_one_partition(scenario, 4_000, rng.magnitude(200, 800));
+    operate(scenario, Operation::PingPong, rng.magnitude(100, 500));
+    let at_ms = rng.between(1_000, 2_000);
+    if rng.chance(650_000) {
+        plan(scenario, at_ms, other, stop(rng.between(700, 1_500)));
+    }
+    let fault = Fault::DamagedEnd {
+        power: rng.coin(),
+        down_ms: rng.magnitude(1, 300),
+        log: 0,
+        back: rng.magnitude(1, 300),
+    };
+    plan(scenario, at_ms + rng.below(300), Target::Fragile, fault);
+}
+
+/// The leader's last batches reach no follower. Either their producer is cut off until the leader is back,
+/// or it sends them to the next leader, which soon deletes them.
+fn depose_a_leader(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    pair_of_brokers(rng, scenario, 1);
+    set(scenario, "leader.imbalance.check.interval.seconds", 1);
+    let ms = setting(scenario, SESSION) + rng.between(200, 800);
+    let mut faults = vec![(Victim::Actor, 0, isolate(ms))];
+    let (at_ms, skip) = if rng.coin() {
+        write_one_partition(scenario, ms + 4_000, 200);
+        let producer = &mut scenario.producers[PRODUCER];
+        (producer.sending, producer.linger_ms) = (Sending::Fleeting, rng.between(1, 20));
+        let fault = Fault::Partition {
+            client: PRODUCER,
+            ms: ms + rng.between(1_000, 2_500),
+            to_broker: true,
+            from_broker: rng.coin(),
+        };
+        faults.push((Victim::All, 0, fault));
+        (rng.below(1_000), 0)
+    } else {
+        write_one_partition(scenario, ms + 4_000, 500);
+        let (producer, records) = (&mut scenario.producers[PRODUCER], 1 + rng.below(4) as u32);
+        (producer.sending, producer.records) = (Sending::Idempotent, records);
+        scenario.warm_up_ms = 0;
+        // The batches stay in the files, where the checks compare them.
+        scenario.topics[0].configs.remove("segment.ms");
+        operate(scenario, Operation::DeleteRecords, rng.magnitude(20, 200));
+        let down_ms = ms + rng.between(500, 2_000);
+        faults.push((Victim::Actor, rng.between(20, 100), Fault::Kill { down_ms }));
+        // It is the last record, and two replicas append each one before it.
+        (0, 2 * (records - 1))
+    };
+    for (victim, delay_ms, fault) in faults {
+        let ambush = Ambush {
+            skip,
+            delay_ms,
+            ..ambush(Cue::Append, victim, fault)
+        };
+        plan(scenario, at_ms, Target::All, Fault::Ambush(ambush));
+    }
+}
+
+/// A broker is cut off from the other nodes for long. Clients still get its old metadata and its old logs.
+fn keep_a_stale_leader(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    calm_down(scenario);
+    set_roles(scenario, Role::Combined, Role::Combined);
+    set_replicas(scenario, 3, 1 + rng.below(2));
+    set(scenario, SESSION, 1_000);
+    set(scenario, "broker.heartbeat.interval.ms", 250);
+    scenario.storm_ms = 9_000;
+    if let Some(pipeline) = &mut scenario.pipeline {
+        (pipeline.partitions, pipeline.straggler) = (3, false);
+        if let Some(members) = &mut pipeline.group {
+            members.churn_ppm = rng.between(150_000, 400_000) as u32;
+        }
+    }
+    let on = Target::Nodes(vec![1 + rng.below(3) as i32]);
+    plan(
+        scenario,
+        rng.between(500, 1_500),
+        on,
+        isolate(scenario.storm_ms),
+    );
+}
+
+/// Either the first founder is damaged before the founding is committed, or a deposed controller must vote
+/// while it truncates its log.
+fn disturb_elections(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    calm_down(scenario);
+    set_roles(scenario, Role::Combined, Role::Combined);
+    set_replicas(scenario, 3, 2);
+    if rng.chance(300_000) {
+        allow_damage(scenario);
+        write_one_partition(scenario, 2_000, 500);
+        (scenario.warm_up_ms, scenario.cluster.fragile) = (0, 0);
+        let vote = ApiKey::VOTE.0;
+        let (cue, ending) = [
+            (Cue::Request(vote), "quorum-state"),
+            (Cue::VotersChange, ".log"),
+        ][rng.index(2)];
+        let fault = Fault::DamagedFile {
+            ending: text(ending),
+            unreadable: rng.coin(),
+            down_ms: rng.magnitude(1, 500),
+        };
+        let ambush = Ambush {
+            hold_ms: rng.below(3_000),
+            ..ambush(cue, Victim::Actor, fault)
+        };
+        return plan(scenario, 0, Target::Fragile, Fault::Ambush(ambush));
+    }
+    let ms = 4 * setting(scenario, "controller.quorum.election.timeout.ms");
+    let round_ms = ms + 2_000;
+    write_one_partition(scenario, 2 * round_ms, 2_000);
+    operate(scenario, Operation::ChangeSettings, 600);
+    for at_ms in [0, round_ms] {
+        let slow = Fault::SlowDisk {
+            factor: rng.magnitude(10, 100),
+            ms: 1_000,
+        };
+        let kill = Fault::Kill {
+            down_ms: rng.magnitude(1, 500),
+        };
+        for ambush in [
+            ambush(Cue::MetadataAppend, Victim::Actor, isolate(ms)),
+            ambush(Cue::Truncation, Victim::Actor, slow),
+            Ambush {
+                delay_ms: rng.magnitude(1, 100),
+                ..ambush(Cue::Truncation, Victim::Controller, kill)
+            },
+        ] {
+            plan(scenario, at_ms, Target::Controller, Fault::Ambush(ambush));
+        }
+    }
+}
+
+/// A voter misses a change of the leader, and the removal of all voters but the first.
+fn shrink_the_quorum(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    calm_down(scenario);
+    set_roles(scenario, Role::Combined, Role::Combined);
+    set_replicas(scenario, 3, 1 + rng.below(2));
+    write_one_partition(scenario, 7_000, 1_000);
+    operate(scenario, Operation::ShrinkQuorum, 300);
+    plan(scenario, 0, Target::Controller, stop(rng.between(300, 700)));
+    let (at_ms, restart_ms) = (rng.between(1_000, 2_000), rng.between(4_500, 5_500));
+    let (client, down_ms) = (OPERATOR, at_ms + 300);
+    plan(
+        scenario,
+        0,
+        Target::All,
+        Fault::KillClient { client, down_ms },
+    );
+    // The second node is the most likely successor of the first.
+    let (away, other) = [(3, 2), (3, 2), (3, 2), (2, 3)][rng.index(4)];
+    let fault = Fault::Pause {
+        ms: restart_ms - at_ms + rng.between(100, 1_000),
+        clock_goes_on: false,
+    };
+    plan(scenario, at_ms, Target::Nodes(vec![away]), fault);
+    for (id, down_ms) in [(1, rng.magnitude(1, 300)), (other, rng.between(100, 2_000))] {
+        plan(
+            scenario,
+            restart_ms,
+            Target::Nodes(vec![id]),
+            Fault::Kill { down_ms },
+        );
+    }
+}
+
+/// Each start begins an epoch of a few records, and snapshots are frequent.
+fn damage_metadata(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    calm_down(scenario);
+    allow_damage(scenario);
+    write_one_partition(scenario, 2_000, 200);
+    set(
+        scenario,
+        "metadata.log.max.record.bytes.between.snapshots",
+        rng.magnitude(200, 1_500),
+    );
+    let mut at_ms = 0;
+    for _ in 0..rng.between(1, 4) {
+        at_ms += rng.between(100, 400);
+        plan(scenario, at_ms, Target::All, Fault::Kill { down_ms: 1 });
+    }
+    at_ms += rng.between(50, 300);
+    for _ in 0..rng.between(1, 4) {
+        let fault = Fault::DamagedFile {
+            ending: format!(
+                "__cluster_metadata-0/{}",
+                storage::names::segment_file(0, "log")
+            ),
+            unreadable: true,
+            down_ms: 10,
+        };
+        plan(scenario, at_ms, Target::All, fault);
+    }
+}
+
+/// A controller, and two brokers that have all replicas. Returns the broker that is not fragile.
+fn pair_of_brokers(rng: &mut ChaCha8Rng, scenario: &mut Scenario, min_isr: u64) -> Target {
+    calm_down(scenario);
+    set_roles(scenario, Role::Controller, Role::Broker);
+    set_replicas(scenario, 2, min_isr);
+    let (fragile, other) = [(1, 3), (2, 2)][rng.index(2)];
+    (scenario.cluster.fragile, scenario.cluster.second_log_dir) = (fragile, false);
+    Target::Nodes(vec![other])
+}
+
+/// The only load is one producer that writes to one partition with syncs, until the faults end.
+fn write_one_partition(scenario: &mut Scenario, storm_ms: u64, pause_ms_max: u64) {
+    scenario.storm_ms = storm_ms;
+    scenario.consumers.clear();
+    scenario.groups.clear();
+    scenario.teams.clear();
+    scenario.tables.clear();
+    scenario.hostiles.clear();
+    scenario.topics.truncate(1);
+    scenario.producers.truncate(1);
+    let (topic, producer) = (&mut scenario.topics[0], &mut scenario.producers[0]);
+    (topic.partitions, topic.synced) = (1, true);
+    topic.configs.remove("retention.bytes");
+    (producer.topic, producer.records) = (0, 1_000);
+    producer.pause_ms_max = pause_ms_max;
+    producer.value_bytes_max = producer.value_bytes_max.min(300);
+}
+
+fn set_roles(scenario: &mut Scenario, first: Role, others: Role) {
+    let cluster = &mut scenario.cluster;
+    cluster.nodes.iter_mut().for_each(|it| it.role = others);
+    cluster.nodes[0].role = first;
+    cluster.controller_listener |= first == Role::Controller;
+}
+
+fn set_replicas(scenario: &mut Scenario, replicas: u64, min_isr: u64) {
+    for prefix in ["default", "offsets.topic", "transaction.state.log"] {
+        set(scenario, &format!("{prefix}.replication.factor"), replicas);
+    }
+    set(scenario, "min.insync.replicas", min_isr);
+    set(scenario, "transaction.state.log.min.isr", min_isr);
+    for topic in &mut scenario.topics {
+        topic.configs.remove("min.insync.replicas");
+    }
+}
+
+fn set(scenario: &mut Scenario, key: &str, value: u64) {
+    scenario.cluster.configs.insert(text(key), text(value));
+}
+
+fn setting(scenario: &Scenario, key: &str) -> u64 {
+    scenario.cluster.number(key).expect("each cluster sets it") as u64
+}
+
+fn allow_damage(scenario: &mut Scenario) {
+    (scenario.world.damage, scenario.drain_ms) = (true, 8_000);
+}
+
+fn operate(scenario: &mut Scenario, operation: Operation, pause_ms_max: u64) {
+    scenario.operator = Some(Operator {
+        operations: vec![operation],
+        pause_ms_max,
+    });
+}
+
+fn plan(scenario: &mut Scenario, at_ms: u64, on: Target, fault: Fault) {
+    scenario.faults.push(Planned { at_ms, on, fault });
+}
+
+fn ambush(cue: Cue, victim: Victim, fault: Fault) -> Ambush {
+    Ambush {
+        cue,
+        skip: 0,
+        hold_ms: 0,
+        delay_ms: 0,
+        victim,
+        fault: Some(Box::new(fault)),
+    }
+}
+
+fn stop(down_ms: u64) -> Fault {
+    Fault::CleanRestart {
+        down_ms,
+        patience_ms: 1_000,
+    }
+}
+
+fn isolate(ms: u64) -> Fault {
+    Fault::Isolate {
+        ms,
+        direction: Direction::Both,
+        from_clients: false,
+    }
 }
