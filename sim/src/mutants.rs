@@ -333,7 +333,7 @@ pub const MUTANTS: &[Mutant] = &[
         "a sole replica stays lost when its directory is back"),
     bug("OWN-7a62e", "client", &["T17"], "",
         "a replaced leader makes a consumer reset its committed offset"),
-    bug("OWN-854", "storage", &["V1"], "storage",
+    bug("OWN-854", "storage, broker", &["V1"], "storage",
         "a truncation of the metadata log deletes a vote that is being written"),
     bug("OWN-replay", "storage", &["P3"], "storage",
         "the replay of producers skips damage and reports nothing"),

@@ -36,6 +36,7 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("GRP-18", Unmasked("the next leader epoch drops the state")),
     ("GRP-19", NoInput("a shard decides and appends in one step, at the position of that moment")),
     ("OTT-f", NoInput("a truncation makes a new replica and a new driver of its log. Both keep one fence for life, and a driver reports only its own writes")),
+    ("OWN-854", Unmasked("the quorum task does not store a vote while it truncates its log")),
     ("REP-17", Harmless("the next fetch or append advances it; it costs time only")),
     ("REP-30/b", Unmasked("a replica drops the epochs after its log end when it opens, and when it begins to follow")),
     ("REP-32", NoInput("a leader answers only a fetch of its own epoch, after it has compared the logs, and a follower drops an answer of another epoch")),

@@ -503,8 +503,10 @@ impl<E: Env> Quorum<E> {
             }
         }
         // A cut deletes all temporary files of the directory, so it must not overlap with storing a vote.
-        log.store.start(env, &self.logs, !self.is_storing, jobs);
-        let may_store = !self.is_storing && log.store.driver.is_some();
+        let may_cut = !self.is_storing || types::mutant!("OWN-854");
+        log.store.start(env, &self.logs, may_cut, jobs);
+        let is_cut_done = log.store.driver.is_some() || types::mutant!("OWN-854");
+        let may_store = !self.is_storing && is_cut_done;
         let deadline = log.deadline().into_iter().chain(next_snapshot).min();
         if let Some(state) = log.to_store.take_if(|_| may_store) {
             self.store(
