@@ -157,6 +157,17 @@ impl Queue {
         (self.tasks.entry(place).or_default().deliveries).push(delivery.clone());
     }
 
+    /// A member has got these deliveries in one response.
+    pub fn responded(&self, all: &[&Delivery], judge: &mut Judge) {
+        // With a limit of 2, one failure says too little about a record.
+        let is_last = |it: &&Delivery| it.count > 2 && it.count == self.rules.delivery_limit;
+        if all.iter().any(is_last) {
+            judge.check("SH15", all.len() == 1, || {
+                format!("one response has {all:?}")
+            });
+        }
+    }
+
     fn judge_repetition(&self, delivery: &Delivery, judge: &mut Judge) {
         let task = &self.tasks[&delivery.place];
         let twin = task.deliveries.iter().find(|it| delivery.follows(it, 0));
@@ -269,16 +280,23 @@ impl Queue {
         (term, now): (Option<u32>, Time),
         judge: &mut Judge,
     ) {
-        let has_locks = held.iter().all(|it| {
+        let only_time_ends = held.iter().all(|it| {
             term.is_some()
                 && it.term == term
-                && self.lock_lasts(it, now)
                 && !self.may_be_deleted(it.place)
                 && !self.may_be_taken(it)
         });
+        let has_locks = only_time_ends && held.iter().all(|it| self.lock_lasts(it, now));
         if has_locks {
             judge.check("SH2", answer != Answer::NotHeld, || {
                 format!("at {now} a member has lost {held:?}")
+            });
+        }
+        // A fetch holds its records for a tenth of the lock, and for a quarter if it has acknowledgements.
+        let is_fresh = |it: &&Delivery| now < it.received + at_least(self.rules.lock_ms / 4);
+        if only_time_ends && self.rules.is_prompt && held.iter().all(is_fresh) {
+            judge.check("SH14", answer != Answer::NotHeld, || {
+                format!("at {now} a member has already lost {held:?}")
             });
         }
         for delivery in held {

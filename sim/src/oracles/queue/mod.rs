@@ -35,6 +35,8 @@ pub struct Rules {
     pub dead_letters: bool,
     pub latest: bool,
     pub compacts: bool,
+    /// Whether nothing delays a message between a member and a node, or a task of either.
+    pub is_prompt: bool,
 }
 
 /// What the clients of the queue did and saw.

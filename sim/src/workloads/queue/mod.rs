@@ -25,6 +25,7 @@ use super::pipeline::is_excused;
 use crate::faults::Fault;
 use crate::oracles::queue::{Content, Rules, Time};
 use crate::oracles::{self, Judge};
+use crate::scenario::Scenario;
 
 const GROUP: Str = Str::from_static("workers");
 const TASKS: &str = "tasks";
@@ -143,6 +144,7 @@ pub async fn run(client: &Client, role: Role) {
         dead_letters: spec.dead_letters,
         latest: spec.latest,
         compacts: spec.compacts,
+        is_prompt: is_prompt(&client.scenario),
     };
     let actor = Actor {
         client,
@@ -170,6 +172,24 @@ pub async fn run(client: &Client, role: Role) {
         client.history.exercised("queue-given-up");
     };
     env::race(give_up, Box::pin(work)).await;
+}
+
+/// See [`Rules::is_prompt`].
+fn is_prompt(scenario: &Scenario) -> bool {
+    fn may_delay(fault: &Fault) -> bool {
+        match fault {
+            Fault::Ambush(it) => it.fault.as_deref().is_some_and(may_delay),
+            Fault::Kill { .. }
+            | Fault::PowerLoss { .. }
+            | Fault::KillClient { .. }
+            | Fault::SlowDisk { .. }
+            | Fault::StallDisk { .. }
+            | Fault::CutLink { .. } => false,
+            _ => true,
+        }
+    }
+    let world = scenario.world;
+    !(world.network || world.scheduling || scenario.tenants.is_some() || scenario.plans(may_delay))
 }
 
 struct Actor<'a> {

@@ -107,6 +107,8 @@ impl Session {
                 refusal = Error::check(data.error_code, data.error_message.as_deref());
             }
         }
+        let all: Vec<_> = held.iter().map(|it| &it.delivery).collect();
+        actor.note(|queue, judge| queue.responded(&all, judge));
         match (held.first(), held.last()) {
             (Some(first), Some(last)) if first.delivery.place.0 != last.delivery.place.0 => {
                 actor
