@@ -75,14 +75,15 @@ fn draw_at_random(seed: u64, given: Given) -> Scenario {
     // Each part has its own random numbers, so that a change of one leaves the others as they are.
     let stream = |part: &str| Mixer::new(seed).with("scenario").with(part).stream();
     let rng = &mut stream("run");
-    let nodes = usize::from(
-        given
-            .nodes
-            .unwrap_or([1, 1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5][rng.index(16)]),
-    );
-    let has_pipeline = given.transactions || (seed % 8 == 7 && !given.queues);
+    let mut nodes = [1, 1, 1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5][rng.index(16)];
+    // Queues and the protocols by hand mostly try the rules of a coordinator, and one node has those.
+    if seed % 4 == 3 && stream("alone").chance(600_000) {
+        nodes = 1;
+    }
+    let nodes = usize::from(given.nodes.unwrap_or(nodes));
+    let has_pipeline = given.transactions || ((seed % 8 == 7 || seed % 16 == 5) && !given.queues);
     // A queue costs little on a single node.
-    let is_queue_due = seed % 32 == 27 || (nodes == 1 && stream("more queues").chance(150_000));
+    let is_queue_due = seed % 8 == 3 || (nodes == 1 && stream("more queues").chance(150_000));
     let has_queue = given.queues || (is_queue_due && !has_pipeline);
     let size = if rng.chance(40_000) {
         Size::Large
@@ -149,7 +150,7 @@ fn draw_at_random(seed: u64, given: Given) -> Scenario {
         if nodes == 1 && !damage && rng.chance(25_000) {
             fill_the_disk(rng, &mut scenario);
         }
-        let focus = match seed % 16 {
+        let focus = match seed % 8 {
             _ if given.transactions => Focus::Copy,
             7 => Focus::Protocols,
             _ => Focus::Group,

@@ -17,28 +17,36 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         Reset::DeleteOffsets,
         Reset::DeleteGroup,
     ];
+    let latest = rng.chance(350_000);
     let queue = Queue {
-        partitions: [1, 1, 2, 2, 3][rng.index(5)],
+        partitions: [1, 2, 2, 2, 3][rng.index(5)],
         workers: 2 + rng.below(2) as u32,
-        greedy: rng.coin(),
-        delivery_limit: rng.between(2, 6) as i16,
+        greedy: rng.chance(700_000),
+        delivery_limit: [2, 3, 3, 3, 4, 6][rng.index(6)],
         lock_ms: rng.between(1_000, 1_500),
-        backoff_ms: [0, 0, 0, 50, 300][rng.index(5)],
-        delay_ms: [0, 0, 0, 0, 300][rng.index(5)],
-        latest: rng.chance(350_000),
+        backoff_ms: [0, 0, 50, 50, 300][rng.index(5)],
+        delay_ms: [0, 0, 300][rng.index(3)],
+        latest,
         by_key: rng.chance(400_000),
-        dead_letters: rng.chance(700_000),
-        letters_wait: rng.chance(200_000),
-        transactions: rng.chance(250_000),
+        dead_letters: rng.chance(800_000),
+        letters_wait: rng.chance(400_000),
+        transactions: rng.chance(400_000),
         compacts: rng.chance(150_000),
         deletes: rng.chance(300_000),
         releases: rng.chance(200_000),
-        grows: rng.chance(300_000),
-        reset: rng.chance(300_000).then(|| resets[rng.index(resets.len())]),
-        pause_ms_max: rng.magnitude(100, 700),
+        grows: rng.chance(if latest { 800_000 } else { 200_000 }),
+        reset: rng.chance(400_000).then(|| resets[rng.index(resets.len())]),
+        pause_ms_max: rng.magnitude(100, 500),
         mischief_ppm: rng.magnitude(150_000, 600_000) as u32,
     };
     make_room(scenario);
+    // Several locks must end, one after the other.
+    scenario.storm_ms = scenario.storm_ms.max(4_000);
+    if rng.chance(400_000) {
+        // Most rules of a queue show only while one leader works for some seconds.
+        scenario.faults.retain(|_| rng.chance(200_000));
+        (scenario.world.network, scenario.world.disk_slow) = (false, false);
+    }
     aim_faults(rng, scenario, &TARGETS);
     if queue.delay_ms > 0 {
         scenario.world.clocks = false;

@@ -1,8 +1,8 @@
 //! Changes the one offset of a group without members: with and without a transaction, by expiry,
 //! and by deleting the group. The last write in the log that is committed counts.
 //!
-//! After an error, a request may still be under way. So the bookkeeper takes a new group, and the
-//! audit checks that the old one has one of the offsets that were possible.
+//! After an error, a request may still be under way. So the bookkeeper takes a new group, and
+//! checks then and in the audit that an old one has one of the offsets that were possible.
 
 use std::collections::BTreeSet;
 
@@ -20,10 +20,13 @@ use super::wire::{Epoch, VERSION_RETENTION, Wire, is_accepted, offset_commit};
 use super::{Actor, INPUT};
 
 const NO_OFFSET: i64 = -1;
+const ENOUGH_STEPS: usize = 60;
 
 pub(super) async fn run(actor: &mut Actor<'_>) {
-    while !actor.is_draining() {
-        if let Err(error) = keep_a_book(actor).await {
+    let mut steps = 0;
+    while actor.goes_on(steps, ENOUGH_STEPS) {
+        if let Err(error) = keep_a_book(actor, &mut steps).await {
+            steps += 1;
             actor.back_off(&error).await;
         }
     }
@@ -51,7 +54,7 @@ struct Book<'a> {
     is_open: bool,
 }
 
-async fn keep_a_book(actor: &mut Actor<'_>) -> Result<()> {
+async fn keep_a_book(actor: &mut Actor<'_>, steps: &mut usize) -> Result<()> {
     let (client, mut wire) = (actor.client, Wire::new(actor));
     wire.is_v2 = true;
     let mut book = Book {
@@ -63,7 +66,19 @@ async fn keep_a_book(actor: &mut Actor<'_>) -> Result<()> {
         pending: None,
         is_open: false,
     };
-    while !actor.is_draining() {
+    let books = client.history.lock().journal.books.clone();
+    if let Some((group, possible)) = books.iter().cycle().nth(actor.dice.index(12)) {
+        read(
+            actor,
+            &mut book.reader,
+            &group.as_str().into(),
+            false,
+            possible,
+        )
+        .await?;
+    }
+    while actor.goes_on(*steps, ENOUGH_STEPS) {
+        *steps += 1;
         match actor.dice.below(10) {
             0..3 | 9 if book.is_open => book.end(actor).await?,
             0..4 => book.stage(actor).await?,

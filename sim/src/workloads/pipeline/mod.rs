@@ -18,6 +18,7 @@ mod member;
 mod puppet;
 mod puppeteer;
 mod reader;
+mod sentry;
 mod straggler;
 mod transaction;
 mod wire;
@@ -38,6 +39,7 @@ use world::SimEnv;
 
 pub use self::spec::{Members, Pipeline};
 use super::Client;
+use crate::oracles::markers::Bounds;
 
 const INPUT: &str = "input";
 const OUTPUT: &str = "output";
@@ -55,6 +57,8 @@ pub enum Role {
     Writer,
     /// Writes transactions by hand, and sends requests too late.
     Straggler,
+    /// Watches the last stable offset.
+    Sentry,
     /// Changes one offset in all ways.
     Bookkeeper,
     /// Plays all members of a group.
@@ -74,6 +78,7 @@ impl Pipeline {
         [
             ("writer", Role::Writer, self.writers),
             ("straggler", Role::Straggler, self.straggler.into()),
+            ("sentry", Role::Sentry, self.sentry.into()),
             ("bookkeeper", Role::Bookkeeper, self.bookkeeper.into()),
             ("puppeteer", Role::Puppeteer, self.puppeteer.into()),
             ("member", Role::Member, members),
@@ -125,6 +130,7 @@ pub async fn run(client: &Client, role: Role) {
         match role {
             Role::Writer => writer::run(&mut actor).await,
             Role::Straggler => straggler::run(&mut actor).await,
+            Role::Sentry => sentry::run(&actor).await,
             Role::Bookkeeper => bookkeeper::run(&mut actor).await,
             Role::Puppeteer => puppeteer::run(&mut actor).await,
             Role::Member => member::run(&mut actor).await,
@@ -176,8 +182,19 @@ impl Actor<'_> {
         self.client.history.lock().journal.new_value()
     }
 
+    fn note_bounds(&self, at: &Place, bounds: Bounds) {
+        let all = &mut self.client.history.lock().journal.bounds;
+        all.entry(at.to_string()).or_default().push(bounds);
+    }
+
     fn is_draining(&self) -> bool {
         self.client.history.is_draining()
+    }
+
+    /// Whether a client does more of its odd work. Faults can use up most of their time, so it goes on
+    /// after them until it has done enough.
+    fn goes_on(&self, done: usize, enough: usize) -> bool {
+        !self.is_draining() || done < enough
     }
 
     async fn back_off(&self, error: &client::Error) {

@@ -17,14 +17,16 @@ use super::{Actor, INPUT};
 
 /// The steps in one group, and in all groups.
 const STEPS: usize = 70;
-const ALL_STEPS: usize = 350;
+const ALL_STEPS: usize = 490;
+const ENOUGH_STEPS: usize = 350;
 /// After this time, the next puppet moves while a classic one waits for its answer.
 const TURN_MS: u64 = 15;
 
 pub(super) async fn run(actor: &mut Actor<'_>) {
     let mut steps = 0;
-    while steps < ALL_STEPS && !actor.is_draining() {
+    while steps < ALL_STEPS && actor.goes_on(steps, ENOUGH_STEPS) {
         if let Err(error) = play(actor, &mut steps).await {
+            steps += 1;
             actor.back_off(&error).await;
         }
     }

@@ -12,6 +12,9 @@ pub struct Pipeline {
     pub writers: u32,
     /// Whether another writer sends requests of transactions that have ended.
     pub straggler: bool,
+    /// Whether a client notes the last stable offset at each new high watermark.
+    #[serde(default)]
+    pub sentry: bool,
     /// Whether a client changes one offset in all ways, and reads it after each step.
     #[serde(default)]
     pub bookkeeper: bool,

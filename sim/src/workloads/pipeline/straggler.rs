@@ -5,13 +5,16 @@
 
 use checker::{Step, Type};
 use client::{Result, TopicPartition as Place};
-use futures_util::future::join;
+use futures_util::future::{FutureExt, join};
 use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use tokio::sync::Notify;
 use types::ErrorCode;
 use world::seed::Draw;
 
 use super::wire::{Epoch, Wire};
 use super::{Actor, INPUT, send_step};
+
+const ENOUGH_ROUNDS: usize = 12;
 
 /// Writes until a transaction commits after the last fault. Leaves the next one open.
 pub(super) async fn run(actor: &mut Actor<'_>) {
@@ -20,6 +23,7 @@ pub(super) async fn run(actor: &mut Actor<'_>) {
         second_wire: Wire::new(actor),
         current: Epoch::default(),
         ended: Vec::new(),
+        rounds: 0,
     };
     // After any error, it takes a new epoch.
     while let Err(error) = straggler.live(actor).await {
@@ -34,19 +38,25 @@ struct Straggler<'a> {
     current: Epoch,
     /// Earlier epochs, and whether they were asked to commit.
     ended: Vec<(Epoch, bool)>,
+    rounds: usize,
 }
 
 impl Straggler<'_> {
     async fn live(&mut self, actor: &mut Actor<'_>) -> Result<()> {
         self.take_over(actor).await?;
         let inputs = actor.spec.inputs();
-        while !actor.is_draining() {
+        while self.goes_on(actor) {
+            self.rounds += 1;
             let first = actor.dice.index(inputs.len());
             let places = [first, first + usize::from(actor.dice.chance(800_000))]
                 .map(|it| inputs[it % inputs.len()].clone());
             // The commit would make a record visible that has slipped past the abort.
             if actor.dice.chance(700_000) {
                 self.abort_in_a_race(actor, &places).await?;
+                // Without that commit, no marker would end its transaction.
+                if actor.spec.version_1 && actor.dice.chance(300_000) {
+                    self.take_over(actor).await?;
+                }
             }
             self.commit(actor, &places).await?;
             if actor.dice.coin() {
@@ -71,6 +81,10 @@ impl Straggler<'_> {
             .map(drop)
     }
 
+    fn goes_on(&self, actor: &Actor<'_>) -> bool {
+        actor.goes_on(self.rounds, ENOUGH_ROUNDS)
+    }
+
     /// Starts as a new producer. Then the old one asks for a new epoch (KIP-360).
     async fn take_over(&mut self, actor: &Actor<'_>) -> Result<()> {
         let new = self.wire.init(actor.spec.timeout_ms, None).await?;
@@ -90,15 +104,7 @@ impl Straggler<'_> {
     async fn note_stable_offset(&mut self, actor: &mut Actor<'_>, at: &Place) -> Result<()> {
         for _ in 0..2 {
             let bounds = self.wire.bounds(at).await?;
-            actor
-                .client
-                .history
-                .lock()
-                .journal
-                .bounds
-                .entry(at.to_string())
-                .or_default()
-                .push(bounds);
+            actor.note_bounds(at, bounds);
             actor.client.pause(&mut actor.dice, 2).await;
         }
         Ok(())
@@ -140,10 +146,10 @@ impl Straggler<'_> {
             if let Step::Send { value, offset, .. } = step {
                 *offset = Some(self.wire.produce(&mut self.current, at, *value).await?);
             }
-            if !actor.spec.version_1 && !actor.is_draining() && actor.dice.coin() {
+            if !actor.spec.version_1 && self.goes_on(actor) && actor.dice.coin() {
                 self.send_late(actor).await;
             }
-            if !actor.is_draining() && actor.dice.chance(150_000) {
+            if self.goes_on(actor) && actor.dice.chance(200_000) {
                 self.send_late_marker(actor, at).await?;
             }
         }
@@ -222,14 +228,20 @@ impl Straggler<'_> {
         self.second_wire.bounds(second).await?;
         let delays = [3, 10].map(|ms| actor.dice.magnitude(1, ms) - 1);
         let (value, epoch) = (doomed_value(actor, second), self.current.clone());
+        // Some aborts come only when the batch is overdue. Its leader can change meanwhile.
+        let patience_ms = actor
+            .dice
+            .chance(400_000)
+            .then(|| actor.dice.between(20, 200));
+        let answered = Notify::new();
         let produce = async {
             client.sleep_ms(delays[0]).await;
-            self.second_wire
-                .produce(&mut self.current, second, value)
-                .await
+            let sent = self.second_wire.produce(&mut self.current, second, value);
+            sent.inspect(|_| answered.notify_one()).await
         };
         let abort = async {
-            client.sleep_ms(delays[1]).await;
+            let delay = client.sleep_ms(patience_ms.unwrap_or(delays[1]));
+            env::race(answered.notified(), delay).await;
             self.wire.end(epoch, false).await
         };
         let (produced, next) = join(produce, abort).await;

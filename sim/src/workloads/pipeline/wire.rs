@@ -149,11 +149,24 @@ impl<'a> Wire<'a> {
     }
 
     pub async fn bounds(&mut self, at: &Place) -> Result<Bounds> {
+        self.bounds_after(at, 0, 0).await
+    }
+
+    /// Waits until the high watermark has passed `fetch_offset`, at most for `max_wait_ms`.
+    pub async fn bounds_after(
+        &mut self,
+        at: &Place,
+        fetch_offset: i64,
+        max_wait_ms: i32,
+    ) -> Result<Bounds> {
         let partitions = vec![FetchPartition {
             partition: at.partition,
+            fetch_offset,
             ..Default::default()
         }];
         let request = FetchRequest {
+            max_wait_ms,
+            min_bytes: 1,
             topics: vec![FetchTopic {
                 topic: at.topic.clone(),
                 partitions,
