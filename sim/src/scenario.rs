@@ -435,6 +435,10 @@ pub enum Operation {
     Reassign,
     /// Hands the leadership of a partition around quickly. Most epochs get no record.
     PingPong,
+    /// Hands each partition of the clients' topics to its next replica.
+    RotateLeaders,
+    /// Does the same with an internal topic.
+    RotateCoordinators,
     /// Drains a broker, or ends that.
     Drain,
     /// Removes a voter, or adds it again.

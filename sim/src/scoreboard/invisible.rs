@@ -45,6 +45,8 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("REP-36", Harmless("acks=0 promises nothing")),
     ("REP-40", Harmless("the follower has all committed records, and leaves the ISR again; it costs time only")),
     ("SHR-pause", Harmless("the other keys go on when the dead letter is written; it costs time only")),
+    ("SHR-rest", Harmless("a change waits for its write only between the load and the first step. No client has seen that start offset, so the effect is that of a slower load")),
+    ("SHR-unstored", Harmless("a share partition also delivers during the 15 seconds in which it repeats a write. No acknowledgement succeeds and no record is delivered twice meanwhile; it costs repeated work only")),
     ("STO-11", NoInput("a log that takes appends back starts no further job: its owner drops it, and opens it again from its files")),
     ("STO-15", NoInput("as for STO-11: the index of a log that takes appends back is dropped with that log")),
     ("STO-20", NoInput("a replica chooses the offset and appends in one step, from the end that its log had when it was opened")),
@@ -54,6 +56,7 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("STO-40", NoInput("as for STO-11: the cut runs only if no append was taken back, and then the file has no batch after the end")),
     ("STO-checkpoint/b", Harmless("a read reports the damage instead of the start, as for all damage before a checkpoint (decision 51)")),
     ("TXN-16", Unmasked("the runtime checks the records of a coordinator before it writes them")),
+    ("TXN-21/b", NoInput("only the tool that dumps a log calls this function. A partition computes the last sequence itself")),
 ];
 
 /// Why this bug cannot be seen from outside. `None` if it can.

@@ -38,6 +38,8 @@ pub async fn run(client: Client, spec: scenario::Operator) {
         let (name, result) = match spec.operations[operator.dice.index(spec.operations.len())] {
             Operation::Reassign => ("reassigned", operator.reassign().await),
             Operation::PingPong => ("leadership-passed-around", operator.ping_pong().await),
+            Operation::RotateLeaders => ("leaders-rotated", operator.rotate(false).await),
+            Operation::RotateCoordinators => ("coordinators-rotated", operator.rotate(true).await),
             Operation::ChangeLogDir => ("log-dir-changed", operator.change_log_dir().await),
             Operation::DeleteRecords => ("log-start-moved", operator.delete_records().await),
             Operation::RenewTopic => {
@@ -120,6 +122,28 @@ impl Operator {
             self.client.pause(&mut self.dice, 30).await;
         }
         Ok(())
+    }
+
+    async fn rotate(&mut self, is_internal: bool) -> Result<()> {
+        let mut topics = self.admin.list_topics().await?;
+        topics.retain(|it| it.name.starts_with("__") == is_internal);
+        if is_internal && !topics.is_empty() {
+            topics = vec![topics.swap_remove(self.dice.index(topics.len()))];
+        }
+        let mut targets = BTreeMap::new();
+        for topic in &topics {
+            for (index, partition) in &topic.partitions {
+                let mut replicas = partition.replicas.clone();
+                replicas.rotate_left(1);
+                targets.insert(Place::new(topic.name.clone(), *index), Some(replicas));
+            }
+        }
+        self.admin.reassign_partitions(&targets).await?;
+        let places = Vec::from_iter(targets.into_keys());
+        self.admin
+            .elect_leaders(Some(&places), false)
+            .await
+            .map(drop)
     }
 
     async fn change_log_dir(&mut self) -> Result<()> {
