@@ -3,10 +3,11 @@
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
-use super::{Story, calm_down, is_plain};
+use super::Story;
+use super::steps::{calm_down, is_plain, operate, plan};
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::{Direction, Fault, Planned, Target};
-use crate::scenario::{Operation, Operator, Role, Scenario, Team};
+use crate::scenario::{Operation, Role, Scenario, Team};
 use crate::swarm::pipeline::{self, Focus, make_room};
 use crate::swarm::{queue, text};
 use crate::workloads::pipeline::Pipeline;
@@ -84,7 +85,7 @@ fn delay_verifications(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     for _ in 0..40 {
         let cue = Cue::Response(ApiKey::ADD_PARTITIONS_TO_TXN.0);
         let ambush = hold(cue, rng.below(4), rng.between(hold_ms_max / 4, hold_ms_max));
-        plan(scenario, rng.below(scenario.storm_ms), ambush);
+        plan(scenario, rng.below(scenario.storm_ms), Target::All, ambush);
     }
 }
 
@@ -100,7 +101,7 @@ fn delay_markers(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     for _ in 0..6 {
         let cue = Cue::Response(ApiKey::WRITE_TXN_MARKERS.0);
         let ambush = hold(cue, 0, rng.between(700, 2_500));
-        plan(scenario, rng.below(scenario.storm_ms), ambush);
+        plan(scenario, rng.below(scenario.storm_ms), Target::All, ambush);
     }
 }
 
@@ -117,17 +118,18 @@ fn disturb_loads(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let minutes = scenario.cluster.number(RETENTION).expect("it suits") as u64;
     let by_ms = (minutes * rng.between(50_000, 90_000)) as i64;
     let mut at_ms = rng.between(1_000, 2_000);
-    plan(scenario, at_ms, Fault::WallJump { by_ms });
+    plan(scenario, at_ms, Target::All, Fault::WallJump { by_ms });
     at_ms += rng.between(500, 1_500);
     while at_ms < scenario.storm_ms {
         let down_ms = rng.magnitude(1, 300);
-        plan(scenario, at_ms, Fault::Kill { down_ms });
+        plan(scenario, at_ms, Target::All, Fault::Kill { down_ms });
         if rng.coin() {
             let (reads, writes) = (1 + rng.below(3) as u32, 0);
             let fault = Fault::IoErrors { reads, writes };
             plan(
                 scenario,
                 at_ms,
+                Target::All,
                 at(Cue::Election, rng.below(4), rng.below(3), fault),
             );
         }
@@ -164,7 +166,7 @@ fn delay_joins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             to_broker: rng.coin(),
             from_broker: true,
         };
-        plan(scenario, rng.below(scenario.storm_ms), fault);
+        plan(scenario, rng.below(scenario.storm_ms), Target::All, fault);
     }
 }
 
@@ -188,11 +190,17 @@ fn stall_a_queue(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         plan(
             scenario,
             at_ms,
+            Target::All,
             at(Cue::Append, skip, 0, Fault::StallDisk { ms }),
         );
         if rng.chance(power_loss_ppm) {
             let fault = Fault::PowerLoss { down_ms: 10 };
-            plan(scenario, at_ms, at(Cue::Append, skip, rng.below(ms), fault));
+            plan(
+                scenario,
+                at_ms,
+                Target::All,
+                at(Cue::Append, skip, rng.below(ms), fault),
+            );
         }
         at_ms += ms + rng.between(200, 800);
     }
@@ -227,13 +235,19 @@ fn hide_elections(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         // Tasks pile up, and a new worker can get other metadata. The workers follow two other clients.
         for client in (2..2 + workers).filter(|_| rng.coin()) {
             let down_ms = ms / 3;
-            plan(scenario, at_ms, Fault::KillClient { client, down_ms });
+            plan(
+                scenario,
+                at_ms,
+                Target::All,
+                Fault::KillClient { client, down_ms },
+            );
         }
         for _ in 0..2 {
             let cue = Cue::Response(ApiKey::READ_SHARE_GROUP_STATE.0);
             plan(
                 scenario,
                 at_ms,
+                Target::All,
                 hold(cue, rng.below(2), rng.between(200, 800)),
             );
         }
@@ -253,7 +267,7 @@ fn delay_share_state(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         (ApiKey::WRITE_SHARE_GROUP_STATE, rng.below(40)),
     ] {
         let ambush = hold(Cue::Request(api.0), skip, rng.between(5_500, 8_000));
-        plan(scenario, 0, ambush);
+        plan(scenario, 0, Target::All, ambush);
     }
 }
 
@@ -278,18 +292,6 @@ fn add_queue<'a>(rng: &mut ChaCha8Rng, scenario: &'a mut Scenario, storm_ms: u64
     let queue = scenario.queue.as_mut().expect("it was added");
     queue.pause_ms_max = rng.between(100, 400);
     queue
-}
-
-fn operate(scenario: &mut Scenario, operations: &[Operation], pause_ms_max: u64) {
-    scenario.operator = Some(Operator {
-        operations: operations.to_vec(),
-        pause_ms_max,
-    });
-}
-
-fn plan(scenario: &mut Scenario, at_ms: u64, fault: Fault) {
-    let on = Target::All;
-    scenario.faults.push(Planned { at_ms, on, fault });
 }
 
 fn hold(cue: Cue, skip: u64, hold_ms: u64) -> Fault {

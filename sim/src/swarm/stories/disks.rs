@@ -3,7 +3,8 @@
 use storage::names;
 use world::seed::{ChaCha8Rng, Draw};
 
-use super::{Story, calm_down, is_plain};
+use super::Story;
+use super::steps::{calm_down, is_plain, plan};
 use crate::faults::ambush::{Cue, FileKind};
 use crate::faults::{AfterSync, Direction, Fault, Planned, Target};
 use crate::scenario::{Ending, Operation, Operator, Role, Scenario, Sending};
@@ -88,11 +89,6 @@ fn write_steadily(scenario: &mut Scenario, partitions: i32, storm_ms: u64) {
     }
 }
 
-fn plan(scenario: &mut Scenario, at_ms: u64, fault: Fault) {
-    let on = Target::All;
-    scenario.faults.push(Planned { at_ms, on, fault });
-}
-
 fn allow_damage(scenario: &mut Scenario, hides: bool) {
     (scenario.world.damage, scenario.world.damage_hides) = (true, hides);
     // The journal would write the newest records again.
@@ -130,7 +126,7 @@ fn damage_one_kind(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
                 back: rng.magnitude(1, 200) - 1,
             },
         };
-        plan(scenario, at_ms, fault);
+        plan(scenario, at_ms, Target::All, fault);
     }
 }
 
@@ -161,8 +157,8 @@ fn confuse_twins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         }
         _ => (Fault::PowerLoss { down_ms }, Fault::MisplacedStart),
     };
-    plan(scenario, at_ms, crash);
-    plan(scenario, at_ms + 1, fault);
+    plan(scenario, at_ms, Target::All, crash);
+    plan(scenario, at_ms + 1, Target::All, fault);
 }
 
 /// Recovery meets the files of an earlier clean stop, which describe a part of the active segment.
@@ -177,7 +173,7 @@ fn stop_then_crash(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             down_ms,
             patience_ms,
         };
-        plan(scenario, at_ms, stop);
+        plan(scenario, at_ms, Target::All, stop);
         let crash = match rng.coin() {
             true => Fault::Kill { down_ms },
             false => Fault::PowerLoss { down_ms },

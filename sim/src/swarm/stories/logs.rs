@@ -3,9 +3,10 @@
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
-use super::{Story, calm_down, is_plain};
+use super::Story;
+use super::steps::{ambush, calm_down, is_plain, node, plan, set, set_replicas, set_roles, stop};
 use crate::faults::ambush::{Ambush, Cue, FileKind, Victim};
-use crate::faults::{AfterSync, Fault, Planned, Target};
+use crate::faults::{AfterSync, Fault};
 use crate::scenario::{
     Admin, Consumer, Ending, Operation, Operator, Producer, Role, Scenario, Sending,
 };
@@ -89,7 +90,12 @@ fn compact_and_delete(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         };
         let skip = rng.below(4) as u32;
         let ambush = ambush(Cue::Rename, Victim::Actor, fault);
-        plan(scenario, at_ms, 1, Fault::Ambush(Ambush { skip, ..ambush }));
+        plan(
+            scenario,
+            at_ms,
+            node(1),
+            Fault::Ambush(Ambush { skip, ..ambush }),
+        );
     }
 }
 
@@ -104,7 +110,7 @@ fn shrink_segments(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         pipeline.table_retention_ms.get_or_insert(500);
     }
     let (at_ms, down_ms) = (rng.below(scenario.storm_ms), rng.magnitude(1, 300));
-    plan(scenario, at_ms, 1, Fault::Kill { down_ms });
+    plan(scenario, at_ms, node(1), Fault::Kill { down_ms });
 }
 
 /// When the replica has caught up, it crashes or becomes the leader.
@@ -123,10 +129,10 @@ fn keep_a_replica_away(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         ambush(has_joined, Victim::Receiver, stop(300))
     };
     let (at_ms, down_ms) = (rng.between(500, 1_500), rng.between(2_500, 4_000));
-    let node = 2 + rng.below(2) as i32;
-    plan(scenario, at_ms, node, stop(down_ms));
+    let id = 2 + rng.below(2) as i32;
+    plan(scenario, at_ms, node(id), stop(down_ms));
     let back_ms = at_ms + down_ms;
-    plan(scenario, back_ms, node, Fault::Ambush(at_its_return));
+    plan(scenario, back_ms, node(id), Fault::Ambush(at_its_return));
     scenario.storm_ms = back_ms
         + if scenario.tables.is_empty() {
             3_000
@@ -182,18 +188,24 @@ fn lose_compacted_records(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let key = "unclean.leader.election.enable".to_owned();
     scenario.tables[0].configs.insert(key, text(true));
     let (leaves_ms, alone_ms) = (rng.between(300, 1_000), rng.between(2_500, 4_000));
-    plan(scenario, leaves_ms, 3, stop(alone_ms + 200));
-    plan(scenario, leaves_ms + rng.below(alone_ms / 2), 2, stop(1));
+    plan(scenario, leaves_ms, node(3), stop(alone_ms + 200));
+    plan(
+        scenario,
+        leaves_ms + rng.below(alone_ms / 2),
+        node(2),
+        stop(1),
+    );
     let down_ms = rng.between(1_000, 2_000);
-    plan(scenario, leaves_ms + alone_ms, 2, stop(down_ms));
+    plan(scenario, leaves_ms + alone_ms, node(2), stop(down_ms));
     let hands_over_ms = leaves_ms + alone_ms + down_ms + 1_000;
-    plan(scenario, hands_over_ms, 3, stop(1));
+    plan(scenario, hands_over_ms, node(3), stop(1));
     scenario.storm_ms = hands_over_ms + 200;
 }
 
 fn renew_at_starts(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     only_load(scenario);
-    assign_roles(scenario, Role::Combined, 2);
+    set_roles(scenario, Role::Combined, Role::Broker);
+    set_replicas(scenario, 2, 1);
     scenario.cluster.second_log_dir = rng.chance(700_000);
     scenario.world.buggify = true;
     scenario.ending = Ending::CleanRestart;
@@ -204,14 +216,15 @@ fn renew_at_starts(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let mut at_ms = 0;
     for _ in 0..4 {
         at_ms += rng.between(700, 1_500);
-        plan(scenario, at_ms, 2, stop(1));
+        plan(scenario, at_ms, node(2), stop(1));
     }
     scenario.storm_ms = at_ms + 1_000;
 }
 
 fn fail_a_directory(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     only_load(scenario);
-    assign_roles(scenario, Role::Controller, 1);
+    set_roles(scenario, Role::Controller, Role::Broker);
+    set_replicas(scenario, 1, 1);
     scenario.cluster.second_log_dir = true;
     scenario.admins = vec![Admin {
         operations: 20,
@@ -223,26 +236,27 @@ fn fail_a_directory(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let error = Fault::Ambush(ambush(probe, Victim::Actor, Fault::FailSync { after }));
     scenario.storm_ms = at_ms + 3_500;
     if rng.coin() {
-        return plan(scenario, at_ms, 2, error);
+        return plan(scenario, at_ms, node(2), error);
     }
     // It fails during a start, and the broker restarts once more when it makes its next log.
-    plan(scenario, at_ms, 2, Fault::Kill { down_ms: 1 });
+    plan(scenario, at_ms, node(2), Fault::Kill { down_ms: 1 });
     let registers = Cue::Request(ApiKey::BROKER_REGISTRATION.0);
     let late = Ambush {
         hold_ms: rng.between(1_000, 1_500),
         ..ambush(registers, Victim::Actor, error)
     };
-    plan(scenario, at_ms, 2, Fault::Ambush(late));
+    plan(scenario, at_ms, node(2), Fault::Ambush(late));
     let again = Ambush {
         delay_ms: rng.magnitude(1, 200),
         ..ambush(Cue::EmptyLog, Victim::Actor, Fault::Kill { down_ms: 1 })
     };
-    plan(scenario, at_ms + 1_000, 2, Fault::Ambush(again));
+    plan(scenario, at_ms + 1_000, node(2), Fault::Ambush(again));
 }
 
 fn change_rights(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     only_load(scenario);
-    assign_roles(scenario, Role::Controller, 1);
+    set_roles(scenario, Role::Controller, Role::Broker);
+    set_replicas(scenario, 1, 1);
     tenants::add(rng, scenario);
     scenario.storm_ms = 5_000;
     let tenants = scenario.tenants.as_mut().expect("no disk is damaged");
@@ -256,10 +270,10 @@ fn change_rights(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             set(scenario, key, rng.between(1_000, 3_000));
             // The controller leads again, and has only its snapshot until it can commit.
             for at_ms in [rng.between(1_000, 1_500), rng.between(3_000, 3_500)] {
-                plan(scenario, at_ms, 1, Fault::Kill { down_ms: 1 });
+                plan(scenario, at_ms, node(1), Fault::Kill { down_ms: 1 });
                 let stall = Fault::StallDisk { ms: 1_200 };
                 let leads = ambush(Cue::MetadataAppend, Victim::Actor, stall);
-                plan(scenario, at_ms + 1, 1, Fault::Ambush(leads));
+                plan(scenario, at_ms + 1, node(1), Fault::Ambush(leads));
             }
         }
     }
@@ -305,54 +319,8 @@ fn only_a_table(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 
 /// A controller, and two brokers that can each go on alone.
 fn two_brokers(scenario: &mut Scenario) {
-    assign_roles(scenario, Role::Controller, 2);
+    set_roles(scenario, Role::Controller, Role::Broker);
+    set_replicas(scenario, 2, 1);
     scenario.cluster.second_log_dir = false;
     set(scenario, "replica.fetch.max.bytes", 1 << 20);
-}
-
-/// Node 1 is the only voter.
-fn assign_roles(scenario: &mut Scenario, first: Role, replicas: u64) {
-    let cluster = &mut scenario.cluster;
-    cluster
-        .nodes
-        .iter_mut()
-        .for_each(|it| it.role = Role::Broker);
-    cluster.nodes[0].role = first;
-    cluster.controller_listener |= first == Role::Controller;
-    for (key, value) in [
-        ("default.replication.factor", replicas),
-        ("offsets.topic.replication.factor", replicas),
-        ("transaction.state.log.replication.factor", replicas),
-        ("min.insync.replicas", 1),
-        ("transaction.state.log.min.isr", 1),
-    ] {
-        set(scenario, key, value);
-    }
-}
-
-fn set(scenario: &mut Scenario, key: &str, value: u64) {
-    (scenario.cluster.configs).insert(key.to_owned(), text(value));
-}
-
-fn plan(scenario: &mut Scenario, at_ms: u64, node: i32, fault: Fault) {
-    let on = Target::Nodes(vec![node]);
-    scenario.faults.push(Planned { at_ms, on, fault });
-}
-
-fn stop(down_ms: u64) -> Fault {
-    Fault::CleanRestart {
-        down_ms,
-        patience_ms: 1_000,
-    }
-}
-
-fn ambush(cue: Cue, victim: Victim, fault: Fault) -> Ambush {
-    Ambush {
-        cue,
-        skip: 0,
-        hold_ms: 0,
-        delay_ms: 0,
-        victim,
-        fault: Some(Box::new(fault)),
-    }
 }

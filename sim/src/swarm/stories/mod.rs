@@ -7,12 +7,13 @@ mod coordinators;
 mod disks;
 mod logs;
 mod replication;
+mod steps;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use world::seed::{ChaCha8Rng, Draw, Mixer};
 
 use super::{Given, draw_at_random};
-use crate::scenario::{Ending, Scenario};
+use crate::scenario::Scenario;
 
 /// A chain of events.
 #[derive(Debug)]
@@ -72,28 +73,23 @@ impl Story {
             .expect("some scenarios suit each story");
         (scenario.seed, scenario.schedule) = (seed, seed);
         (self.tell)(rng, &mut scenario);
+        let storm_ms = scenario.storm_ms;
+        scenario.faults.retain(|planned| planned.at_ms <= storm_ms);
         scenario.faults.sort_by_key(|planned| planned.at_ms);
         scenario
     }
 }
 
-/// Whether the scenario has only plain producers and consumers, and disks that keep their data.
-fn is_plain(scenario: &Scenario) -> bool {
-    scenario.pipeline.is_none()
-        && scenario.queue.is_none()
-        && scenario.tenants.is_none()
-        && !scenario.world.damage
-        && !scenario.cluster.begins_old
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Nothing fails but what the story plans.
-fn calm_down(scenario: &mut Scenario) {
-    scenario.warm_up_ms = 10_000;
-    scenario.faults.clear();
-    scenario.admins.clear();
-    scenario.explorers.clear();
-    scenario.operator = None;
-    scenario.ending = Ending::Nothing;
-    let world = &mut scenario.world;
-    (world.network, world.disk_errors, world.disk_slow) = (false, false, false);
+    #[test]
+    fn each_story_can_be_written_to_a_file_and_read_again() {
+        for (story, seed) in all().flat_map(|it| (0..20).map(move |seed| (it, seed))) {
+            let scenario = story.draw(seed);
+            let read = Scenario::from_toml(&scenario.to_toml());
+            assert_eq!(read, Ok(scenario), "{}", story.name);
+        }
+    }
 }

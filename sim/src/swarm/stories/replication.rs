@@ -3,10 +3,13 @@
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
-use super::{Story, calm_down, is_plain};
+use super::Story;
+use super::steps::{
+    ambush, calm_down, is_plain, node, operate, plan, set, set_replicas, set_roles, stop,
+};
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::{AfterSync, Direction, Fault, Planned, Target};
-use crate::scenario::{Operation, Operator, Role, Scenario, Sending};
+use crate::scenario::{Operation, Role, Scenario, Sending};
 use crate::swarm::text;
 
 /// The numbers of two clients after [`write_one_partition`].
@@ -105,7 +108,7 @@ fn take_turns(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }
     operate(
         scenario,
-        Operation::DeleteRecords,
+        &[Operation::DeleteRecords],
         rng.magnitude(200, 3_000),
     );
     scenario.storm_ms = rng.between(5_000, 9_000);
@@ -118,7 +121,7 @@ fn take_turns(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             let down_ms = rng.between(500, 3_000);
             scenario.faults.push(Planned {
                 at_ms,
-                on: Target::Nodes(vec![id.0]),
+                on: node(id.0),
                 fault: Fault::Kill { down_ms },
             });
             at_ms += down_ms + rng.between(300, 2_000);
@@ -129,7 +132,11 @@ fn take_turns(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 /// One broker takes and deletes records by itself. Then the others use these offsets again, and delete nothing.
 fn delete_alone(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     write_one_partition(scenario, 7_000, 200);
-    operate(scenario, Operation::DeleteRecords, rng.magnitude(20, 200));
+    operate(
+        scenario,
+        &[Operation::DeleteRecords],
+        rng.magnitude(20, 200),
+    );
     let (turn_ms, ms) = (rng.between(1_000, 2_000), rng.magnitude(100, 700));
     plan(
         scenario,
@@ -154,12 +161,7 @@ fn delete_alone(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         Fault::KillClient { client, down_ms },
     );
     let down_ms = rng.between(2_000, 5_000);
-    plan(
-        scenario,
-        turn_ms,
-        Target::Nodes(vec![2]),
-        Fault::Kill { down_ms },
-    );
+    plan(scenario, turn_ms, node(2), Fault::Kill { down_ms });
 }
 
 /// One disk is full for the whole time, and the other replicas must take the records.
@@ -240,7 +242,7 @@ fn damage_a_replica(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let other = pair_of_brokers(rng, scenario, 2);
     allow_damage(scenario);
     write_one_partition(scenario, 4_000, rng.magnitude(200, 800));
-    operate(scenario, Operation::PingPong, rng.magnitude(100, 500));
+    operate(scenario, &[Operation::PingPong], rng.magnitude(100, 500));
     let at_ms = rng.between(1_000, 2_000);
     if rng.chance(650_000) {
         plan(scenario, at_ms, other, stop(rng.between(700, 1_500)));
@@ -250,6 +252,7 @@ fn damage_a_replica(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         down_ms: rng.magnitude(1, 300),
         log: 0,
         back: rng.magnitude(1, 300),
+        unreadable: false,
     };
     plan(scenario, at_ms + rng.below(300), Target::Fragile, fault);
 }
@@ -280,7 +283,11 @@ fn depose_a_leader(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         scenario.warm_up_ms = 0;
         // The batches stay in the files, where the checks compare them.
         scenario.topics[0].configs.remove("segment.ms");
-        operate(scenario, Operation::DeleteRecords, rng.magnitude(20, 200));
+        operate(
+            scenario,
+            &[Operation::DeleteRecords],
+            rng.magnitude(20, 200),
+        );
         let down_ms = ms + rng.between(500, 2_000);
         faults.push((Victim::Actor, rng.between(20, 100), Fault::Kill { down_ms }));
         // It is the last record, and two replicas append each one before it.
@@ -348,7 +355,7 @@ fn disturb_elections(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let ms = 4 * setting(scenario, "controller.quorum.election.timeout.ms");
     let round_ms = ms + 2_000;
     write_one_partition(scenario, 2 * round_ms, 2_000);
-    operate(scenario, Operation::ChangeSettings, 600);
+    operate(scenario, &[Operation::ChangeSettings], 600);
     for at_ms in [0, round_ms] {
         let slow = Fault::SlowDisk {
             factor: rng.magnitude(10, 100),
@@ -376,7 +383,7 @@ fn shrink_the_quorum(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     set_roles(scenario, Role::Combined, Role::Combined);
     set_replicas(scenario, 3, 1 + rng.below(2));
     write_one_partition(scenario, 7_000, 1_000);
-    operate(scenario, Operation::ShrinkQuorum, 300);
+    operate(scenario, &[Operation::ShrinkQuorum], 300);
     plan(scenario, 0, Target::Controller, stop(rng.between(300, 700)));
     let (at_ms, restart_ms) = (rng.between(1_000, 2_000), rng.between(4_500, 5_500));
     let (client, down_ms) = (OPERATOR, at_ms + 300);
@@ -392,14 +399,9 @@ fn shrink_the_quorum(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         ms: restart_ms - at_ms + rng.between(100, 1_000),
         clock_goes_on: false,
     };
-    plan(scenario, at_ms, Target::Nodes(vec![away]), fault);
+    plan(scenario, at_ms, node(away), fault);
     for (id, down_ms) in [(1, rng.magnitude(1, 300)), (other, rng.between(100, 2_000))] {
-        plan(
-            scenario,
-            restart_ms,
-            Target::Nodes(vec![id]),
-            Fault::Kill { down_ms },
-        );
+        plan(scenario, restart_ms, node(id), Fault::Kill { down_ms });
     }
 }
 
@@ -439,7 +441,7 @@ fn pair_of_brokers(rng: &mut ChaCha8Rng, scenario: &mut Scenario, min_isr: u64) 
     set_replicas(scenario, 2, min_isr);
     let (fragile, other) = [(1, 3), (2, 2)][rng.index(2)];
     (scenario.cluster.fragile, scenario.cluster.second_log_dir) = (fragile, false);
-    Target::Nodes(vec![other])
+    node(other)
 }
 
 /// The only load is one producer that writes to one partition with syncs, until the faults end.
@@ -460,63 +462,12 @@ fn write_one_partition(scenario: &mut Scenario, storm_ms: u64, pause_ms_max: u64
     producer.value_bytes_max = producer.value_bytes_max.min(300);
 }
 
-fn set_roles(scenario: &mut Scenario, first: Role, others: Role) {
-    let cluster = &mut scenario.cluster;
-    cluster.nodes.iter_mut().for_each(|it| it.role = others);
-    cluster.nodes[0].role = first;
-    cluster.controller_listener |= first == Role::Controller;
-}
-
-fn set_replicas(scenario: &mut Scenario, replicas: u64, min_isr: u64) {
-    for prefix in ["default", "offsets.topic", "transaction.state.log"] {
-        set(scenario, &format!("{prefix}.replication.factor"), replicas);
-    }
-    set(scenario, "min.insync.replicas", min_isr);
-    set(scenario, "transaction.state.log.min.isr", min_isr);
-    for topic in &mut scenario.topics {
-        topic.configs.remove("min.insync.replicas");
-    }
-}
-
-fn set(scenario: &mut Scenario, key: &str, value: u64) {
-    scenario.cluster.configs.insert(text(key), text(value));
-}
-
 fn setting(scenario: &Scenario, key: &str) -> u64 {
     scenario.cluster.number(key).expect("each cluster sets it") as u64
 }
 
 fn allow_damage(scenario: &mut Scenario) {
     (scenario.world.damage, scenario.drain_ms) = (true, 8_000);
-}
-
-fn operate(scenario: &mut Scenario, operation: Operation, pause_ms_max: u64) {
-    scenario.operator = Some(Operator {
-        operations: vec![operation],
-        pause_ms_max,
-    });
-}
-
-fn plan(scenario: &mut Scenario, at_ms: u64, on: Target, fault: Fault) {
-    scenario.faults.push(Planned { at_ms, on, fault });
-}
-
-fn ambush(cue: Cue, victim: Victim, fault: Fault) -> Ambush {
-    Ambush {
-        cue,
-        skip: 0,
-        hold_ms: 0,
-        delay_ms: 0,
-        victim,
-        fault: Some(Box::new(fault)),
-    }
-}
-
-fn stop(down_ms: u64) -> Fault {
-    Fault::CleanRestart {
-        down_ms,
-        patience_ms: 1_000,
-    }
 }
 
 fn isolate(ms: u64) -> Fault {

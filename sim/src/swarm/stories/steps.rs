@@ -1,0 +1,82 @@
+//! The steps of which the stories are made.
+
+use crate::faults::ambush::{Ambush, Cue, Victim};
+use crate::faults::{Fault, Planned, Target};
+use crate::scenario::{Ending, Operation, Operator, Role, Scenario};
+use crate::swarm::text;
+
+/// Whether the scenario has only plain producers and consumers, and disks that keep their data.
+pub(super) fn is_plain(scenario: &Scenario) -> bool {
+    scenario.pipeline.is_none()
+        && scenario.queue.is_none()
+        && scenario.tenants.is_none()
+        && !scenario.world.damage
+        && !scenario.cluster.begins_old
+}
+
+/// Nothing fails but what the story plans.
+pub(super) fn calm_down(scenario: &mut Scenario) {
+    scenario.warm_up_ms = 10_000;
+    scenario.faults.clear();
+    scenario.admins.clear();
+    scenario.explorers.clear();
+    scenario.operator = None;
+    scenario.ending = Ending::Nothing;
+    let world = &mut scenario.world;
+    (world.network, world.disk_errors, world.disk_slow) = (false, false, false);
+}
+
+pub(super) fn set_roles(scenario: &mut Scenario, first: Role, others: Role) {
+    let cluster = &mut scenario.cluster;
+    cluster.nodes.iter_mut().for_each(|it| it.role = others);
+    cluster.nodes[0].role = first;
+    cluster.controller_listener |= first == Role::Controller;
+}
+
+pub(super) fn set_replicas(scenario: &mut Scenario, replicas: u64, min_isr: u64) {
+    for prefix in ["default", "offsets.topic", "transaction.state.log"] {
+        set(scenario, &format!("{prefix}.replication.factor"), replicas);
+    }
+    set(scenario, "min.insync.replicas", min_isr);
+    set(scenario, "transaction.state.log.min.isr", min_isr);
+    for topic in &mut scenario.topics {
+        topic.configs.remove("min.insync.replicas");
+    }
+}
+
+pub(super) fn set(scenario: &mut Scenario, key: &str, value: u64) {
+    scenario.cluster.configs.insert(text(key), text(value));
+}
+
+pub(super) fn operate(scenario: &mut Scenario, operations: &[Operation], pause_ms_max: u64) {
+    scenario.operator = Some(Operator {
+        operations: operations.to_vec(),
+        pause_ms_max,
+    });
+}
+
+pub(super) fn plan(scenario: &mut Scenario, at_ms: u64, on: Target, fault: Fault) {
+    scenario.faults.push(Planned { at_ms, on, fault });
+}
+
+pub(super) fn ambush(cue: Cue, victim: Victim, fault: Fault) -> Ambush {
+    Ambush {
+        cue,
+        skip: 0,
+        hold_ms: 0,
+        delay_ms: 0,
+        victim,
+        fault: Some(Box::new(fault)),
+    }
+}
+
+pub(super) fn stop(down_ms: u64) -> Fault {
+    Fault::CleanRestart {
+        down_ms,
+        patience_ms: 1_000,
+    }
+}
+
+pub(super) fn node(id: i32) -> Target {
+    Target::Nodes(vec![id])
+}
