@@ -17,6 +17,14 @@ use crate::first_batches::FirstBatches;
 impl<E: Env> Partition<E> {
     pub fn produce(&mut self, work: &mut Work<E>, produce: Produce, mut origin: Origin) {
         let (topic, index, header) = (self.id.topic_id, self.id.partition, produce.batch.header);
+        // Damage can hide a producer's last batch, so that its retry would be stored again.
+        if self.condition.is_damaged()
+            && header.producer_id.0 >= 0
+            && work.membership(&self.registration).has_successor
+            && !types::mutant!("OWN-ca")
+        {
+            return produce.refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         let producer = self.replica.producers().producer(header.producer_id);
         let first_batches = &work.config.first_batches;
         if producer.is_none()

@@ -39,7 +39,7 @@ impl<E: Env> Work<E> {
         }
     }
 
-    fn membership(&self, registration: &PartitionRegistration) -> Membership {
+    pub(super) fn membership(&self, registration: &PartitionRegistration) -> Membership {
         let (me, image) = (self.config.me, self.config.replication.image());
         let eligible = || registration.isr.iter().chain(&registration.elr).copied();
         let standing = if eligible().any(|id| id == me) {
