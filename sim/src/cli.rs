@@ -316,7 +316,7 @@ impl fmt::Display for SimError {
             SimError::NoSuchBug(name) => {
                 write!(
                     f,
-                    "no planted bug is called {name}: see docs/internals/mutants.md"
+                    "no planted bug is called {name}: see docs/internals/scoreboard.md"
                 )
             }
             SimError::NotBuiltIn => f.write_str(

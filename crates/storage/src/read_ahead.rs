@@ -195,7 +195,10 @@ impl<D: Disk> ReadAhead<D> {
                 Err(_) => return,
             }
         };
-        let is_cached = plan.mode == OpenMode::Direct && !lock(&plan.file.read_once).insert(number);
+        let may_open = || (plan.dir.budget()).may_keep_reader(plan.dir.disk().open_files() + 1);
+        let is_cached = plan.mode == OpenMode::Direct
+            && !lock(&plan.file.read_once).insert(number)
+            && (plan.file.cached.get().is_some() || may_open());
         sometimes!(Rare: "a piece is read again, through the page cache" if is_cached);
         let piece = FilePlan {
             is_cached,

@@ -12,6 +12,7 @@ impl Inner {
     /// Below min ISR nothing is committed. So a replica that leaves such an ISR stays complete, and the
     /// partition needs it if the others lose their disks (KIP-966).
     pub(super) fn check_candidates(&mut self, before: &Image) {
+        let has_damage = self.has_damage();
         for topic in self.catalog.image.topics() {
             let known = before.topic_by_id(topic.id);
             let min_isr = (known.into_iter().chain([topic]))
@@ -27,7 +28,13 @@ impl Inner {
                 }
                 let complete = old.map_or(&new.replicas, |old| &old.isr);
                 let may_be_damaged = |id: BrokerId| {
-                    old.is_some() && (self.fragile == Some(id) || self.faulty.contains_key(&at))
+                    let has_bad_disk = !self.has_good_disk(id);
+                    // Its disk can have failed before it had a log.
+                    let is_blank = self.registers.get(&at).is_none_or(|it| it.is_blank(id));
+                    old.is_some()
+                        && ((self.fragile == Some(id) && (has_damage || has_bad_disk))
+                            || (has_bad_disk && is_blank)
+                            || self.faulty.contains_key(&at))
                 };
                 let places = new.replicas.iter().zip(&new.directories);
                 let kept = places.filter(|(id, directory)| {

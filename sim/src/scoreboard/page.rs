@@ -6,6 +6,7 @@ use std::fmt::{self, Formatter};
 use super::statistics::{interval, median, seeds_for_99_percent};
 use super::{Board, Tally, invisible, unplanted};
 use crate::mutants::{MUTANTS, Mutant};
+use crate::swarm;
 
 type Row = (Mutant, Tally);
 
@@ -125,6 +126,18 @@ impl Board {
                 _ => "no",
             },
         )?;
+        if self.is_general {
+            let firsts = self.rows.iter().filter_map(|(_, it)| it.first.as_ref());
+            let by_story = firsts.clone().filter(|it| swarm::has_story(it.seed));
+            writeln!(
+                f,
+                "\nOf all bugs, with those that cannot be seen from outside, {} are found. A story was the first to find {} of them. \
+                 The stories were written, and the expected invariants revised, with these bugs in view. \
+                 So an unknown bug is found less often.",
+                share(firsts.count() as u64, self.rows.len() as u64),
+                by_story.count(),
+            )?;
+        }
         let mut families = BTreeMap::<_, Vec<_>>::new();
         for row in visible {
             let family = row.0.name.split('-').next().unwrap_or("");

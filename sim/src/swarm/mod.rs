@@ -61,7 +61,12 @@ pub fn draw(seed: u64) -> Scenario {
     draw_with(seed, Given::default())
 }
 
-/// The same with some choices made.
+/// Whether this seed tells a story in the general swarm.
+pub(crate) fn has_story(seed: u64) -> bool {
+    stories::of_seed(seed).is_some()
+}
+
+/// Like [`draw`], with some choices made.
 #[must_use]
 pub fn draw_with(seed: u64, given: Given) -> Scenario {
     let in_turn = stories::of_seed(seed).filter(|_| given == Given::default());
