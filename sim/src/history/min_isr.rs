@@ -28,12 +28,10 @@ impl Inner {
                 }
                 let complete = old.map_or(&new.replicas, |old| &old.isr);
                 let may_be_damaged = |id: BrokerId| {
-                    let has_bad_disk = !self.has_good_disk(id);
-                    // Its disk can have failed before it had a log.
-                    let is_blank = self.registers.get(&at).is_none_or(|it| it.is_blank(id));
+                    let node = self.nodes.get(&id);
                     old.is_some()
-                        && ((self.fragile == Some(id) && (has_damage || has_bad_disk))
-                            || (has_bad_disk && is_blank)
+                        && ((self.fragile == Some(id) && (has_damage || !self.has_good_disk(id)))
+                            || node.is_some_and(|it| it.unopened.contains(&at))
                             || self.faulty.contains_key(&at))
                 };
                 let places = new.replicas.iter().zip(&new.directories);

@@ -52,6 +52,10 @@ pub(super) struct Node {
     garbled: BTreeMap<TopicPartition, Range<i64>>,
     /// The logs in which recovery took such garbage for damage.
     false_alarms: BTreeSet<TopicPartition>,
+    /// The open logs whose replicas have met an error of the disk, until they report that.
+    pub(super) failing: BTreeSet<TopicPartition>,
+    /// The logs that it could not open at some time. Nobody can know that they are complete.
+    pub(super) unopened: BTreeSet<TopicPartition>,
 }
 
 impl Node {
@@ -200,6 +204,9 @@ impl Inner {
             self.ledger.damaged(at, 0..log_start.0);
         }
         let node = self.nodes.entry(id).or_default();
+        if matches!(event.seen, Seen::WentOffline { .. }) && !node.failing.remove(&at) {
+            node.unopened.insert(at);
+        }
         match event.seen {
             Seen::LogOpened {
                 log_end: NextOffset(0),

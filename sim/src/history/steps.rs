@@ -81,6 +81,10 @@ impl StepObserver for Steps {
     ) {
         let at = replica.partition();
         self.history.lock().check_refusals(replica, effects);
+        if replica.is_offline() {
+            let nodes = &mut self.history.lock().nodes;
+            nodes.entry(self.node).or_default().failing.insert(at);
+        }
         self.judge(at, |it, environment| {
             (it.partitions.entry(at).or_default()).stepped(replica, input, effects, environment)
         });

@@ -360,6 +360,10 @@ fn judge_progress(
     read: &Read,
 ) {
     let partitions = || answer.responses.iter().flat_map(|it| &it.partitions);
+    // A node that deletes its replica during a read has nothing to send.
+    if partitions().any(|it| client.history.was_moved(&topic.name, it.partition_index)) {
+        return;
+    }
     let mut inner = client.history.lock();
     let is_empty = partitions().all(|it| {
         let at = partition_of(topic.id, it.partition_index);
