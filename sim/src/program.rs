@@ -2,8 +2,7 @@
 //!
 //! The commit is not built in, because then each commit would build the crate again.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -19,12 +18,13 @@ pub(crate) fn path() -> Result<PathBuf, SimError> {
 /// Identifies the code that runs. A commit says nothing about changes that are not committed.
 pub(crate) fn checksum() -> Result<u32, SimError> {
     let path = path()?;
-    let checksum = File::open(&path).and_then(|file| {
-        let mut reader = flate2::CrcReader::new(file);
-        io::copy(&mut reader, &mut io::sink())?;
-        Ok(reader.crc().sum())
-    });
-    checksum.map_err(|error| SimError::File(path, error))
+    let bytes = fs::read(&path).map_err(|error| SimError::File(path, error))?;
+    // A CRC takes 15 seconds in a build that is not optimised.
+    let mut sum = bytes.len() as u64;
+    for word in bytes.as_chunks().0 {
+        sum = (sum.rotate_left(29) ^ u64::from_ne_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    }
+    Ok((sum >> 32) as u32)
 }
 
 /// The commit, for reports. If it is not known, the text has the version and the checksum.

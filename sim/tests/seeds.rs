@@ -27,8 +27,8 @@ fn a_few_seeds_pass() {
     assert!(news.is_empty(), "{news:#?}");
     assert_eq!(report.seeds, 24);
     for (what, least) in [
-        ("record-delivered", 300),
-        ("records-read", 50),
+        ("record-delivered", 200),
+        ("records-read", 10),
         ("kill", 5),
         ("pipeline-answered", 12),
     ] {

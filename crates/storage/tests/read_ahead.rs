@@ -135,8 +135,8 @@ fn only_the_first_reader_bypasses_the_page_cache() {
         (read_to_end(&log, &ahead, 600), disk.direct_reads() - before)
     });
     assert!(first.0 == second.0);
-    // A reader gets its first batches without a piece.
-    assert!(first.1 > 20 && second.1 <= 2, "{} {}", first.1, second.1);
+    // A reader gets its first and last batches without a piece.
+    assert!(first.1 > 50 && second.1 < 6, "{} {}", first.1, second.1);
 }
 
 #[test]
