@@ -10,6 +10,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / name) for name in ("clients", "cluster", "tools")]
@@ -110,7 +111,11 @@ def faults(source, target):
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as restore:
         until("the first records", end)
         restore.kill()
-    stopped_at = end()
+    # The quota holds its last batch back for up to a second. The next restore must not overtake that.
+    before, stopped_at = None, end()
+    while before != stopped_at:
+        time.sleep(3)
+        before, stopped_at = stopped_at, end()
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as restore:
         until("further records", lambda: end() > stopped_at or restore.poll() is not None)
         killed_at = end()

@@ -1,10 +1,10 @@
 //! Starts servers: Apache Kafka with tests/peers/kafka.sh, or `ottla`.
 
 use std::io::{BufRead as _, BufReader};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 
@@ -99,25 +99,20 @@ impl Server {
             .spawn()
             .with_context(|| binary.display().to_string())?;
         // Read the whole output, because the server blocks if the pipe is full.
+        let (printed, ready) = std::sync::mpsc::channel();
         if let Some(stdout) = child.stdout.take() {
-            std::thread::spawn(move || BufReader::new(stdout).lines().for_each(drop));
+            let lines = BufReader::new(stdout).lines();
+            std::thread::spawn(move || lines.for_each(|line| drop(printed.send(line))));
         }
-        let mut server = Server {
+        let server = Server {
             address: SocketAddr::from(([127, 0, 0, 1], port)),
             dir,
             process: Process::Ottla(child),
         };
-        let started = Instant::now();
-        while TcpStream::connect(server.address).is_err() {
-            let ended = match &mut server.process {
-                Process::Ottla(child) => child.try_wait()?.is_some(),
-                Process::Kafka => false,
-            };
-            if ended || started.elapsed() > START {
-                let log = std::fs::read_to_string(server.dir.join("stderr")).unwrap_or_default();
-                bail!("ottla did not start:\n{log}");
-            }
-            std::thread::sleep(Duration::from_millis(5));
+        // Its first line says that it is ready. An open port does not: a new node tries its port first.
+        if ready.recv_timeout(START).is_err() {
+            let log = std::fs::read_to_string(server.dir.join("stderr")).unwrap_or_default();
+            bail!("ottla did not start:\n{log}");
         }
         Ok(server)
     }
