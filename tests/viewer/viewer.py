@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Tests the page of `ottla sim view` in Chromium. Installs Chromium and Playwright if they are missing."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -12,7 +13,16 @@ from run import Missing, cached, program, run  # noqa: E402
 from support.broker import WORK, Results  # noqa: E402
 
 SOURCES = [HERE / "package.json", HERE / "package-lock.json"]
-SCENARIO = HERE.parents[1] / "sim" / "tests" / "lost-quorum.toml"
+FAILING = (HERE.parents[1] / "sim" / "tests" / "lost-quorum.toml").read_text()
+PASSING = re.sub(r'.*"lose-node".*\n', "", FAILING)
+SCENARIOS = {
+    "failing": FAILING,
+    "passing": PASSING,
+    "clients": (HERE / "clients.toml").read_text(),
+    "long": PASSING.replace("records = 40", "records = 5000")
+    .replace("pause_ms_max = 200", "pause_ms_max = 10")
+    .replace("storm_ms = 3500", "storm_ms = 30000"),
+}
 
 
 def install(folder):
@@ -28,8 +38,14 @@ except Missing as reason:
     results = Results("viewer")
     results.skip("all", str(reason))
     sys.exit(results.close())
-page = WORK / "viewer" / "run.html"
+pages = WORK / "viewer"
+pages.mkdir(parents=True, exist_ok=True)
 # The program under test may have no simulator. CI has built this one before.
 simulator = "cargo run --quiet --profile sim -p ottla-sim --features tripwire,mutants --bin ottla-sim --".split()
-subprocess.run([*simulator, "view", SCENARIO, "-o", page], cwd=HERE, check=True)
-sys.exit(subprocess.call([node, HERE / "checks.mjs", modules, chromium, page]))
+writers = []
+for name, text in SCENARIOS.items():
+    scenario = pages / f"{name}.toml"
+    scenario.write_text(text)
+    writers.append(subprocess.Popen([*simulator, "view", scenario, "-o", scenario.with_suffix(".html")], cwd=HERE))
+codes = [writer.wait() for writer in writers]
+sys.exit(1 if any(codes) else subprocess.call([node, HERE / "checks.mjs", modules, chromium, pages]))

@@ -1,8 +1,11 @@
-//! Writes down what happens in a run: messages, faults, the events of replicas, and log lines.
+//! Writes down what happens in a run: messages, disk calls, faults, the events of replicas, and
+//! log lines.
 //!
 //! A recording only observes: the run has the same events with and without it. The viewer shows a
 //! recording, and [`crate::coverage`] counts what it has reached.
 
+mod batches;
+mod disks;
 mod logs;
 mod messages;
 mod replicas;
@@ -17,6 +20,8 @@ use types::{TopicPartition, Uuid};
 use world::listen::Heard;
 use world::{Event, Stop, World};
 
+pub use self::disks::DiskCall;
+use self::disks::Disks;
 use self::messages::Connections;
 pub use self::messages::Message;
 pub use self::replicas::{Replica, Replicas};
@@ -33,6 +38,8 @@ pub struct Recording {
     pub topics: BTreeMap<Uuid, String>,
     /// The simulated time at the end.
     pub end_ns: u64,
+    /// The wall clock of each machine at the end.
+    pub wall_ms: Vec<i64>,
 }
 
 /// Something that happened.
@@ -53,6 +60,12 @@ pub enum What {
     Message(Message),
     /// A replica reported an event.
     Replica(TopicPartition, Seen),
+    /// A call that changes the disk was made.
+    Disk(DiskCall),
+    /// The wall clock has jumped by so many milliseconds.
+    ClockJump(i64),
+    /// From now on, the clocks run so many millionths fast.
+    ClockRate(i64),
     /// A process started. The first on a machine has the number 1.
     Started(u32),
     /// A process ended.
@@ -78,6 +91,7 @@ pub enum What {
 struct Tape {
     entries: Vec<Entry>,
     connections: Connections,
+    disks: Disks,
 }
 
 thread_local! {
@@ -142,6 +156,7 @@ impl Recorder {
             entries,
             topics: BTreeMap::new(),
             end_ns,
+            wall_ms: world.nodes().map(|it| world.wall_ms(it)).collect(),
         }
     }
 }
@@ -159,7 +174,12 @@ impl Tape {
             Event::Stopped { how } => What::Stopped(how),
             Event::Paused { paused } => What::Paused(paused),
             Event::Struck { kind } => What::Effect(kind),
+            Event::WallJumped { by_ms } => What::ClockJump(by_ms),
+            Event::DiskCall { .. } | Event::DiskDone { .. } => {
+                return self.disks.hear(heard, &mut self.entries);
+            }
             Event::Fault { kind, a, .. } => match kind {
+                "clock-rate" => What::ClockRate(a as i64),
                 "heal" => What::Healed,
                 "cut" | "free" => What::Link {
                     to: a as usize,

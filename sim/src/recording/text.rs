@@ -6,7 +6,7 @@ use env::Seen;
 use types::{ErrorCode, Uuid};
 use world::Stop;
 
-use super::{Recording, What};
+use super::{DiskCall, Recording, What};
 use crate::oracles::{INVARIANTS, NO_PANIC, Violation};
 
 /// Longer texts are cut.
@@ -32,6 +32,8 @@ impl What {
                 Seen::WentOffline { .. } => "offline",
                 _ => "damage",
             },
+            What::Disk(_) => "disk",
+            What::ClockJump(_) | What::ClockRate(_) => "clock",
             What::Started(_) => "start",
             What::Stopped(_) => "stop",
             What::Paused(true) => "pause",
@@ -60,6 +62,9 @@ impl Recording {
                 }
             }
             What::Replica(at, seen) => describe_replica(&self.name_of(*at), seen),
+            What::Disk(call) => describe_call(call),
+            What::ClockJump(ms) => format!("sees its wall clock jump by {ms:+} ms"),
+            What::ClockRate(ppm) => format!("has clocks that run {ppm:+} ppm fast"),
             What::Started(1) => "starts".to_owned(),
             What::Started(_) => "starts again".to_owned(),
             What::Stopped(Stop::Exited) => "has stopped".to_owned(),
@@ -223,6 +228,18 @@ fn describe_replica(name: &str, seen: &Seen) -> String {
             format!("finds {} of {name} damaged", offsets(from.0, to.0))
         }
         _ => format!("{seen:?}"),
+    }
+}
+
+fn describe_call(call: &DiskCall) -> String {
+    let (file, position, bytes) = (call.file.unwrap_or_default(), call.position, call.bytes);
+    match call.name {
+        "write" => format!("writes {bytes} bytes at {position} of file {file}"),
+        "sync" => format!("syncs file {file}"),
+        "sync-dir" => format!("syncs directory {file}"),
+        "set-len" => format!("sets the length of file {file} to {bytes}"),
+        "rename" => "renames a file".to_owned(),
+        _ => "removes a file".to_owned(),
     }
 }
 

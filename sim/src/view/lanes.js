@@ -31,7 +31,7 @@ const MARKS = {
 const LEGEND = [
   ["→", "blue", "produce"], ["→", "green", "fetch"], ["→", "pink", "metadata quorum"], ["→", "grey", "other"], ["→", "bad", "error"],
   ["⇢", "quiet", "does not arrive"], [...MARKS.fault, "fault"], ["▨", "fault", "link cut"], [...MARKS.append, "append"], [...MARKS.commit, "commit"],
-  [...MARKS.isr, "ISR"], [...MARKS.truncate, "truncation"],
+  [...MARKS.isr, "ISR"], [...MARKS.truncate, "truncation"], ["▀", "grey", "write"], ["▄", "blue", "sync"], ["▀", "bad", "not synced at a power loss"],
 ];
 
 /** What was drawn where, for the pointer: `[event, x1, y1, x2, y2]`. */
@@ -55,17 +55,23 @@ function penOf(canvas) {
   return { pen, width, height, fill, write };
 }
 
-/** Nodes come first and are higher. A client gets a lane if it does something in the window. */
+/** Nodes come first and are higher. A client gets a lane if it acts or waits in the window. */
 function layOut(height, visible) {
   const active = new Set(nodes);
   for (const event of visible) if (isMessage(event) || event.kind === "fault" || event === view.selected) active.add(event.machine).add(event.to);
+  for (const request of operationsInSight()) active.add(request.machine);
   const machines = [...run.machines.keys()].filter((it) => active.has(it)).sort((a, b) => nodes.has(b) - nodes.has(a));
-  const weight = (machine) => (nodes.has(machine) ? 3.6 : 1);
-  const unit = (height - TOP) / machines.reduce((sum, it) => sum + weight(it), 0);
+  const weight = (machine) => (nodes.has(machine) ? 2.8 : 1);
+  const tracksOf = (machine) => (!view.showsTracks || !nodes.has(machine) ? [] : hasClockLane(machine) ? ["disk", "clock"] : ["disk"]);
+  const weights = machines.reduce((sum, it) => sum + weight(it), 0);
+  const narrow = Math.round(Math.max(13, Math.min(40, height / weights / 2.2)));
+  const unit = (height - TOP - narrow * machines.flatMap(tracksOf).length) / weights;
   let top = TOP;
   return new Map(machines.map((machine) => {
-    const lane = { top, height: unit * weight(machine), y: top + unit * weight(machine) * (nodes.has(machine) ? 0.58 : 0.5) };
+    const lane = { top, narrow, height: unit * weight(machine), y: top + unit * weight(machine) * (nodes.has(machine) ? 0.58 : 0.5) };
     top += lane.height;
+    for (const track of tracksOf(machine)) [lane[track], top] = [top + narrow / 2 - 1, top + narrow];
+    lane.bottom = top;
     return [machine, lane];
   }));
 }
@@ -82,8 +88,14 @@ function drawLanes() {
   const x = (time) => LEFT + ((time - view.from) / (view.until - view.from)) * (width - LEFT - RIGHT);
   const scene = { ...canvas, lanes, x };
   targets = [];
+  // A saved picture needs its own background.
+  fill("card", 0, 0, width, height);
   for (const [machine, lane] of lanes) {
-    if (nodes.has(machine)) fill("line", 0, lane.top + lane.height - 1, width, 1);
+    if (nodes.has(machine)) fill("line", 0, lane.bottom - 1, width, 1);
+    for (const track of ["disk", "clock"].filter((it) => it in lane)) {
+      fill("page", 0, lane[track] - lane.narrow / 2, width, lane.narrow);
+      write(track, "quiet", 22, lane[track], "10px");
+    }
     fill("line", LEFT, lane.y, width, 1);
     const font = nodes.has(machine) ? "600 13px" : `${Math.min(11, lane.height)}px`;
     write(nameOf(machine).replace(/^(.{8}).{3,}(.{9})$/, "$1…$2"), nodes.has(machine) ? "text" : "quiet", 12, lane.y, font);
@@ -93,7 +105,10 @@ function drawLanes() {
   pen.rect(LEFT - 10, 0, width, height);
   pen.clip();
   drawPeriods(scene);
+  drawDisks(scene);
+  drawOperations(scene);
   drawMessages(scene, visible.filter(isMessage));
+  drawClocks(scene);
   drawMarks(scene, visible);
   drawSelection(scene);
   drawSteps(scene);
@@ -169,6 +184,10 @@ function arrow(path, [x1, y1, x2, y2], head) {
   }
 }
 
+/** Beside the story, what cannot have caused the violation is faint. A check can still have seen it. */
+const FAINT = 0.35;
+const isFaint = (event) => view.isCause?.[event.index] === 0;
+
 /** The most lines that are drawn. Above it, lines that are close together are drawn as one. */
 const LINES_MAX = 2500;
 
@@ -177,7 +196,7 @@ function drawMessages(scene, messages) {
   const grain = messages.length > LINES_MAX ? Math.max(2, (scene.lanes.size * scene.width * 2) / LINES_MAX) : 0;
   for (const message of messages) {
     const line = lineOf(scene, message);
-    const style = `${(message.colour ??= colourOf(message))}${isDropped(message) ? " dashed" : ""}`;
+    const style = `${(message.colour ??= colourOf(message))} ${isDropped(message) ? "dashed" : ""} ${isFaint(message) ? "faint" : ""}`;
     if (grain) {
       const key = `${style} ${(line[0] / grain) | 0} ${(line[2] / grain) | 0} ${line[1] + line[3] | 0}`;
       if (drawn.has(key)) continue;
@@ -188,9 +207,9 @@ function drawMessages(scene, messages) {
     targets.push([message, ...line]);
   }
   for (const [style, path] of paths) {
-    const [colour, dashed] = style.split(" ");
+    const [colour, dashed, faint] = style.split(" ");
     pen.strokeStyle = colours[colour];
-    pen.globalAlpha = Math.max(0.25, 0.85 - messages.length / 900) + (dashed || colour === "bad" ? 0.15 : 0);
+    pen.globalAlpha = (Math.max(0.25, 0.85 - messages.length / 900) + (dashed || colour === "bad" ? 0.15 : 0)) * (faint ? FAINT : 1);
     pen.setLineDash(dashed ? [3, 3] : []);
     pen.stroke(path);
   }
@@ -198,7 +217,7 @@ function drawMessages(scene, messages) {
   pen.setLineDash([]);
 }
 
-function drawMarks({ lanes, fill, write, x }, visible) {
+function drawMarks({ pen, lanes, fill, write, x }, visible) {
   const drawn = new Set();
   for (const event of visible) {
     const [mark, lane] = [MARKS[event.kind], lanes.get(event.machine)];
@@ -211,7 +230,9 @@ function drawMarks({ lanes, fill, write, x }, visible) {
     const key = `${event.kind} ${event.machine} ${left >> 1}`;
     if (drawn.has(key)) continue;
     drawn.add(key);
+    pen.globalAlpha = isFaint(event) ? FAINT : 1;
     write(mark[0], mark[1], left, y, "700 11px", "center");
+    pen.globalAlpha = 1;
     targets.push([event, left, y, left, y]);
   }
 }
@@ -223,7 +244,7 @@ function drawSelection(scene) {
   fill(colour, x(event.t) - 0.5, TOP, 1.5, height, 0.7);
   if (!lanes.has(event.machine)) return;
   const path = new Path2D();
-  if (!isMessage(event)) path.arc(x(event.t), lanes.get(event.machine).y, 8, 0, 2 * Math.PI);
+  if (!isMessage(event)) path.arc(x(event.t), lanes.get(event.machine)[event.kind] ?? lanes.get(event.machine).y, 8, 0, 2 * Math.PI);
   else if (lanes.has(event.to)) arrow(path, lineOf(scene, event), 9);
   [pen.strokeStyle, pen.lineWidth] = [colours[isMessage(event) ? "text" : colour], 2];
   pen.stroke(path);
@@ -231,7 +252,7 @@ function drawSelection(scene) {
 
 /** The numbers of the story. Those that would cover each other move to the left. */
 function drawSteps({ pen, lanes, write, x }) {
-  const free = new Map();
+  const [free, placed] = [new Map(), []];
   for (let number = story.length; number > 0; number--) {
     const event = story[number - 1];
     const lane = lanes.get(event.machine) ?? (event.machine === undefined ? { y: TOP + 12, height: 0 } : undefined);
@@ -239,10 +260,13 @@ function drawSteps({ pen, lanes, write, x }) {
     const left = Math.min(x(event.t), free.get(event.machine) ?? Infinity);
     if (x(event.t) - left > 120 || left < LEFT - 2) continue;
     free.set(event.machine, left - 17);
-    const y = lane.y - (lane.height > 56 ? 15 : 0);
-    pen.fillStyle = pen.strokeStyle = colours[toneOf(event) ?? "quiet"];
-    pen.lineWidth = 1;
-    pen.stroke(new Path2D(`M${left} ${y}L${x(event.t)} ${lane.y}`));
+    const y = event.kind in lane ? lane[event.kind] - lane.narrow / 2 - 9 : lane.y - (lane.height > 56 ? 15 : 0);
+    [pen.strokeStyle, pen.lineWidth] = [colours[toneOf(event) ?? "quiet"], 1];
+    pen.stroke(new Path2D(`M${left} ${y}L${x(event.t)} ${lane[event.kind] ?? lane.y}`));
+    placed.push([event, number, left, y]);
+  }
+  for (const [event, number, left, y] of placed) {
+    pen.fillStyle = colours[toneOf(event) ?? "quiet"];
     pen.beginPath();
     pen.arc(left, y, 8, 0, 2 * Math.PI);
     pen.fill();
@@ -252,7 +276,7 @@ function drawSteps({ pen, lanes, write, x }) {
 }
 
 function toneOf(event) {
-  if (["violation", "truncate", "offline", "damage"].includes(event.kind) || event.error || event.level === "error") return "bad";
+  if (["violation", "truncate", "offline", "damage"].includes(event.kind) || event.error || event.isAtRisk || event.level === "error") return "bad";
   if (event.kind === "fault" || event.kind === "effect") return "fault";
 }
 

@@ -3,16 +3,19 @@
 /** Decides which events are listed and drawn. */
 function filter() {
   const matches = matcher(view.search);
-  const isCause = view.cone ? causesOf(view.cone) : () => true;
+  const cone = { story: violation, causes: view.cone }[view.tab];
+  view.isCause = cone && causesOf(cone);
   const showsRoutine = view.showsRoutine || view.search !== "";
-  const found = events.filter((it) => (showsRoutine || !isRoutine(it)) && isCause(it) && matches(it));
+  view.found = events.filter((it) => (showsRoutine || !isRoutine(it) || it === cone) && (view.tab !== "causes" || view.isCause[it.index]) && matches(it));
   view.isShown.fill(0);
-  for (const event of [...found, ...faults]) view.isShown[event.index] = 1;
-  view.listed = view.isStory ? story : found;
-  byId("tab-story").ariaPressed = view.isStory;
-  byId("tab-all").ariaPressed = !view.isStory;
+  for (const event of [...view.found, ...faults]) view.isShown[event.index] = 1;
+  view.listed = isStory() ? story : view.found;
+  for (const tab of ["story", "causes", "all"]) byId(`tab-${tab}`).ariaPressed = view.tab === tab;
+  byId("caption").textContent = view.tab === "causes" ? `All that can have caused the event at ${seconds(cone.t, 6)} s` : "";
+  byId("faint").hidden = !isStory() || !violation;
+  byId("found").textContent = counted(view.found.length, "event");
   byId("routine").checked = view.showsRoutine;
-  byId("cone").checked = view.cone !== undefined;
+  byId("tracks").checked = view.showsTracks;
 }
 
 function change(choices) {
@@ -30,11 +33,22 @@ function select(event, partition = event?.partition ?? view.partition) {
   if (event.t < view.from || event.t > view.until) Object.assign(view, clamped(event.t - length / 2, length));
   showList();
   showEvent();
-  showLogs();
+  showState();
   scrollToSelected();
   redraw();
-  const address = new URLSearchParams({ event: event.index, partition, ...(view.search && { search: view.search }) });
+  keepAddress();
+}
+
+function keepAddress() {
+  const { selected, partition, tab, state, search, cone } = view;
+  const address = new URLSearchParams({ event: selected.index, partition, tab, state, ...(search && { search }), ...(tab === "causes" && { cone: cone.index }) });
   history.replaceState(null, "", `#${address}`);
+}
+
+function askWhy() {
+  const cause = why(view.selected);
+  if (cause) view.trail.push(view.selected);
+  select(cause);
 }
 
 let isDrawDue = false;
@@ -64,11 +78,12 @@ function zoom(factor, around = Math.max(view.from, Math.min(view.until, view.sel
   showWindow(around - (around - view.from) * factor, (view.until - view.from) * factor);
 }
 
-/** The window with the last steps of the story, from a little before a fault if there is one. */
+/** The window with the last 6 to 16 steps of the story, from a little before a fault if there is one. */
 function showViolation() {
   const steps = story.slice(-16);
-  const first = violation ? (steps.find((it) => it.kind === "fault") ?? steps[0]) : events[0];
-  const length = Math.max(run.end - first.t, 50_000) * 1.15;
+  const fault = steps.findIndex((it) => it.kind === "fault" || it.isAtRisk);
+  const first = violation ? steps[Math.max(0, Math.min(fault, steps.length - 6))] : events[0];
+  const length = Math.max(run.end - first.t, 10_000) * 1.15;
   showWindow(run.end - length, length);
 }
 
@@ -85,19 +100,15 @@ function switchTheme() {
   redraw();
 }
 
-/** Saves the listed events, one JSON object on each line. */
-function exportEvents() {
-  const line = ({ words, colour, ...event }) => `${JSON.stringify({ ...event, machine: run.machines[event.machine], to: run.machines[event.to] })}\n`;
-  h("a", { href: URL.createObjectURL(new Blob(view.listed.map(line))), download: `${run.seed}.jsonl` }).click();
-}
-
 const KEYS = {
   j: () => step(view.listed, true),
   k: () => step(view.listed, false),
   n: () => step(faults, true),
   p: () => step(faults, false),
-  w: () => select(why(view.selected)),
-  c: () => change({ cone: view.cone ? undefined : view.selected }),
+  w: askWhy,
+  b: () => select(view.trail.pop()),
+  c: () => change({ tab: view.tab === "causes" ? "all" : "causes", cone: view.selected }),
+  d: () => change({ showsTracks: !view.showsTracks }),
   r: () => change({ showsRoutine: !view.showsRoutine }),
   v: () => (showViolation(), select(violation, run.partition ?? view.partition)),
   t: switchTheme,
@@ -126,15 +137,18 @@ function listenToKeys() {
 
 function listenToControls() {
   const clicks = {
-    "tab-story": () => ((byId("search").value = ""), change({ isStory: true, search: "" })),
-    "tab-all": () => change({ isStory: false }),
+    "tab-story": () => ((byId("search").value = ""), change({ tab: "story", search: "" })),
+    "tab-causes": () => change({ tab: "causes", cone: view.selected }),
+    "tab-all": () => change({ tab: "all" }),
     routine: KEYS.r,
-    cone: KEYS.c,
+    tracks: KEYS.d,
     "zoom-in": KEYS["+"],
     "zoom-out": KEYS["-"],
     "zoom-all": KEYS[0],
     theme: switchTheme,
-    export: exportEvents,
+    ...EXPORTS,
+    "show-export": () => byId("export").showModal(),
+    "show-compare": () => byId("compare").showModal(),
     "show-help": KEYS["?"],
     "show-scenario": () => byId("scenario").showModal(),
     copy: async () => {
@@ -144,11 +158,12 @@ function listenToControls() {
     },
   };
   for (const [id, action] of Object.entries(clicks)) byId(id).addEventListener("click", action);
-  byId("search").oninput = ({ target }) => change({ search: target.value.trim(), isStory: false });
+  byId("search").oninput = ({ target }) => change({ search: target.value.trim(), tab: isStory() ? "all" : view.tab });
+  byId("other").onchange = ({ target }) => target.files[0] && compareWith(target.files[0]);
   byId("partition").onchange = ({ target }) => select(view.selected, target.value);
-  byId("list").onscroll = () => view.isStory || showList();
+  byId("list").onscroll = () => isStory() || showList();
   matchMedia("(prefers-color-scheme: dark)").onchange = () => (readColours(), redraw());
-  new ResizeObserver(() => (redraw(), view.isStory || showList())).observe(lanesCanvas);
+  new ResizeObserver(() => (redraw(), isStory() || showList())).observe(lanesCanvas);
 }
 
 function listenToPointer() {
@@ -193,7 +208,9 @@ function start() {
   showViolation();
   change({
     search,
-    isStory: search === "",
+    tab: ["causes", "all"].find((it) => it === address.get("tab")) ?? (search ? "all" : "story"),
+    state: Object.keys(STATES).find((it) => it === address.get("state")) ?? view.state,
+    cone: events[parseInt(address.get("cone"))] ?? view.selected,
     selected: events[parseInt(address.get("event"))] ?? view.selected,
     partition: partitions.has(address.get("partition")) ? address.get("partition") : view.partition,
   });

@@ -3,6 +3,7 @@
 //! Both begin with the violation and what led to it. The page is one file without a build step:
 //! `page.html`, `page.css` and the scripts in this folder, with the recording inside.
 
+mod pack;
 mod page;
 mod story;
 mod terminal;

@@ -1,33 +1,27 @@
-// The recorded run, and the questions that the page asks about it. `page.rs` writes the data and
-// joins the scripts of this folder into one module. Times are in microseconds.
+// The recorded run, and the questions that the page asks about it.
 
 const run = await unpack(document.getElementById("run").textContent);
 const events = run.events;
-events.forEach((event, index) => (event.index = index));
-
-async function unpack(base64) {
-  const text = atob(base64);
-  const bytes = new Uint8Array(text.length);
-  for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i);
-  return new Response(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"))).json();
-}
 
 const isMessage = (event) => event.api !== undefined;
 const isDropped = (event) => isMessage(event) && event.arrived === undefined;
-const isRoutine = (event) => event.routine === true || event.level === "debug";
+const isRoutine = (event) => event.routine === true || event.level === "debug" || (event.kind === "disk" && !event.error && !event.isAtRisk);
 const nameOf = (machine) => run.machines[machine] ?? "";
 const seconds = (time, digits = 3) => (time / 1e6).toFixed(digits);
+const counted = (number, what) => `${number.toLocaleString("en")} ${what}${number === 1 ? "" : "s"}`;
 
-const story = run.story.map((index) => events[index]);
 const faults = events.filter((event) => event.kind === "fault");
+const diskCalls = events.filter((event) => event.kind === "disk");
+const clockEvents = events.filter((event) => event.kind === "clock");
 const violation = events.findLast((event) => event.kind === "violation");
 const responses = new Map();
 /** The events of the replicas, by partition. */
 const partitions = new Map();
-/** The machines that have replicas. The others are clients. */
+/** The machines that have replicas or use a disk. The others are clients. */
 const nodes = new Set();
 for (const event of events) {
   if (event.request !== undefined) responses.set(event.request, event);
+  if (event.kind === "disk") nodes.add(event.machine);
   if (event.partition === undefined) continue;
   if (!partitions.has(event.partition)) partitions.set(event.partition, []);
   partitions.get(event.partition).push(event);
@@ -74,6 +68,31 @@ const stops = events.filter((event) => event.kind === "stop");
 /** The next end of a machine's process after an event, if there is one. */
 const stopAfter = (event) => stops.find((it) => it.machine === event.machine && it.index > event.index);
 
+/** Marks the writes that no sync has covered when the power fails. The disk can keep, tear or lose them. */
+function markWritesAtRisk() {
+  const unsynced = run.machines.map(() => new Map());
+  for (const event of events) {
+    const files = unsynced[event.machine];
+    if (event.call === "write" && !event.error) {
+      if (!files.has(event.file)) files.set(event.file, []);
+      files.get(event.file).push(event);
+    } else if (event.call === "sync" && event.returned !== undefined && !event.error) {
+      // A sync covers only the writes that have returned before it is called.
+      files.set(event.file, (files.get(event.file) ?? []).filter((it) => !((it.returned ?? stopAfter(it)?.t) <= event.t)));
+    } else if (event.isPowerLoss) {
+      for (const write of [...files.values()].flat()) write.isAtRisk = true;
+      files.clear();
+    }
+  }
+}
+markWritesAtRisk();
+
+/** The steps that `story.rs` has chosen, and the first and last write that a power loss has put at risk on the machine of the violation. */
+const story = (() => {
+  const atRisk = diskCalls.filter((it) => it.isAtRisk && violation && (violation.machine ?? it.machine) === it.machine);
+  return [...run.story.map((index) => events[index]), ...atRisk.slice(0, 1), ...atRisk.slice(1).slice(-1)].sort((a, b) => a.index - b.index);
+})();
+
 /** The periods in which machines believe that they lead a partition. */
 function termsOf(partition) {
   const [terms, open] = [[], new Map()];
@@ -109,80 +128,27 @@ function replicasAt(partition, index) {
   return [...replicas.values()].sort((a, b) => a.last.machine - b.last.machine);
 }
 
-/** A test for the events from which messages lead to `last`. Faults act without messages, and always pass it. */
-function causesOf(last) {
-  const known = run.machines.map((_, machine) => (last.machine === undefined || machine === last.machine ? last.t : -1));
-  const arrives = (event) => event.arrived <= known[event.to];
-  for (let index = last.index; index >= 0; index--) {
-    const event = events[index];
-    if (arrives(event)) known[event.machine] = Math.max(known[event.machine], event.t);
-  }
-  return (event) =>
-    event === last ||
-    (event.index < last.index && (isMessage(event) ? arrives(event) : event.kind === "fault" || event.t <= known[event.machine]));
-}
-
-/** The request of a response. For other events, the last message that had arrived at their machine. */
-function why(event) {
-  if (event.request !== undefined) return events[event.request];
-  let best;
-  for (let index = event.index - 1; index >= 0; index--) {
-    const it = events[index];
-    if (it.to === event.machine && it.arrived <= event.t && !(best?.arrived >= it.arrived)) best = it;
-  }
-  return best;
-}
-
-/** The fields that can be searched for. */
-const FIELDS = {
-  time: (event) => event.t / 1e6,
-  node: (event) => run.machines[event.machine],
-  to: (event) => run.machines[event.to],
-  ...Object.fromEntries(
-    "kind api version error bytes partition epoch offset end synced hw isr level site".split(" ").map((key) => [key, (event) => event[key]]),
-  ),
-};
-
-/** A test for the events that match a search. */
-function matcher(search) {
-  const tests = search.toLowerCase().split(/\s+/).filter(Boolean).map((term) => {
-    const test = termMatcher(term.replace(/^-(?=.)/, ""));
-    return /^-./.test(term) ? (event) => !test(event) : test;
-  });
-  return (event) => tests.every((test) => test(event));
-}
-
-function termMatcher(term) {
-  if (term === "dropped") return isDropped;
-  if (term === "error") return (event) => event.error !== undefined || event.level === "error";
-  const [, key, operator, wanted] = term.match(/^(\w+)([=<>])(.+)$/) ?? [];
-  if (!Object.hasOwn(FIELDS, key ?? "")) {
-    return (event) => (event.words ??= `${nameOf(event.machine)} ${event.text} ${event.fields ?? ""}`.toLowerCase()).includes(term);
-  }
-  const field = FIELDS[key];
-  if (operator === "<") return (event) => field(event) < Number(wanted);
-  if (operator === ">") return (event) => field(event) > Number(wanted);
-  if (key === "offset") return (event) => event.offset <= Number(wanted) && Number(wanted) < event.end;
-  const isMachine = key === "node" || key === "to";
-  return (event) => {
-    const value = String(field(event)).toLowerCase();
-    return value === wanted || (isMachine && value === `node-${wanted}`) || (key === "error" && value.includes(wanted));
-  };
-}
-
 /** What the reader has chosen. */
 const view = {
   selected: violation ?? events.at(-1),
   partition: run.partition ?? [...partitions.keys()].find((name) => name !== "metadata" && !name.startsWith("__")) ?? "metadata",
   from: 0,
   until: run.end,
-  isStory: true,
+  /** The list: `story`, `causes` or `all`. */
+  tab: "story",
+  /** The part below the lanes: a key of `STATES`, or `Replicas`. */
+  state: "Replicas",
   search: "",
   showsRoutine: false,
-  /** The event whose causes alone are shown. */
+  showsTracks: true,
+  /** The event whose causes the tab `causes` has. */
   cone: undefined,
-  /** These follow from the above: the events of the list, and a flag for each event that is drawn. */
+  /** The events from which the reader has asked why. */
+  trail: [],
+  /** These follow from the above: the events that pass, those of the list, and flags for those that are drawn, and drawn in full. */
+  found: [],
   listed: [],
+  isCause: undefined,
   isShown: new Uint8Array(events.length),
   terms: [],
 };

@@ -11,12 +11,21 @@ use protocol::ApiKey;
 use serde::Serialize;
 
 use super::View;
-use crate::recording::{Entry, Message, Replicas, What};
+use super::pack::{Event, Packed};
+use crate::recording::{DiskCall, Entry, Message, Replicas, What};
 
-const SCRIPTS: [&str; 4] = [
+const SCRIPTS: [&str; 12] = [
+    include_str!("unpack.js"),
     include_str!("model.js"),
+    include_str!("causes.js"),
+    include_str!("search.js"),
+    include_str!("clients.js"),
     include_str!("lanes.js"),
+    include_str!("tracks.js"),
     include_str!("panels.js"),
+    include_str!("state.js"),
+    include_str!("compare.js"),
+    include_str!("export.js"),
     include_str!("main.js"),
 ];
 
@@ -30,7 +39,7 @@ const ROUTINE: [ApiKey; 6] = [
     ApiKey::CONSUMER_GROUP_HEARTBEAT,
 ];
 
-/// What `model.js` reads. Times are in microseconds.
+/// What `unpack.js` reads. Times are in microseconds.
 #[derive(Serialize)]
 struct Run<'a> {
     seed: String,
@@ -40,30 +49,12 @@ struct Run<'a> {
     invariant: Option<(String, &'static str)>,
     end: u64,
     machines: &'a [String],
+    /// The wall clock of each machine at the end, in milliseconds.
+    clocks: &'a [i64],
     partition: Option<String>,
     offset: Option<i64>,
     story: Vec<usize>,
-    events: Vec<Event>,
-}
-
-#[derive(Serialize)]
-struct Event {
-    t: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    machine: Option<usize>,
-    kind: &'static str,
-    text: String,
-    #[serde(flatten)]
-    more: BTreeMap<&'static str, serde_json::Value>,
-}
-
-impl Event {
-    fn set(&mut self, key: &'static str, value: impl Into<serde_json::Value>) {
-        let value = value.into();
-        if !value.is_null() {
-            self.more.insert(key, value);
-        }
-    }
+    events: Packed,
 }
 
 impl View {
@@ -79,12 +70,13 @@ impl View {
             invariant: self.invariant(),
             end: recording.end_ns / 1_000,
             machines: &recording.machines,
+            clocks: &recording.wall_ms,
             partition: story.partition.map(|at| recording.name_of(at)),
             offset: story.offset,
             story: story.entries,
-            events: self.events(),
+            events: Packed::of(self.events()),
         };
-        let mut packer = GzEncoder::new(Vec::new(), Compression::new(3));
+        let mut packer = GzEncoder::new(Vec::new(), Compression::default());
         serde_json::to_writer(BufWriter::new(&mut packer), &run).expect("it writes to memory");
         let packed = packer.finish().expect("it writes to memory");
         include_str!("page.html")
@@ -100,14 +92,19 @@ impl View {
             replicas.apply(entry);
             let mut event = Event {
                 t: entry.at_ns / 1_000,
-                machine: entry.machine,
-                kind: entry.what.kind(),
-                text: self.describe(&entry.what),
-                more: BTreeMap::new(),
+                family: entry.what.kind(),
+                values: BTreeMap::new(),
             };
+            event.set("machine", entry.machine);
+            event.set("kind", entry.what.kind());
+            event.set("text", self.describe(&entry.what));
             match &entry.what {
                 What::Message(message) => self.add_message(&mut event, message, &mut events),
                 What::Replica(..) => self.add_replica(&mut event, entry, &replicas),
+                What::Disk(call) => self.add_call(&mut event, call),
+                What::ClockJump(ms) => event.set("jump", *ms),
+                What::ClockRate(ppm) => event.set("rate", *ppm),
+                What::Stopped(world::Stop::PowerLost) => event.set("isPowerLoss", true),
                 What::Link { to, .. } => event.set("to", *to),
                 What::Fault(name, _) => event.set("name", *name),
                 What::Log(site, _) => {
@@ -123,7 +120,7 @@ impl View {
 
     fn add_message(&self, event: &mut Event, message: &Message, earlier: &mut [Event]) {
         let fields = message
-            .fields()
+            .fields_with_batches()
             .unwrap_or_else(|| "cannot be decoded".to_owned());
         let errors: Vec<_> = Message::errors_in(&fields)
             .iter()
@@ -139,15 +136,30 @@ impl View {
             event.set("routine", true);
             earlier[request].set("routine", true);
         }
-        let arrived_ns = (message.arrived_ns).filter(|it| *it <= self.recording.end_ns);
+        event.family = message.api.name();
         event.set("to", message.to);
-        event.set("arrived", arrived_ns.map(|it| it / 1_000));
+        event.set("took", self.took(event, message.arrived_ns));
         event.set("api", message.api.name());
         event.set("version", message.version);
-        event.set("request", message.request);
+        event.set("back", message.request.map(|it| earlier.len() - it));
         event.set("bytes", message.frame.len());
         event.set("error", (!errors.is_empty()).then(|| errors.join(", ")));
         event.set("fields", brief);
+    }
+
+    fn add_call(&self, event: &mut Event, call: &DiskCall) {
+        event.set("call", call.name);
+        event.set("file", call.file);
+        event.set("took", self.took(event, call.returned_ns));
+        // Nodes often remove files that may not exist.
+        let is_error = call.has_failed && call.name != "remove-file";
+        event.set("error", is_error.then_some("fails"));
+    }
+
+    /// How long a message or a disk call took, unless the recording ends before.
+    fn took(&self, event: &Event, end_ns: Option<u64>) -> Option<u64> {
+        let end_ns = end_ns.filter(|it| *it <= self.recording.end_ns)?;
+        Some(end_ns / 1_000 - event.t)
     }
 
     /// The event gets the state of its replica, so that the page need not know the rules.

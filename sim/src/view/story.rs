@@ -146,7 +146,10 @@ fn offset_in(detail: &str) -> Option<i64> {
     let first = ["offset ", "offsets ", "cut to ", "with end ", " at "]
         .into_iter()
         .find_map(after);
-    first.or(last.map(|end: i64| (end - 1).max(0)))
+    let before = |end: i64| (end - 1).max(0);
+    // A follower shows the end of its log.
+    let shown = after("shown offset ").map(before);
+    shown.or(first).or(last.map(before))
 }
 
 #[cfg(test)]
@@ -187,6 +190,7 @@ mod tests {
             offset_in("node 2 is cut to 7, and loses the committed 7..9"),
             Some(7)
         );
+        assert_eq!(offset_in("it must have shown offset 49"), Some(48));
         assert_eq!(offset_in("still waiting after 30000 ms"), None);
     }
 }

@@ -81,9 +81,14 @@ impl View {
         let text = self.describe(&entry.what);
         let line = match &entry.what {
             What::Message(message) => {
-                let fields = self.recording.brief(&message.fields().unwrap_or_default());
+                let fields = message.fields_with_batches().unwrap_or_default();
+                let fields = self.recording.brief(&fields);
                 let fate = message.arrived_ns.map_or(" (does not arrive)", |_| "");
                 format!("{machine} {text}{fate}: {fields}")
+            }
+            What::Disk(call) if call.has_failed => format!("{machine} {text}: fails"),
+            What::Disk(call) if call.returned_ns.is_none() => {
+                format!("{machine} {text} (does not return)")
             }
             What::Fault(..) => format!("FAULT {machine} {text}"),
             What::Violation => format!("VIOLATION {text}"),
