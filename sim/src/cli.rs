@@ -106,11 +106,11 @@ The exit code is 1 if the runs differ.")]
 Examples:
   ottla sim scoreboard --only REP-10
   ottla sim scoreboard --sample 60 --for 1h
-  ottla sim scoreboard --seeds 10000 --threads 2 --write scoreboard.md
+  ottla sim scoreboard --seeds 10000 --control 100000 --threads 2 --write scoreboard.md
 
 This needs a program that was built with the feature `mutants`.
 Ctrl-C ends the command with its report.
-The same command goes on from there, also with other --seeds, --for or --threads.
+The same command goes on from there, also with other --seeds, --control, --for or --threads.
 The exit code is 1 if a seed fails with nothing planted, or if --no-misses is not met.")]
     Scoreboard(Scoreboard),
 }

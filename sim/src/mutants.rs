@@ -1,14 +1,15 @@
-//! The historic bugs that are planted in the code, with the invariants that each is expected to break.
+//! The one list of planted bugs: where each is, which tests and models must find it, and which
+//! invariants it is expected to break in the simulator.
 //!
-//! The names are those of the catalogue of historic bugs; `mutant!("…")` marks the spot. A bug is found
-//! by the simulator, or by the tests of the crate in which it is planted, or by both.
+//! The names are those of the catalogue of historic bugs; `mutant!("…")` marks the spot. A test compares
+//! the list with the sources.
 
 /// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mutant {
     /// Its name, as at its spot.
     pub name: &'static str,
-    /// The crate.
+    /// The crates in which it is planted.
     pub at: &'static str,
     /// What was wrong, in a few words.
     pub what: &'static str,
@@ -697,37 +698,56 @@ pub const MUTANTS: &[Mutant] = &[
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::collections::{BTreeMap, BTreeSet};
     use std::path::Path;
 
-    /// Every name in the list is planted somewhere, and every planted name is in the list.
+    use super::*;
+
+    /// The crates that name each bug.
+    type Places = BTreeMap<String, BTreeSet<String>>;
+
+    /// A test or a model names the bugs that it must find. So the sources prove `at` and `tests`.
     #[test]
     fn the_list_is_true() {
-        let mut text = String::new();
-        read(
-            &Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates"),
-            &mut text,
-        );
-        for mutant in MUTANTS {
-            let spot = format!("mutant!(\"{}\")", mutant.name);
-            assert!(text.contains(&spot), "{}", mutant.name);
-            for id in mutant.expected {
-                assert_ne!(crate::oracles::name_of(id), "unknown", "{}", mutant.name);
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let (mut planted, mut tested) = (Places::new(), Places::new());
+        read(&root.join("specs"), "specs", &mut planted, &mut tested);
+        for entry in std::fs::read_dir(root.join("crates")).unwrap() {
+            let entry = entry.unwrap();
+            let name = entry.file_name().into_string().unwrap();
+            read(&entry.path(), &name, &mut planted, &mut tested);
+        }
+        let list = |places: &mut Places, name| {
+            let crates = places.remove(name).unwrap_or_default();
+            Vec::from_iter(crates).join(", ")
+        };
+        for bug in MUTANTS {
+            assert_eq!(list(&mut planted, bug.name), bug.at, "{}", bug.name);
+            assert_eq!(list(&mut tested, bug.name), bug.tests, "{}", bug.name);
+            for id in bug.expected {
+                assert_ne!(crate::oracles::name_of(id), "unknown", "{}", bug.name);
             }
         }
-        for rest in text.split("mutant!(\"").skip(1) {
-            let (name, _) = rest.split_once('"').unwrap();
-            assert!(MUTANTS.iter().any(|it| it.name == name), "{name}");
-        }
+        assert_eq!(planted, Places::new(), "these are not in the list");
     }
 
-    fn read(dir: &Path, text: &mut String) {
-        for entry in std::fs::read_dir(dir).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                read(&path, text);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                text.push_str(&std::fs::read_to_string(&path).unwrap());
+    fn read(path: &Path, name: &str, planted: &mut Places, tested: &mut Places) {
+        if path.is_dir() {
+            for entry in std::fs::read_dir(path).unwrap() {
+                read(&entry.unwrap().path(), name, planted, tested);
+            }
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = std::fs::read_to_string(path).unwrap();
+            let code = (text.lines()).filter(|line| !line.trim_start().starts_with("//"));
+            for line in code {
+                let parts: Vec<_> = line.split('"').collect();
+                for pair in parts.windows(2) {
+                    let places = match pair[0].ends_with("mutant!(") {
+                        true => &mut *planted,
+                        false => &mut *tested,
+                    };
+                    (places.entry(pair[1].to_owned()).or_default()).insert(name.to_owned());
+                }
             }
         }
     }

@@ -20,7 +20,7 @@ mod unplanted;
 mod worker;
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -51,6 +51,9 @@ pub struct Scoreboard {
     /// A bug gets no more seeds after this number of finds.
     #[arg(long, value_name = "N", default_value_t = FINDS, value_parser = clap::value_parser!(u64).range(1..))]
     finds: u64,
+    /// Go on with nothing planted, until so many seeds have run in all.
+    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+    control: u64,
     /// Fail if a bug is not found.
     #[arg(long)]
     no_misses: bool,
@@ -98,6 +101,8 @@ pub struct Board {
     pub no_misses: bool,
     /// The results.
     pub rows: Vec<(Mutant, Tally)>,
+    /// The number of further seeds that have run only with nothing planted.
+    pub more_control: u64,
     /// Seeds that failed without a planted bug.
     pub control: Vec<(u64, String)>,
 }
@@ -121,7 +126,7 @@ impl Board {
 
 /// Runs seeds until each bug is found often enough, the seeds or the time are used up, or a signal comes.
 pub(crate) fn run(args: &Scoreboard) -> Result<Done, SimError> {
-    if args.start.checked_add(args.seeds).is_none() {
+    if (args.start.checked_add(args.seeds.max(args.control))).is_none() {
         return Err(SimError::Seeds);
     }
     if !is_built_in() {
@@ -132,50 +137,22 @@ pub(crate) fn run(args: &Scoreboard) -> Result<Done, SimError> {
         return Ok(Done::Child(String::new()));
     }
     let bugs = choose(args.only.as_deref(), args.sample)?;
-    let (begun, mut progress) = (Instant::now(), Progress::new());
+    let begun = Instant::now();
     stop::at_a_signal();
-    // A short run with other options must not replace the counts of a night.
-    let hash = types::mutants::hash(&args.options());
-    let path = args.state.join(format!("scoreboard-{hash:016x}.json"));
-    let names = bugs.iter().map(|bug| bug.name);
-    let new = State::new(
-        crate::program::checksum()?,
-        crate::program::commit(),
-        args.start,
-        args.finds,
-        names,
-    );
-    let (mut state, news) = new.resume(&path)?;
-    progress.print(&news);
+    let (mut state, path) = args.resume("scoreboard", args.start, &bugs)?;
     // Find out before the runs whether the files can be written.
     state.save(&path)?;
-    args.report(&bugs, &state)?;
-    let workers = (0..args.threads).map(|_| {
-        let mut worker = Worker::start()?;
-        Ok(move |job: &trial::Job| worker.run(job))
-    });
-    let mut workers = workers.collect::<Result<Vec<_>, SimError>>()?;
-    let is_over = || stop::is_asked() || args.time.is_some_and(|it| begun.elapsed() >= it);
-    let before = state.seeds;
-    let after_seed = |state: &State, news: &str| {
-        progress.print(news);
-        progress.update(|seconds| {
-            let rate = (state.seeds - before) as f64 / seconds;
-            let found = state.tallies.values().filter(|it| it.first.is_some());
-            format!(
-                "{} of {} seeds, {rate:.2}/s, {} of {} bugs found, {} still run",
-                state.seeds,
-                args.seeds,
-                found.count(),
-                bugs.len(),
-                state.open().count()
-            )
-        });
-        state.save(&path)
-    };
-    let ended = rounds::run(&mut state, args.seeds, &mut workers, is_over, after_seed);
-    let board = args.report(&bugs, &state);
-    ended.and(board).map(Done::Scoreboard)
+    args.report(&bugs, &state, None)?;
+    let ended = args.go_on(&mut state, &path, args.seeds, begun);
+    let board = args.report(&bugs, &state, None);
+    let mut board = ended.and(board)?;
+    if args.control > state.seeds && !args.is_over(begun) {
+        let next = state.next_seed();
+        let (mut control, path) = args.resume(&format!("control-{next}"), next, &[])?;
+        let ended = args.go_on(&mut control, &path, args.control - state.seeds, begun);
+        board = ended.and(args.report(&bugs, &state, Some(&control)))?;
+    }
+    Ok(Done::Scoreboard(board))
 }
 
 /// The bugs of `--only` and `--sample`, in the order of their list.
@@ -198,6 +175,64 @@ fn choose(only: Option<&str>, sample: Option<u16>) -> Result<Vec<Mutant>, SimErr
 }
 
 impl Scoreboard {
+    /// The counts so far for these bugs, and their file.
+    fn resume(
+        &self,
+        name: &str,
+        start: u64,
+        bugs: &[Mutant],
+    ) -> Result<(State, PathBuf), SimError> {
+        // A short run with other options must not replace the counts of a night.
+        let hash = types::mutants::hash(&self.options());
+        let path = self.state.join(format!("{name}-{hash:016x}.json"));
+        let new = State::new(
+            crate::program::checksum()?,
+            crate::program::commit(),
+            start,
+            self.finds,
+            bugs.iter().map(|bug| bug.name),
+        );
+        let (state, news) = new.resume(&path)?;
+        Progress::new().print(&news);
+        Ok((state, path))
+    }
+
+    fn is_over(&self, begun: Instant) -> bool {
+        stop::is_asked() || self.time.is_some_and(|it| begun.elapsed() >= it)
+    }
+
+    /// Runs until `state` has so many seeds, and saves it after each.
+    fn go_on(
+        &self,
+        state: &mut State,
+        path: &Path,
+        seeds: u64,
+        begun: Instant,
+    ) -> Result<(), SimError> {
+        let workers = (0..self.threads).map(|_| {
+            let mut worker = Worker::start()?;
+            Ok(move |job: &trial::Job| worker.run(job))
+        });
+        let mut workers = workers.collect::<Result<Vec<_>, SimError>>()?;
+        let (before, mut progress) = (state.seeds, Progress::new());
+        let after_seed = |state: &State, news: &str| {
+            progress.print(news);
+            progress.update(|seconds| {
+                let rate = (state.seeds - before) as f64 / seconds;
+                let found = state.tallies.values().filter(|it| it.first.is_some());
+                let (found, open) = (found.count(), state.open().count());
+                let results = match state.tallies.len() {
+                    0 => format!("nothing planted, {} failed", state.control.len()),
+                    all => format!("{found} of {all} bugs found, {open} still run"),
+                };
+                format!("{} of {seeds} seeds, {rate:.2}/s, {results}", state.seeds)
+            });
+            state.save(path)
+        };
+        let is_over = || self.is_over(begun);
+        rounds::run(state, seeds, &mut workers, is_over, after_seed)
+    }
+
     /// The options that change what a seed adds to the counts.
     fn options(&self) -> String {
         let Given {
@@ -228,8 +263,14 @@ impl Scoreboard {
     }
 
     /// Makes the board, and writes its page if the options ask for that.
-    fn report(&self, bugs: &[Mutant], state: &State) -> Result<Board, SimError> {
+    fn report(
+        &self,
+        bugs: &[Mutant],
+        state: &State,
+        control: Option<&State>,
+    ) -> Result<Board, SimError> {
         let row = |bug: &Mutant| Some((*bug, state.tallies.get(bug.name)?.clone()));
+        let failed = control.iter().flat_map(|it| &it.control);
         let board = Board {
             commit: state.commit.clone(),
             options: self.options(),
@@ -239,7 +280,8 @@ impl Scoreboard {
             finds_max: state.finds_max,
             no_misses: self.no_misses,
             rows: bugs.iter().filter_map(row).collect(),
-            control: state.control.clone(),
+            more_control: control.map_or(0, |it| it.seeds),
+            control: state.control.iter().chain(failed).cloned().collect(),
         };
         if let Some(path) = &self.write {
             write(path, &board.to_string())?;

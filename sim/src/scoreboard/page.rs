@@ -19,7 +19,11 @@ const GOAL_CONTROL: u64 = 100_000;
 
 impl fmt::Display for Board {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (seeds, options, commit) = (self.seeds, &self.options, &self.commit);
+        let (seeds, commit) = (self.seeds, &self.commit);
+        let options = match self.more_control {
+            0 => self.options.clone(),
+            more => format!("{} --control {}", self.options, seeds + more),
+        };
         writeln!(
             f,
             "# Scoreboard\n\n\
@@ -98,6 +102,7 @@ impl Board {
             false if self.seeds < seeds_to_fail => "needs more seeds",
             false => "no",
         };
+        let control = self.seeds + self.more_control;
         let (missed, failed) = (all.bugs - all.found_in_time, self.control.len());
         writeln!(
             f,
@@ -107,7 +112,7 @@ impl Board {
              | 95 % are found within 10,000 seeds | {} | {} |\n\
              | The median of the seeds until the first find is below 50 | {} | {} |\n\
              | 90 % of the found bugs break an expected invariant in most of their finds | {} | {} |\n\
-             | A test or a model is listed for each of the rest | {} | {} |\n\
+             | A test or a model finds each of the rest | {} | {} |\n\
              | Control: 100,000 seeds pass with nothing planted | {failed} of {} failed | {} |",
             share(all.found_in_time, all.bugs),
             verdict(all.found_in_time * 100 >= all.bugs * 95, GOAL_SEEDS),
@@ -120,9 +125,9 @@ impl Board {
             },
             share(all.left_to_tests, missed),
             verdict(all.left_to_tests == missed, GOAL_SEEDS),
-            self.seeds,
+            control,
             match failed {
-                0 => verdict(self.seeds >= GOAL_CONTROL, GOAL_CONTROL),
+                0 => verdict(control >= GOAL_CONTROL, GOAL_CONTROL),
                 _ => "no",
             },
         )?;
@@ -169,7 +174,7 @@ impl Board {
              * Changed: the runs that it changed, of those that reached its place.\n\
              * Broken: the invariants, and how often. Those in bold were expected. R20 and K23 stand for all \
              guards of a specification, so any of these counts.\n\
-             * Tests: the crates whose tests or models are listed as finding it. This command does not run them.\n\n\
+             * Tests: the crates whose tests or models must find it. CI runs them; this command does not.\n\n\
              | Bug | What is wrong | First | Finds | Probability | For 99 % | Changed | Broken | Tests |\n\
              |---|---|--:|---|---|--:|---|---|---|"
         )?;
@@ -289,6 +294,7 @@ mod tests {
             finds_max: 10,
             no_misses: false,
             rows: MUTANTS.iter().map(row).collect(),
+            more_control: 0,
             control: Vec::new(),
         }
     }
@@ -309,7 +315,7 @@ mod tests {
                 *tally = Tally::default();
             }
         }
-        board.seeds = 100_000;
+        (board.seeds, board.more_control) = (10_000, 90_000);
         assert_eq!(verdicts(&board), "yes, yes, yes, yes, yes");
         for (bug, tally) in board.rows.iter_mut().step_by(5) {
             (bug.tests, *tally) = ("", Tally::default());
@@ -319,7 +325,7 @@ mod tests {
             tally.broken.insert("other".to_owned(), 1);
             tally.first.iter_mut().for_each(|it| it.after = 50);
         }
-        board.seeds = 9_999;
+        (board.seeds, board.more_control) = (9_999, 0);
         let more = "needs more seeds";
         assert_eq!(verdicts(&board), format!("{more}, no, no, {more}, {more}"));
         board.seeds = 999;

@@ -16,7 +16,7 @@ pub(super) fn run(
     is_over: impl Fn() -> bool + Sync,
     mut after_seed: impl FnMut(&State, &str) -> Result<(), SimError> + Send,
 ) -> Result<(), SimError> {
-    while state.seeds < seeds && state.open().next().is_some() && !is_over() {
+    while state.seeds < seeds && state.wants_seeds() && !is_over() {
         let end = state.start + state.round().min(seeds);
         let round = Mutex::new(Round {
             left: state.next_seed()..end,
@@ -54,13 +54,13 @@ struct Round<'a, F> {
 
 impl<F: FnMut(&State, &str) -> Result<(), SimError>> Round<'_, F> {
     fn take(&mut self) -> Option<Job> {
-        self.state.open().next()?;
-        self.left.next().map(|seed| self.state.job(seed))
+        let seed = self.left.next().filter(|_| self.state.wants_seeds())?;
+        Some(self.state.job(seed))
     }
 
     fn add(&mut self, seed: u64, trial: Trial) -> Result<(), SimError> {
         self.early.insert(seed, trial);
-        while self.state.open().next().is_some()
+        while self.state.wants_seeds()
             && let Some(trial) = self.early.remove(&self.state.next_seed())
         {
             let news = self.state.count(&trial);
@@ -129,6 +129,13 @@ mod tests {
         assert_eq!(counts, expected);
         assert_eq!(state.control, [(102, "R1".to_owned())]);
         assert_eq!(in_one_go(&["always"], 200).seeds, 11);
+    }
+
+    #[test]
+    fn a_control_without_bugs_runs_all_its_seeds() {
+        let state = in_one_go(&[], 30);
+        assert_eq!(state.seeds, 30);
+        assert_eq!(state.control, [(102, "R1".to_owned())]);
     }
 
     #[test]

@@ -117,6 +117,11 @@ impl State {
         (self.tallies.iter()).filter(|(_, tally)| tally.finds() < self.finds_max)
     }
 
+    /// Whether another seed is of use. A state without bugs is a control, which always wants more.
+    pub fn wants_seeds(&self) -> bool {
+        self.tallies.is_empty() || self.open().next().is_some()
+    }
+
     /// Begins a round if the last one is over. Returns the value of `seeds` at which the round ends.
     pub fn round(&mut self) -> u64 {
         if self.seeds == self.round_end {
