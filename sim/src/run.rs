@@ -79,7 +79,7 @@ pub fn record(scenario: &Scenario) -> (Outcome, Recording) {
     (outcome, recording)
 }
 
-fn topic_names(history: &History) -> BTreeMap<types::Uuid, String> {
+pub(crate) fn topic_names(history: &History) -> BTreeMap<types::Uuid, String> {
     let load = history.topics().into_iter().map(|it| (it.id, it.name));
     let image = &history.lock().catalog.image;
     let all = image.topics().map(|it| (it.id, it.name.to_string()));
@@ -152,7 +152,7 @@ fn run(mut world: World, scenario: &Scenario, history: &History) -> (Outcome, Wo
 }
 
 /// If the simulated environment could not continue, this is a violation, too.
-fn judge_failure(failure: &Failure, history: &History) {
+pub(crate) fn judge_failure(failure: &Failure, history: &History) {
     let invariant = match failure {
         // It is already recorded.
         Failure::Violation(_) if history.violation().is_some() => return,
@@ -188,7 +188,14 @@ fn build(world: &mut World, scenario: &Scenario, history: &History) -> Result<Si
     let clients = add_clients(world, scenario, history);
     let spares = faults::prepare_disks(world, &scenario.faults)?;
     let site = Site::new(servers, cluster.fragile, clients, spares, history);
-    let (servers, history) = (site.servers.clone(), history.clone());
+    let roles = cluster.nodes.iter().map(|it| it.role).collect();
+    judge_nodes(world, &site, roles);
+    Ok(site)
+}
+
+/// From now on, the checks get the events, the messages and the files of the nodes.
+pub(crate) fn judge_nodes(world: &mut World, site: &Site, roles: Vec<Role>) {
+    let (servers, history) = (site.servers.clone(), site.history.clone());
     world.observe(move |event: &world::SeenAt| {
         tracing::debug!("{:?}", event.seen);
         let mut state = servers[event.node.index()].state();
@@ -205,12 +212,7 @@ fn build(world: &mut World, scenario: &Scenario, history: &History) -> Result<Si
             history.seen(event)
         }
     });
-    crate::watch::start(
-        world,
-        site.clone(),
-        cluster.nodes.iter().map(|it| it.role).collect(),
-    );
-    Ok(site)
+    crate::watch::start(world, site.clone(), roles);
 }
 
 fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<(), Failure> {

@@ -50,7 +50,7 @@ pub fn apply(world: &mut World, site: &Site, planned: &Planned) {
             direction,
             from_clients,
         } => {
-            others.extend(site.clients.iter().filter(|_| from_clients));
+            others.extend(site.clients().iter().filter(|_| from_clients));
             links::cut(world, site, links::between(&hit, &others, direction), ms);
         }
         Fault::CutLink {

@@ -113,7 +113,7 @@ pub(super) fn put_in(world: &mut World, site: &Site, server: &Server, fault: &Fa
     server.state().own_identity = own_identity(world, spare);
     if kind == DiskIn::Empty {
         // Clients must not reach the new node, because what they write there is lost with its disk.
-        for client in site.clients.iter() {
+        for client in site.clients().iter() {
             world.cut_link(*client, server.machine);
             world.cut_link(server.machine, *client);
         }
@@ -145,7 +145,7 @@ pub fn give_back(world: &mut World, site: &Site, server: &Server) {
     server.state().disk_in = DiskIn::Own;
     if kind == DiskIn::Empty {
         world.empty_disk(spare);
-        for client in site.clients.iter() {
+        for client in site.clients().iter() {
             world.free_link(*client, server.machine);
             world.free_link(server.machine, *client);
         }

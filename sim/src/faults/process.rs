@@ -10,7 +10,6 @@ use tokio::sync::Notify;
 use types::{BrokerId, TopicPartition};
 use world::{NodeId, SimEnv, World};
 
-use crate::cluster::host_of;
 use crate::history::History;
 use crate::history::steps::Steps;
 
@@ -66,7 +65,9 @@ impl Server {
             ..State::default()
         }));
         let (id, shared, history) = (config.node_id, state.clone(), history.clone());
-        let machine = world.add_node(&host_of(id), move |env| {
+        let address = config.listeners[0].advertised.clone();
+        let (host, _) = address.expect("a simulated node has the name of its machine");
+        let machine = world.add_node(&host, move |env| {
             run(env, config.clone(), shared.clone(), history.clone())
         });
         Server { id, machine, state }

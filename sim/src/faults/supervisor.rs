@@ -36,8 +36,7 @@ struct Plan {
 pub struct Site {
     /// The nodes.
     pub servers: Arc<[Server]>,
-    /// The clients' machines.
-    pub clients: Arc<[NodeId]>,
+    clients: Arc<Mutex<Vec<NodeId>>>,
     /// The history of the run, with all checks.
     pub history: History,
     /// The other disks.
@@ -58,7 +57,7 @@ impl Site {
     ) -> Site {
         Site {
             servers: servers.into(),
-            clients: clients.into(),
+            clients: Arc::new(Mutex::new(clients)),
             history: history.clone(),
             spares,
             fragile,
@@ -70,10 +69,16 @@ impl Site {
         self.plan.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The clients' machines. A test can add more.
+    pub(crate) fn clients(&self) -> MutexGuard<'_, Vec<NodeId>> {
+        self.clients.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// A client's machine. The index can be larger than the number of machines.
     #[must_use]
     pub fn client(&self, index: usize) -> NodeId {
-        self.clients[index % self.clients.len()]
+        let clients = self.clients();
+        clients[index % clients.len()]
     }
 
     /// The node whose disk can be damaged.
@@ -245,7 +250,7 @@ impl Site {
         for server in self.servers.iter() {
             self.look_after(world, server);
         }
-        for client in self.clients.iter() {
+        for client in self.clients().iter() {
             self.start_if_due(world, *client);
         }
         let site = self.clone();

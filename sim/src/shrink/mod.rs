@@ -7,6 +7,7 @@ mod nodes;
 mod passes;
 
 use std::fmt;
+use std::ops::Range;
 
 use world::TraceOptions;
 
@@ -138,29 +139,39 @@ impl Search<'_> {
         while self.attempt(&change) {}
     }
 
-    /// Tries to remove a whole list, then its halves, quarters, and so on down to single items.
+    /// Removes as much of a list as it can.
     fn thin<T>(&mut self, list: fn(&mut Scenario) -> &mut Vec<T>) {
-        // Whole lists and halves have had their chance in the first round.
-        let most = if self.is_first_round { usize::MAX } else { 1 };
-        let mut size = list(&mut self.best.scenario).len().min(most);
-        while size > 0 {
-            let mut from = 0;
-            while from < list(&mut self.best.scenario).len() {
-                let remove = |smaller: &mut Scenario| {
-                    let items = list(smaller);
-                    items.drain(from..(from + size).min(items.len()));
-                };
-                if !self.attempt(remove) {
-                    from += size;
-                }
-            }
-            let left = list(&mut self.best.scenario).len();
-            size = if size == 1 {
-                0
+        let len = list(&mut self.best.scenario).len();
+        thin(len, self.is_first_round, |part| {
+            self.attempt(|smaller| drop(list(smaller).drain(part)))
+        });
+    }
+}
+
+/// Tries to remove a whole list, then its halves, quarters, and so on down to single items.
+/// `remove` returns whether the part is gone.
+pub(crate) fn thin(
+    mut len: usize,
+    is_first_round: bool,
+    mut remove: impl FnMut(Range<usize>) -> bool,
+) {
+    // Whole lists and halves have had their chance in the first round.
+    let mut size = if is_first_round { len } else { len.min(1) };
+    while size > 0 {
+        let mut from = 0;
+        while from < len {
+            let to = (from + size).min(len);
+            if remove(from..to) {
+                len -= to - from;
             } else {
-                size.min(left).div_ceil(2)
-            };
+                from += size;
+            }
         }
+        size = if size == 1 {
+            0
+        } else {
+            size.min(len).div_ceil(2)
+        };
     }
 }
 
