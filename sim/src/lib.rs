@@ -16,7 +16,7 @@
 //! | `validate` | refuses a scenario file with a mistake |
 //! | [`campaign`], [`range`], [`cli`] | runs many seeds; the command `run`; the command line |
 //! | [`gate`], [`known`] | the seeds that each change must pass, and known bugs |
-//! | [`rig`] | tests your own application beside real brokers |
+//! | [`rig`] | tests your own application beside real brokers, with the same faults and checks |
 //! | `bench` | micro-benchmarks of the broker and the simulator |
 //! | [`failure`], [`junit`] | the description and the files of a failure; a report for CI services |
 //! | [`shrink`] | removes what a failure does not need |

@@ -1,4 +1,4 @@
-//! Runs the examples of the client with a simulated broker.
+//! Runs the examples of the client with a simulated broker. The module `rig` tests the rig itself.
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 extern crate client as ottla_client;
@@ -9,6 +9,8 @@ mod at_least_once;
 mod exactly_once;
 #[path = "../../crates/client/examples/smoke/stories.rs"]
 mod stories;
+
+mod rig;
 
 use std::future::pending;
 use std::time::Duration;
@@ -59,7 +61,7 @@ fn without_transactions_some_invoices_are_written_twice() {
 fn with_transactions_each_invoice_is_written_once() {
     check(0..4, |w| {
         let broker = w.broker().topic("orders", 3).topic("invoices", 2).start();
-        let seed = w.world().seed();
+        let seed = w.seed();
         for id in ["a", "b"] {
             let service = w.service(id, move |env| {
                 exactly_once::run(impatient(&env, seed), id, pending::<()>())

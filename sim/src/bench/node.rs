@@ -103,7 +103,7 @@ pub(super) fn wake_up(meter: &mut Meter) {
 
 fn broker() -> Rig {
     let mut rig = Rig::new(0);
-    rig.broker().topic(TOPIC, 1).start();
+    rig.broker().unjudged().topic(TOPIC, 1).start();
     rig
 }
 

@@ -49,7 +49,7 @@ pub(super) fn busy_cluster(meter: &mut Meter) {
 /// partition has a producer and a consumer. The first second is not measured.
 fn cluster(meter: &mut Meter, records_per_second: u64, seconds: u64) {
     let mut rig = Rig::new(0);
-    rig.broker().topic(TOPIC, 2).start_nodes(3);
+    rig.broker().unjudged().topic(TOPIC, 2).start_nodes(3);
     let (arrived, arrivals) = mpsc::unbounded_channel();
     for partition in 0..2 {
         let (bootstrap, arrived) = (rig.bootstrap(), arrived.clone());

@@ -1,35 +1,71 @@
-//! Starts the brokers of a test.
+//! Starts the brokers of a test, under the supervisor and the checks of the swarm.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use broker::{BrokerConfig, ClusterConfig, Limits, ListenerConfig};
 use client::admin::NewTopic;
-use types::BrokerId;
-use world::{NodeId, SimEnv};
+use env::Seen;
+use metadata::{Durability, Image};
+use types::{BrokerId, Uuid};
+use world::{NodeId, SeenAt, World};
 
-use super::{Rig, STEP};
+use super::{Machines, Rig};
 use crate::cluster::{CLUSTER, PORT};
+use crate::faults::Spares;
+use crate::faults::process::Server;
+use crate::faults::supervisor::Site;
+use crate::history::{History, Redundancy, TopicFacts};
+use crate::oracles::liveness;
+use crate::scenario::Role;
+
+/// How long the brokers can take for their first start.
+const START_MS: u64 = 60_000;
 
 /// The topics and settings of the brokers.
 #[must_use = "`start` starts the broker"]
 pub struct BrokerBuilder<'a> {
-    pub(super) rig: &'a mut Rig,
-    pub(super) topics: Vec<NewTopic>,
-    pub(super) settings: BTreeMap<String, String>,
+    rig: &'a mut Rig,
+    topics: Vec<NewTopic>,
+    settings: BTreeMap<String, String>,
+    is_judged: bool,
 }
 
 impl BrokerBuilder<'_> {
+    pub(super) fn new(rig: &mut Rig) -> BrokerBuilder<'_> {
+        let builder = BrokerBuilder {
+            rig,
+            topics: Vec::new(),
+            settings: BTreeMap::new(),
+            is_judged: true,
+        };
+        // With Kafka's defaults, a killed member would hold its partitions for most of a run.
+        builder
+            .setting("group.consumer.min.session.timeout.ms", "6000")
+            .setting("group.consumer.session.timeout.ms", "6000")
+            .setting("offsets.topic.num.partitions", "1")
+            .setting("transaction.state.log.num.partitions", "1")
+    }
+
     /// Adds a topic.
-    pub fn topic(mut self, name: &str, partitions: i32) -> Self {
-        self.topics.push(NewTopic::new(name).partitions(partitions));
+    pub fn topic(self, name: &str, partitions: i32) -> Self {
+        self.topic_with(NewTopic::new(name).partitions(partitions))
+    }
+
+    /// Adds a topic with settings of its own.
+    pub fn topic_with(mut self, topic: NewTopic) -> Self {
+        self.topics.push(topic);
         self
     }
 
-    /// Sets a setting, by Kafka's name.
+    /// Sets a setting of the brokers, by Kafka's name.
     pub fn setting(mut self, name: &str, value: &str) -> Self {
         self.settings.insert(name.to_owned(), value.to_owned());
+        self
+    }
+
+    /// Leaves out the checks. A benchmark must not count their work.
+    pub(crate) fn unjudged(mut self) -> Self {
+        self.is_judged = false;
         self
     }
 
@@ -38,13 +74,17 @@ impl BrokerBuilder<'_> {
         self.start_nodes(1)[0]
     }
 
-    /// Starts a cluster, and creates the topics. The nodes are `broker:9092`, `broker-2:9092`, and
-    /// so on ([`Rig::bootstrap`]). All are voters. Topics have up to three replicas.
+    /// Starts a cluster, and creates the topics. Node 1 is `broker:9092`, node 2 is `broker-2:9092`,
+    /// and so on ([`Rig::bootstrap`]). All are voters. Topics have up to three replicas.
     ///
     /// # Panics
-    /// If `count` is 0, or a setting is wrong.
+    /// If `count` is 0, a setting is wrong, or the test has brokers already.
     pub fn start_nodes(mut self, count: u8) -> Vec<NodeId> {
         assert!(count > 0, "a cluster needs a node");
+        assert!(
+            self.rig.machines.is_none(),
+            "a test has one cluster; start all its nodes with one `start_nodes`"
+        );
         let problems = metadata::configs::validate::file(&self.settings);
         assert!(problems.is_empty(), "{problems:?}");
         for key in [
@@ -55,35 +95,100 @@ impl BrokerBuilder<'_> {
             let copies = count.min(3).to_string();
             self.settings.entry(key.to_owned()).or_insert(copies);
         }
-        let ids: Vec<_> = (1..=count).map(|id| BrokerId(id.into())).collect();
-        let addresses: Vec<_> = ids
-            .iter()
-            .map(|id| format!("{}:{PORT}", host(*id)))
-            .collect();
         let (rig, topics) = (self.rig, self.topics);
-        rig.bootstrap = addresses.join(",");
-        let starts = Arc::new(AtomicUsize::new(0));
-        let start = |id: &BrokerId| {
+        let ids: Vec<_> = (1..=count).map(|id| BrokerId(id.into())).collect();
+        // The checks need the nodes to be the first machines.
+        let add = |id: &BrokerId| {
             let config = broker_config(*id, &ids, self.settings.clone());
-            let starts = starts.clone();
-            rig.service(&host(*id), move |env| {
-                serve(env, config.clone(), starts.clone())
-            })
+            Server::add(&mut rig.world, config, &rig.checks)
         };
-        let nodes: Vec<_> = ids.iter().map(start).collect();
-        let deadline_ns = rig.world.now_ns() + 60_000_000_000;
-        // A topic can have replicas only on nodes that have registered.
-        while starts.load(Ordering::Relaxed) < nodes.len() {
-            assert!(rig.world.now_ns() < deadline_ns, "the brokers do not start");
-            rig.pass(STEP);
+        let servers = ids.iter().map(add).collect();
+        let site = Site::new(servers, 0, Vec::new(), Spares::default(), &rig.checks);
+        if self.is_judged {
+            judge(&mut rig.world, &site, self.settings);
+        } else {
+            rig.checks.lock().judge.is_suspended = true;
         }
+        site.supervise(&mut rig.world);
+        let addresses = ids.iter().map(|id| format!("{}:{PORT}", host(*id)));
+        rig.machines = Some(Machines {
+            site: site.clone(),
+            tester: rig.world.start_node("tester", |_| std::future::pending()),
+            bootstrap: addresses.collect::<Vec<_>>().join(","),
+        });
+        // A topic can have replicas only on nodes that have registered.
+        while !site.not_serving().is_empty() && rig.now_ms() < START_MS {
+            rig.step();
+        }
+        let down = site.not_serving();
+        liveness::judge("V1", &down, START_MS, &[], &mut rig.checks.lock().judge);
         let mut admin = rig.client().admin();
         let created = rig.run(|_| async move { admin.create_topics(&topics, false).await });
         for (_, topic) in created.expect("the broker answers") {
             topic.expect("a valid topic");
         }
-        nodes
+        site.servers.iter().map(|it| it.machine).collect()
     }
+}
+
+/// Starts the checks, and tells them what the settings promise.
+fn judge(world: &mut World, site: &Site, settings: BTreeMap<String, String>) {
+    let (checks, count) = (site.history.clone(), site.servers.len());
+    {
+        let mut inner = checks.lock();
+        inner.catalog.image = Image::new(Uuid::ZERO).on_node(site.servers[0].id, settings);
+        inner.redundancy = Redundancy {
+            min_isr: count,
+            majority: count / 2 + 1,
+            ..Redundancy::default()
+        };
+    }
+    // A service can create topics, too. This observer comes before that of the checks.
+    world.observe(move |event: &SeenAt| {
+        if let Seen::LogOpened { partition, .. } = event.seen {
+            learn_topic(&checks, partition.topic_id);
+        }
+        Ok(())
+    });
+    crate::run::judge_nodes(world, site, vec![Role::Combined; count]);
+}
+
+fn learn_topic(checks: &History, id: Uuid) {
+    let mut inner = checks.lock();
+    let Some(topic) = inner.catalog.image.topic_by_id(id).cloned() else {
+        return;
+    };
+    let min_isr = usize::try_from(topic.config.min_insync_replicas).unwrap_or(1);
+    for partition in topic.partitions.values() {
+        let copies = min_isr.min(partition.replication_factor());
+        inner.redundancy.min_isr = inner.redundancy.min_isr.min(copies);
+    }
+    drop(inner);
+    let synced = topic.config.durability() == Durability::Synced;
+    // The checks take a topic that they do not know for compacted and synced.
+    if !(topic.config.compacts() && synced) {
+        checks.topic_created(TopicFacts {
+            name: topic.name.to_string(),
+            id,
+            partitions: topic.partitions.len() as i32,
+            synced,
+            // A service can delete records without telling the checks.
+            retention: true,
+        });
+    }
+}
+
+/// The nodes that do not serve, and the partitions that lack a leader or an in-sync replica.
+pub(super) fn troubles(site: &Site) -> Vec<String> {
+    let mut troubles = site.not_serving();
+    for topic in site.history.lock().catalog.image.topics() {
+        for (index, it) in topic.partitions.iter() {
+            if !it.has_leader() || it.isr.len() < it.replication_factor() {
+                troubles.push(format!("{}-{index} ({it:?})", topic.name));
+            }
+        }
+    }
+    troubles
 }
 
 fn host(id: BrokerId) -> String {
@@ -91,15 +196,6 @@ fn host(id: BrokerId) -> String {
         1 => "broker".to_owned(),
         id => format!("broker-{id}"),
     }
-}
-
-async fn serve(env: SimEnv, config: BrokerConfig, starts: Arc<AtomicUsize>) {
-    let node = broker::Node::start(env, config)
-        .await
-        .expect("the broker starts");
-    starts.fetch_add(1, Ordering::Relaxed);
-    let error = node.failed().await;
-    panic!("the broker failed: {error}");
 }
 
 fn broker_config(

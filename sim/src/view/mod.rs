@@ -55,10 +55,7 @@ impl View {
         let id = self.violation.as_ref()?.invariant;
         Some(match INVARIANTS.iter().find(|it| it.id == id) {
             Some(known) => (format!("{id} {}", known.name), known.about),
-            None => (
-                id.to_owned(),
-                "The test, a service or a broker has panicked.",
-            ),
+            None => (id.to_owned(), "The test or one of its services has failed."),
         })
     }
 

@@ -74,8 +74,5 @@ fn each_value_passes_once(w: &mut Rig, is_fixed: bool) {
 
 #[test]
 fn the_mistake_is_found_and_the_fix_passes() {
-    let found = ottla_sim::find(0..100, |w| each_value_passes_once(w, false)).unwrap();
-    let text = found.text(false);
-    assert!(text.contains("duplicates have passed"), "{text}");
-    ottla_sim::check([found.seed], |w| each_value_passes_once(w, true));
+    crate::fails_until_fixed(each_value_passes_once, "duplicates have passed");
 }

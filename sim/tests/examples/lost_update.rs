@@ -1,6 +1,7 @@
 //! A consumer that commits its offsets before it has done the work loses that work in a crash.
 
 use std::error::Error;
+use std::time::Duration;
 
 use ottla_client::{Client, ConsumerRecord, Env, ProducerRecord};
 use ottla_sim::rig::Rig;
@@ -31,17 +32,13 @@ fn each_order_gets_an_invoice(w: &mut Rig, is_fixed: bool) {
     let billing = w.service("billing", move |env| {
         service(Client::new(&env, "broker:9092").unwrap(), is_fixed)
     });
-    w.faults().kill(billing);
-    let sent = w.produce("orders", 300);
+    w.faults().kill(billing).every(Duration::from_secs(1));
+    let sent = w.produce("orders", 200);
     w.heal_and_drain();
     sent.assert_each_in(&w.read_all("invoices"), invoice);
 }
 
 #[test]
 fn the_mistake_is_found_and_the_fix_passes() {
-    let found = ottla_sim::find(0..100, |w| each_order_gets_an_invoice(w, false)).unwrap();
-    let text = found.text(false);
-    assert!(text.contains("FAULT billing is killed"), "{text}");
-    assert!(text.contains("VIOLATION the output lacks"), "{text}");
-    ottla_sim::check([found.seed], |w| each_order_gets_an_invoice(w, true));
+    crate::fails_until_fixed(each_order_gets_an_invoice, "the output lacks");
 }

@@ -5,6 +5,7 @@
 //! refuses those of the zombie, and its transaction is aborted.
 
 use std::error::Error;
+use std::time::Duration;
 
 use ottla_client::{Client, ConsumerRecord, Env, ProducerRecord};
 use ottla_sim::rig::Rig;
@@ -44,7 +45,7 @@ fn each_claim_is_paid_once(w: &mut Rig, is_fixed: bool) {
         let cashier = w.service(id, move |env| {
             service(Client::new(&env, "broker:9092").unwrap(), id, is_fixed)
         });
-        w.faults().pause(cashier);
+        w.faults().pause(cashier).every(Duration::from_secs(1));
     }
     let sent = w.produce("claims", 300);
     w.heal_and_drain();
@@ -53,8 +54,5 @@ fn each_claim_is_paid_once(w: &mut Rig, is_fixed: bool) {
 
 #[test]
 fn the_mistake_is_found_and_the_fix_passes() {
-    let found = ottla_sim::find(0..100, |w| each_claim_is_paid_once(w, false)).unwrap();
-    let text = found.text(false);
-    assert!(text.contains("too many of"), "{text}");
-    ottla_sim::check([found.seed], |w| each_claim_is_paid_once(w, true));
+    crate::fails_until_fixed(each_claim_is_paid_once, "the output repeats");
 }

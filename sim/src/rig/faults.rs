@@ -1,0 +1,260 @@
+//! Chooses the faults of a test. They are the swarm's [`Fault`]s, and [`apply`] makes them happen.
+
+use std::time::Duration;
+
+use env::entropy::ChaCha8Rng;
+use world::seed::Draw;
+use world::{NodeId, World};
+
+use super::STEP_MS;
+use crate::faults::supervisor::Site;
+use crate::faults::{Direction, Fault, Planned, Target, apply};
+
+/// The kinds of faults that a test wants. The seed chooses their times and lengths.
+///
+/// They strike whenever simulated time passes, until [`Rig::heal_and_drain`](super::Rig::heal_and_drain).
+/// Each lasts up to ten seconds, and they can overlap. A method with a `broker` makes the test fail
+/// if it gets a service.
+#[derive(Debug)]
+pub struct Faults {
+    /// Without a machine, the seed chooses one.
+    wanted: Vec<(Kind, Option<NodeId>)>,
+    every_ms: u64,
+    dice: ChaCha8Rng,
+    /// The simulated time from which `at_ms` counts.
+    pub(super) start_ms: Option<u64>,
+    /// While a failure is shrunk, these faults replace those of the seed.
+    pub(super) given: Option<Vec<Planned>>,
+    /// The faults so far.
+    pub(super) planned: Vec<Planned>,
+    pub(super) have_ended: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Kill,
+    Pause,
+    PowerLoss,
+    Partition,
+    SlowDisk,
+    FullDisk,
+    ClockJump,
+    LeaderChange,
+    BadNetwork,
+    Any,
+}
+
+impl Faults {
+    pub(super) fn new(dice: ChaCha8Rng) -> Faults {
+        Faults {
+            wanted: Vec::new(),
+            every_ms: 5_000,
+            dice,
+            start_ms: None,
+            given: None,
+            planned: Vec::new(),
+            have_ended: false,
+        }
+    }
+
+    /// All faults below that the settings promise to survive, on all brokers and services.
+    /// That leaves out power losses if a topic has `ottla.durability=replicated`.
+    pub fn all(&mut self) -> &mut Faults {
+        self.want(Kind::Any, None)
+    }
+
+    /// The process of a broker or a service is killed, and started again.
+    pub fn kill(&mut self, machine: NodeId) -> &mut Faults {
+        self.want(Kind::Kill, Some(machine))
+    }
+
+    /// The process of a broker or a service stands still, as in a long garbage collection.
+    pub fn pause(&mut self, machine: NodeId) -> &mut Faults {
+        self.want(Kind::Pause, Some(machine))
+    }
+
+    /// The broker loses power, and with it some of what it has not synced.
+    pub fn power_loss(&mut self, broker: NodeId) -> &mut Faults {
+        self.want(Kind::PowerLoss, Some(broker))
+    }
+
+    /// The broker is cut off from the other brokers and from all services.
+    pub fn partition(&mut self, broker: NodeId) -> &mut Faults {
+        self.want(Kind::Partition, Some(broker))
+    }
+
+    /// The broker's disk is slow, or stands still.
+    pub fn slow_disk(&mut self, broker: NodeId) -> &mut Faults {
+        self.want(Kind::SlowDisk, Some(broker))
+    }
+
+    /// The broker's disk is full.
+    pub fn full_disk(&mut self, broker: NodeId) -> &mut Faults {
+        self.want(Kind::FullDisk, Some(broker))
+    }
+
+    /// The broker's wall clock jumps forward or back, by up to a minute. It stays there.
+    pub fn clock_jump(&mut self, broker: NodeId) -> &mut Faults {
+        self.want(Kind::ClockJump, Some(broker))
+    }
+
+    /// The leader of a partition is restarted cleanly, as in an upgrade. In a cluster, another
+    /// broker takes over. It can be a coordinator or the controller, too.
+    pub fn leader_change(&mut self) -> &mut Faults {
+        self.want(Kind::LeaderChange, None)
+    }
+
+    /// The link between a broker and a service or another broker is cut in one direction, or the
+    /// messages of a broker come late.
+    pub fn bad_network(&mut self) -> &mut Faults {
+        self.want(Kind::BadNetwork, None)
+    }
+
+    /// Sets the average time between two faults. The default is five seconds, the least is 100 ms.
+    pub fn every(&mut self, time: Duration) -> &mut Faults {
+        self.every_ms = (time.as_millis() as u64).max(STEP_MS);
+        self
+    }
+
+    fn want(&mut self, kind: Kind, machine: Option<NodeId>) -> &mut Faults {
+        self.wanted.push((kind, machine));
+        self
+    }
+
+    /// Plans the faults of the step that begins now. They strike in its first `within_ms`.
+    pub(super) fn plan_step(&mut self, world: &mut World, site: &Site, within_ms: u64) {
+        let Some(start_ms) = self.start_ms.filter(|_| !self.have_ended) else {
+            return;
+        };
+        let now_ms = world.now_ns() / 1_000_000 - start_ms;
+        let due: Vec<_> = if let Some(given) = &mut self.given {
+            let is_due = |it: &mut Planned| it.at_ms < now_ms + STEP_MS;
+            given.extract_if(.., is_due).collect()
+        } else if !self.wanted.is_empty() && self.dice.below(self.every_ms) < STEP_MS {
+            let (on, fault) = self.draw(site);
+            let at_ms = now_ms + self.dice.below(within_ms);
+            vec![Planned { at_ms, on, fault }]
+        } else {
+            Vec::new()
+        };
+        for planned in due {
+            self.planned.push(planned.clone());
+            let wait_ms = planned.at_ms.saturating_sub(now_ms);
+            site.later(world, wait_ms, move |world, site| {
+                apply(world, site, &planned)
+            });
+        }
+    }
+
+    fn draw(&mut self, site: &Site) -> (Target, Fault) {
+        let dice = &mut self.dice;
+        let (kind, machine) = match self.wanted[dice.index(self.wanted.len())] {
+            (Kind::Any, _) => any(dice, site),
+            wanted => wanted,
+        };
+        // Most faults are short. Some outlast a session.
+        let ms_max = 10_000 >> dice.below(6);
+        let ms = dice.between(1, ms_max);
+        let broker = machine.map_or_else(|| dice.index(site.servers.len()), NodeId::index);
+        let Some(server) = site.servers.get(broker) else {
+            let client = site.clients().iter().position(|it| Some(*it) == machine);
+            let fault = match (kind, client) {
+                (Kind::Kill, Some(client)) => Fault::KillClient {
+                    client,
+                    down_ms: ms,
+                },
+                (Kind::Pause, Some(client)) => Fault::PauseClient { client, ms },
+                _ => panic!("{kind:?} is a fault of a broker; a service can be killed or paused"),
+            };
+            return (Target::All, fault);
+        };
+        let on = match kind {
+            Kind::LeaderChange => Target::Leader(dice.index(1_000)),
+            _ => Target::Nodes(vec![server.id.0]),
+        };
+        (on, of_a_broker(dice, site, kind, ms))
+    }
+
+    /// The faults so far in words, each with its simulated time.
+    pub(super) fn words(&self, world: &World, site: &Site) -> Vec<String> {
+        let words = |planned: &Planned| {
+            let mut planned = planned.clone();
+            planned.at_ms += self.start_ms.unwrap_or(0);
+            let text = planned.to_string();
+            match planned.fault {
+                Fault::KillClient { client, .. }
+                | Fault::PauseClient { client, .. }
+                | Fault::Partition { client, .. } => {
+                    text.replace("a client", &world.node_name(site.client(client)))
+                }
+                _ => text,
+            }
+        };
+        self.planned.iter().map(words).collect()
+    }
+}
+
+/// A fault that the settings promise to survive. One in three hits a service.
+fn any(dice: &mut ChaCha8Rng, site: &Site) -> (Kind, Option<NodeId>) {
+    let services = site.clients().clone();
+    if !services.is_empty() && dice.below(3) == 0 {
+        let kind = [Kind::Kill, Kind::Pause][dice.index(2)];
+        return (kind, Some(services[dice.index(services.len())]));
+    }
+    let mut kinds = vec![
+        Kind::Kill,
+        Kind::Pause,
+        Kind::Partition,
+        Kind::SlowDisk,
+        Kind::FullDisk,
+        Kind::ClockJump,
+        Kind::LeaderChange,
+        Kind::BadNetwork,
+    ];
+    let is_synced = site.history.topics().iter().all(|it| it.synced);
+    kinds.extend(is_synced.then_some(Kind::PowerLoss));
+    (kinds[dice.index(kinds.len())], None)
+}
+
+fn of_a_broker(dice: &mut ChaCha8Rng, site: &Site, kind: Kind, ms: u64) -> Fault {
+    let (services, is_inward) = (site.clients().len(), dice.coin());
+    match kind {
+        Kind::Kill => Fault::Kill { down_ms: ms },
+        Kind::Pause => Fault::Pause {
+            ms,
+            clock_goes_on: true,
+        },
+        Kind::PowerLoss => Fault::PowerLoss { down_ms: ms },
+        Kind::Partition => Fault::Isolate {
+            ms,
+            direction: Direction::Both,
+            from_clients: true,
+        },
+        Kind::SlowDisk if dice.coin() => Fault::StallDisk { ms },
+        Kind::SlowDisk => Fault::SlowDisk {
+            factor: dice.magnitude(2, 100),
+            ms,
+        },
+        Kind::FullDisk => Fault::DiskFull { ms, bytes_left: 0 },
+        Kind::ClockJump => Fault::WallJump {
+            by_ms: dice.below(120_001) as i64 - 60_000,
+        },
+        Kind::LeaderChange => Fault::CleanRestart {
+            down_ms: ms,
+            patience_ms: 5_000,
+        },
+        Kind::BadNetwork if services > 0 && dice.below(3) > 0 => Fault::Partition {
+            client: dice.index(services),
+            ms,
+            to_broker: is_inward,
+            from_broker: !is_inward,
+        },
+        Kind::BadNetwork if site.servers.len() > 1 && dice.coin() => Fault::CutLink {
+            ms,
+            direction: [Direction::Out, Direction::In][usize::from(is_inward)],
+            peer: dice.index(site.servers.len() - 1),
+        },
+        Kind::BadNetwork => Fault::HoldBack { ms },
+        Kind::Any => unreachable!("`any` has chosen a kind"),
+    }
+}
