@@ -112,7 +112,7 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
 fn mutants(root: &Path) -> Result<()> {
     hunters_are_known(root)?;
     // The same packages in both commands, so that their dependencies are built once.
-    let packages = HUNTERS.iter().chain(&["ottla-broker"]);
+    let packages = HUNTERS.iter().chain(&["ottla-broker", "ottla-sim"]);
     let packages: String = packages
         .map(|name| format!("-p {name} --features {name}/mutants "))
         .collect();
