@@ -443,6 +443,11 @@ impl Replica {
             ..
         } = &self.decision;
         guard!(
+            to > self.high_watermark,
+            "the high watermark must rise from {}",
+            self.high_watermark
+        );
+        guard!(
             to <= self.held(),
             "the leader must hold the records, and it holds {}",
             self.held()

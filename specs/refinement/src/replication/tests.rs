@@ -83,6 +83,12 @@ fn each_guard_allows_one_action_and_refuses_its_neighbour() {
         (1, lead(&[1, 2]), lead(&[1]), "must have decided"),
         (
             1,
+            Action::Commit { to: 1 },
+            Action::Commit { to: 0 },
+            "must rise",
+        ),
+        (
+            1,
             Action::TakeBack { to: 2 },
             Action::TakeBack { to: 1 },
             "must not be written",
