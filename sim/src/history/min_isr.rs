@@ -23,6 +23,16 @@ impl Inner {
                     topic.id_of(*index),
                     known.and_then(|it| it.partition(*index)),
                 );
+                // As in Kafka, a cancelled reassignment removes its new replicas, even if too few others are left.
+                let is_cancelled = old.is_some_and(|old| {
+                    let mut added = old
+                        .candidates()
+                        .filter(|id| old.adding_replicas.contains(id));
+                    added.any(|id| !new.replicas.contains(&id))
+                });
+                if is_cancelled && new.candidates().count() < min_isr.min(new.replicas.len()) {
+                    self.degraded.insert(at);
+                }
                 if old.is_some_and(|old| old.isr == new.isr || old.replicas != new.replicas) {
                     continue;
                 }

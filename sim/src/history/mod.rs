@@ -1,5 +1,6 @@
 //! The state of all checks. Clients and nodes report events here, and each is checked at once.
 
+mod damaged_leaders;
 mod min_isr;
 mod nodes;
 mod readers;
@@ -84,6 +85,7 @@ pub struct Inner {
     deleted_before: BTreeMap<TopicPartition, i64>,
     faulty: BTreeMap<TopicPartition, Vec<(i64, i64)>>,
     nodes: BTreeMap<BrokerId, Node>,
+    damaged_leaders: damaged_leaders::Replicas,
     /// Partitions that the operator has tried to move.
     moved: BTreeSet<TopicPartition>,
     /// The same by name: the topic can have been created again when the request arrives.
@@ -92,7 +94,8 @@ pub struct Inner {
     unclean: BTreeSet<TopicPartition>,
     /// Partitions whose last eligible replica was damaged. A replica repairs itself only from a leader.
     unrepairable: BTreeSet<TopicPartition>,
-    /// Partitions that have had a replica offline, other than the fragile one.
+    /// Partitions that have had a replica offline, other than the fragile one. Also those that a cancelled
+    /// reassignment has left with too few replicas in sync.
     degraded: BTreeSet<TopicPartition>,
     /// The only node whose disk can be damaged, and its damage so far.
     fragile: Option<BrokerId>,

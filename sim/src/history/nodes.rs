@@ -537,6 +537,13 @@ impl History {
         self.lock().registers.get(&at)?.leader()
     }
 
+    /// The same, with its epoch.
+    #[must_use]
+    pub fn leader_and_epoch(&self, at: TopicPartition) -> Option<(BrokerId, i32)> {
+        let (_, epoch, leader) = self.lock().registers.get(&at)?.newest_leader()?;
+        Some((leader, epoch))
+    }
+
     /// The end of the committed records.
     #[must_use]
     pub fn committed_end(&self, at: TopicPartition) -> i64 {
@@ -627,6 +634,7 @@ impl History {
         {
             inner.nodes.entry(id).or_default().wiped_logs.insert(at);
         }
+        inner.follow_damaged_leaders(id, at, &event.seen);
         inner.check_log(id, at, event, harmed);
         inner.check_replicas(id, at, event, harmed);
         if harmed.any && inner.fragile == Some(id) && inner.depends_on_fragile(at) {

@@ -351,7 +351,9 @@ impl History {
             judge_first_batches(at, &audit.batches, &mut inner.judge);
         }
         if audit.reported.is_empty() {
-            judge_log(at, &audit.batches, &mut inner.judge);
+            let is_checked = |it: &Sequenced| !inner.ledger.may_repeat(&at, it.base_offset);
+            let checked = audit.batches.partition_point(is_checked);
+            judge_log(at, &audit.batches[..checked], &mut inner.judge);
         }
     }
 }

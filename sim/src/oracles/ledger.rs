@@ -58,6 +58,8 @@ pub struct Ledger {
     /// Offsets of records that the broker reported as damaged. Their batches can be sent and
     /// appended again.
     damaged: BTreeMap<TopicPartition, Vec<Range<i64>>>,
+    /// The first offset that a damaged leader without a successor has appended.
+    repeats_from: BTreeMap<TopicPartition, i64>,
 }
 
 impl Ledger {
@@ -79,6 +81,19 @@ impl Ledger {
     /// The broker reported the records at these offsets as damaged.
     pub fn damaged(&mut self, at: TopicPartition, offsets: Range<i64>) {
         self.damaged.entry(at).or_default().push(offsets);
+    }
+
+    /// A damaged leader without a successor has appended at this offset.
+    pub fn appended_by_a_damaged_leader(&mut self, at: TopicPartition, offset: i64) {
+        let from = self.repeats_from.entry(at).or_insert(offset);
+        *from = offset.min(*from);
+    }
+
+    /// Whether a damaged batch can be at this offset again. A repeated batch sets the sequence number of its
+    /// producer back on all replicas, so a later leader can repeat the next one.
+    #[must_use]
+    pub fn may_repeat(&self, at: &TopicPartition, offset: i64) -> bool {
+        (self.repeats_from.get(at)).is_some_and(|from| offset >= *from)
     }
 
     /// Whether the record at this offset was allowed to disappear.
@@ -303,9 +318,13 @@ impl Ledger {
             if !writer.is_some_and(|writer| writer.exactly_once) {
                 continue;
             }
-            let twice = met.insert(*stamp, *offset);
-            judge.check("P1", twice.is_none(), || {
-                format!("{} holds {stamp} at {twice:?} and at {offset}", show(at))
+            let first = *met.entry(*stamp).or_insert(*offset);
+            if first < *offset && holds(&self.damaged, &at, first) && self.may_repeat(&at, *offset)
+            {
+                continue;
+            }
+            judge.check("P1", first == *offset, || {
+                format!("{} holds {stamp} at {first} and at {offset}", show(at))
             });
             if let Some((before, there)) = last.insert(stamp.writer, (stamp.seq, *offset)) {
                 judge.check("P4", before < stamp.seq, || {
@@ -366,6 +385,22 @@ mod tests {
         assert_eq!(verdict(synced, &[(0, 0), (1, 2)], 0), Some("P9"));
         assert_eq!(verdict(synced, &[(0, 0), (1, 1), (2, 1)], 0), Some("P1"));
         assert_eq!(verdict(synced, &[(2, 1), (3, 0)], 2), Some("P4"));
+    }
+
+    #[test]
+    fn only_a_damaged_leader_may_repeat_a_record_and_only_a_damaged_one() {
+        for (damaged, appended, broken) in [
+            (0..1, 2, None),
+            (1..2, 2, Some("P1")),
+            (0..1, 3, Some("P1")),
+        ] {
+            let (mut ledger, stamps, mut judge) = ledger(Promise::Committed);
+            ledger.damaged(AT, damaged);
+            ledger.appended_by_a_damaged_leader(AT, appended);
+            let records = [(0, stamps[0]), (1, stamps[1]), (2, stamps[0])].into();
+            ledger.finish(AT, 0, &records, |_| false, &mut judge);
+            assert_eq!(judge.violation.map(|it| it.invariant), broken);
+        }
     }
 
     #[test]

@@ -16,6 +16,10 @@ use super::Client;
 use crate::history::{Answer, Asked, TopicFacts, partition_of};
 use crate::scenario;
 
+/// For so many rounds after the last fault, a consumer keeps its long waits. It asks the nodes in turn, so
+/// idle nodes would make a consumer with small fetches too slow to finish.
+const PATIENT_ROUNDS: u32 = 15;
+
 /// A fetch session.
 #[derive(Debug, Default)]
 struct Session {
@@ -48,15 +52,20 @@ struct Fetched {
 }
 
 /// Reads until the run ends and all partitions are read.
-pub async fn run(client: Client, spec: scenario::Consumer, topic: String) {
+pub async fn run(client: Client, mut spec: scenario::Consumer, topic: String) {
     let topic = client.topic(&topic).await;
     let mut dice = client.dice();
     let mut cluster = Cluster::new(&client.env, client.options());
     let mut positions: BTreeMap<i32, i64> = (0..topic.partitions).map(|p| (p, 0)).collect();
     let mut sessions: BTreeMap<i32, Session> = BTreeMap::new();
     let mut read = Read::default();
+    let mut last_rounds = 0;
     loop {
         let draining = client.history.is_draining();
+        last_rounds += u32::from(draining);
+        if last_rounds > PATIENT_ROUNDS {
+            spec.wait_ms = spec.wait_ms.min(50);
+        }
         let any_replica = spec.from_followers && !draining;
         let sources = sources(
             &mut cluster,
