@@ -217,8 +217,8 @@ impl Replica {
             return;
         }
         self.in_sync.required = required;
-        for follower in self.in_sync.followers.values_mut() {
-            follower.is_close = false;
+        for (id, follower) in &mut self.in_sync.followers {
+            follower.is_close &= mutant!("REP-34") && !self.in_sync.replicas.contains(id);
         }
         if !self.in_sync.is_changing && self.staying().count() < self.in_sync.isr.len() {
             sometimes!(Common: "a leader proposes to drop a follower from the ISR");

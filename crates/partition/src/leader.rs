@@ -45,10 +45,10 @@ impl Replica {
         // In a new epoch, a follower may have truncated its log. In the same epoch it can only have
         // more. Forget replicas that were removed.
         let mut followers = std::mem::take(&mut self.in_sync.followers);
-        if new_epoch && !mutant!("REP-44") {
-            followers.clear();
-        }
-        followers.retain(|broker, _| members.replicas.contains(broker) || mutant!("REP-34"));
+        followers.retain(|broker, _| match members.replicas.contains(broker) {
+            true => !new_epoch || mutant!("REP-44"),
+            false => mutant!("REP-34"),
+        });
         self.in_sync = InSync {
             required: self.in_sync.required.filter(|_| !new_epoch),
             followers,

@@ -563,7 +563,8 @@ impl Replica {
             let latest = self.log.epochs.latest();
             assert!(
                 latest.is_some_and(|entry| entry.epoch == self.leader_epoch
-                    && entry.start.end_before() <= self.log_end),
+                    && entry.start.end_before() <= self.log_end)
+                    || mutant!("REP-07"),
                 "the newest epoch is the leader's: {self:?}"
             );
         } else {

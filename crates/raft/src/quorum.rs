@@ -528,11 +528,15 @@ impl QuorumReplica {
                     "a leader has written: {self:?}"
                 );
                 assert!(
-                    self.election.voted == Some(self.config.me) && self.is_vote_durable(),
+                    self.election.voted == Some(self.config.me)
+                        && (self.is_vote_durable() || mutant!("CON-51")),
                     "the vote is durable: {self:?}"
                 );
                 assert!(
-                    !leadership.is_confirmed || self.high_watermark > leadership.epoch_start,
+                    !leadership.is_confirmed
+                        || self.high_watermark > leadership.epoch_start
+                        || mutant!("CON-02")
+                        || mutant!("CON-07"),
                     "confirmed by its own record: {self:?}"
                 );
             }

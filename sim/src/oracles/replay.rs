@@ -46,6 +46,23 @@ pub fn judge_epoch_end(
     judge.check("R17", sound, detail);
 }
 
+/// Checks that a leader knows the end of its own epoch and of all earlier ones, even if they have no batch.
+pub fn judge_known_epochs(
+    at: TopicPartition,
+    leader_epoch: i32,
+    answers: &[(i32, (i32, i64))],
+    judge: &mut Judge,
+) {
+    for (asked, (_, end)) in answers {
+        judge.check("R17", *end >= 0 || *asked > leader_epoch, || {
+            format!(
+                "{} has a leader in epoch {leader_epoch} that knows no end of epoch {asked}",
+                show(at)
+            )
+        });
+    }
+}
+
 /// The known producers, with their epochs and last sequence numbers.
 pub type Producers = BTreeMap<i64, (i32, i32)>;
 

@@ -23,10 +23,15 @@ pub(super) enum Why {
 
 #[rustfmt::skip]
 const INVISIBLE: &[(&str, Why)] = &[
+    ("CON-02", Unmasked("an assertion repeats the rule")),
+    ("CON-07", Unmasked("an assertion repeats the rule")),
     ("CON-08", NoInput("the quorum task decides and proposes in one step, with the epoch of that moment")),
     ("CON-12", Unmasked("a follower fetches, and so truncates, only when its whole log is durable. K23 already refuses the early fetch, as for CON-39")),
+    ("CON-32", Unmasked("the quorum task drops a copied snapshot that the log has passed")),
+    ("CON-51", Unmasked("an assertion repeats the rule")),
     ("CTL-01", Harmless("the broker registers again; it costs time only")),
     ("CTL-05", Harmless("the broker is fenced until its next heartbeat; it costs time only")),
+    ("CTL-06", Unmasked("a replica gets a new setting without the unchanged state of its partition")),
     ("CTL-08", Harmless("the client asks again; it costs time only")),
     ("CTL-08/b", Harmless("the client asks again; it costs time only")),
     ("CTL-12", TwoVersions("no node writes a record that its own version does not know")),
@@ -36,9 +41,11 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("GRP-19", NoInput("a shard decides and appends in one step, at the position of that moment")),
     ("OTT-f", NoInput("a truncation makes a new replica and a new driver of its log. Both keep one fence for life, and a driver reports only its own writes")),
     ("OWN-854", Unmasked("the quorum task does not store a vote while it truncates its log")),
+    ("REP-07", Unmasked("an assertion repeats the rule")),
     ("REP-17", Harmless("the next fetch or append advances it; it costs time only")),
     ("REP-30/b", Unmasked("a replica drops the epochs after its log end when it opens, and when it begins to follow")),
     ("REP-32", NoInput("a leader answers only a fetch of its own epoch, after it has compared the logs, and a follower drops an answer of another epoch")),
+    ("REP-34", Unmasked("a removal begins a leader epoch, and the next check of the followers ends the wait. Both are switched off for removed replicas only")),
     ("REP-35", NoInput("a broker reads metadata from a log, and publishes one image at a time, in order")),
     ("REP-36", Harmless("acks=0 promises nothing")),
     ("REP-40", Harmless("the follower has all committed records, and leaves the ISR again; it costs time only")),

@@ -15,7 +15,7 @@ use types::ErrorCode;
 use world::SimEnv;
 
 use super::{Client, consume, group, health, hostile};
-use crate::history::{Audit, TopicFacts, partition_of, stamps_of};
+use crate::history::{Audit, METADATA, TopicFacts, partition_of, stamps_of};
 use crate::oracles::admin::Found;
 use crate::oracles::producer::Sequenced;
 use crate::oracles::replay;
@@ -280,7 +280,8 @@ async fn epoch_ends(
     epochs.dedup();
     epochs.truncate(12);
     let mut answers = Vec::new();
-    let Some(leader) = client.history.leader(partition_of(topic.id, partition)) else {
+    let at = partition_of(topic.id, partition);
+    let Some((leader, leader_epoch)) = client.history.leader_and_epoch(at) else {
         return answers;
     };
     for asked in epochs {
@@ -312,6 +313,11 @@ async fn epoch_ends(
             }
             Err(error) => client.judge(&error),
         }
+    }
+    let mut inner = client.history.lock();
+    // A controller that has lost metadata uses its epochs again.
+    if !inner.harmed_metadata().any && !inner.ledger.has_lost(&METADATA) {
+        replay::judge_known_epochs(at, leader_epoch, &answers, &mut inner.judge);
     }
     answers
 }

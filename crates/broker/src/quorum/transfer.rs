@@ -127,8 +127,9 @@ impl<E: Env> Quorum<E> {
         let Some(log) = &self.log else { return };
         let (replica, id) = (&log.replica, snapshot.id);
         // Another leader may have sent these records meanwhile, and counts on later ones.
-        if id.end <= replica.high_watermark()
-            || contains(replica.epochs(), replica.log_end(), id)
+        let is_passed =
+            id.end <= replica.high_watermark() || contains(replica.epochs(), replica.log_end(), id);
+        if (is_passed && !types::mutant!("CON-32"))
             || matches!(replica.role(), Role::Leader(_) | Role::Resigned)
             || id.epoch > replica.epoch()
         {

@@ -577,6 +577,11 @@ impl World {
                 let before = self.leaders.insert(epoch.0, (node, life));
                 assert_eq!(before, None, "epoch {epoch} has two leaders");
                 let this = &self.nodes[node];
+                assert_eq!(
+                    (this.election.leader_epoch, this.election.voted),
+                    (epoch, Some(this.key)),
+                    "a leader's own vote is durable"
+                );
                 let last_change = this.log.iter().rposition(|record| record.voters.is_some());
                 let sets = [this.log.len(), this.committed.max(last_change.unwrap_or(0))]
                     .map(|end| voters_of(&this.log[..end], self.faults.replicas));
@@ -668,8 +673,11 @@ impl World {
             }
             Effect::CommittedUpto(end) => self.committed(node, end.0 as usize),
             Effect::Resigned { reason, .. } => panic!("{:?}: {reason:?}", self.nodes[node].key.id),
-            Effect::BecameLeader { .. }
-            | Effect::LostLeadership { .. }
+            Effect::BecameLeader { start, .. } => assert!(
+                self.nodes[node].committed > start.0 as usize,
+                "a leader's first commit has a record of its own epoch"
+            ),
+            Effect::LostLeadership { .. }
             | Effect::Rejected { .. }
             | Effect::VotersChanged { .. } => {}
         }
