@@ -212,7 +212,8 @@ async fn renew(
     let producer = Producer::new(&client.env, client.options(), options).expect("valid options");
     write(client, &producer, &topic, 0).await;
     moment.await;
-    if !delete(client, admin, &topic).await {
+    // A late deletion would end a hang that the last renewal has caused.
+    if client.history.is_draining() || !delete(client, admin, &topic).await {
         return None;
     }
     let topic = create(client, admin, topic.name, topic.partitions).await?;

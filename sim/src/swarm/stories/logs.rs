@@ -206,7 +206,7 @@ fn renew_at_starts(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     only_load(scenario);
     set_roles(scenario, Role::Combined, Role::Broker);
     set_replicas(scenario, 2, 1);
-    scenario.cluster.second_log_dir = rng.chance(700_000);
+    scenario.cluster.second_log_dir = rng.chance(850_000);
     scenario.world.buggify = true;
     scenario.ending = Ending::CleanRestart;
     scenario.operator = Some(Operator {
@@ -216,7 +216,13 @@ fn renew_at_starts(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let mut at_ms = 0;
     for _ in 0..4 {
         at_ms += rng.between(700, 1_500);
-        plan(scenario, at_ms, node(2), stop(1));
+        // This waits until the node serves, so it does not end a start that hangs.
+        plan(
+            scenario,
+            at_ms,
+            node(2),
+            Fault::RollingRestart { down_ms: 1 },
+        );
     }
     scenario.storm_ms = at_ms + 1_000;
 }

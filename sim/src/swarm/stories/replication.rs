@@ -1,5 +1,7 @@
 //! Stories about leaders, followers and the controller.
 
+use std::ops::Range;
+
 use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
@@ -51,6 +53,20 @@ pub(super) const STORIES: &[Story] = &[
         tell: damage_a_replica,
     },
     Story {
+        name: "damaged-retry",
+        about: "damage hides batches from a leader, and their producers send them again",
+        nodes: 3,
+        suits: is_plain,
+        tell: retry_damaged_batches,
+    },
+    Story {
+        name: "busy-operator",
+        about: "replicas move, while records are deleted or changes of the ISR are late",
+        nodes: 3,
+        suits: is_plain,
+        tell: move_replicas,
+    },
+    Story {
         name: "deposed-leader",
         about: "a leader is cut off at an append, and later leads again",
         nodes: 3,
@@ -82,6 +98,13 @@ pub(super) const STORIES: &[Story] = &[
         nodes: 3,
         suits: is_plain,
         tell: shrink_the_quorum,
+    },
+    Story {
+        name: "late-snapshot",
+        about: "the controller changes while its snapshot is on the way to a voter",
+        nodes: 3,
+        suits: is_plain,
+        tell: delay_a_snapshot,
     },
     Story {
         name: "damaged-metadata",
@@ -257,6 +280,57 @@ fn damage_a_replica(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     plan(scenario, at_ms + rng.below(300), Target::Fragile, fault);
 }
 
+/// The answers to the last batches are lost. The leader is damaged while the other replica is away, and
+/// cannot resign at once when that one returns.
+fn retry_damaged_batches(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let other = pair_of_brokers(rng, scenario, 2);
+    allow_damage(scenario);
+    write_one_partition(scenario, 4_000, rng.magnitude(50, 300));
+    insist(scenario, 2);
+    let at_ms = rng.between(100, 600);
+    for client in 0..scenario.producers.len() {
+        let fault = Fault::Partition {
+            client,
+            ms: 800,
+            to_broker: false,
+            from_broker: true,
+        };
+        plan(scenario, at_ms, Target::All, fault);
+    }
+    plan(scenario, at_ms + 300, other, stop(rng.between(700, 1_500)));
+    let fault = Fault::DamagedEnd {
+        power: true,
+        down_ms: rng.magnitude(1, 300),
+        log: 0,
+        back: rng.magnitude(1, 50),
+        unreadable: false,
+    };
+    plan(
+        scenario,
+        at_ms + rng.between(400, 600),
+        Target::Fragile,
+        fault,
+    );
+    // The other replica joins the ISR before the leader's periodic check. The resignation comes after that.
+    set(scenario, "replica.fetch.wait.max.ms", rng.between(20, 100));
+    hold_isr_changes(rng, scenario, at_ms + 600, 1..2);
+}
+
+/// Either the batches of slow producers are deleted before a new replica leads. Or the operator is faster than
+/// the changes of the ISR.
+fn move_replicas(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    use Operation::{ChangeSettings, DeleteRecords, Reassign};
+    pair_of_brokers(rng, scenario, 1);
+    write_one_partition(scenario, 5_000, rng.between(1_000, 3_000));
+    let pause_ms_max = rng.magnitude(100, 400);
+    if rng.coin() {
+        insist(scenario, 8);
+        return operate(scenario, &[Reassign, DeleteRecords], pause_ms_max);
+    }
+    operate(scenario, &[Reassign, ChangeSettings], pause_ms_max);
+    hold_isr_changes(rng, scenario, 0, 0..10);
+}
+
 /// The leader's last batches reach no follower. Either their producer is cut off until the leader is back,
 /// or it sends them to the next leader, which soon deletes them.
 fn depose_a_leader(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
@@ -336,19 +410,24 @@ fn disturb_elections(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         allow_damage(scenario);
         write_one_partition(scenario, 2_000, 500);
         (scenario.warm_up_ms, scenario.cluster.fragile) = (0, 0);
-        let vote = ApiKey::VOTE.0;
-        let (cue, ending) = [
-            (Cue::Request(vote), "quorum-state"),
-            (Cue::VotersChange, ".log"),
-        ][rng.index(2)];
         let fault = Fault::DamagedFile {
-            ending: text(ending),
+            ending: text(".log"),
             unreadable: rng.coin(),
             down_ms: rng.magnitude(1, 500),
         };
-        let ambush = Ambush {
-            hold_ms: rng.below(3_000),
-            ..ambush(cue, Victim::Actor, fault)
+        let ambush = if rng.chance(300_000) {
+            Ambush {
+                hold_ms: rng.below(3_000),
+                ..ambush(Cue::VotersChange, Victim::Actor, fault)
+            }
+        } else {
+            // No other founder gets the first records.
+            let alone = ambush(Cue::MetadataAppend, Victim::Actor, isolate(300));
+            plan(scenario, 0, Target::Fragile, Fault::Ambush(alone));
+            Ambush {
+                delay_ms: rng.between(50, 250),
+                ..ambush(Cue::MetadataAppend, Victim::Actor, fault)
+            }
         };
         return plan(scenario, 0, Target::Fragile, Fault::Ambush(ambush));
     }
@@ -403,6 +482,33 @@ fn shrink_the_quorum(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     for (id, down_ms) in [(1, rng.magnitude(1, 300)), (other, rng.between(100, 2_000))] {
         plan(scenario, restart_ms, node(id), Fault::Kill { down_ms });
     }
+}
+
+/// Snapshots are made by time, and a restart puts them off. So the next controller can still have the records
+/// that the last one has sent as a snapshot.
+fn delay_a_snapshot(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    calm_down(scenario);
+    set_roles(scenario, Role::Combined, Role::Combined);
+    set_replicas(scenario, 3, 1 + rng.below(2));
+    let interval_ms = rng.between(2_000, 3_000);
+    write_one_partition(scenario, interval_ms + 2_500, 1_000);
+    let configs = &mut scenario.cluster.configs;
+    configs.remove("metadata.log.max.record.bytes.between.snapshots");
+    configs.remove("controller.quorum.fetch.snapshot.max.bytes");
+    set(
+        scenario,
+        "metadata.log.max.snapshot.interval.ms",
+        interval_ms,
+    );
+    let (away, other) = [(3, 2), (2, 3)][rng.index(2)];
+    plan(scenario, 0, node(away), stop(interval_ms));
+    plan(scenario, rng.between(500, 1_500), node(other), stop(1));
+    let cue = Cue::Response(ApiKey::FETCH_SNAPSHOT.0);
+    let late = Ambush {
+        hold_ms: rng.between(500, 2_000),
+        ..ambush(cue, Victim::Actor, stop(rng.magnitude(1, 1_000)))
+    };
+    plan(scenario, 0, Target::All, Fault::Ambush(late));
 }
 
 /// Each start begins an epoch of a few records, and snapshots are frequent.
@@ -460,6 +566,32 @@ fn write_one_partition(scenario: &mut Scenario, storm_ms: u64, pause_ms_max: u64
     (producer.topic, producer.records) = (0, 1_000);
     producer.pause_ms_max = pause_ms_max;
     producer.value_bytes_max = producer.value_bytes_max.min(300);
+}
+
+/// Makes so many producers of the only one. They send their batches again and again.
+fn insist(scenario: &mut Scenario, producers: usize) {
+    scenario.producers[0].sending = Sending::Insistent;
+    scenario.producers = vec![scenario.producers[0].clone(); producers];
+}
+
+/// The AlterPartition requests with these numbers are late, counted from `at_ms` on.
+fn hold_isr_changes(
+    rng: &mut ChaCha8Rng,
+    scenario: &mut Scenario,
+    at_ms: u64,
+    numbers: Range<u32>,
+) {
+    for skip in numbers {
+        let late = Ambush {
+            cue: Cue::Request(ApiKey::ALTER_PARTITION.0),
+            skip,
+            hold_ms: rng.between(100, 600),
+            delay_ms: 0,
+            victim: Victim::Actor,
+            fault: None,
+        };
+        plan(scenario, at_ms, Target::All, Fault::Ambush(late));
+    }
 }
 
 fn setting(scenario: &Scenario, key: &str) -> u64 {
