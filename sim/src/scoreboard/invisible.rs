@@ -43,6 +43,7 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("OWN-854", Unmasked("the quorum task does not store a vote while it truncates its log")),
     ("REP-07", Unmasked("an assertion repeats the rule")),
     ("REP-17", Harmless("the next fetch or append advances it; it costs time only")),
+    ("REP-28", NoInput("a leader says \"out of range\" only to a follower whose log is empty, or ends before its own starts. A longer log gets the diverging epoch, and a log and its replica move their start in one step")),
     ("REP-30/b", Unmasked("a replica drops the epochs after its log end when it opens, and when it begins to follow")),
     ("REP-32", NoInput("a leader answers only a fetch of its own epoch, after it has compared the logs, and a follower drops an answer of another epoch")),
     ("REP-34", Unmasked("a removal begins a leader epoch, and the next check of the followers ends the wait. Both are switched off for removed replicas only")),
