@@ -338,6 +338,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a replaced leader makes a consumer reset its committed offset"),
     bug("OWN-854", "storage, broker", &["V1"], "storage",
         "a truncation of the metadata log deletes a vote that is being written"),
+    bug("OWN-f83c0", "raft", &["V5", "V1"], "raft",
+        "an observer whose epoch no voter has heard of never finds a leader"),
     bug("OWN-replay", "storage", &["P3"], "storage",
         "the replay of producers skips damage and reports nothing"),
     bug("OWN-founded-again", "broker", &["C6"], "broker",

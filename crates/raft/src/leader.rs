@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{LeaderEpoch, Mono, NextOffset, mutant, sometimes};
+use types::{BrokerId, LeaderEpoch, Mono, NextOffset, mutant, sometimes};
 
 use crate::election::{Leadership, Role};
 use crate::follower::check_epoch;
@@ -208,6 +208,15 @@ impl QuorumReplica {
     ) {
         if from == NextOffset(0) {
             self.meet_founder(now, replica, epoch, out);
+        }
+        // A candidate can become an observer before any voter has heard of its epoch. It can never
+        // follow a leader of an earlier epoch, and it sends only fetches. A single voter keeps its
+        // epoch: the fetch is more likely from another quorum with the same cluster id.
+        let is_alone = self.voters.latest().is_only(self.config.me);
+        let is_unheard_epoch = last_epoch <= self.epoch() && self.epoch() < epoch;
+        if self.is_leader() && !is_alone && is_unheard_epoch && !mutant!("OWN-f83c0") {
+            sometimes!(Rare: "a quorum leader learns of a later epoch from a fetch");
+            self.observe_epoch(now, epoch, BrokerId::NONE, out);
         }
         if let Some(refusal) = check_epoch(epoch, self.election.leader_epoch) {
             sometimes!(Common: "a fetch of the quorum has another epoch");

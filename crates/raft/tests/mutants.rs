@@ -57,10 +57,15 @@ fn every_planted_bug_is_caught() {
         }
     }
     let _ = std::panic::take_hook();
-    // A leader that does not resign breaks no promise of safety, but changes a transcript.
-    let story = || script::run(include_str!("transcripts/voter_changes.txt"));
-    let right = story();
-    types::mutants::activate(Some("CON-37"));
-    missed.extend((story() == right).then_some("CON-37"));
+    // These break no promise of safety, but change a transcript.
+    for (name, story) in [
+        ("CON-37", include_str!("transcripts/voter_changes.txt")),
+        ("OWN-f83c0", include_str!("transcripts/observer_ahead.txt")),
+    ] {
+        let right = script::run(story);
+        types::mutants::activate(Some(name));
+        missed.extend((script::run(story) == right).then_some(name));
+        types::mutants::activate(None);
+    }
     assert!(missed.is_empty(), "not found: {missed:?}");
 }

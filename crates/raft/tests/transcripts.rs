@@ -31,6 +31,7 @@ transcripts! {
     elections
     epochs_used_up
     following
+    observer_ahead
     only_voter
     proposals
     restart
