@@ -17,6 +17,10 @@ use crate::batch::{BatchMeta, Control, Marker, Origin};
 use crate::pack::packed;
 use crate::producer_entry::{BatchSpan, ProducerEntry};
 
+/// How many ended transactions a snapshot has at most. After a replay without a high watermark, no
+/// marker of the log is known to be committed.
+const ENDED_ROWS_MAX: usize = 4096;
+
 /// A transaction that has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CompletedTransaction {
@@ -26,6 +30,41 @@ pub struct CompletedTransaction {
     /// The offset of its marker.
     pub last_offset: Offset,
     pub marker: Marker,
+}
+
+impl CompletedTransaction {
+    /// Kafka's format has no place for it. So it gets a row without an epoch and a sequence, whose
+    /// offsets span the transaction. `coordinator_epoch` is 1 for a commit. The row has no
+    /// timestamp, so Kafka takes it for an expired producer.
+    fn to_row(self) -> ProducerRow {
+        let delta = self.last_offset.0 - self.first_offset.0;
+        ProducerRow {
+            producer_id: self.producer_id,
+            producer_epoch: ProducerEpoch::NONE,
+            last_sequence: Sequence::NONE,
+            last_offset: self.last_offset,
+            offset_delta: i32::try_from(delta).unwrap_or(i32::MAX),
+            timestamp: TimestampMs::NONE,
+            coordinator_epoch: i32::from(self.marker == Marker::Commit),
+            current_txn_first_offset: None,
+        }
+    }
+
+    /// `None` for the row of a producer.
+    fn from_row(row: &ProducerRow) -> Option<CompletedTransaction> {
+        let is_ended = row.producer_epoch == ProducerEpoch::NONE
+            && row.last_sequence == Sequence::NONE
+            && row.offset_delta > 0;
+        is_ended.then(|| CompletedTransaction {
+            producer_id: row.producer_id,
+            first_offset: row.last_offset.plus(-i64::from(row.offset_delta)),
+            last_offset: row.last_offset,
+            marker: match row.coordinator_epoch {
+                1 => Marker::Commit,
+                _ => Marker::Abort,
+            },
+        })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,7 +90,7 @@ pub enum Verdict {
 ///
 /// There is a row for each remembered batch, the oldest first. So duplicates are still recognised
 /// after a restart. Kafka writes only the newest batch of each producer, and uses the last row if
-/// there are several.
+/// there are several. Before them is a row for each transaction whose marker is not committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerRow {
     pub producer_id: ProducerId,
@@ -97,6 +136,10 @@ impl ProducerState {
     pub fn from_rows(now: Mono, rows: impl IntoIterator<Item = ProducerRow>) -> ProducerState {
         let mut state = ProducerState::default();
         for row in rows {
+            if let Some(ended) = CompletedTransaction::from_row(&row) {
+                state.unreplicated.insert(ended.first_offset, ended);
+                continue;
+            }
             let entry = state
                 .producers
                 .entry(row.producer_id)
@@ -129,10 +172,14 @@ impl ProducerState {
         }
     }
 
-    /// Writes a snapshot. It does not contain ended transactions whose marker is not committed.
+    /// Writes a snapshot. Unlike Kafka's, it has the transactions whose marker is not committed.
+    /// Without them, the last stable offset would pass their records after a restart.
     #[must_use]
     pub fn rows(&self) -> Vec<ProducerRow> {
-        let mut rows = Vec::new();
+        let ended = self.unreplicated.values().filter(|_| !mutant!("OWN-2e6f"));
+        let mut ended: Vec<_> = ended.map(|it| it.to_row()).collect();
+        ended.sort_unstable_by_key(|row| row.last_offset);
+        let mut rows = ended.split_off(ended.len().saturating_sub(ENDED_ROWS_MAX));
         for newest in self.newest_rows() {
             let recent = self.producers[&newest.producer_id].recent();
             let older = recent.iter().take(recent.len().saturating_sub(1));
@@ -146,17 +193,6 @@ impl ProducerState {
             rows.push(newest);
         }
         rows
-    }
-
-    /// What [`ProducerState::rows`] leaves out.
-    pub fn unreplicated(&self) -> impl Iterator<Item = CompletedTransaction> {
-        self.unreplicated.values().copied()
-    }
-
-    /// Takes back in what [`ProducerState::unreplicated`] has returned.
-    pub fn add_unreplicated(&mut self, transaction: CompletedTransaction) {
-        self.unreplicated
-            .insert(transaction.first_offset, transaction);
     }
 
     /// The newest `rows_max` remembered batches before `start`, the oldest first. The rows say nothing

@@ -112,12 +112,25 @@ fn the_next_transaction_is_no_duplicate() -> bool {
     script::run(script).contains("append t=3 at 2")
 }
 
+fn a_restart_does_not_commit_a_marker() -> bool {
+    let script = "
+        leader epoch=1 isr=1,2 replicas=1,2
+        append t=1 pid=9 s=0 txn
+        synced upto=1
+        fetched from=2 epoch=1 at=1 last=1
+        commit t=2 pid=9
+        restart
+        state";
+    script::run(script).contains("high watermark 1, stable 0;")
+}
+
 // One test, because only one bug can be switched on in a process.
 #[test]
 fn each_planted_bug_shows() {
     let stories: [(&str, fn() -> bool); _] = [
         ("CTL-06", repeated_metadata_leaves_an_isr_change_pending),
         ("OWN-18ec8", an_end_that_the_leader_cannot_compare_goes),
+        ("OWN-2e6f", a_restart_does_not_commit_a_marker),
         ("REP-28", a_follower_keeps_a_log_that_the_leader_continues),
         ("REP-32", a_batch_of_a_later_epoch_is_not_copied),
         ("REP-34", a_removed_replica_holds_nothing_back),

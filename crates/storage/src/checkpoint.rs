@@ -9,8 +9,8 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use env::Disk;
-use partition::{CompletedTransaction, EpochCache, EpochEntry, LogState, Marker, ProducerState};
-use types::{LeaderEpoch, Mono, Offset, ProducerId, mutant};
+use partition::{EpochCache, EpochEntry, LogState, ProducerState};
+use types::{LeaderEpoch, Mono, Offset, mutant};
 
 use crate::expectation::Expectation;
 use crate::index::{IndexBuilder, SegmentIndex};
@@ -22,7 +22,7 @@ use crate::source::Source;
 use crate::state::{CleanMarker, Mark};
 use crate::tail::{BLOCK, Place};
 
-const MAGIC: u32 = 0x4f54_4331; // "OTC1"
+const MAGIC: u32 = 0x4f54_4332; // "OTC2"
 
 /// What a scan knows at `mark`.
 pub(crate) struct Checkpoint {
@@ -106,13 +106,6 @@ impl<D: Disk> Log<D> {
                 epochs.put_i64(entry.start.0);
             }
         }
-        let mut ended = Vec::new();
-        for transaction in state.producers.unreplicated() {
-            ended.put_i64(transaction.producer_id.0);
-            ended.put_i64(transaction.first_offset.0);
-            ended.put_i64(transaction.last_offset.0);
-            ended.put_u8(u8::from(transaction.marker == Marker::Commit));
-        }
         let mut out = Vec::new();
         out.put_u32(MAGIC);
         out.put_u32(block_crc);
@@ -120,7 +113,6 @@ impl<D: Disk> Log<D> {
             Bytes::from(marker.encode()),
             Bytes::from(epochs),
             producer_snapshot::encode(&state.producers.rows()),
-            Bytes::from(ended),
             index.encode_offsets(),
             index.encode_times(),
             index.encode_txns(),
@@ -150,18 +142,7 @@ impl<D: Disk> Log<D> {
             start: Offset(entry.get_i64()),
         });
         let rows = producer_snapshot::decode(part()?)?;
-        let mut producers = ProducerState::from_rows(Mono::default(), rows);
-        for mut ended in part()?.chunks_exact(25) {
-            producers.add_unreplicated(CompletedTransaction {
-                producer_id: ProducerId(ended.get_i64()),
-                first_offset: Offset(ended.get_i64()),
-                last_offset: Offset(ended.get_i64()),
-                marker: match ended.get_u8() {
-                    0 => Marker::Abort,
-                    _ => Marker::Commit,
-                },
-            });
-        }
+        let producers = ProducerState::from_rows(Mono::default(), rows);
         let mark = marker.end.mark;
         let seed = self.dir.index_seed(mark.chain);
         let index = SegmentIndex::decode(part()?, part()?, part()?, part()?, seed, mark.position)?;
