@@ -10,7 +10,6 @@ use super::{History, Inner, TopicFacts, partition_of};
 use crate::damage::Hidden;
 use crate::oracles::producer::{Sequenced, judge_first_batches, judge_log};
 use crate::oracles::reads::ReadBatch;
-use crate::oracles::teams::Generation;
 use crate::payload::{self, Stamp};
 
 /// A fetch waits at least so long for the sync of records with `acks=1`, even if the node's clock is fast.
@@ -163,7 +162,7 @@ impl History {
     }
 
     /// A member of a group owns a partition.
-    pub fn team_owns(&self, group: &str, generation: Generation, at: TopicPartition, member: &str) {
+    pub fn team_owns(&self, group: &str, generation: i32, at: TopicPartition, member: &str) {
         let mut inner = self.lock();
         if inner.harmed_groups().any {
             return;

@@ -16,6 +16,9 @@ pub struct Bounds {
     pub last_stable: i64,
     /// The high watermark.
     pub high_watermark: i64,
+    /// The end of the records that were committed when the request was sent. After a restart, a
+    /// leader's high watermark can be lower, and lie inside a transaction that has long ended.
+    pub committed_end: i64,
 }
 
 #[derive(Default)]
@@ -70,9 +73,9 @@ pub fn judge_log<'a>(
                     producer.open[0].header().base_offset.0,
                     header.base_offset.0,
                 );
-                let early = seen
-                    .iter()
-                    .find(|it| first < it.last_stable && it.high_watermark <= last);
+                let early = seen.iter().find(|it| {
+                    first < it.last_stable && it.high_watermark.max(it.committed_end) <= last
+                });
                 judge.check("T5", early.is_none(), || {
                     format!("{name} had {early:?} during the transaction from {first} to {last}")
                 });

@@ -6,26 +6,11 @@ use types::TopicPartition;
 
 use super::Judge;
 
-/// A generation of a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Generation {
-    /// Members got assignments in it. It is durable, so its number is never used again.
-    Shared(i32),
-    /// It was joined, but has no assignments yet. It is not durable, so the next coordinator
-    /// may use its number again.
-    Joined {
-        /// The number.
-        number: i32,
-        /// The load of the coordinator that created it.
-        load: u32,
-    },
-}
-
 /// The records that the members of a group got, and the partitions that they own.
 #[derive(Clone, Debug, Default)]
 struct Team {
     given: BTreeMap<TopicPartition, BTreeSet<i64>>,
-    owners: BTreeMap<(Generation, TopicPartition), String>,
+    owners: BTreeMap<(i32, TopicPartition), String>,
 }
 
 /// All groups of our own consumer.
@@ -45,11 +30,13 @@ impl Teams {
         given.insert(offset);
     }
 
-    /// A member owns a partition in a generation. No other member may own it.
+    /// A member owns a partition in the generation of its assignment. No other member may own it.
+    ///
+    /// A generation that was only joined is not stored, so a coordinator can use its number again.
     pub fn owns(
         &mut self,
         group: &str,
-        generation: Generation,
+        generation: i32,
         at: TopicPartition,
         member: &str,
         judge: &mut Judge,
@@ -59,7 +46,7 @@ impl Teams {
             .entry((generation, at))
             .or_insert_with(|| member.to_owned());
         judge.check("G1", owner == member, || {
-            format!("group {group} {generation:?}: {at:?} is {owner}'s and {member}'s")
+            format!("group {group}, generation {generation}: {at:?} is {owner}'s and {member}'s")
         });
     }
 
@@ -99,10 +86,8 @@ impl Teams {
 mod tests {
     use types::{PartitionIndex, Uuid};
 
-    use super::Generation::{Joined, Shared};
     use super::*;
 
-    const JOINED: Generation = Joined { number: 1, load: 1 };
     const AT: TopicPartition = TopicPartition {
         topic_id: Uuid([7; 16]),
         partition: PartitionIndex(0),
@@ -113,9 +98,7 @@ mod tests {
         for offset in 0..3 {
             teams.given("g", AT, offset);
         }
-        for generation in [Shared(1), JOINED] {
-            teams.owns("g", generation, AT, "a", &mut judge);
-        }
+        teams.owns("g", 1, AT, "a", &mut judge);
         teams.starts("g", AT, 3, 0..3, &mut judge);
         assert_eq!(judge.violation, None);
         tell(&mut teams, &mut judge);
@@ -124,16 +107,11 @@ mod tests {
 
     #[test]
     fn teams_are_judged() {
-        let again = Joined { number: 1, load: 2 };
-        for (group, generation, verdict_expected) in [
-            ("g", Shared(1), Some("G1")),
-            ("g", JOINED, Some("G1")),
-            ("g", Shared(2), None),
-            ("g", again, None),
-            ("h", Shared(1), None),
-        ] {
+        for (group, generation, verdict_expected) in
+            [("g", 1, Some("G1")), ("g", 2, None), ("h", 1, None)]
+        {
             let told = verdict(|teams, judge| teams.owns(group, generation, AT, "b", judge));
-            assert_eq!(told, verdict_expected, "{group} {generation:?}");
+            assert_eq!(told, verdict_expected, "{group} {generation}");
         }
         assert_eq!(
             verdict(|teams, judge| teams.starts("g", AT, 4, 0..4, judge)),

@@ -13,7 +13,6 @@ use world::seed::Draw;
 
 use super::Client;
 use crate::history::{TopicFacts, partition_of};
-use crate::oracles::teams::Generation;
 use crate::scenario;
 
 /// Without faults, a member leaves for good after this many empty polls.
@@ -27,10 +26,6 @@ struct Member {
     name: String,
     /// Partitions whose first position was checked.
     started: BTreeSet<TopicPartition>,
-    /// The generation that it joined, if the coordinator's load that created it is known.
-    joined: Option<Generation>,
-    /// The number of the generation and the coordinator's load at the last check.
-    looked: (i32, Option<u32>),
 }
 
 /// Takes part until everything is read.
@@ -48,8 +43,6 @@ pub async fn run(client: Client, spec: scenario::Team, number: u32, topic: Strin
             spec: spec.clone(),
             topic: topic.clone(),
             started: BTreeSet::new(),
-            joined: None,
-            looked: (-1, client.history.coordinator_load()),
         };
         let mut consumer = member.consumer(instance);
         let done = member.live(&mut consumer, &mut dice, &mut quiet).await;
@@ -144,26 +137,15 @@ impl Member {
     /// Checks which partitions the member owns, and where it starts to read.
     fn look(&mut self, consumer: &mut GroupConsumer<SimEnv>) {
         let (history, group) = (&self.client.history, &self.spec.id);
-        let looked = (consumer.generation(), history.coordinator_load());
-        let before = std::mem::replace(&mut self.looked, looked);
-        let (number, load) = looked;
-        if number != before.0 {
-            // If the coordinator has changed, it is unknown which one answered.
-            let known = load.filter(|_| number >= 0 && load == before.1);
-            self.joined = known.map(|load| Generation::Joined { number, load });
-        }
-        let shared = consumer.owned_generation();
-        let shared = (shared >= 0).then_some(Generation::Shared(shared));
+        let generation = consumer.owned_generation();
         let positions = consumer.positions();
         let owned: BTreeSet<TopicPartition> = consumer
             .consumer()
             .assignment()
             .map(|at| partition_of(self.topic.id, at.partition))
             .collect();
-        for generation in self.joined.into_iter().chain(shared) {
-            for at in &owned {
-                history.team_owns(group, generation, *at, &self.name);
-            }
+        for at in owned.iter().filter(|_| generation >= 0) {
+            history.team_owns(group, generation, *at, &self.name);
         }
         self.started.retain(|at| owned.contains(at));
         for (at, position) in positions {

@@ -19,6 +19,7 @@ use types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 use world::SimEnv;
 
 use super::{Actor, INPUT, encode};
+use crate::history::partition_of;
 use crate::oracles::markers::Bounds;
 use crate::workloads::Client;
 
@@ -174,6 +175,10 @@ impl<'a> Wire<'a> {
             }],
             ..Default::default()
         };
+        // The leader can restart while this connects, so connect first.
+        let connected = self.leader(at).await;
+        connected.inspect_err(|_| self.cluster.metadata_mut().forget_leader(at))?;
+        let committed_end = self.committed_end(at);
         let answer = self
             .call_leader(at, request, 6, |it| {
                 it.responses[0].partitions[0].error_code
@@ -183,6 +188,20 @@ impl<'a> Wire<'a> {
         Ok(Bounds {
             last_stable: answer.last_stable_offset,
             high_watermark: answer.high_watermark,
+            committed_end,
+        })
+    }
+
+    fn committed_end(&self, at: &Place) -> i64 {
+        let history = &self.client.history;
+        let id = history
+            .lock()
+            .catalog
+            .image
+            .topic(&at.topic)
+            .map(|it| it.id);
+        id.map_or(0, |id| {
+            history.committed_end(partition_of(id, at.partition))
         })
     }
 
