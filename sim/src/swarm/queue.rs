@@ -37,6 +37,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         grows: rng.chance(if latest { 800_000 } else { 200_000 }),
         reset: rng.chance(400_000).then(|| resets[rng.index(resets.len())]),
         pause_ms_max: rng.magnitude(100, 500),
+        work_ms_max: 0,
         mischief_ppm: rng.magnitude(150_000, 600_000) as u32,
     };
     make_room(scenario);

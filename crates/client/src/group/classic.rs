@@ -205,7 +205,8 @@ impl<E: Env> GroupConsumer<E> {
             self.classic.generation,
             self.classic.generation.saturating_add(1),
         ];
-        if self.classic.generation >= 0 && !known.contains(&response.generation_id) {
+        let has_missed = self.classic.generation >= 0 && !known.contains(&response.generation_id);
+        if has_missed && !mutant!("GRP-24/b") {
             // The group formed a generation without this member, and others may have got its
             // partitions.
             self.classic.claimed = self.owned().into_iter().collect();

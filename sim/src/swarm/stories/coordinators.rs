@@ -4,9 +4,9 @@ use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::Story;
-use super::steps::{calm_down, is_plain, operate, plan};
+use super::steps::{ambush, calm_down, is_plain, node, operate, plan, set, set_replicas};
 use crate::faults::ambush::{Ambush, Cue, Victim};
-use crate::faults::{Direction, Fault, Planned, Target};
+use crate::faults::{Direction, Fault, Target};
 use crate::scenario::{Operation, Role, Scenario, Team};
 use crate::swarm::pipeline::{self, Focus, make_room};
 use crate::swarm::{queue, text};
@@ -29,6 +29,13 @@ pub(super) const STORIES: &[Story] = &[
         nodes: 3,
         suits: has_two_brokers,
         tell: delay_markers,
+    },
+    Story {
+        name: "uncommitted-marker",
+        about: "a leader restarts while a marker is not committed",
+        nodes: 3,
+        suits: has_two_brokers,
+        tell: restart_at_a_marker,
     },
     Story {
         name: "hard-loads",
@@ -59,6 +66,13 @@ pub(super) const STORIES: &[Story] = &[
         tell: hide_elections,
     },
     Story {
+        name: "missed-term",
+        about: "the leader of a queue misses a whole term of another broker",
+        nodes: 3,
+        suits: has_two_brokers,
+        tell: hide_a_term,
+    },
+    Story {
         name: "late-share-state",
         about: "requests to a share coordinator arrive after their repetitions",
         nodes: 3,
@@ -84,8 +98,8 @@ fn delay_verifications(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }
     for _ in 0..40 {
         let cue = Cue::Response(ApiKey::ADD_PARTITIONS_TO_TXN.0);
-        let ambush = hold(cue, rng.below(4), rng.between(hold_ms_max / 4, hold_ms_max));
-        plan(scenario, rng.below(scenario.storm_ms), Target::All, ambush);
+        let held = hold(cue, rng.below(4), rng.between(hold_ms_max / 4, hold_ms_max));
+        plan(scenario, rng.below(scenario.storm_ms), Target::All, held);
     }
 }
 
@@ -100,8 +114,37 @@ fn delay_markers(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     operate(scenario, &operations, rng.between(150, 500));
     for _ in 0..6 {
         let cue = Cue::Response(ApiKey::WRITE_TXN_MARKERS.0);
-        let ambush = hold(cue, 0, rng.between(700, 2_500));
-        plan(scenario, rng.below(scenario.storm_ms), Target::All, ambush);
+        let held = hold(cue, 0, rng.between(700, 2_500));
+        plan(scenario, rng.below(scenario.storm_ms), Target::All, held);
+    }
+}
+
+/// The coordinator dies as it sends a marker, so the other broker cannot commit it. That one restarts,
+/// and leads with an ISR below the minimum.
+fn restart_at_a_marker(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let pipeline = add_transactions(rng, scenario);
+    (pipeline.sentry, pipeline.straggler, pipeline.bookkeeper) = (true, false, false);
+    (pipeline.partitions, pipeline.pause_ms_max) = (1, 100);
+    pipeline.mischief_ppm = 50_000;
+    scenario.storm_ms = 4_000;
+    set_replicas(scenario, 2, 2);
+    set(scenario, "transaction.state.log.num.partitions", 2);
+    let (at_ms, cue) = (
+        rng.between(300, 800),
+        Cue::Request(ApiKey::WRITE_TXN_MARKERS.0),
+    );
+    let down_ms = rng.between(1_500, 2_500);
+    let kill = ambush(cue, Victim::Actor, Fault::Kill { down_ms });
+    let restart = Fault::CleanRestart {
+        down_ms: 10,
+        patience_ms: rng.between(100, 500) as i64,
+    };
+    let restart = Ambush {
+        delay_ms: rng.between(20, 200),
+        ..ambush(cue, Victim::Receiver, restart)
+    };
+    for it in [kill, restart] {
+        plan(scenario, at_ms, Target::All, Fault::Ambush(it));
     }
 }
 
@@ -142,8 +185,8 @@ fn delay_joins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     make_room(scenario);
     calm_down(scenario);
     scenario.storm_ms = 30_000;
-    scenario.topics[0].partitions = rng.between(3, 8) as i32;
-    let (members, session_ms) = (rng.between(3, 5), rng.between(800, 1_500));
+    scenario.topics[0].partitions = rng.between(16, 24) as i32;
+    let (members, session_ms) = (rng.between(5, 6), rng.between(800, 1_500));
     scenario.teams = vec![Team {
         id: "team".to_owned(),
         topic: 0,
@@ -155,10 +198,11 @@ fn delay_joins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         rebalance_ms: rng.between(session_ms / 8, session_ms / 3),
         commit_ms: 1_000,
         poll_records_max: 10,
-        leave_ppm: rng.magnitude(1, 30_000) as u32,
-        sleep_ppm: rng.magnitude(10_000, 50_000) as u32,
+        // A member that returns gets its partitions back, and its subscription does not name them.
+        leave_ppm: rng.between(80_000, 140_000) as u32,
+        sleep_ppm: rng.between(35_000, 50_000) as u32,
     }];
-    for _ in 0..90 {
+    for _ in 0..50 {
         let fault = Fault::Partition {
             // The client that makes the topics comes first.
             client: 1 + rng.below(members) as usize,
@@ -172,7 +216,7 @@ fn delay_joins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
 
 /// Acknowledgements and reads wait for the disk, while other records can be delivered.
 fn stall_a_queue(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    let queue = add_queue(rng, scenario, 9_000);
+    let queue = add_queue(rng, scenario, 12_000);
     (queue.partitions, queue.greedy) = (queue.partitions.max(2), true);
     if queue.by_key {
         // A key goes on only when a worker finishes its task.
@@ -181,12 +225,18 @@ fn stall_a_queue(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         // Last deliveries and dead letters are under way, perhaps during a reset.
         (queue.mischief_ppm, queue.delivery_limit, queue.workers) = (600_000, 3, 4);
         queue.letters_wait |= queue.reset.is_some();
+        // A fetch has records of one partition, and waits for the read of another.
+        (queue.partitions, queue.transactions) = (rng.between(3, 5) as i32, false);
+        (queue.lock_ms, queue.pause_ms_max) = (1_000, rng.between(100, 200));
     }
-    let power_loss_ppm = if queue.by_key { 900_000 } else { 200_000 };
+    let power_loss_ppm = if queue.by_key { 900_000 } else { 100_000 };
+    if !queue.by_key {
+        set(scenario, "ottla.log.cache.bytes", 0);
+    }
     scenario.world.buggify = true;
     let mut at_ms = rng.between(200, 800);
     while at_ms < scenario.storm_ms {
-        let (skip, ms) = (rng.below(6), rng.between(1_200, 2_200));
+        let (skip, ms) = (rng.below(6), rng.between(1_400, 2_400));
         plan(
             scenario,
             at_ms,
@@ -206,52 +256,49 @@ fn stall_a_queue(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }
 }
 
-/// A broker is cut off from the controller, but not for so long that it is fenced. It goes on as a
-/// leader, or misses a whole term of the other one.
+/// A replaced leader takes acknowledgements, while its successor waits for the state that it has read.
 fn hide_elections(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
-    let queue = add_queue(rng, scenario, 8_000);
-    let workers = queue.workers as usize;
-    (queue.reset, queue.deletes) = (None, false);
-    for key in ["broker.session.timeout.ms", "replica.lag.time.max.ms"] {
-        scenario.cluster.configs.insert(key.to_owned(), text(6_000));
-    }
-    operate(
-        scenario,
-        &[Operation::RotateLeaders],
-        rng.between(600, 1_500),
-    );
-    let mut at_ms = rng.between(300, 1_000);
-    while at_ms < scenario.storm_ms {
-        let (ms, direction, peer) = (rng.between(800, 2_000), Direction::In, 0);
-        scenario.faults.push(Planned {
-            at_ms,
-            on: Target::Nodes(vec![2 + rng.below(2) as i32]),
-            fault: Fault::CutLink {
-                ms,
-                direction,
-                peer,
-            },
-        });
-        // Tasks pile up, and a new worker can get other metadata. The workers follow two other clients.
-        for client in (2..2 + workers).filter(|_| rng.coin()) {
-            let down_ms = ms / 3;
-            plan(
-                scenario,
-                at_ms,
-                Target::All,
-                Fault::KillClient { client, down_ms },
-            );
-        }
-        for _ in 0..2 {
+    let queue = add_simple_queue(rng, scenario, 9_000);
+    (queue.partitions, queue.workers, queue.mischief_ppm) = (4, 8, 30_000);
+    (queue.lock_ms, queue.work_ms_max) = (rng.between(3_000, 4_000), 2_000);
+    set(scenario, "share.coordinator.state.topic.num.partitions", 2);
+    let pause_ms_max = rng.between(2_500, 3_500);
+    operate(scenario, &[Operation::RotateLeaders], pause_ms_max);
+    for round in 0..3 {
+        let at_ms = 2_800 * round + rng.between(700, 1_000);
+        let broker = node(2 + rng.below(2) as i32);
+        plan(scenario, at_ms, broker, miss_metadata(2_500));
+        for skip in 0..4 {
             let cue = Cue::Response(ApiKey::READ_SHARE_GROUP_STATE.0);
-            plan(
-                scenario,
-                at_ms,
-                Target::All,
-                hold(cue, rng.below(2), rng.between(200, 800)),
-            );
+            let held = hold(cue, skip, rng.between(700, 1_500));
+            plan(scenario, at_ms, Target::All, held);
         }
-        at_ms += ms + rng.between(300, 800);
+    }
+}
+
+/// Some workers hold records of the old leader, which has nothing to write. Others cannot reach it, and
+/// finish these records at the new leader. Then the old one leads again.
+fn hide_a_term(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let (at_ms, ms) = (rng.between(600, 1_000), rng.between(3_000, 4_000));
+    let queue = add_simple_queue(rng, scenario, at_ms + ms + 300);
+    (queue.partitions, queue.workers, queue.mischief_ppm) = (1, 6, 400_000);
+    (queue.lock_ms, queue.pause_ms_max) = (rng.between(5_000, 6_000), 100);
+    let pause_ms_max = rng.between(1_500, 2_500);
+    operate(scenario, &[Operation::RotateLeaders], pause_ms_max);
+    let broker = node(2 + rng.below(2) as i32);
+    plan(scenario, at_ms, broker.clone(), miss_metadata(ms));
+    // The workers follow two other clients.
+    for client in [2, 3] {
+        let down_ms = 20;
+        let kill = Fault::KillClient { client, down_ms };
+        plan(scenario, at_ms + 290, Target::All, kill);
+        let cut = Fault::Partition {
+            client,
+            ms,
+            to_broker: true,
+            from_broker: true,
+        };
+        plan(scenario, at_ms + 300, broker.clone(), cut);
     }
 }
 
@@ -266,8 +313,8 @@ fn delay_share_state(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         (ApiKey::INITIALIZE_SHARE_GROUP_STATE, 0),
         (ApiKey::WRITE_SHARE_GROUP_STATE, rng.below(40)),
     ] {
-        let ambush = hold(Cue::Request(api.0), skip, rng.between(5_500, 8_000));
-        plan(scenario, 0, Target::All, ambush);
+        let held = hold(Cue::Request(api.0), skip, rng.between(5_500, 8_000));
+        plan(scenario, 0, Target::All, held);
     }
 }
 
@@ -292,6 +339,44 @@ fn add_queue<'a>(rng: &mut ChaCha8Rng, scenario: &'a mut Scenario, storm_ms: u64
     let queue = scenario.queue.as_mut().expect("it was added");
     queue.pause_ms_max = rng.between(100, 400);
     queue
+}
+
+/// Its tasks can be delivered at once. A broker that misses metadata is not fenced, stays in the ISR,
+/// and catches up in one fetch.
+fn add_simple_queue<'a>(
+    rng: &mut ChaCha8Rng,
+    scenario: &'a mut Scenario,
+    storm_ms: u64,
+) -> &'a mut Queue {
+    set(scenario, "broker.session.timeout.ms", 6_000);
+    set(scenario, "replica.lag.time.max.ms", 6_000);
+    set(scenario, "controller.quorum.fetch.max.bytes", 1 << 20);
+    let queue = add_queue(rng, scenario, storm_ms);
+    *queue = Queue {
+        greedy: true,
+        delivery_limit: 4,
+        backoff_ms: 0,
+        delay_ms: 0,
+        latest: false,
+        by_key: false,
+        transactions: false,
+        compacts: false,
+        deletes: false,
+        releases: false,
+        grows: false,
+        reset: None,
+        ..*queue
+    };
+    queue
+}
+
+/// The broker receives nothing from the controller.
+fn miss_metadata(ms: u64) -> Fault {
+    Fault::CutLink {
+        ms,
+        direction: Direction::In,
+        peer: 0,
+    }
 }
 
 fn hold(cue: Cue, skip: u64, hold_ms: u64) -> Fault {

@@ -388,9 +388,12 @@ fn keep_a_stale_leader(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     if let Some(pipeline) = &mut scenario.pipeline {
         (pipeline.partitions, pipeline.straggler) = (3, false);
         if let Some(members) = &mut pipeline.group {
-            members.churn_ppm = rng.between(150_000, 400_000) as u32;
+            members.churn_ppm = rng.magnitude(20_000, 400_000) as u32;
         }
     }
+    // At each change of a leader, clients ask another broker for metadata.
+    let pause_ms_max = rng.between(500, 1_500);
+    operate(scenario, &[Operation::RotateLeaders], pause_ms_max);
     let on = Target::Nodes(vec![1 + rng.below(3) as i32]);
     plan(
         scenario,

@@ -85,6 +85,9 @@ pub struct Queue {
     pub reset: Option<Reset>,
     /// The longest pause between two batches of tasks, in ms.
     pub pause_ms_max: u64,
+    /// During the faults, a worker needs up to so many ms more for the tasks of a response.
+    #[serde(default)]
+    pub work_ms_max: u64,
     /// The chance for each task, in millionths, that a worker does not simply accept it.
     pub mischief_ppm: u32,
 }

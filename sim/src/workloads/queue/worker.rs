@@ -147,6 +147,10 @@ async fn work(actor: &mut Actor<'_>, session: &mut Session, partitions: &[i32]) 
             }
             Some(2) => return session.close(actor).await,
             Some(3) => return release_late(actor, session, &held).await,
+            _ if actor.spec.work_ms_max > 0 && !client.history.is_draining() => {
+                let ms = actor.dice.below(actor.spec.work_ms_max);
+                client.sleep_ms(ms).await;
+            }
             _ => client.pause(&mut actor.dice, 50).await,
         }
         let said: Vec<_> = held
