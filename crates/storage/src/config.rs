@@ -1,7 +1,7 @@
 //! The identity and the settings of a log.
 
 use env::OpenMode;
-use types::{PartitionIndex, TopicPartition, Uuid};
+use types::{LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
 
 /// The identity of a log. All checksums of claims and tags contain it, so the log does not accept
 /// bytes of another partition or of an older topic with the same name.
@@ -72,6 +72,9 @@ pub struct LogConfig {
     pub tail_cache_bytes: usize,
     /// Appends are refused while more bytes than this wait for their write.
     pub pending_bytes_max: usize,
+    /// The partition's leader epoch when the log is opened, if known. Recovery takes a newer epoch in
+    /// a batch that was never synced for damage.
+    pub leader_epoch_max: Option<LeaderEpoch>,
 }
 
 impl Default for LogConfig {
@@ -88,6 +91,7 @@ impl Default for LogConfig {
             preallocate: true,
             tail_cache_bytes: 4 << 20,
             pending_bytes_max: 64 << 20,
+            leader_epoch_max: None,
         }
     }
 }

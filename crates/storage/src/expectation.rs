@@ -19,6 +19,8 @@ pub(crate) struct Expectation<'a> {
     pub(crate) recovery: Mark,
     /// The last leader epoch before the segment.
     pub(crate) epoch: LeaderEpoch,
+    /// No leader has had a newer epoch.
+    pub(crate) epoch_max: Option<LeaderEpoch>,
     /// Whether offsets have no gaps.
     pub(crate) dense: bool,
     /// The base offset of the next segment.
@@ -113,6 +115,14 @@ impl Expectation<'_> {
     pub(crate) fn is_stray_metadata(&self, header: &BatchHeader) -> bool {
         let is_of_quorum = header.attributes.is_control() && !header.attributes.is_transactional();
         is_of_quorum && !self.is_metadata && !mutant!("OWN-acae1")
+    }
+
+    /// Whether a new leader epoch can begin at `offset`. The checksum of a batch does not cover its
+    /// epoch, and the chain proves it only after a sync.
+    pub(crate) fn can_begin(&self, epoch: LeaderEpoch, offset: NextOffset) -> bool {
+        self.epoch_max.is_none_or(|max| epoch <= max)
+            || self.claimed(offset) != Claimed::Absent
+            || mutant!("OWN-48")
     }
 
     /// Whether the offsets of the batch can be in this segment. The checksum does not cover them.

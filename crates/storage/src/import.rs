@@ -90,6 +90,8 @@ impl<D: Disk> Log<D> {
                 claims: &Claims::Damaged,
                 recovery: claim.map_or(reached, |it| it.intended),
                 epoch: (state.epochs.latest()).map_or(LeaderEpoch::NONE, |latest| latest.epoch),
+                // The log can be from another cluster.
+                epoch_max: None,
                 dense: NextOffset(base) >= gaps_to,
                 next_base,
                 waypoints: &waypoints,

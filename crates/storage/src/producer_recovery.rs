@@ -12,7 +12,7 @@ use crate::error::StorageError;
 use crate::log::Log;
 use crate::names::{self, segment_file};
 use crate::producer_snapshot;
-use crate::recovery::Listing;
+use crate::recovery::{Listing, Recovered, list};
 use crate::scan::damage;
 use crate::snapshots::Snapshots;
 use crate::state::{FaultyRange, SegmentRow};
@@ -59,6 +59,31 @@ impl<D: Disk> Log<D> {
             }
         }
         Ok(state)
+    }
+
+    /// Continues after a rollback with what the log has in memory. The broker opens the log again
+    /// instead, and calls this only with the planted bugs that this would hide.
+    ///
+    /// # Errors
+    /// The disk fails, or is still full.
+    pub async fn resume(mut self, epochs: EpochCache) -> Result<(Log<D>, Recovered), StorageError> {
+        let dir = self.dir.clone();
+        let _turn = dir.turn().await;
+        self.look_for_room();
+        self.flush().await?;
+        let (listing, end) = (list(dir.disk(), dir.path()).await?, self.tail.mark());
+        let (active, mut alarms) = (Some(self.segments.active().row(end)), Vec::new());
+        let snapshots = std::mem::take(&mut self.snapshots);
+        let state = self.rebuild_state(&listing, epochs, end.offset, active, &mut alarms);
+        let recovered = Recovered {
+            state: state.await?,
+            high_watermark: self.high_watermark,
+            faulty: self.faulty().to_vec(),
+            alarms,
+            ..Recovered::of_new_log(&self)
+        };
+        self.snapshots = snapshots;
+        Ok((self, recovered))
     }
 
     /// Applies the batches of a segment that end after `from`. Returns the damage in it.

@@ -310,6 +310,7 @@ impl<D: Disk> FilePlan<D> {
     /// Checks that the opened files still belong to this segment.
     fn check_not_replaced(&self) -> Result<(), ReadError> {
         match self.replaced.get() {
+            Some(()) if self.dir.is_outdated() && mutant!("STO-25/c") => Ok(()),
             Some(()) => Err(ReadError::Replaced),
             None => Ok(()),
         }

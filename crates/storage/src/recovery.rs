@@ -521,6 +521,7 @@ impl<D: Disk> Log<D> {
             claims,
             recovery: state.recovery,
             epoch: epoch.unwrap_or(LeaderEpoch::NONE),
+            epoch_max: self.config.leader_epoch_max,
             dense: NextOffset(base) >= gaps_to,
             next_base: None,
             waypoints: &state.waypoints,
@@ -728,7 +729,7 @@ pub(crate) async fn read_metadata<D: Disk>(
         .ok_or_else(|| StorageError::damaged(&path, "names no topic id"))
 }
 
-async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Listing, StorageError> {
+pub(crate) async fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Listing, StorageError> {
     let mut listing = Listing::default();
     for entry in disk.list(dir).await.map_err(StorageError::io(dir))? {
         if entry.kind != EntryKind::File {

@@ -334,9 +334,10 @@ impl<D: Disk> Scan<'_, D> {
     fn continues(&self, header: &BatchHeader) -> bool {
         let next = self.out.end.position();
         let may_skip = !self.expected.dense || self.out.hole.is_some();
+        let (epoch, last) = (header.leader_epoch, self.out.epoch);
         (header.base_offset == next || may_skip && header.base_offset > next)
             && self.expected.can_hold(header)
-            && header.leader_epoch >= self.out.epoch
+            && (epoch == last || epoch > last && self.expected.can_begin(epoch, self.out.end))
             && !self.expected.is_stray_metadata(header)
     }
 

@@ -61,6 +61,7 @@ const MUTANTS: &[(&str, Check)] = &[
         "OWN-1afff",
         offsets::a_batch_that_is_larger_than_a_segment_gets_its_own,
     ),
+    ("OWN-48", damage::a_flipped_epoch_is_not_believed),
     ("OWN-256", owners::a_deleted_topic_is_not_opened_late),
     (
         "OWN-4a8e4",

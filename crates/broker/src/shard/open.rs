@@ -2,7 +2,7 @@
 
 use env::{Clock, Env, OpenMode};
 use metadata::TopicConfig;
-use partition::{Cut, Fence, ProducerRow};
+use partition::{Cut, EpochCache, Fence, ProducerRow};
 use storage::error::StorageError;
 use storage::log::Log;
 use storage::recovery::Recovered;
@@ -30,6 +30,8 @@ pub(crate) enum Source<E: Env> {
     Disk(Mode),
     /// What is left of this log after the cut. If it starts anew, it has these producers.
     Cut(Box<Log<E::Disk>>, Cut, Vec<ProducerRow>),
+    /// This log has taken appends back. Only planted bugs go on with it.
+    RolledBack(Box<Log<E::Disk>>, EpochCache),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -137,7 +139,9 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
     let (fence, config, partition) = (work.next_fence(), &work.config, install.partition);
     let identity = identity(config, partition, &install.topic);
     let settings = log_config(&install.config, config.open_mode, config.segment_bytes_max);
-    let settings = buggify(&work.env, settings);
+    let mut settings = buggify(&work.env, settings);
+    // The metadata include this process's registration, so they are newer than all batches of earlier ones.
+    settings.leader_epoch_max = Some(install.registration.leader_epoch);
     let (env, logs) = (work.env.clone(), work.logs.clone());
     let assignment = assignments::of(
         &install.registration,
@@ -159,6 +163,7 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
             Source::Cut(log, Cut::Restart { at }, producers) => {
                 logs.restart_at(*log, at, producers, wall).await
             }
+            Source::RolledBack(log, epochs) => Box::pin(log.resume(epochs)).await,
             Source::Disk(Mode::OrReplace) => {
                 match logs.open(identity.clone(), settings.clone(), wall).await {
                     Err(error) if !error.is_full() && !error.is_starved() => {

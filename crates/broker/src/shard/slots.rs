@@ -13,6 +13,7 @@
 use env::{BrokerSet, Env, Seen};
 use partition::{Condition, Cut, Defect};
 use storage::error::StorageError;
+use storage::log::Health;
 use types::{ErrorCode, Mono, TopicPartition, mutant};
 
 use super::Shard;
@@ -306,7 +307,13 @@ impl<E: Env> Shard<E> {
             if has_followers && !mutant!("OTT-c") {
                 opening.condition = Condition::after_dropped_appends(registration.leader_epoch);
             }
-            work.open_in(id, RETRY_MS);
+            let log = partition.driver.log;
+            if log.health() == Health::Full && (mutant!("STO-11") || mutant!("STO-15")) {
+                let epochs = partition.replica.log_state().epochs.clone();
+                opening.start(work, Source::RolledBack(Box::new(log), epochs));
+            } else {
+                work.open_in(id, RETRY_MS);
+            }
         } else if let Some(cut) = partition.cut {
             let to = match cut {
                 Cut::Truncate { to } => to,

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use ottla_storage::{LogConfig, ReadError};
 use records::{Codec, TransactionResult};
-use types::{NextOffset, Offset};
+use types::{LeaderEpoch, NextOffset, Offset};
 
 use super::fixtures::{five, large, segment};
 use crate::common::compaction::{self, Model};
@@ -49,6 +49,28 @@ pub fn a_flipped_bit_does_not_shorten_the_log() {
         (log.log_end_offset(), recovered.faulty.len()),
         (NextOffset(5), 1)
     );
+}
+
+pub fn a_flipped_epoch_is_not_believed() {
+    // The first five batches have epoch 0. Only a batch without a proof must fit the metadata.
+    for (sync, epoch_max, flip, end) in [
+        (false, 3, 0, 6),
+        (false, 3, 1, 5),
+        (false, 2, 0, 5),
+        (true, 2, 0, 6),
+    ] {
+        let (disk, all) = five();
+        let (mut log, _) = open(&disk, &large()).unwrap();
+        append(&mut log, &batch(5, 1, 300, 100), 3);
+        flush(&mut log, sync).unwrap();
+        disk.damage(&segment(), |bytes| bytes[all.concat().len() + 14] ^= flip);
+        let config = LogConfig {
+            leader_epoch_max: Some(LeaderEpoch(epoch_max)),
+            ..large()
+        };
+        let (_, found) = open(&disk, &config).unwrap();
+        assert_eq!((found.log_end, found.faulty.len()), (NextOffset(end), 0));
+    }
 }
 
 pub fn a_flipped_bit_is_not_served() {
