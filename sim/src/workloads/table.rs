@@ -360,6 +360,10 @@ impl<'a> Keeper<'a> {
         };
         while !is_read(&consumer) {
             let polled = consumer.poll(Duration::from_millis(100)).await?;
+            // An unclean election may have taken the end away.
+            if polled.is_empty() && self.has_lost() {
+                break;
+            }
             records.extend(
                 polled
                     .into_iter()

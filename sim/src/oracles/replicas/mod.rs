@@ -276,6 +276,7 @@ impl Register {
             Seen::LogStart { log_start, .. } => copy.starts_at(log_start.0, epoch),
             Seen::Truncated { to, .. } => self.truncates(node, to.0, terms, judge),
             Seen::HighWatermark { high_watermark, .. } => {
+                lost = self.commits_in_vain(node, high_watermark.0, terms);
                 self.advances(node, high_watermark.0, terms, judge)
             }
             Seen::Assigned {
@@ -358,7 +359,10 @@ impl Register {
             }
             _ => {}
         }
-        Consequences::default()
+        Consequences {
+            lost,
+            ..Consequences::default()
+        }
     }
 
     fn leads(
@@ -421,6 +425,20 @@ impl Register {
                 self.on(node)
             )
         });
+    }
+
+    /// A leader can go on until it learns of an unclean election. Returns what it commits and its
+    /// successor lacks.
+    fn commits_in_vain(&mut self, node: BrokerId, to: i64, terms: Terms) -> Option<Range<i64>> {
+        let (copy, epoch) = (&self.copies[&node], self.epoch());
+        let is_replaced = copy.leads.is_some_and(|it| it < epoch);
+        let successor = self
+            .leader()
+            .filter(|_| is_replaced && terms.may_lose_committed)?;
+        let mut fresh = copy.batches.range(copy.high_watermark.min(to)..to);
+        let (from, _) = fresh.find(|(base, it)| !self.copies[&successor].has(**base, **it))?;
+        self.loss = Some((epoch, self.loss.map_or(to, |(_, end)| end.max(to))));
+        Some(*from..to)
     }
 
     fn advances(&mut self, node: BrokerId, to: i64, terms: Terms, judge: &mut Judge) {
@@ -487,7 +505,15 @@ impl Register {
                 self.on(node)
             )
         });
-        for member in self.members.iter().flat_map(|members| members.isr.iter()) {
+        // After an unclean election, the ISR has nothing to do with the one that this leader knows.
+        let is_known =
+            |it: &&Members| !terms.may_lose_committed || it.isr.iter().any(|id| id == node);
+        for member in self
+            .members
+            .iter()
+            .filter(is_known)
+            .flat_map(|it| it.isr.iter())
+        {
             judge.check("R5", self.is_complete(member, terms), || {
                 format!(
                     "{} commits up to {to} without node {} of {:?}",
