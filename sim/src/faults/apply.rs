@@ -221,49 +221,49 @@ fn hit_disk(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
         }
         Fault::Misdirect => world.misdirect_next_write(machine),
         Fault::StaleReads => world.stale_reads_after_next_write(machine),
+        Fault::NoSpaceIn { ref topic } => world.deny_space_in(machine, [topic, ".log"]),
+        _ => damage_files(world, site, server, fault),
+    }
+}
+
+fn damage_files(world: &mut World, site: &Site, server: &Server, fault: &Fault) {
+    match *fault {
+        Fault::DamagedEnd { power, down_ms, .. } => site.crash(world, server, power, down_ms),
+        Fault::DamagedEpoch { down_ms } => {
+            world.lose_power_keeping(server.machine, |_| true);
+            site.crash(world, server, true, down_ms);
+        }
+        Fault::DamagedFile { down_ms, .. } | Fault::DamagedReplay { down_ms, .. } => {
+            site.crash(world, server, false, down_ms)
+        }
+        Fault::MisplacedBlock { down_ms } => site.crash(world, server, true, down_ms),
+        _ => {}
+    }
+    if server.state().disk_in != DiskIn::Own {
+        return;
+    }
+    let machine = server.machine;
+    let has_hit = match *fault {
         Fault::DamagedEnd {
-            power,
             unreadable,
-            down_ms,
             log,
             back,
-        } => {
-            site.crash(world, server, power, down_ms);
-            if server.state().disk_in == DiskIn::Own
-                && files::damage_end(world, machine, (log, back), unreadable)
-            {
-                site.history.exercised(fault.name());
-            }
-        }
-        Fault::NoSpaceIn { ref topic } => world.deny_space_in(machine, [topic, ".log"]),
+            ..
+        } => files::damage_end(world, machine, (log, back), unreadable),
         Fault::DamagedFile {
             ref ending,
             unreadable,
-            down_ms,
-        } => {
-            site.crash(world, server, false, down_ms);
-            if server.state().disk_in == DiskIn::Own
-                && files::damage_newest(world, machine, ending, unreadable)
-            {
-                site.history.exercised(fault.name());
-            }
-        }
-        Fault::MisplacedBlock { down_ms } => {
-            site.crash(world, server, true, down_ms);
-            if server.state().disk_in == DiskIn::Own && files::misplace_block(world, machine) {
-                site.history.exercised(fault.name());
-            }
-        }
-        Fault::MisplacedStart | Fault::MisplacedState => {
-            let misplace = match fault {
-                Fault::MisplacedStart => files::misplace_start,
-                _ => files::misplace_state,
-            };
-            if server.state().disk_in == DiskIn::Own && misplace(world, machine) {
-                site.history.exercised(fault.name());
-            }
-        }
+            ..
+        } => files::damage_newest(world, machine, ending, unreadable),
+        Fault::DamagedEpoch { .. } => files::damage_epoch(world, machine),
+        Fault::DamagedReplay { unreadable, .. } => files::damage_replay(world, machine, unreadable),
+        Fault::MisplacedBlock { .. } => files::misplace_block(world, machine),
+        Fault::MisplacedStart => files::misplace_start(world, machine),
+        Fault::MisplacedState => files::misplace_state(world, machine),
         _ => unreachable!("{fault:?} is not a fault of a disk"),
+    };
+    if has_hit {
+        site.history.exercised(fault.name());
     }
 }
 

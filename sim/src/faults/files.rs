@@ -14,6 +14,10 @@ use world::{NodeId, Piece, World};
 use super::ambush::FileKind;
 
 const SECTOR: usize = 512;
+/// The place of the leader epoch in a batch. It has four bytes, the lowest last.
+const EPOCH_AT: u64 = 12;
+/// The directory of the first partition of the load.
+const FIRST_LOG: &str = "/data/load-0-0";
 
 /// Takes the power. Up to a quarter of the unsynced sectors do not reach the disk, and all else does.
 pub(super) fn lose_power_and_some_sectors(world: &mut World, machine: NodeId) {
@@ -49,22 +53,68 @@ pub(super) fn damage_end(
         return false;
     }
     let (path, last) = &ends[log % ends.len()];
-    // No checksum covers the leader epoch of a batch, and nothing proves one that was never synced.
-    // Recovery believes it then.
+    // Nothing proves the leader epoch of a batch that was never synced. A flip in its lowest byte can give
+    // an epoch that the partition has had, and recovery believes that.
     let proven = proven_bytes(world, machine, path).unwrap_or(0);
     let unproven: Vec<_> = (starts(&world.written_bytes(machine, path)))
         .filter(|start| *start >= proven && !unreadable)
-        .map(|start| start as u64 + 12..start as u64 + 16)
+        .map(|start| start as u64 + EPOCH_AT + 3)
         .collect();
     // Only durable bytes can be damaged.
     let mut places = (0..)
         .map_while(|sector| last.checked_sub(back + sector * 512))
         .take(16)
-        .filter(|offset| !unproven.iter().any(|epoch| epoch.contains(offset)));
-    places.any(|offset| match unreadable {
+        .filter(|offset| !unproven.contains(offset));
+    places.any(|offset| damage(world, machine, path, offset, unreadable))
+}
+
+/// Flips a bit in the three high bytes of an unproven leader epoch. Returns false if there is none.
+pub(super) fn damage_epoch(world: &mut World, machine: NodeId) -> bool {
+    let mut dice = world.stream("damage", world.now_ns());
+    let Some(path) = first_log(world, machine, names::LOG).pop() else {
+        return false;
+    };
+    let proven = proven_bytes(world, machine, &path).unwrap_or(0);
+    let mut unproven: Vec<_> = starts(&world.written_bytes(machine, &path)).collect();
+    unproven.pop();
+    unproven.retain(|start| *start >= proven);
+    !unproven.is_empty() && {
+        let offset = unproven[dice.index(unproven.len())] as u64 + EPOCH_AT + dice.below(3);
+        damage(world, machine, &path, offset, false)
+    }
+}
+
+/// Damages all snapshots of a log's producers, and one of its first segments, which recovery must then
+/// replay. Returns false if no segment is closed.
+pub(super) fn damage_replay(world: &mut World, machine: NodeId, unreadable: bool) -> bool {
+    let mut dice = world.stream("damage", world.now_ns());
+    let segments = first_log(world, machine, names::LOG);
+    let [closed @ .., _] = &segments[..] else {
+        return false;
+    };
+    let Some(path) = closed.get(dice.magnitude(1, closed.len() as u64) as usize - 1) else {
+        return false;
+    };
+    for snapshot in first_log(world, machine, names::SNAPSHOT) {
+        damage(world, machine, &snapshot, 0, true);
+    }
+    let len = starts(&world.written_bytes(machine, path)).last();
+    let offset = dice.below(len.unwrap_or(0).max(1) as u64);
+    damage(world, machine, path, offset, unreadable)
+}
+
+/// The files with this extension in [`FIRST_LOG`], the oldest first.
+fn first_log(world: &World, machine: NodeId, extension: &str) -> Vec<PathBuf> {
+    let names = world.list(machine, FIRST_LOG.as_ref()).into_iter();
+    let paths = names.map(|name| Path::new(FIRST_LOG).join(name));
+    (paths.filter(|it| it.extension() == Some(extension.as_ref()))).collect()
+}
+
+fn damage(world: &mut World, machine: NodeId, path: &Path, offset: u64, unreadable: bool) -> bool {
+    match unreadable {
         true => world.lose_sector_at(machine, path, offset).is_some(),
         false => world.rot_at(machine, path, offset).is_some(),
-    })
+    }
 }
 
 /// Damages the newest file with this ending in some directory. Returns false if there is none.
@@ -88,11 +138,7 @@ pub(super) fn damage_newest(
         names::JOURNAL_PREFIX => used[dice.index(used.len())],
         _ => dice.index(bytes.len()),
     } as u64;
-    if unreadable {
-        world.lose_sector_at(machine, path, offset).is_some()
-    } else {
-        world.rot_at(machine, path, offset).is_some()
-    }
+    damage(world, machine, path, offset, unreadable)
 }
 
 /// Copies some sectors of one active segment into another, near the same position, where their

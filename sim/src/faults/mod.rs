@@ -163,6 +163,12 @@ pub enum Fault {
         unreadable: bool,
         down_ms: u64,
     },
+    /// The node loses power, and all unsynced writes reach the disk. While it is down, a bit flips in the
+    /// leader epoch of a batch that was never synced.
+    DamagedEpoch { down_ms: u64 },
+    /// The node crashes. While it is down, a log loses its snapshots of producers, and a closed segment
+    /// is damaged.
+    DamagedReplay { unreadable: bool, down_ms: u64 },
     /// The node loses power. While it is down, a block of one log lands in another.
     MisplacedBlock { down_ms: u64 },
     /// The first sectors of a segment land in the segment with the same name in another log. Their
@@ -235,7 +241,7 @@ impl Fault {
             Fault::LatentSector => "latent-sector",
             Fault::Misdirect => "misdirect",
             Fault::StaleReads => "stale-reads",
-            Fault::DamagedEnd { .. } => "damaged-end",
+            Fault::DamagedEnd { .. } | Fault::DamagedEpoch { .. } => "damaged-end",
             Fault::SlowBoot { .. } => "slow-boot",
             Fault::ForeignDisk { .. } => "foreign-disk",
             Fault::EmptyDisk { .. } => "empty-disk",
@@ -251,7 +257,7 @@ impl Fault {
             Fault::RollingRestart { .. } => "rolling-restart",
             Fault::Ambush(_) => "ambush",
             Fault::NoSpaceIn { .. } => "no-space-in",
-            Fault::DamagedFile { .. } => "damaged-file",
+            Fault::DamagedFile { .. } | Fault::DamagedReplay { .. } => "damaged-file",
             Fault::MisplacedBlock { .. } | Fault::MisplacedState => "misplaced-block",
             Fault::MisplacedStart => "misplaced-start",
         }

@@ -42,8 +42,11 @@ pub(super) struct Node {
     io_may_fail: bool,
     has_lost_power: bool,
     was_wiped: bool,
-    /// The logs that were destroyed, or perhaps cut in a gap. Each may open once without what it had.
+    /// The logs that were destroyed. Each may open once without what it had.
     wiped_logs: BTreeSet<TopicPartition>,
+    /// The cuts that may be in a gap of compaction, until their replicas are open again. Such a log
+    /// ends before the gap. `watch::recovery` checks in its files that it loses no more.
+    pub(super) cuts_in_gaps: BTreeMap<TopicPartition, NextOffset>,
     /// A process has ended without a clean stop.
     has_crashed: bool,
     /// The partitions in whose ISR it was since then, with all committed records.
@@ -77,6 +80,11 @@ impl Inner {
     #[must_use]
     pub fn has_good_disk(&self, id: BrokerId) -> bool {
         self.nodes.get(&id).is_none_or(Node::has_good_disk)
+    }
+
+    /// Where the node is cutting its log, if that may be in a gap of compaction.
+    pub(crate) fn cut_in_gap(&self, id: BrokerId, at: TopicPartition) -> Option<NextOffset> {
+        self.nodes.get(&id)?.cuts_in_gaps.get(&at).copied()
     }
 
     /// Whether consumers must see a record as soon as it is acknowledged with `acks=1`.
@@ -365,6 +373,7 @@ impl Inner {
                 // A partition's log that cannot be opened is replaced. The metadata log is not.
                 node.is_some_and(|it| {
                     it.wiped_logs.remove(&at)
+                        || it.cuts_in_gaps.contains_key(&at)
                         || (it.io_may_fail && at != METADATA)
                         || it.false_alarms.contains(&at)
                 }) || is_damaged
@@ -628,11 +637,12 @@ impl History {
             inner.unclean.insert(at);
         }
         // After an unclean election a cut can fall into a gap of compaction. Then the log ends before the gap.
-        if matches!(event.seen, Seen::Truncated { .. })
+        if let Seen::Truncated { to, .. } = event.seen
             && inner.may_hold_groups(at)
             && inner.ledger.has_lost(&at)
         {
-            inner.nodes.entry(id).or_default().wiped_logs.insert(at);
+            let node = inner.nodes.entry(id).or_default();
+            node.cuts_in_gaps.insert(at, to);
         }
         inner.follow_damaged_leaders(id, at, &event.seen);
         inner.check_log(id, at, event, harmed);

@@ -71,6 +71,9 @@ impl StepObserver for Steps {
                 .or_default()
                 .opened(replica, environment)
         });
+        if let Some(node) = self.history.lock().nodes.get_mut(&self.node) {
+            node.cuts_in_gaps.remove(&at);
+        }
     }
 
     fn replica_stepped(

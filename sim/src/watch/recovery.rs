@@ -7,16 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use env::Seen;
-use records::Batches;
+use records::{BatchHeader, Batches};
 use storage::claims::Claims;
-use storage::names;
-use storage::state::{CleanMarker, StateFile};
+use storage::state::{CleanMarker, StateFile, Truncation};
+use storage::{names, producer_snapshot};
 use types::{NextOffset, TopicPartition};
 use world::{NodeId, SeenAt, World};
 
 use crate::cluster::LOG_DIRS;
 use crate::history::{History, METADATA};
 use crate::oracles::log::show;
+use crate::scenario::node_id;
 
 #[derive(Default)]
 pub(super) struct RecoveryFiles {
@@ -34,12 +35,18 @@ impl RecoveryFiles {
     /// Checks a file that has just got its name, on a disk without damage.
     pub fn renamed(&self, world: &World, history: &History, node: NodeId, path: &Path) {
         let is_checkpoint = path.ends_with(names::CHECKPOINT);
-        if !is_checkpoint && !path.ends_with(names::STATE) {
+        let is_snapshot = path.extension() == Some(names::SNAPSHOT.as_ref());
+        if !is_checkpoint && !is_snapshot && !path.ends_with(names::STATE) {
             return;
         }
         let Some(state) = self.sound_state(world, node, path) else {
             return;
         };
+        judge_segments(world, history, (node, path), &state);
+        if is_snapshot {
+            return judge_producers(world, history, (node, path), &state);
+        }
+        judge_cut(world, history, (node, path), &state);
         let (end, last) = (state.recovery, state.segments.last());
         let is_compacting = || {
             let files = world.list(node, &path.with_file_name(""));
@@ -162,6 +169,75 @@ fn judge_durable(
             "{} on node {} says that {position} bytes of {name} are durable, and only {durable} are",
             file.display(),
             node.index() + 1
+        )
+    });
+}
+
+/// The base offsets of the segments beside `file`, in order.
+fn segments(world: &World, (node, file): (NodeId, &Path)) -> Vec<i64> {
+    let files = world.list(node, &file.with_file_name(""));
+    let parsed = files.iter().filter_map(|it| names::parse_segment_file(it));
+    let logs = parsed.filter(|(_, extension)| *extension == names::LOG);
+    logs.map(|(base, _)| base).collect()
+}
+
+/// The headers in a segment beside `file`.
+fn headers(world: &World, (node, file): (NodeId, &Path), base: i64) -> Vec<BatchHeader> {
+    let path = file.with_file_name(names::segment_file(base, names::LOG));
+    let batches = Batches::new(world.written_bytes(node, &path)).map_while(Result::ok);
+    batches.map(|batch| *batch.header()).collect()
+}
+
+/// Recovery would miss a segment that is deleted while `log-state` names it.
+fn judge_segments(world: &World, history: &History, place: (NodeId, &Path), state: &StateFile) {
+    let found = segments(world, place);
+    let mut rows = state.segments.iter();
+    let missing = rows.find(|row| row.size > 0 && !found.contains(&row.base));
+    history.judge("L6", missing.is_none(), || {
+        let (at, id) = (state.identity.topic_partition(), place.0.index() + 1);
+        format!("{} on node {id} has no file for {missing:?}", show(at))
+    });
+}
+
+/// A snapshot of producers names batches of the log. Only those in the segment before it are compared.
+fn judge_producers(world: &World, history: &History, place: (NodeId, &Path), state: &StateFile) {
+    let ((node, path), at) = (place, state.identity.topic_partition());
+    let rows = producer_snapshot::decode(&world.written_bytes(node, path)).unwrap_or_default();
+    // A follower can have the producers of a leader whose records were lost later.
+    if history.lock().is_shared(at) {
+        return;
+    }
+    let Some(last) = rows.iter().map(|row| row.last_offset.0).max() else {
+        return;
+    };
+    let base = segments(world, place).into_iter().rfind(|it| *it <= last);
+    for header in base.map_or(Vec::new(), |base| headers(world, place, base)) {
+        let offsets = header.base_offset.0..header.next_offset().0;
+        for row in rows.iter().filter(|it| offsets.contains(&it.last_offset.0)) {
+            history.judge("L5", row.producer_id == header.producer_id, || {
+                format!("{} has {row:?}, and the log has {header:?}", path.display())
+            });
+        }
+    }
+}
+
+/// A cut in a gap of compaction keeps all batches before the gap. No file has changed yet.
+fn judge_cut(world: &World, history: &History, place: (NodeId, &Path), state: &StateFile) {
+    let (id, at) = (node_id(place.0.index()), state.identity.topic_partition());
+    let to = history.lock().cut_in_gap(id, at);
+    // After an error of the disk, the files of an earlier compaction may still be there.
+    let is_judged = state.truncation == Some(Truncation::End) && history.lock().has_good_disk(id);
+    let Some(to) = to.filter(|_| is_judged) else {
+        return;
+    };
+    let (bases, end) = (segments(world, place), state.recovery.offset);
+    let all = bases.iter().flat_map(|base| headers(world, place, *base));
+    let kept = all.map(|it| it.next_offset()).filter(|it| *it <= to).max();
+    history.judge("L6", kept <= Some(end), || {
+        format!(
+            "{} on node {} is cut to {to:?} and will end at {end:?}, but has batches up to {kept:?}",
+            show(at),
+            id.0
         )
     });
 }

@@ -4,11 +4,12 @@ use storage::names;
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::Story;
-use super::steps::{calm_down, is_plain, plan};
+use super::steps::{calm_down, is_plain, plan, set_replicas, set_roles};
+use crate::cluster::has_full_disk;
 use crate::faults::ambush::{Cue, FileKind};
 use crate::faults::{AfterSync, Direction, Fault, Planned, Target};
-use crate::scenario::{Ending, Operation, Operator, Role, Scenario, Sending};
-use crate::swarm::storage::ambush;
+use crate::scenario::{Consumer, Ending, Operation, Operator, Producer, Role, Scenario, Sending};
+use crate::swarm::storage::{ambush, stall_an_append};
 use crate::swarm::text;
 
 pub(super) const STORIES: &[Story] = &[
@@ -66,6 +67,30 @@ pub(super) const STORIES: &[Story] = &[
         },
         tell: tear_truncations,
     },
+    Story {
+        name: "slow-readers",
+        about: "reads of a replaced leader are still under way when it truncates",
+        nodes: 3,
+        suits: |it| is_plain(it) && !it.consumers.is_empty(),
+        tell: read_slowly,
+    },
+    Story {
+        name: "unproven-damage",
+        about: "recovery meets damage in what it replays, or in what was never synced",
+        nodes: 1,
+        suits: |it| is_plain(it) && !it.consumers.is_empty(),
+        tell: damage_what_recovery_reads,
+    },
+    Story {
+        name: "no-room",
+        about: "a full disk takes back new segments, or loses the space that the reserve has freed",
+        nodes: 1,
+        suits: |it| is_plain(it) && has_full_disk(it),
+        tell: |rng, scenario| match rng.below(4) {
+            0 => take_back_segments(rng, scenario),
+            _ => fill_twice(rng, scenario),
+        },
+    },
 ];
 
 /// Leaves one synced topic that keeps its records, and producers that write to it all the time.
@@ -110,7 +135,18 @@ fn damage_one_kind(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         // Only the end of the active segment can pass for a torn write.
         (cluster.segment_bytes_max, scenario.world.buggify) = (200_000, false);
     }
-    for _ in 0..2 {
+    if kind == 3 {
+        // An unreadable sector takes its block along, so the last sync must begin in an earlier one.
+        for producer in &mut scenario.producers {
+            (producer.value_bytes_max, producer.codec) = (60_000, 0);
+        }
+        scenario.cluster.segment_bytes_max = 4 << 20;
+    }
+    let times = match kind {
+        3 => vec![at_ms / 3, at_ms * 2 / 3, at_ms, at_ms],
+        _ => vec![at_ms; 2],
+    };
+    for at_ms in times {
         let down_ms = rng.magnitude(1, 100);
         let fault = match [names::STATE, ".checkpoint", ".snapshot"].get(kind) {
             Some(ending) => Fault::DamagedFile {
@@ -259,4 +295,140 @@ fn tear_truncations(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let skip = u32::from(scenario.cluster.journal_bytes > 0 && rng.coin());
     let at_a_sync = ambush(0, (Cue::Sync(FileKind::Segment), skip), 0, crash).fault;
     (scenario.faults).push(ambush(at_ms + ms, (Cue::Truncation, 0), 0, at_a_sync));
+}
+
+/// The disk of a leader that is cut off becomes very slow, just before the leader returns.
+fn read_slowly(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let session_ms = scenario.cluster.number("broker.session.timeout.ms");
+    let ms = session_ms.unwrap_or(0) as u64 + rng.between(1_000, 1_500);
+    let at_ms = rng.between(1_500, 2_000);
+    write_steadily(scenario, 1, at_ms + ms + 1_000);
+    set_roles(scenario, Role::Controller, Role::Broker);
+    set_replicas(scenario, 2, 1);
+    (
+        scenario.cluster.segment_bytes_max,
+        scenario.world.quick_disk,
+    ) = (200_000, true);
+    // A read checks whole intervals, so it also covers records that are not committed.
+    let interval = text(rng.magnitude(4_096, 100_000));
+    (scenario.topics[0].configs).insert(text("index.interval.bytes"), interval);
+    scenario.producers.truncate(1);
+    let producer = &mut scenario.producers[0];
+    (producer.sending, producer.value_bytes_max) = (Sending::Leader, 100);
+    // It ends before the disk is slow, or the truncation would wait for a write.
+    (producer.records, producer.pause_ms_max) = (40, (at_ms + 600) / 20);
+    let reader = Consumer {
+        again_ppm: 1_000_000,
+        from_followers: false,
+        ..scenario.consumers[0].clone()
+    };
+    scenario.consumers = vec![reader; 3];
+    // Only the records from before a start are read from the files.
+    let (brokers, down_ms) = (Target::Nodes(vec![2, 3]), 1);
+    plan(
+        scenario,
+        rng.between(500, 800),
+        brokers,
+        Fault::Kill { down_ms },
+    );
+    let cut = Fault::Isolate {
+        ms,
+        direction: Direction::Both,
+        from_clients: false,
+    };
+    plan(scenario, at_ms, Target::Leader(1), cut);
+    let slow = Fault::SlowDisk {
+        factor: rng.magnitude(10_000, 1_000_000),
+        ms: 300,
+    };
+    plan(scenario, at_ms + ms - 300, Target::Nodes(vec![2, 3]), slow);
+}
+
+fn damage_what_recovery_reads(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 1, 3_000);
+    allow_damage(scenario, false);
+    (scenario.cluster.second_log_dir, scenario.world.quick_disk) = (false, true);
+    scenario.producers.truncate(1);
+    let (at_ms, down_ms) = (rng.between(800, 1_200), rng.magnitude(1, 100));
+    let fault = if rng.chance(250_000) {
+        read_again_after_a_start(rng, scenario);
+        scenario.topics[0].synced = false;
+        Fault::DamagedEpoch { down_ms }
+    } else {
+        forget_slow_producers(rng, scenario);
+        let unreadable = rng.chance(700_000);
+        Fault::DamagedReplay {
+            unreadable,
+            down_ms,
+        }
+    };
+    plan(scenario, at_ms, Target::All, fault);
+}
+
+/// Closed segments of many pieces are read directly after a start, and then through the page cache.
+fn read_again_after_a_start(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let cluster = &mut scenario.cluster;
+    (cluster.direct, cluster.segment_bytes_max) = (true, rng.between(40_000, 60_000) as u32);
+    let producer = &mut scenario.producers[0];
+    (producer.value_bytes_max, producer.codec) = (8_000, 0);
+    (producer.records, producer.pause_ms_max) = (200, 15);
+    for consumer in &mut scenario.consumers {
+        (consumer.again_ppm, consumer.fetch_bytes_max) = (500_000, 20_000);
+    }
+}
+
+/// The last batches of many producers are in old segments, where no consumer finds the damage first.
+fn forget_slow_producers(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    scenario.cluster.segment_bytes_max = rng.between(3_000, 5_000) as u32;
+    scenario.world.buggify = false;
+    scenario.consumers.clear();
+    let fast = Producer {
+        sending: Sending::All,
+        codec: 0,
+        value_bytes_max: 1_000,
+        pause_ms_max: 30,
+        ..scenario.producers[0].clone()
+    };
+    let slow = Producer {
+        sending: Sending::Insistent,
+        value_bytes_max: 20,
+        pause_ms_max: 3_000,
+        ..fast.clone()
+    };
+    scenario.producers = vec![slow; 8];
+    scenario.producers.push(fast);
+}
+
+/// The disk is full again before any record is deleted.
+fn fill_twice(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    calm_down(scenario);
+    // Each fault looks every 50 ms whether there is enough to delete.
+    for at_ms in [0, rng.between(15, 35)] {
+        let bytes_left = rng.magnitude(1, 1_000) - 1;
+        plan(
+            scenario,
+            at_ms,
+            Target::All,
+            Fault::DiskFullForGood { bytes_left },
+        );
+    }
+}
+
+/// The producers send their batches again in another order.
+fn take_back_segments(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 1, 4_000);
+    scenario.cluster.segment_bytes_max = rng.between(1_500, 2_500) as u32;
+    scenario.world.quick_disk = true;
+    let producer = Producer {
+        sending: Sending::Insistent,
+        codec: 0,
+        value_bytes_max: 300,
+        pause_ms_max: 250,
+        ..scenario.producers[0].clone()
+    };
+    scenario.producers = vec![producer; 8];
+    for _ in 0..3 {
+        let topic = text("load");
+        stall_an_append(rng, scenario, Fault::NoSpaceIn { topic });
+    }
 }

@@ -74,6 +74,10 @@ fn compact_and_delete(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let bytes = u64::from(scenario.cluster.segment_bytes_max) * rng.between(1, 4);
     let table = &mut scenario.tables[0];
     table.pause_ms_max = rng.between(100, 300);
+    if rng.coin() {
+        // Little is left of each segment, so a pass merges many.
+        table.keys = rng.between(2, 8);
+    }
     for (key, value) in [
         ("cleanup.policy", text("compact,delete")),
         ("retention.ms", text(-1)),
