@@ -101,7 +101,9 @@ impl RecoveryFiles {
             Seen::Synced { upto, .. } => drop(self.synced.insert((node, at), upto)),
             Seen::LogOpened { log_end, clean, .. } if at != METADATA => {
                 self.synced.insert((node, at), log_end);
-                if self.marked.remove(&(node, at)) && is_sound() {
+                // On a full disk, a clean stop leaves out the indexes. Then the start must scan.
+                let has_room = || history.lock().has_good_disk(node_id(node.index()));
+                if self.marked.remove(&(node, at)) && is_sound() && has_room() {
                     history.judge("L15", clean, || {
                         format!(
                             "{} has the marker of a clean stop, and is scanned",
