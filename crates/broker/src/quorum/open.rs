@@ -15,7 +15,9 @@ use storage::error::{ReadError, StorageError};
 use storage::log::Log;
 use storage::recovery::Recovered;
 use storage::{LogConfig, LogIdentity, Logs};
-use types::{BrokerId, ClusterId, NextOffset, Offset, PartitionIndex, Uuid, sometimes};
+use types::{
+    BrokerId, ClusterId, LeaderEpoch, NextOffset, Offset, PartitionIndex, Uuid, sometimes,
+};
 
 use super::checkpoint::Snapshot;
 use super::identity::Identity;
@@ -124,10 +126,12 @@ impl<E: Env> Found<E> {
         empty: &Image,
         identity: Identity,
     ) -> Result<Found<E>, StorageError> {
-        let (log, recovered) = open_files(env, logs, empty.cluster_id()).await?;
         let election = StateFile::new(env.disk().clone(), logs.path())
             .load()
             .await?;
+        // A replica stores an epoch before it gets a record of it.
+        let epoch_max = (election != ElectionState::NONE).then_some(election.leader_epoch);
+        let (log, recovered) = open_files(env, logs, empty.cluster_id(), epoch_max).await?;
         let (snapshots, image) = Snapshots::find(env, &log, empty.clone()).await?;
         let snapshot = snapshots.newest.clone();
         // The only voter makes snapshots of its own durable log. `recover` uses a later epoch.
@@ -305,7 +309,7 @@ pub(super) async fn reopen<E: Env>(
     cluster_id: ClusterId,
     snapshot: Snapshot,
 ) -> Result<Opened<E>, StorageError> {
-    let (log, recovered) = open_files(env, logs, cluster_id).await?;
+    let (log, recovered) = open_files(env, logs, cluster_id, None).await?;
     Opened::new(env, logs, log, recovered.state.epochs, snapshot).await
 }
 
@@ -347,6 +351,7 @@ async fn open_files<E: Env>(
     env: &E,
     logs: &Logs<E::Disk>,
     cluster_id: ClusterId,
+    leader_epoch_max: Option<LeaderEpoch>,
 ) -> Result<(Log<E::Disk>, Recovered), StorageError> {
     let identity = LogIdentity {
         cluster_id: Some(cluster_id.digest()),
@@ -358,6 +363,7 @@ async fn open_files<E: Env>(
         segment_bytes: SEGMENT_BYTES,
         mode: OpenMode::Buffered,
         retention_ms: -1,
+        leader_epoch_max,
         ..LogConfig::default()
     };
     let (log, found) = logs.open(identity, config, env.clock().wall()).await?;
