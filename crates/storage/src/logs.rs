@@ -155,6 +155,13 @@ impl<D: Disk> Logs<D> {
         if dir.exists().await? {
             // Thousands of logs can wait for their turn, and this future is large.
             match Box::pin(Log::open_in(dir.clone(), config.clone(), now)).await {
+                // No other topic has ever had this directory, and it has the vote of this node.
+                Err(StorageError::Identity { found, .. }) if dir.identity().is_metadata() => {
+                    let reason = format!(
+                        "its files name the topic id {found}: restore the directory from a copy"
+                    );
+                    return Err(StorageError::damaged(dir.path(), reason));
+                }
                 Err(StorageError::Identity { found, .. }) => {
                     self.set_aside_old_topic(&dir, found).await?
                 }

@@ -156,3 +156,8 @@ fn garbage_from_a_power_loss_is_no_damage_of_the_metadata_log() {
 fn the_metadata_log_never_loses_its_last_write_in_silence() {
     common::metadata_log::a_lost_last_write_is_damage();
 }
+
+#[test]
+fn the_metadata_log_is_never_taken_for_that_of_a_deleted_topic() {
+    common::metadata_log::a_wrong_topic_id_is_damage();
+}

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use env::Wall;
 use records::control::{ControlRecord, LeaderChange};
-use storage::{LogIdentity, Recovered};
+use storage::{LogIdentity, Logs, Recovered};
 use types::{BrokerId, LeaderEpoch, NextOffset, Offset, TimestampMs, Uuid};
 
 use super::{Crash, Log, MemDisk, append, batch, config, dir, flush, identity, now, storage};
@@ -68,6 +68,23 @@ pub fn a_lost_last_write_is_damage() {
         let faulty: Vec<_> = faulty.iter().map(|it| (it.from.0, it.to.0)).collect();
         assert_eq!(faulty, [(1, 3)]);
     }
+}
+
+pub fn a_wrong_topic_id_is_damage() {
+    let disk = MemDisk::default();
+    drop(create(&disk));
+    let (dir, identity) = metadata();
+    disk.damage(&dir.join("log-state"), |bytes| bytes.fill(0xa5));
+    disk.damage(&dir.join("partition.metadata"), |bytes| {
+        let in_the_id = bytes.len() - 10;
+        bytes[in_the_id] ^= 2;
+    });
+    let logs = Logs::new(disk, dir.parent().unwrap().into(), 1000);
+    let refused = now(logs.open(identity, config(), Wall(0))).err().unwrap();
+    assert!(
+        refused.to_string().contains("name the topic id"),
+        "{refused}"
+    );
 }
 
 /// The block lands on records that were never synced, so nothing proves what should be there.
