@@ -50,8 +50,9 @@ impl CompletedTransaction {
         }
     }
 
-    /// `None` for the row of a producer.
-    fn from_row(row: &ProducerRow) -> Option<CompletedTransaction> {
+    /// The transaction in a row of a snapshot. `None` for the row of a producer.
+    #[must_use]
+    pub fn from_row(row: &ProducerRow) -> Option<CompletedTransaction> {
         let is_ended = row.producer_epoch == ProducerEpoch::NONE
             && row.last_sequence == Sequence::NONE
             && row.offset_delta > 0;
@@ -177,9 +178,14 @@ impl ProducerState {
     #[must_use]
     pub fn rows(&self) -> Vec<ProducerRow> {
         let ended = self.unreplicated.values().filter(|_| !mutant!("OWN-2e6f"));
-        let mut ended: Vec<_> = ended.map(|it| it.to_row()).collect();
-        ended.sort_unstable_by_key(|row| row.last_offset);
-        let mut rows = ended.split_off(ended.len().saturating_sub(ENDED_ROWS_MAX));
+        let mut ended: Vec<_> = ended.copied().collect();
+        ended.sort_unstable_by_key(|it| it.last_offset);
+        let mut kept = ended.split_off(ended.len().saturating_sub(ENDED_ROWS_MAX));
+        // The oldest row that stays also holds the last stable offset back for those that go.
+        for dropped in ended {
+            kept[0].first_offset = kept[0].first_offset.min(dropped.first_offset);
+        }
+        let mut rows: Vec<_> = kept.into_iter().map(CompletedTransaction::to_row).collect();
         for newest in self.newest_rows() {
             let recent = self.producers[&newest.producer_id].recent();
             let older = recent.iter().take(recent.len().saturating_sub(1));
@@ -521,5 +527,25 @@ fn check_sequence(entry: &ProducerEntry, batch: &BatchMeta) -> Result<(), ErrorC
     } else {
         sometimes!(Common: "a batch has a wrong sequence number");
         Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_with_too_many_ended_transactions_still_holds_all_back() {
+        let ended = (0..ENDED_ROWS_MAX as i64 + 2).map(|n| CompletedTransaction {
+            producer_id: ProducerId(n),
+            first_offset: Offset(10 + 2 * n),
+            last_offset: Offset(11 + 2 * n),
+            marker: Marker::Commit,
+        });
+        let rows = ended.map(CompletedTransaction::to_row);
+        let rows = ProducerState::from_rows(Mono::default(), rows).rows();
+        assert_eq!(rows.len(), ENDED_ROWS_MAX);
+        let restored = ProducerState::from_rows(Mono::default(), rows);
+        assert_eq!(restored.first_unstable_offset(), Some(Offset(10)));
     }
 }

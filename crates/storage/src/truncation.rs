@@ -203,7 +203,9 @@ impl<D: Disk> Log<D> {
     }
 
     async fn reopen(self, now: Wall) -> Result<(Log<D>, Recovered), StorageError> {
-        let config = self.config.clone();
+        let mut config = self.config.clone();
+        // The limit held for the first opening. Later leaders have had newer epochs.
+        config.leader_epoch_max = None;
         Box::pin(Log::open_in(self.into_directory(), config, now)).await
     }
 

@@ -241,7 +241,8 @@ impl Fault {
             Fault::LatentSector => "latent-sector",
             Fault::Misdirect => "misdirect",
             Fault::StaleReads => "stale-reads",
-            Fault::DamagedEnd { .. } | Fault::DamagedEpoch { .. } => "damaged-end",
+            Fault::DamagedEnd { .. } => "damaged-end",
+            Fault::DamagedEpoch { .. } => "damaged-epoch",
             Fault::SlowBoot { .. } => "slow-boot",
             Fault::ForeignDisk { .. } => "foreign-disk",
             Fault::EmptyDisk { .. } => "empty-disk",
@@ -257,7 +258,8 @@ impl Fault {
             Fault::RollingRestart { .. } => "rolling-restart",
             Fault::Ambush(_) => "ambush",
             Fault::NoSpaceIn { .. } => "no-space-in",
-            Fault::DamagedFile { .. } | Fault::DamagedReplay { .. } => "damaged-file",
+            Fault::DamagedFile { .. } => "damaged-file",
+            Fault::DamagedReplay { .. } => "damaged-replay",
             Fault::MisplacedBlock { .. } | Fault::MisplacedState => "misplaced-block",
             Fault::MisplacedStart => "misplaced-start",
         }
@@ -292,10 +294,12 @@ impl Fault {
     }
 
     /// The names of all faults.
-    pub const NAMES: [&'static str; 40] = [
+    pub const NAMES: [&'static str; 42] = [
         "ambush",
         "no-space-in",
         "damaged-file",
+        "damaged-epoch",
+        "damaged-replay",
         "misplaced-block",
         "misplaced-start",
         "lose-log",
@@ -337,9 +341,11 @@ impl Fault {
 
     /// Faults that are counted when they are applied, because they have an immediate effect on a
     /// running process. The others are counted in [`world::STRIKES`].
-    pub const ACTED: [&'static str; 45] = [
+    pub const ACTED: [&'static str; 47] = [
         "ambush",
         "damaged-file",
+        "damaged-epoch",
+        "damaged-replay",
         "misplaced-block",
         "misplaced-start",
         "all-disks-but-one",

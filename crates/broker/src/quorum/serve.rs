@@ -104,7 +104,8 @@ impl<E: Env> Quorum<E> {
             if self.network.may_warn(now.mono) {
                 tracing::error!(event = "other_cluster", its_cluster = ?asked.cluster_id,
                     "a node of another cluster takes this node for a controller; if this node has lost \
-                     its disk, move its directory aside and start it with --join");
+                     its disk, move its directory aside and start it with --join; if the other \
+                         node is a removed voter, restart this node");
             }
             let _ = reply.send(Err(ErrorCode::INCONSISTENT_CLUSTER_ID));
             return;

@@ -281,7 +281,13 @@ pub async fn dump<D: Disk>(
         }
         Some((_, names::SNAPSHOT)) => {
             for entry in producer_snapshot::decode(&bytes).ok_or_else(damaged)? {
-                sink(Row::Producer(entry));
+                sink(match partition::CompletedTransaction::from_row(&entry) {
+                    None => Row::Producer(entry),
+                    Some(it) => Row::Text(format!(
+                        "the transaction of producer {} from offset {} has a marker at {} that was not committed yet",
+                        it.producer_id.0, it.first_offset.0, it.last_offset.0
+                    )),
+                });
             }
         }
         _ => {
