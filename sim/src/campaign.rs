@@ -128,7 +128,7 @@ impl Report {
             .filter_map(|it| self.exercised.get(*it))
             .sum();
         format!(
-            "specifications: {replication} steps of partitions and {quorum} of the quorum; \
+            "compared with the specifications: {replication} steps of partitions and {quorum} of the quorum; \
              {faults} were allowed only because of a fault\n"
         )
     }
@@ -179,7 +179,7 @@ pub fn run_with(campaign: &Campaign, mut after_seed: impl FnMut(Option<&str>)) -
         let shrunk = shrink(&scenario, failure, Effort::default(), &is_over);
         let mut failed = Failed::new(&scenario, &shrunk);
         let saved = campaign.failures.as_ref().map(|dir| {
-            let file = failed.write_in(dir, &format!("{seed:x}"), &shrunk.scenario)?;
+            let file = failed.write_in(dir, &format!("{seed:#x}"), &shrunk.scenario)?;
             failed.save(&shrunk.scenario, &file)
         });
         after_seed(Some(&match saved {

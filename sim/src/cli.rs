@@ -54,22 +54,22 @@ Examples:
 
 Failures of the same kind are reported once. Ctrl-C ends the hunt with its report. The next hunt with the same \
 directory goes on from there.
-The exit code is 1 if the directory has a failure that still fails.")]
+The exit code is 1 if the directory has a failure that still fails, or one that was found with another planted bug.")]
     Hunt(Hunt),
     /// Show a run: what led to its failure, and the logs of the replicas.
     #[command(after_help = "\
 Examples:
-  ottla sim view failures/1eb.toml
-  ottla sim view failures/1eb.toml -o run.html
-  ottla sim view failures/1eb.toml --all > run.txt
+  ottla sim view failures/0x1eb.toml
+  ottla sim view failures/0x1eb.toml -o run.html
+  ottla sim view failures/0x1eb.toml --all > run.txt
 
 The page is one file, and needs no network. It also has all messages and log lines.")]
     View(View),
     /// Remove what a failure does not need: faults, clients, nodes, partitions and time.
     #[command(after_help = "\
 Examples:
-  ottla sim shrink failures/1eb.toml -o small.toml
-  ottla sim shrink failures/1eb.toml -o small.toml --runs 2000 --schedules 20
+  ottla sim shrink failures/0x1eb.toml -o small.toml
+  ottla sim shrink failures/0x1eb.toml -o small.toml --runs 2000 --schedules 20
 
 `run` and `hunt` shrink with the defaults. More runs and schedules help with a failure that depends on timing.
 The exit code is 1 if the scenario does not fail.")]
@@ -77,9 +77,9 @@ The exit code is 1 if the scenario does not fail.")]
     /// Run a failure again, from its file. Or replay the flight recording of a real node.
     #[command(after_help = "\
 Examples:
-  ottla sim replay failures/1eb.toml
-  ottla sim replay failures/1eb.toml --trace
-  ottla sim replay failures/1eb.toml --trace --tail 100 --log ottla_broker=debug
+  ottla sim replay failures/0x1eb.toml
+  ottla sim replay failures/0x1eb.toml --trace
+  ottla sim replay failures/0x1eb.toml --trace --tail 100 --log ottla_broker=debug
 
 A node with ottla.flight.recorder.bytes writes failure.flight and last.flight into its data directory. With such a \
 file, the replicas get the recorded inputs again, and must give the recorded effects.
@@ -97,7 +97,6 @@ Examples:
 Examples:
   ottla sim meta
   ottla sim meta --seed 7
-  ottla sim meta --seed 7 --output json | jq .same
 
 The exit code is 1 if the runs differ.")]
     Meta(Meta),
@@ -190,7 +189,7 @@ pub(crate) fn seed(text: &str) -> Result<u64, String> {
         Some(digits) => u64::from_str_radix(digits, 16),
         None => text.parse(),
     };
-    parsed.map_err(|error| error.to_string())
+    parsed.map_err(|error| format!("{error}; write a number such as 491 or 0x1eb, or `today`"))
 }
 
 pub(crate) fn unix_seconds() -> u64 {
@@ -338,23 +337,25 @@ enum Output {
 #[derive(Debug, Parser)]
 #[command(
     name = "ottla-sim",
+    bin_name = "ottla-sim",
+    version,
     no_binary_name = true,
     after_help = "\
 Examples:
   ottla-sim run --for 1m
   ottla-sim --plant TXN-01 run --transactions --seeds 3
-  ottla-sim --plant TXN-01 view failures/0.toml
+  ottla-sim --plant TXN-01 view failures/0x0.toml
 
 `--help` after a command shows more. Those examples begin with `ottla sim`, which has the same commands."
 )]
 struct Alone {
-    /// Format of the result of `run` and `bench`.
+    /// Format of the result of `run`, `draw` and `bench`. The other commands have only text.
     #[arg(long, global = true, value_enum, default_value_t = Output::Text)]
     output: Output,
     /// Log level of `replay --trace`, or levels of modules.
     #[arg(long, global = true, value_name = "LEVEL", default_value = "info")]
     log: String,
-    /// Switch on a planted bug, such as REP-01. This needs the feature `mutants`.
+    /// Switch on a planted bug, such as REP-01; sim/src/mutants.rs lists them. This needs the feature `mutants`.
     #[arg(long, global = true, value_name = "BUG")]
     plant: Option<String>,
     #[command(subcommand)]
@@ -372,6 +373,21 @@ enum Own {
     Bench(Bench),
 }
 
+impl Alone {
+    /// Refuses a format that the command does not have.
+    fn check_output(&self) -> Result<(), SimError> {
+        let has_json = matches!(
+            self.command,
+            Own::Shared(Command::Run(_) | Command::Draw(_)) | Own::Bench(_)
+        );
+        if self.output == Output::Json && !has_json {
+            let text = "this command prints only text, so leave `--output json` out; `run`, `draw` and `bench` have it";
+            return Err(SimError::Usage(text.to_owned()));
+        }
+        Ok(())
+    }
+}
+
 /// Runs the command line of `ottla-sim`. Returns the exit code: 0 for success, 1 for a failure that was found, 2 for wrong
 /// usage, 130 for a `run` that a signal has cut short.
 pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> u8 {
@@ -383,14 +399,13 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
         }
     };
     let _uncaught = Uncaught(None);
-    let planted = alone.plant.as_deref().map_or(Ok(()), plant);
+    let checked = alone.check_output();
+    let planted = checked.and_then(|()| alone.plant.as_deref().map_or(Ok(()), plant));
     let result = planted.and_then(|()| match &alone.command {
         Own::Shared(command) => run(command, &alone.log).map(|done| {
             let text = match (&done, alone.output) {
-                (Done::Run(ran), Output::Json) => {
-                    let text = serde_json::to_string_pretty(&ran.report);
-                    text.expect("maps, lists and scalars") + "\n"
-                }
+                (Done::Run(ran), Output::Json) => json(&ran.report),
+                (Done::Draw(scenario), Output::Json) => json(scenario),
                 _ => done.text(),
             };
             match &done {
@@ -412,6 +427,10 @@ pub fn main(arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>) ->
             2
         }
     }
+}
+
+fn json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string_pretty(value).expect("maps, lists and scalars") + "\n"
 }
 
 fn plant(name: &str) -> Result<(), SimError> {

@@ -9,7 +9,7 @@ use crate::cli::{SimError, escape_controls, planted, program};
 use crate::faults::Target;
 use crate::oracles::{NO_PANIC, Violation, name_of};
 use crate::recording::plain;
-use crate::scenario::{Role, Scenario};
+use crate::scenario::{Ending, Role, Scenario};
 use crate::shrink::{Gain, Shrunk, Size};
 use crate::view::View;
 
@@ -29,7 +29,7 @@ pub struct Failed {
     pub detail: String,
     /// The commit of the sources. A run is the same only on the same commit.
     pub commit: String,
-    /// The cluster, and the faults of the simulated environment.
+    /// The cluster, the faults of the simulated environment, and the ending.
     pub scenario: String,
     /// The size before and after shrinking.
     pub shrunk: Option<Gain>,
@@ -227,10 +227,31 @@ fn summary(scenario: &Scenario) -> String {
         .filter_map(|(is_on, name)| is_on.then_some(*name))
         .collect();
     format!(
-        "{nodes}, replication factor {}, min ISR {}{classes}",
+        "{nodes}, replication factor {}, min ISR {}{classes}{}",
         cluster.replicas(),
-        cluster.min_isr()
+        cluster.min_isr(),
+        ending(scenario)
     )
+}
+
+/// What the scenario does to the nodes after the faults. A failure without a fault may need just that.
+fn ending(scenario: &Scenario) -> String {
+    let ms = scenario.last_jump_ms;
+    let jump = format!("the wall clocks jump by {ms:+} ms");
+    let last = match scenario.ending {
+        Ending::Nothing => None,
+        Ending::CleanRestart => Some("each node restarts cleanly"),
+        Ending::Kill => Some("each node is killed"),
+        Ending::PowerLoss => Some("each node loses power"),
+        Ending::AllDisksButOne => Some("all brokers but one get an empty disk, except voters"),
+        Ending::FoundedAgain => Some("all voters get an empty disk"),
+    };
+    let jump = (ms != 0).then_some(jump.as_str());
+    let steps: Vec<_> = jump.into_iter().chain(last).collect();
+    if steps.is_empty() {
+        return String::new();
+    }
+    format!("; ending: {}", steps.join(", then "))
 }
 
 #[cfg(test)]
@@ -263,8 +284,8 @@ mod tests {
                 fault(188, Fault::SlowDisk { factor: 8, ms: 49 }),
                 fault(367, Fault::PowerLoss { down_ms: 5 }),
             ],
-            file: Some("failures/1eb.toml".to_owned()),
-            page: Some("failures/1eb.html".to_owned()),
+            file: Some("failures/0x1eb.toml".to_owned()),
+            page: Some("failures/0x1eb.html".to_owned()),
         };
         insta::assert_snapshot!(failed, @"
         FAIL no-acked-loss R10  seed 0x1eb  commit 4aa4678
@@ -273,10 +294,23 @@ mod tests {
           shrunk: 30 -> 2 faults, 5 -> 3 nodes, 4000 -> 400 ms
            1     0.188s  the controller has a disk 8 times as slow for 49 ms
            2     0.367s  the controller loses power for 5 ms
-        view:   ottla sim view failures/1eb.toml
-        replay: ottla sim replay failures/1eb.toml
-        open:   failures/1eb.html
+        view:   ottla sim view failures/0x1eb.toml
+        replay: ottla sim replay failures/0x1eb.toml
+        open:   failures/0x1eb.html
         ");
+    }
+
+    #[test]
+    fn a_summary_names_the_ending() {
+        let mut scenario = crate::swarm::draw(0);
+        (scenario.ending, scenario.last_jump_ms) = (Ending::Nothing, 0);
+        let without = summary(&scenario);
+        assert!(!without.contains("ending"), "{without}");
+        (scenario.ending, scenario.last_jump_ms) = (Ending::PowerLoss, 5);
+        assert_eq!(
+            summary(&scenario),
+            without + "; ending: the wall clocks jump by +5 ms, then each node loses power"
+        );
     }
 
     #[test]

@@ -71,7 +71,7 @@ mod tests {
             detail: "\"a\0\" has 7 > 5 & 3 < 4".to_owned(),
             commit: "4aa4678".to_owned(),
             scenario: "3 replicas".to_owned(),
-            page: Some("failures/1eb.html".to_owned()),
+            page: Some("failures/0x1eb.html".to_owned()),
             ..Failed::default()
         };
         insta::assert_snapshot!(report("run", 1.5, &[failed], &["fault kill".to_owned()]), @r#"
@@ -83,9 +83,9 @@ mod tests {
               <failure message="&quot;a�&quot; has 7 &gt; 5 &amp; 3 &lt; 4">FAIL offset-order L3  seed 0x1eb  commit 4aa4678
           &quot;a�&quot; has 7 &gt; 5 &amp; 3 &lt; 4
           3 replicas
-        open:   failures/1eb.html
+        open:   failures/0x1eb.html
         </failure>
-              <system-out>[[ATTACHMENT|failures/1eb.html]]</system-out>
+              <system-out>[[ATTACHMENT|failures/0x1eb.html]]</system-out>
             </testcase>
             <testcase classname="sim.holes" name="fault kill">
               <failure message="never exercised"></failure>

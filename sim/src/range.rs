@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 
 use crate::campaign::{Campaign, Report, merge, run_with};
-use crate::cli::{SimError, seed};
+use crate::cli::{SimError, planted, seed};
 use crate::failure::write;
 use crate::oracles::name_of;
 use crate::panics::{self, Uncaught};
@@ -216,6 +216,16 @@ impl fmt::Display for Ran {
             let file = failed.file.as_deref().unwrap_or("not saved");
             writeln!(f, "seed {seed:#x} breaks {id} {}: {file}", name_of(id))?;
         }
+        if let Some(bug) = planted().filter(|_| report.failed.is_empty()) {
+            writeln!(
+                f,
+                "no seed found {bug}; `ottla-sim scoreboard --only {bug}` looks for one that does"
+            )?;
+        }
+        let failed = match report.failed.len() {
+            0 => "none".to_owned(),
+            count => count.to_string(),
+        };
         let verdict = match (report.failed.is_empty(), self.is_interrupted) {
             (true, true) => "stopped by a signal",
             (false, true) => "FAILED, and stopped by a signal",
@@ -225,8 +235,7 @@ impl fmt::Display for Ran {
         };
         writeln!(
             f,
-            "{verdict}: {} of {} seeds from {:#x} failed, in {seconds:.1} s ({:.1} seeds/s, {} events, {:.0} s simulated)",
-            report.failed.len(),
+            "{verdict}: {failed} of {} seeds from {:#x} failed, in {seconds:.1} s ({:.1} seeds/s, {} events, {:.0} s simulated)",
             report.seeds,
             report.start,
             report.seeds as f64 / seconds.max(1e-3),
@@ -246,7 +255,7 @@ mod tests {
         (ran.report.seeds, ran.report.events) = (2, 12_345);
         ran.report.exercised.insert("kill".to_owned(), 7);
         let text = ran.to_string();
-        let verdict = "passed: 0 of 2 seeds from 0x0 failed, in 0.0 s (2000.0 seeds/s, 12345 events, 0 s simulated)";
+        let verdict = "passed: none of 2 seeds from 0x0 failed, in 0.0 s (2000.0 seeds/s, 12345 events, 0 s simulated)";
         assert!(text.starts_with("exercised: 1 of "), "{text}");
         assert_eq!(text.lines().skip(3).collect::<Vec<_>>(), [verdict]);
         ran.shows_counts = true;

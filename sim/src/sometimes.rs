@@ -52,7 +52,7 @@ impl Reached {
             format!("{reached} of {declared} {word}")
         });
         let (reached, declared, parts) = (self.0.len(), POINTS.len(), parts.join(", "));
-        format!("sometimes: {reached} of {declared} points were reached ({parts})\n")
+        format!("marked branches of the code: {reached} of {declared} were reached ({parts})\n")
     }
 
     /// The summary, and the points that no run has reached.

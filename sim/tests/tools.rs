@@ -124,6 +124,9 @@ fn wrong_files_are_refused_and_no_scenario_is_lost() {
         ("view last.flight", 2, "replay last.flight"),
         ("replay last.flight", 0, "\\u{1b}[2J"),
         ("replay planted", 2, "--plant REP-10"),
+        ("replay failing.toml --output json", 2, "only text"),
+        ("draw --seed 7 --output json", 0, "\"seed\": 7,"),
+        ("draw --seed 4e30", 2, "such as 491 or 0x1eb"),
     ] {
         let text = sim(&dir, line, code);
         assert!(text.contains(part), "{line}: {text}");
@@ -134,7 +137,7 @@ fn wrong_files_are_refused_and_no_scenario_is_lost() {
 #[test]
 fn a_run_ends_in_time_or_at_a_signal_with_its_report() {
     let dir = directory("run");
-    assert!(sim(&dir, "run --for 0s", 0).contains("passed: 0 of 0 seeds"));
+    assert!(sim(&dir, "run --for 0s", 0).contains("passed: none of 0 seeds"));
     let mut run = command(&dir, "run --for 2h --nodes 1 --junit report.xml");
     let mut run = run.stdout(Stdio::null()).spawn().unwrap();
     // It makes the file when it listens for signals.
@@ -181,7 +184,11 @@ fn a_hunt_ends_at_a_signal_and_goes_on() {
     let text = sim(&dir, "hunt --runs 0 --junit report.xml", 1);
     assert!(text.contains("3 x V5"), "{text}");
     assert!(read(&dir, "report.xml").contains("failures=\"1\""));
-    std::fs::write(&file, swarm::draw(0).to_toml()).unwrap();
+    let passing = swarm::draw(0).to_toml();
+    std::fs::write(&file, format!("# Planted bug: TXN-01\n{passing}")).unwrap();
+    let text = sim(&dir, "hunt --runs 0", 1);
+    assert!(text.contains("a hunt with `--plant TXN-01`"), "{text}");
+    std::fs::write(&file, passing).unwrap();
     let text = sim(&dir, "hunt --runs 0", 0);
     assert!(text.contains("failing.toml passes now"), "{text}");
 }

@@ -45,7 +45,7 @@ printf 'k\\tv\\n' > orders.tsv
 printf 'an order\\n' > order.txt
 echo '{\"process\": \"a\", \"type\": \"ok\"}' > history.jsonl
 mkdir -p target failures
-ottla sim draw --seed 0x1eb > failures/1eb.toml";
+ottla sim draw --seed 0x1eb > failures/0x1eb.toml";
 
 enum Need {
     /// Another text in the place of a part of the example: a path or port that a test cannot use.

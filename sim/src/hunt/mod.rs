@@ -1,7 +1,7 @@
 //! Looks for new failures for some time.
 //!
-//! Half of the runs are seeds that nobody has run before. The others change the faults of runs that
-//! have reached a new point of [`crate::coverage`]. Of each kind of failure, the first is shrunk
+//! After the first few, about half of the runs are new seeds. The others change the faults of runs
+//! that have reached a new point of [`crate::coverage`]. Of each kind of failure, the first is shrunk
 //! and written down, and the others are counted.
 
 mod state;
@@ -20,9 +20,9 @@ use world::TraceOptions;
 
 pub use self::state::{Finding, Tally};
 use self::state::{Job, State};
-use crate::cli::{SimError, program, read_scenario, seed, unix_seconds};
+use crate::cli::{SimError, planted, program, read_scenario, seed, unix_seconds};
 use crate::coverage::{Coverage, points};
-use crate::failure::{Failed, kind_of, write};
+use crate::failure::{Failed, kind_of, planted_in, write};
 use crate::panics::Uncaught;
 use crate::progress::Progress;
 use crate::run::{RunFailure, record, run_scenario};
@@ -156,7 +156,8 @@ fn resume(args: &Hunt, progress: &Progress) -> Result<State, SimError> {
     Ok(state)
 }
 
-/// Whether a failure of an earlier hunt still counts. It does until its file passes or is deleted.
+/// Whether a failure of an earlier hunt still counts. It does until its file is deleted, or passes
+/// with the planted bug that it was found with.
 fn is_open(failed: &mut Failed, dir: &Path, progress: &Progress) -> bool {
     // That hunt may have had another working directory, and the directory may have moved.
     for path in [&mut failed.file, &mut failed.page].into_iter().flatten() {
@@ -172,8 +173,17 @@ fn is_open(failed: &mut Failed, dir: &Path, progress: &Progress) -> bool {
             .failure
             .is_some()
     };
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    let bug = planted_in(&text);
     let (counts, news) = match read_scenario(Path::new(file)).map(fails) {
         Ok(true) => return true,
+        Ok(false) if bug != planted() => {
+            let bug = bug.map_or("no planted bug".to_owned(), |it| format!("`--plant {it}`"));
+            let news = format!(
+                "{file} counts until you delete it, or until it passes in a hunt with {bug}"
+            );
+            (true, news)
+        }
         Ok(false) => (false, format!("{file} passes now")),
         Err(SimError::File(_, error)) if error.kind() == ErrorKind::NotFound => (
             false,
@@ -223,15 +233,17 @@ impl Hunter<'_> {
     }
 
     fn found(&self, job: &Job, failure: RunFailure) -> Result<(), SimError> {
-        let (kind, scenario) = (kind_of(&failure.violation), &job.scenario);
+        let (mut kind, scenario) = (kind_of(&failure.violation), &job.scenario);
+        // The failure of a planted bug must not hide a real one of the same kind.
+        kind.extend(planted().map(|bug| format!(" with {bug}")));
         let whole = Shrunk {
             scenario: scenario.clone(),
             failure,
             runs: 0,
         };
         let name = match job.is_varied {
-            true => format!("{:x}-varied-{:x}", scenario.seed, job.number),
-            false => format!("{:x}", scenario.seed),
+            true => format!("{:#x}-varied-{:x}", scenario.seed, job.number),
+            false => format!("{:#x}", scenario.seed),
         };
         // The entry comes first, so that no other thread shrinks the same kind meanwhile. It has a
         // file from the start, because the process can be killed while it shrinks.

@@ -75,6 +75,7 @@ impl Recording {
             What::Link { to, is_cut: true } => format!("cannot reach {}", self.machines[*to]),
             What::Link { to, .. } => format!("reaches {} again", self.machines[*to]),
             What::Fault(_, text) => plain(text),
+            What::Effect("damage-emptied") => "gets an empty disk".to_owned(),
             What::Effect(kind) => kind.replace('-', " "),
             What::Healed => "the faults end, also those that were to last longer".to_owned(),
             What::Log(_, text) => self.with_names(cut(text.trim().to_owned())),

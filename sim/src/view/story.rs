@@ -1,5 +1,5 @@
-//! Picks the few entries that lead to a violation: the faults, and the turning points of the
-//! partition and the offset that the violation names.
+//! Picks the few entries that lead to a violation: the faults, the ending, and the turning points
+//! of the partition and the offset that the violation names.
 
 use std::collections::BTreeSet;
 
@@ -36,15 +36,21 @@ impl Story {
         };
         let (mut told, mut warnings) = (BTreeSet::new(), Vec::new());
         let (mut last_isr, mut restarted) = (None, BTreeSet::new());
+        let mut is_healed = false;
         for (index, entry) in recording.entries.iter().enumerate() {
             let is_told = match &entry.what {
-                What::Fault(..) | What::Healed | What::Violation => true,
+                What::Fault(..) | What::Healed => {
+                    is_healed = matches!(entry.what, What::Healed);
+                    true
+                }
+                What::Violation => true,
                 What::Started(2..) => {
                     restarted.insert(entry.machine);
                     true
                 }
-                // A fault tells the other ends.
-                What::Stopped(how) => *how == world::Stop::Exited,
+                // A fault tells its own crashes and jumps. Those of the ending have no fault.
+                What::Stopped(how) => is_healed || *how == world::Stop::Exited,
+                What::ClockJump(_) => is_healed,
                 What::Effect(kind) => {
                     !kind.starts_with("net-") && told.insert((entry.machine, *kind))
                 }
@@ -174,6 +180,22 @@ mod tests {
             let found = subject(&recording, &format!("{name} lacks a batch"));
             assert_eq!(found, Some(second), "{name}");
         }
+    }
+
+    #[test]
+    fn a_crash_is_told_if_no_fault_tells_it() {
+        let crash = || What::Stopped(world::Stop::PowerLost);
+        let fault = What::Fault("power-loss", String::new());
+        let entries = [fault, crash(), What::Healed, crash()].map(|what| Entry {
+            at_ns: 0,
+            machine: Some(0),
+            what,
+        });
+        let recording = Recording {
+            entries: entries.into(),
+            ..Recording::default()
+        };
+        assert_eq!(Story::of(&recording, "").entries, [0, 2, 3]);
     }
 
     #[test]

@@ -59,6 +59,11 @@ impl View {
                 let _ = writeln!(text, " {}", self.line(entry));
             }
         }
+        if !all {
+            text.push_str(
+                "(`--all` adds the requests of clients and operators, and all appends)\n",
+            );
+        }
         let _ = writeln!(text, "\nThe replicas of {name} at the end:");
         for node in nodes {
             let replica = &last.all[&(at, node)];
