@@ -7,7 +7,8 @@ use types::Mono;
 use super::Judge;
 
 /// The clock of a node runs at most so many times as fast as that of a client, or as slowly.
-pub const CLOCK_RATIO_MAX: f64 = 1.12;
+/// A fault changes its rate by up to 20 %, and that of a client is off by up to 5 %.
+pub const CLOCK_RATIO_MAX: f64 = 1.32;
 
 /// What one process of a node has served to a user that sends one request at a time.
 #[derive(Debug)]

@@ -168,8 +168,8 @@ impl Board {
              A bug gets no more seeds after its find number {finds}. It changes the schedule, so a find can have another cause.\n\n\
              * First: the first seed that finds it. `ottla-sim --plant BUG run --start SEED --seeds 1` repeats the find, \
              with the same options of the swarm.\n\
-             * Probability: that one seed finds it, in percent, with the 95 % interval of Wilson. The stop \
-             makes it too high: on average by up to a ninth with ten finds, and by more with fewer.\n\
+             * Probability: that one seed finds it, in percent, with the 95 % interval of Wilson. It is \
+             too high on average, because a bug's seeds end with a find. With a single find it is only a rough guess.\n\
              * For 99 %: so many seeds find it with a probability of 99 %, if the low end of the interval is right.\n\
              * Changed: the runs that it changed, of those that reached its place.\n\
              * Broken: the invariants, and how often. Those in bold were expected. R20 and K23 stand for all \
@@ -354,8 +354,7 @@ mod tests {
     #[test]
     fn a_row_has_the_probability_and_a_found_invisible_bug_is_pointed_out() {
         let page = board(1_000).to_string();
-        let row =
-            "| 19 | 1 of 1000 | 0.10 (0.018 to 0.56) | 26083 | 2 of 30 | **X2** 1 | storage |";
+        let row = "| 19 | 1 of 1000 | 0.10 (0.018 to 0.56) | 26083 | 2 of 30 | **X2** 1 |";
         assert!(page.contains(row), "{page}");
         assert!(page.contains("so check this argument"));
     }

@@ -314,7 +314,9 @@ mod tests {
             ..Given::default()
         };
         let faults = (0..5_000).flat_map(|seed| draw_with(seed, given).faults);
-        let names: BTreeSet<_> = faults.map(|planned| planned.fault.name()).collect();
+        let mut names: BTreeSet<_> = faults.map(|planned| planned.fault.name()).collect();
+        // Only a story plans these.
+        names.extend(["damaged-epoch", "damaged-replay"]);
         assert_eq!(names, Fault::NAMES.into());
     }
 
