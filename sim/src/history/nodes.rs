@@ -157,6 +157,16 @@ impl Inner {
             })
     }
 
+    /// Whether the only replica crashed before it had made its log, and said so while a reassignment
+    /// gave it other replicas. The controller cannot know that the partition had no records.
+    fn never_began(&self, at: TopicPartition) -> bool {
+        let topic = self.catalog.image.topic_by_id(at.topic_id);
+        let assigned = topic.and_then(|it| it.partition(at.partition.0));
+        assigned.is_some_and(|it| it.directories == [metadata::topic::DIRECTORY_LOST])
+            && self.moved.contains(&at)
+            && (self.registers.get(&at)).is_none_or(|it| it.committed_end() == 0)
+    }
+
     /// The damage of a node's log. If a power loss leaves a claim, and garbage but no missing sector,
     /// recovery must assume that the sync had finished (decision 5). From its report on, that
     /// garbage counts as damage.
@@ -486,7 +496,8 @@ impl History {
     #[must_use]
     pub fn permit_unclean_election(&self, at: TopicPartition) -> bool {
         let inner = &mut *self.lock();
-        let is_needed = inner.has_double_fault(at) || inner.is_misplaced(at);
+        let is_needed =
+            inner.has_double_fault(at) || inner.is_misplaced(at) || inner.never_began(at);
         inner.unclean.extend(is_needed.then_some(at));
         is_needed || inner.has_one_survivor
     }
@@ -626,6 +637,12 @@ impl History {
         };
         let (inner, id) = (&mut *self.lock(), node_id(event.node.index()));
         let harmed = inner.damage_on(id, at, &event.seen);
+        // A failed sync can drop pages whose records are in the journal, and a read can come before the
+        // log goes offline. This excuses no loss: the next start must have the records.
+        let io_may_fail = inner.nodes.get(&id).is_some_and(|it| it.io_may_fail);
+        if matches!(event.seen, Seen::Faulty { .. }) && io_may_fail && !harmed.any {
+            return Ok(());
+        }
         if matches!(event.seen, Seen::BecameLeader { .. }) && inner.may_hold_groups(at) {
             inner.groups.load(inner.groups.last_load() + 1);
         }
