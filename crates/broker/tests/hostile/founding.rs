@@ -8,8 +8,10 @@ use crate::nodes::{Nodes, founder, joiner, single};
 
 #[test]
 pub fn a_crash_at_any_time_of_the_founding_only_delays_it() {
-    for ms in (0..120).step_by(2) {
-        let mut cluster = Nodes::new(ms, 0, founder);
+    // The moment that matters is short, so each time gets two schedules.
+    for seed in 0..240 {
+        let ms = seed % 120;
+        let mut cluster = Nodes::new(seed, 0, founder);
         (1..=3).for_each(|n| cluster.add(n, founder(n)));
         cluster.pause(ms);
         cluster.lose_power(1);
