@@ -297,7 +297,7 @@ fn destroy_disks(world: &mut World, scenario: &Scenario, site: &Site) {
             site.replace_disk(world, server, dice.magnitude(1, 2_000));
         }
     }
-    site.history.lock().has_one_survivor = true;
+    site.history.lock().survivor = Some(survivor);
     site.history.exercised("all-disks-but-one");
 }
 

@@ -57,6 +57,8 @@ pub(crate) struct Peer {
     pub sasl: Option<Box<Session>>,
     /// A login has failed. No further request is read.
     pub is_refused: bool,
+    /// The login that is under way began before this node had the users.
+    pub began_without_users: bool,
     pub throttle: Throttle,
     pub sessions: Sessions,
     /// Set by the first share session of this connection.
@@ -152,6 +154,7 @@ pub(crate) async fn serve<E: Env>(
         identity,
         sasl: (security.sasl.as_ref()).map(|it| Box::new(Session::new(it.session_ms_max))),
         is_refused: false,
+        began_without_users: false,
         throttle: Throttle::default(),
         claims_node: false,
         listener,

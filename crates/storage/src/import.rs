@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use env::{Disk, Wall};
 use partition::{EpochCache, LogState};
-use types::{LeaderEpoch, NextOffset, Offset};
+use types::{LeaderEpoch, NextOffset, Offset, mutant};
 
 use crate::claims::{Claim, Claims};
 use crate::compaction::Compacted;
@@ -37,6 +37,12 @@ impl<D: Disk> Log<D> {
             Claims::Damaged => None,
         };
         let (log_start, gaps_to) = self.start_without_state(first, is_ours, alarms).await?;
+        let last_claim = claim.map_or(first_claim(now), |it| it.number);
+        // Compaction may have replaced the segment of the claim. Then only its offset still holds.
+        let outdated = claim.map(|it| it.intended).filter(|end| {
+            NextOffset(end.segment) < gaps_to && end.offset <= gaps_to && !mutant!("OWN-3d1b2f")
+        });
+        let claim = claim.filter(|_| outdated.is_none());
         // Without a segment, the log is empty.
         let start = listing.segments.first().copied().unwrap_or(log_start.0);
         self.start = LogStart::new(Offset(start));
@@ -78,8 +84,9 @@ impl<D: Disk> Log<D> {
                 }
                 Trust::Checksums => Vec::new(),
             };
+            let end_min = claimed.or(outdated.map(|end| end.offset.0.max(base)));
             let reached = Mark {
-                offset: NextOffset(claimed.filter(|_| last).unwrap_or(base)),
+                offset: NextOffset(end_min.filter(|_| last).unwrap_or(base)),
                 ..self.segment_start(base).mark
             };
             let expected = Expectation {
@@ -126,7 +133,6 @@ impl<D: Disk> Log<D> {
             tracing::info!(dir = %self.dir().display(), segments = listing.segments.len(),
                 log_start = log_start.0, "took a log over that has no state");
         }
-        let last_claim = claim.map_or(first_claim(now), |it| it.number);
         self.finish_recovery(last_claim, &state.epochs).await?;
         Ok(state)
     }

@@ -61,6 +61,8 @@ const MUTANTS: &[(&str, Check)] = &[
         "OWN-1afff",
         offsets::a_batch_that_is_larger_than_a_segment_gets_its_own,
     ),
+    ("OWN-34e74", owners::a_log_with_the_state_of_another_stays),
+    ("OWN-3d1b2f", compaction::histories_with_a_lost_state),
     ("OWN-48", damage::a_flipped_epoch_is_not_believed),
     ("OWN-256", owners::a_deleted_topic_is_not_opened_late),
     (

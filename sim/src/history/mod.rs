@@ -67,9 +67,11 @@ pub struct Inner {
     pub admin: Topics,
     /// The run ends soon after its events differ from these.
     pub expected: Option<world::Fingerprint>,
-    /// Whether all disks but one were destroyed. An operator may then have to elect the survivor, and
-    /// nothing may be lost.
-    pub has_one_survivor: bool,
+    /// The node whose disk is the only one that was not destroyed. An operator may have to elect it,
+    /// and nothing may be lost.
+    pub survivor: Option<BrokerId>,
+    /// Partitions for which the operator has asked for that election.
+    meant_for_survivor: BTreeSet<TopicPartition>,
     /// The committed metadata. It stays behind if the only copy is damaged.
     pub catalog: Catalog,
     /// The tables, by topic.

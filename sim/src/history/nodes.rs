@@ -335,6 +335,21 @@ impl Inner {
         }
     }
 
+    /// An unclean election chooses among the running replicas. The survivor can be fenced while the
+    /// operator's request is on its way, and then the operator has caused the loss.
+    fn note_missed_survivor(&mut self, before: &metadata::Image) {
+        if self.survivor.is_none_or(|id| before.is_active(id)) {
+            return;
+        }
+        let has_leader = |image: &metadata::Image, at: &TopicPartition| {
+            let topic = image.topic_by_id(at.topic_id);
+            (topic.and_then(|it| it.partition(at.partition.0))).is_some_and(|it| it.has_leader())
+        };
+        let elected = (self.meant_for_survivor.iter())
+            .filter(|at| !has_leader(before, at) && has_leader(&self.catalog.image, at));
+        self.unclean.extend(elected);
+    }
+
     /// Even an unclean election must not prefer a shorter log to that of a running, undamaged replica.
     fn check_unclean_elections(&mut self, before: &metadata::Image) {
         for at in &self.unclean {
@@ -499,7 +514,8 @@ impl History {
         let is_needed =
             inner.has_double_fault(at) || inner.is_misplaced(at) || inner.never_began(at);
         inner.unclean.extend(is_needed.then_some(at));
-        is_needed || inner.has_one_survivor
+        inner.meant_for_survivor.extend(inner.survivor.map(|_| at));
+        is_needed || inner.survivor.is_some()
     }
 
     /// Whether the operator has tried to move a partition.
@@ -524,6 +540,14 @@ impl History {
         }
     }
 
+    /// A node has renamed its metadata log. It may crash before it reports that the log is empty.
+    pub fn set_metadata_aside(&self, id: BrokerId) {
+        let inner = &mut *self.lock();
+        if inner.fragile == Some(id) && inner.damage_of(METADATA).any {
+            inner.nodes.entry(id).or_default().logs.forget(&METADATA);
+        }
+    }
+
     /// The operator moves a partition, so nodes may delete their replicas.
     pub fn moving(&self, topic: &str, at: TopicPartition) {
         let mut inner = self.lock();
@@ -545,6 +569,7 @@ impl History {
             };
             let before = inner.catalog.image.clone();
             inner.catalog.commit(batch, may_pass_over, &mut inner.judge);
+            inner.note_missed_survivor(&before);
             inner.check_unclean_elections(&before);
             inner.check_candidates(&before);
             inner.judge_decisions(&before);

@@ -208,6 +208,10 @@ impl Watcher {
         } else if self.roles.len() == 1 {
             recovery::judge_stray(world, &self.site.history, node, path);
         }
+        let name = path.to_string_lossy();
+        if name.starts_with(METADATA_DIR) && name.ends_with(storage::names::STRAY_SUFFIX) {
+            self.site.history.set_metadata_aside(node_id(node.index()));
+        }
         ambush::spring(world, &self.site, Cue::Rename, node, None);
     }
 

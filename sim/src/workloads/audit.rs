@@ -249,8 +249,11 @@ async fn check_lookups(
     }
     let mut inner = client.history.lock();
     let judge = &mut inner.judge;
+    // The start can have moved during the read, and a log forgets the epochs before it.
+    let is_deleted = |it: &Sequenced| it.base_offset + i64::from(it.count) <= audit.log_start;
+    let batches = &audit.batches[audit.batches.partition_point(is_deleted)..];
     for (asked, answer) in epochs {
-        replay::judge_epoch_end(at, &audit.batches, asked, answer, judge);
+        replay::judge_epoch_end(at, batches, asked, answer, judge);
     }
     for told in producers.into_values().flatten() {
         let told = told

@@ -30,8 +30,9 @@ use crate::scenario;
 
 /// How long an update waits before the client reads the topic meanwhile.
 const SLOW_COMMIT_MS: u64 = 400;
-/// How long compaction may take after the last fault. A log rests for a minute after a failed pass.
-const COMPACTION_MS: u64 = 80_000;
+/// How long compaction may take after the last fault. A log rests for a minute after a failed pass,
+/// and a small buffer of keys then needs many passes.
+const COMPACTION_MS: u64 = 100_000;
 
 const FILLER: &[u8] = b"filler";
 

@@ -164,7 +164,10 @@ async fn step<E: Env>(
     env.entropy()
         .stream("server nonce", peer.id ^ now.mono.0)
         .fill_bytes(&mut random);
-    let lacks_users = image.is_none()
+    // Such a challenge has the salt of an unknown user, so no proof fits when the users have come.
+    peer.began_without_users &= !types::mutant!("OWN-2009c2");
+    peer.began_without_users |= image.is_none();
+    let lacks_users = peer.began_without_users
         && !peer.claims_node
         && matches!(session.mechanism(), Some(Mechanism::Scram(_)));
     let mechanism = session.mechanism().map_or("", Mechanism::name);
@@ -190,6 +193,7 @@ async fn step<E: Env>(
         }
     };
     if let Some(login) = &step.login {
+        peer.began_without_users = false;
         let (principal, is_delegated) = (login.grant.principal.clone(), login.grant.is_delegated);
         let is_first = peer.identity.principal == Principal::ANONYMOUS;
         peer.identity = Arc::new(Identity {

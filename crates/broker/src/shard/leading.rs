@@ -32,6 +32,20 @@ impl<E: Env> Partition<E> {
         self.step(work, Input::CheckFollowers { required }, None);
     }
 
+    /// Whether a follower from outside the ISR ends in damaged batches that can hide the start of an
+    /// epoch. It may have other records there, so it must neither count nor copy what follows.
+    pub fn cannot_compare(&self, follower: BrokerId, wanted: &FetchPartition) -> bool {
+        let ends_in_damage = |epoch| {
+            let found =
+                (self.replica).end_offset_for_leader_epoch(wanted.current_leader_epoch, epoch);
+            matches!(found, Ok(Some(it)) if self.is_damaged_before(it.end))
+        };
+        self.is_damaged_before(wanted.offset.end_before())
+            && !self.registration.isr.contains(&follower)
+            && wanted.last_fetched_epoch.is_some_and(ends_in_damage)
+            && !types::mutant!("OWN-1f3f6d")
+    }
+
     /// Tells the replica how far a follower is.
     pub fn follower_fetched(
         &mut self,

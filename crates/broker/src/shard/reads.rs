@@ -22,6 +22,9 @@ impl<E: Env> Partition<E> {
         mut budget: Budget,
     ) -> FetchAnswer<E::Disk> {
         let mut answer = match &fetch.reader {
+            Reader::Follower(follower) if self.cannot_compare(follower.id, wanted) => {
+                FetchAnswer::failed(wanted.index, ErrorCode::KAFKA_STORAGE_ERROR)
+            }
             Reader::Follower(follower) => {
                 if fetch.is_claim {
                     self.follower_fetched(work, *follower, wanted);

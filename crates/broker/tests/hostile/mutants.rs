@@ -24,6 +24,8 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-1a254", founding::damage_allows_a_founding_only_before_the_first_one),
     ("OWN-1a4cb", founding::the_last_voter_starts_although_a_node_names_an_old_leader),
     ("OWN-1b9fb", quorum::a_late_heartbeat_of_its_predecessor_only_delays_a_node),
+    ("OWN-1f3f6d", replication::a_damaged_leader_admits_no_follower_that_it_cannot_compare),
+    ("OWN-2009c2", crate::revocations::a_login_that_began_before_the_users_were_loaded_is_not_called_wrong),
     ("OWN-24e", quorum::a_removed_voter_leads_if_only_it_has_its_removal),
     ("OWN-276", founding::a_crash_at_any_time_of_the_founding_only_delays_it),
     ("OWN-30", replication::the_last_eligible_replica_without_its_log_does_not_lead),

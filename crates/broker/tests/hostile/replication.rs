@@ -482,6 +482,32 @@ pub fn survives_damage_of_a_whole_epoch() -> bool {
 }
 
 #[test]
+pub fn a_damaged_leader_admits_no_follower_that_it_cannot_compare() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2]);
+    cluster.set(Some(&topic), "min.insync.replicas", "1");
+    // Only node 1 gets this record.
+    cluster.world.cut_link(cluster.nodes[1], cluster.nodes[2]);
+    cluster.world.cut_link(cluster.nodes[2], cluster.nodes[1]);
+    let mut request = produce(&topic, RECORD_BYTES);
+    request.acks = 1;
+    cluster.ask(1, request, 12);
+    cluster.wait(2_000);
+    cluster.world.kill(cluster.nodes[1]);
+    cluster.world.heal();
+    cluster.wait(15_000);
+    // Node 2 commits another one at that offset. It is the only one of its epoch.
+    assert_eq!(cluster.produce(2, &topic), ErrorCode::NONE);
+    cluster.wait(2_000);
+    cluster.damage(2, &topic, 10);
+    cluster.world.kill(cluster.nodes[2]);
+    for broker in [2, 1] {
+        cluster.world.start(cluster.nodes[broker]);
+        cluster.wait(10_000);
+    }
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![2]));
+}
+
+#[test]
 fn a_replica_without_its_log_does_not_lead() {
     assert!(survives_a_missing_directory());
 }

@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use broker::Roles;
-use channel::{Credentials, Dialer};
+use broker::{BrokerConfig, Roles};
+use channel::{Credentials, Dialer, Progress};
 use protocol::{AlterUserScramCredentialsRequest, CreateAclsRequest, FetchRequest, Str};
 use security::Secret;
 use security::acl::Operation::{All, Write};
@@ -16,7 +16,7 @@ use world::Profile;
 use crate::answers::produce;
 use crate::nodes::{Nodes, founder, host};
 use crate::secured::{SCRAM, add, allow, plain, secure, secured};
-use crate::site::{self, PORT, Site, Wire, await_a_record, frame, pause};
+use crate::site::{self, Heard, PORT, Site, Wire, await_a_record, frame, pause};
 
 const TOPIC: Str = Str::from_static("t");
 const SNAPSHOT_MS: (&str, &str) = ("metadata.log.max.snapshot.interval.ms", "10000");
@@ -163,29 +163,67 @@ pub fn only_the_newest_password_counts() {
     });
 }
 
+/// A controller that logs in to the others as `user`.
+fn controller(n: i32, user: &str) -> BrokerConfig {
+    let mut config = secure(founder(n), 0);
+    config.cluster.roles = Roles::Controller;
+    config.security.to_controllers = Dialer {
+        tls: None,
+        sasl: Some(plain(user).into()),
+    };
+    config
+        .static_configs
+        .insert(SNAPSHOT_MS.0.into(), SNAPSHOT_MS.1.into());
+    config
+}
+
+fn change(nodes: &mut Nodes, password: &'static str) -> Arc<Credentials> {
+    let env = nodes.world.env(nodes.client);
+    let changing = async move {
+        let mut admin = Wire::at(&env, &host(1), PORT).await;
+        admin.log_in(&plain("admin")).await.unwrap();
+        Arc::new(set_password(&mut admin, password).await)
+    };
+    nodes.world.block_on(nodes.client, changing).unwrap()
+}
+
+#[test]
+pub fn a_login_that_began_before_the_users_were_loaded_is_not_called_wrong() {
+    let nodes = &mut Nodes::new(1, 3, |n| controller(n, "admin"));
+    let credentials = change(nodes, "right");
+    // Without a majority, node 2 cannot know that it has the newest users.
+    (1..=3).for_each(|n| nodes.kill(n));
+    nodes.start(2);
+    nodes.pause(500);
+    let env = nodes.world.env(nodes.client);
+    let mut login = credentials.login(&env, "test");
+    let connecting = {
+        let env = env.clone();
+        async move { Wire::at(&env, &host(2), PORT).await }
+    };
+    let mut wire = nodes.world.block_on(nodes.client, connecting).unwrap();
+    let (mut progress, mut heard) = (login.begin(), 0);
+    while let Ok(Progress::Send(frame)) = progress {
+        if heard == 2 {
+            [1, 3].into_iter().for_each(|n| nodes.start(n));
+            nodes.pause(10_000);
+        }
+        let asking = async move {
+            wire.send(&frame.concat()).await;
+            (wire.hear(1_000).await, wire)
+        };
+        let answer;
+        (answer, wire) = nodes.world.block_on(nodes.client, asking).unwrap();
+        let Heard::Frame(answer) = answer else {
+            return assert_eq!((heard, answer), (2, Heard::Closed));
+        };
+        (progress, heard) = (login.receive(answer), heard + 1);
+    }
+    panic!("the connection must end, so that the client tries again");
+}
+
 #[test]
 pub fn a_controller_that_starts_knows_no_old_password() {
-    let config = |n, user| {
-        let mut config = secure(founder(n), 0);
-        config.cluster.roles = Roles::Controller;
-        config.security.to_controllers = Dialer {
-            tls: None,
-            sasl: Some(plain(user).into()),
-        };
-        config
-            .static_configs
-            .insert(SNAPSHOT_MS.0.into(), SNAPSHOT_MS.1.into());
-        config
-    };
-    let change = |nodes: &mut Nodes, password| {
-        let env = nodes.world.env(nodes.client);
-        let changing = async move {
-            let mut admin = Wire::at(&env, &host(1), PORT).await;
-            admin.log_in(&plain("admin")).await.unwrap();
-            Arc::new(set_password(&mut admin, password).await)
-        };
-        nodes.world.block_on(nodes.client, changing).unwrap()
-    };
     let log_in = |nodes: &mut Nodes, login: &Arc<Credentials>| {
         let (env, login) = (nodes.world.env(nodes.client), login.clone());
         let trying = async move { Wire::at(&env, &host(2), PORT).await.log_in(&login).await };
@@ -195,18 +233,18 @@ pub fn a_controller_that_starts_knows_no_old_password() {
             .unwrap()
             .map_err(|it| it.kind())
     };
-    let nodes = &mut Nodes::new(1, 3, |n| config(n, "admin"));
+    let nodes = &mut Nodes::new(1, 3, |n| controller(n, "admin"));
     let old = change(nodes, "old");
     nodes.pause(30_000);
     // As this user, it hears of the leader and cannot fetch.
-    nodes.restart_with(2, config(2, "nobody")).unwrap();
+    nodes.restart_with(2, controller(2, "nobody")).unwrap();
     let new = change(nodes, "new");
     // It does not call the new one wrong either.
     assert_eq!(
         [&old, &new].map(|it| log_in(nodes, it)),
         [Err(ErrorKind::UnexpectedEof); 2]
     );
-    nodes.restart_with(2, config(2, "admin")).unwrap();
+    nodes.restart_with(2, controller(2, "admin")).unwrap();
     nodes.pause(10_000);
     assert_eq!(
         [&old, &new].map(|it| log_in(nodes, it)),

@@ -308,6 +308,22 @@ impl Model {
         self.log = log;
     }
 
+    /// Crashes, and starts with a damaged `log-state`. Nothing else may be reported or lost.
+    pub fn lose_state(&mut self) -> Result<(), String> {
+        flush(&mut self.log, true);
+        let (end, path) = (
+            self.log.log_end_offset(),
+            super::dir().join(storage::names::STATE),
+        );
+        self.disk.damage(&path, |bytes| bytes[20] ^= 1);
+        let (log, recovered) = open(&self.disk, &self.config).map_err(|it| it.to_string())?;
+        if recovered.alarms.len() != 1 || log.log_end_offset() != end {
+            return Err(format!("the log ended at {end}: {recovered:?}"));
+        }
+        self.log = log;
+        Ok(())
+    }
+
     /// Checks all invariants.
     pub fn check(&self) -> Result<(), String> {
         check(&self.log, self)?;
@@ -572,6 +588,9 @@ pub enum Step {
     Restart {
         clean: bool,
     },
+    /// The segment is closed because of its age.
+    Roll,
+    LoseState,
 }
 
 pub fn step() -> impl Strategy<Value = Step> {
@@ -593,6 +612,10 @@ pub fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
+pub fn step_or_damage() -> impl Strategy<Value = Step> {
+    prop_oneof![8 => step(), 2 => Just(Step::Roll), 1 => Just(Step::LoseState)]
+}
+
 /// Runs the steps, and checks after each pass and each start.
 pub fn run(steps: &[Step], config: LogConfig) -> Result<(), String> {
     let mut model = Model::new(config, SETTINGS);
@@ -611,6 +634,15 @@ pub fn run(steps: &[Step], config: LogConfig) -> Result<(), String> {
             }
             Step::Restart { clean } => {
                 model.restart(*clean);
+                model.check()?;
+            }
+            Step::Roll if model.log.can_roll() => {
+                let state = model.log.state.clone();
+                model.log.roll(&state, Wall(model.time));
+            }
+            Step::Roll => {}
+            Step::LoseState => {
+                model.lose_state()?;
                 model.check()?;
             }
         }

@@ -2,6 +2,7 @@
 
 use env::Wall;
 use ottla_storage::LogConfig;
+use proptest::strategy::Strategy;
 use proptest::test_runner::{Config as ProptestConfig, TestCaseError, TestRng, TestRunner};
 use records::{Codec, TransactionResult};
 use types::{NextOffset, Offset};
@@ -10,6 +11,14 @@ use crate::common::compaction::{self, Model};
 use crate::common::{Crash, MemDisk, append, batch, config, create, flush, now, open};
 
 pub fn compacted_histories() {
+    histories(compaction::step());
+}
+
+pub fn histories_with_a_lost_state() {
+    histories(compaction::step_or_damage());
+}
+
+fn histories(step: impl Strategy<Value = compaction::Step>) {
     let config = ProptestConfig {
         cases: 200,
         max_shrink_iters: 0,
@@ -17,7 +26,7 @@ pub fn compacted_histories() {
         ..ProptestConfig::default()
     };
     let rng = TestRng::deterministic_rng(config.rng_algorithm);
-    let histories = proptest::collection::vec(compaction::step(), 1..100);
+    let histories = proptest::collection::vec(step, 1..100);
     let judged = TestRunner::new_with_rng(config, rng).run(&histories, |steps| {
         compaction::run(&steps, compaction::small()).map_err(TestCaseError::fail)
     });

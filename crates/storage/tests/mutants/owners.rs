@@ -54,6 +54,22 @@ pub fn a_deleted_topic_is_not_opened_late() {
     assert!(now(logs.open(identity(), config(), Wall(0))).is_err());
 }
 
+/// A misdirected write does that.
+pub fn a_log_with_the_state_of_another_stays() {
+    let state = dir().join(ottla_storage::names::STATE);
+    let other = LogIdentity {
+        topic_id: Uuid([9; 16]),
+        ..identity()
+    };
+    let elsewhere = MemDisk::default();
+    let logs = Logs::new(elsewhere.clone(), "/data".into(), 1000);
+    now(logs.open(other, config(), Wall(0))).unwrap();
+    let (disk, _) = five();
+    disk.damage(&state, |bytes| *bytes = elsewhere.read(&state).unwrap());
+    let logs = Logs::new(disk, "/data".into(), 1000);
+    assert!(now(logs.open(identity(), large(), Wall(0))).is_err());
+}
+
 pub fn a_half_created_log_is_deleted() {
     let disk = MemDisk::default();
     now(disk.create_dir_all(&dir())).unwrap();

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
-use channel::{Channel, Credentials, Dialer};
+use channel::{Channel, Credentials, Dialer, Progress};
 use env::entropy::ChaCha8Rng;
 use env::{Clock, Either, Env, race};
 use protocol::{
@@ -31,6 +31,8 @@ use crate::workloads::Client;
 
 const WRITE: Deed = Deed::Use(Write, Topic, TOPIC);
 const READ: Deed = Deed::Use(Read, Topic, TOPIC);
+/// The number of the request that has the proof of a SCRAM login.
+const PROOF: u32 = 3;
 
 /// Ends when it has written and read after the last fault. So no quota starves it (Q2).
 pub(super) async fn run(client: &Client, spec: &Tenants) {
@@ -132,13 +134,23 @@ impl Tenant<'_> {
 
     async fn log_in(&mut self, visit: &mut Visit) -> Option<()> {
         visit.before = self.shown(visit);
-        let (login, Channel { reader, writer, .. }) = (&self.logins[0], &mut visit.channel);
+        let is_slow = self.dice.chance(200_000) && !self.client.history.is_draining();
+        let slow_ms = self.dice.between(1, 400);
+        let (login, channel) = (&self.logins[0], &mut visit.channel);
         let password = PASSWORDS
             .into_iter()
             .find(|it| it.as_bytes() == login.secret.expose())?;
-        let result = self
-            .in_time(login.login(&self.client.env, "").run(reader, writer))
-            .await?;
+        let mut login = login.login(&self.client.env, "");
+        let (mut result, mut steps) = (login.begin(), 0);
+        while let Ok(Progress::Send(frame)) = &result {
+            steps += 1;
+            // A slow client hashes its password, and the node goes on meanwhile.
+            if steps == PROOF && is_slow {
+                self.client.sleep_ms(slow_ms).await;
+            }
+            let answer = self.in_time(exchange(channel, &frame.concat())).await?;
+            result = answer.and_then(|it| login.receive(it.into()));
+        }
         let is_accepted = match &result {
             Ok(_) => true,
             Err(error) if error.kind() != ErrorKind::PermissionDenied => return None,
@@ -294,14 +306,7 @@ impl Tenant<'_> {
         let frame = encode_request(0, None, request, version)
             .expect("it is valid")
             .concat();
-        let Channel { reader, writer, .. } = &mut visit.channel;
-        let exchange = async {
-            writer.write_all(&frame).await?;
-            writer.flush().await?;
-            let mut answer = vec![0; reader.read_u32().await? as usize];
-            reader.read_exact(&mut answer).await.map(|_| answer)
-        };
-        let answer = self.in_time(exchange).await?;
+        let answer = self.in_time(exchange(&mut visit.channel, &frame)).await?;
         // The clock of a paused machine can stand still.
         let may_have_frozen = self.client.history.count_of("pause") > 0;
         let age = visit.sent.since(visit.logged_in);
@@ -350,4 +355,12 @@ impl Tenant<'_> {
     fn now(&self) -> Mono {
         self.client.env.clock().mono()
     }
+}
+
+async fn exchange(channel: &mut Channel<SimEnv>, frame: &[u8]) -> std::io::Result<Vec<u8>> {
+    let Channel { reader, writer, .. } = channel;
+    writer.write_all(frame).await?;
+    writer.flush().await?;
+    let mut answer = vec![0; reader.read_u32().await? as usize];
+    reader.read_exact(&mut answer).await.map(|_| answer)
 }
