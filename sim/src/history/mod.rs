@@ -70,7 +70,7 @@ pub struct Inner {
     /// The node whose disk is the only one that was not destroyed. An operator may have to elect it,
     /// and nothing may be lost.
     pub survivor: Option<BrokerId>,
-    /// Partitions for which the operator has asked for that election.
+    /// Partitions for which the operator has asked for that election, until they have a leader.
     meant_for_survivor: BTreeSet<TopicPartition>,
     /// The committed metadata. It stays behind if the only copy is damaged.
     pub catalog: Catalog,

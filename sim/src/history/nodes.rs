@@ -338,16 +338,16 @@ impl Inner {
     /// An unclean election chooses among the running replicas. The survivor can be fenced while the
     /// operator's request is on its way, and then the operator has caused the loss.
     fn note_missed_survivor(&mut self, before: &metadata::Image) {
-        if self.survivor.is_none_or(|id| before.is_active(id)) {
-            return;
-        }
+        let survivor = self.survivor.and_then(|id| before.broker(id));
+        let is_missed = survivor.is_some_and(|it| it.fenced);
         let has_leader = |image: &metadata::Image, at: &TopicPartition| {
             let topic = image.topic_by_id(at.topic_id);
             (topic.and_then(|it| it.partition(at.partition.0))).is_some_and(|it| it.has_leader())
         };
-        let elected = (self.meant_for_survivor.iter())
-            .filter(|at| !has_leader(before, at) && has_leader(&self.catalog.image, at));
-        self.unclean.extend(elected);
+        let elected = self.meant_for_survivor.extract_if(.., |at| {
+            !has_leader(before, at) && has_leader(&self.catalog.image, at)
+        });
+        self.unclean.extend(elected.filter(|_| is_missed));
     }
 
     /// Even an unclean election must not prefer a shorter log to that of a running, undamaged replica.
@@ -514,8 +514,9 @@ impl History {
         let is_needed =
             inner.has_double_fault(at) || inner.is_misplaced(at) || inner.never_began(at);
         inner.unclean.extend(is_needed.then_some(at));
-        inner.meant_for_survivor.extend(inner.survivor.map(|_| at));
-        is_needed || inner.survivor.is_some()
+        let is_back = (inner.survivor).is_some_and(|id| inner.catalog.image.is_active(id));
+        inner.meant_for_survivor.extend(is_back.then_some(at));
+        is_needed || is_back
     }
 
     /// Whether the operator has tried to move a partition.

@@ -209,7 +209,11 @@ impl Watcher {
             recovery::judge_stray(world, &self.site.history, node, path);
         }
         let name = path.to_string_lossy();
-        if name.starts_with(METADATA_DIR) && name.ends_with(storage::names::STRAY_SUFFIX) {
+        let is_directory = path.parent() == Path::new(METADATA_DIR).parent();
+        if is_directory
+            && name.starts_with(METADATA_DIR)
+            && name.ends_with(storage::names::STRAY_SUFFIX)
+        {
             self.site.history.set_metadata_aside(node_id(node.index()));
         }
         ambush::spring(world, &self.site, Cue::Rename, node, None);

@@ -35,14 +35,16 @@ impl<E: Env> Partition<E> {
     /// Whether a follower from outside the ISR ends in damaged batches that can hide the start of an
     /// epoch. It may have other records there, so it must neither count nor copy what follows.
     pub fn cannot_compare(&self, follower: BrokerId, wanted: &FetchPartition) -> bool {
-        let ends_in_damage = |epoch| {
-            let found =
-                (self.replica).end_offset_for_leader_epoch(wanted.current_leader_epoch, epoch);
-            matches!(found, Ok(Some(it)) if self.is_damaged_before(it.end))
+        let Some(damage) = self.damage_before(wanted.offset.end_before()) else {
+            return false;
         };
-        self.is_damaged_before(wanted.offset.end_before())
+        let replica = &self.replica;
+        let ends_there = |epoch| {
+            let found = replica.end_offset_for_leader_epoch(wanted.current_leader_epoch, epoch);
+            epoch < replica.leader_epoch() && matches!(found, Ok(Some(it)) if it.end <= damage.to)
+        };
+        wanted.last_fetched_epoch.is_some_and(ends_there)
             && !self.registration.isr.contains(&follower)
-            && wanted.last_fetched_epoch.is_some_and(ends_in_damage)
             && !types::mutant!("OWN-1f3f6d")
     }
 

@@ -111,7 +111,7 @@ impl<E: Env> Partition<E> {
         let end = match readable {
             Ok(Readable::UpTo(end)) => Some(end),
             // Damaged batches at the end of an epoch can hide a later epoch, which the reader has.
-            Ok(Readable::Diverging(end)) if self.is_damaged_before(end.end) => {
+            Ok(Readable::Diverging(end)) if self.damage_before(end.end).is_some() => {
                 return FetchAnswer::failed(wanted.index, ErrorCode::KAFKA_STORAGE_ERROR);
             }
             Ok(Readable::Diverging(end)) => {

@@ -121,11 +121,12 @@ impl<E: Env> Partition<E> {
         }
     }
 
-    /// Whether the last record before `end` is damaged.
-    pub fn is_damaged_before(&self, end: NextOffset) -> bool {
+    /// The damaged range that has the last record before `end`.
+    pub fn damage_before(&self, end: NextOffset) -> Option<&storage::state::FaultyRange> {
         let mut faulty = self.driver.log.faulty().iter();
-        faulty.any(|range| range.from.is_before(end) && end <= range.to)
-            && !types::mutant!("OTT-hidden-epoch")
+        faulty
+            .find(|range| range.from.is_before(end) && end <= range.to)
+            .filter(|_| !types::mutant!("OTT-hidden-epoch"))
     }
 
     pub fn trial_answered(

@@ -508,6 +508,21 @@ pub fn a_damaged_leader_admits_no_follower_that_it_cannot_compare() {
 }
 
 #[test]
+fn a_follower_of_the_same_epoch_joins_a_damaged_leader_and_repairs_it() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2]);
+    cluster.set(Some(&topic), "min.insync.replicas", "1");
+    cluster.world.kill(cluster.nodes[2]);
+    cluster.wait(15_000);
+    cluster.damage(1, &topic, 9);
+    assert!(!has_records(&cluster.fetch(1, &topic, 9, "")));
+    cluster.world.start(cluster.nodes[2]);
+    cluster.wait(10_000);
+    let (leader, isr) = cluster.leader_and_isr(&topic);
+    assert_eq!(isr, [1, 2]);
+    assert!(has_records(&cluster.fetch(leader, &topic, 9, "")));
+}
+
+#[test]
 fn a_replica_without_its_log_does_not_lead() {
     assert!(survives_a_missing_directory());
 }
