@@ -134,12 +134,12 @@ impl Replica {
             return Err(ErrorCode::INVALID_RECORD);
         }
         let verdict = self.log.producers.check(batch, origin);
-        if mutant!("TXN-45") && verdict == Ok(Verdict::New) {
-            let epoch = self.leader_epoch;
-            self.log.apply(now, epoch, self.log_end.position(), batch);
-        }
         if acks == Acks::All && !self.has_min_isr() {
             sometimes!(Common: "a write is refused because the ISR is too small");
+            if verdict == Ok(Verdict::New) && mutant!("TXN-45") {
+                let epoch = self.leader_epoch;
+                self.log.apply(now, epoch, self.log_end.position(), batch);
+            }
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }
         verdict
