@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use serde::Serialize;
-use world::{STRIKES, TraceOptions};
+use world::TraceOptions;
 
 use crate::coverage::{Coverage, points};
 use crate::failure::Failed;
@@ -90,9 +90,9 @@ impl Report {
     /// never reached.
     #[must_use]
     pub fn holes(&self) -> Vec<String> {
-        let faults = (Fault::ACTED.iter())
-            .chain(STRIKES)
-            .filter(|name| !self.exercised.contains_key(**name))
+        let faults = Fault::effects()
+            .into_iter()
+            .filter(|name| !self.exercised.contains_key(*name))
             .map(|name| format!("fault {name}"));
         let invariants = INVARIANTS
             .iter()
@@ -105,14 +105,14 @@ impl Report {
     /// Three lines: the faults and invariants, the steps that the specifications have judged, and the points.
     #[must_use]
     pub fn summary(&self) -> String {
-        let kinds = Fault::ACTED.iter().chain(STRIKES);
-        let struck = (kinds.clone()).filter(|it| self.exercised.contains_key(**it));
+        let kinds = Fault::effects();
+        let struck = kinds.iter().filter(|it| self.exercised.contains_key(**it));
         let is_checked = |id| id == NO_PANIC || self.evaluations.contains_key(id);
         let checked = INVARIANTS.iter().filter(|it| is_checked(it.id));
         format!(
             "exercised: {} of {} kinds of faults and their effects, {} of {} invariants\n{}{}",
             struck.count(),
-            kinds.count(),
+            kinds.len(),
             checked.count(),
             INVARIANTS.len(),
             self.refinement(),

@@ -6,6 +6,7 @@ use types::BrokerId;
 use world::{Damage, Profile};
 
 use crate::faults::ambush::Cue;
+use crate::faults::kinds::DiskFull;
 use crate::faults::{Fault, Planned, Target};
 use crate::history::Redundancy;
 use crate::scenario::{Cluster, Operation, Role, Scenario, node_id};
@@ -36,7 +37,7 @@ pub(crate) fn quorum_listener(cluster: &Cluster) -> (&'static str, u16) {
 
 /// Whether the disk will be full until records are deleted.
 pub(crate) fn has_full_disk(scenario: &Scenario) -> bool {
-    scenario.plans(|fault| matches!(fault, Fault::DiskFullForGood { .. }))
+    scenario.plans(|fault| matches!(fault, Fault::DiskFullForGood(_)))
 }
 
 /// Whether a full disk is the only fault, lasts to the end of the faults, and leaves enough replicas.
@@ -45,7 +46,7 @@ pub(crate) fn has_one_full_disk(scenario: &Scenario) -> bool {
     let is_long = |ms| scenario.storm_ms >= 10_000 && ms >= scenario.storm_ms;
     matches!(
         scenario.faults[..],
-        [Planned { on: Target::Leader(_), fault: Fault::DiskFull { ms, .. }, .. }] if is_long(ms)
+        [Planned { on: Target::Leader(_), fault: Fault::DiskFull(DiskFull { ms, .. }), .. }] if is_long(ms)
     ) && cluster.replicas() > cluster.min_isr()
         && scenario.warm_up_ms >= 10_000
         && scenario.operator.is_none()
@@ -58,7 +59,7 @@ pub(crate) fn redundancy(scenario: &Scenario) -> Redundancy {
         .any(|it| matches!(it, Operation::ChangeVoters | Operation::ShrinkQuorum));
     // A voter with a new disk is removed before it is added again.
     let replaces_a_voter =
-        scenario.world.damage || scenario.plans(|fault| matches!(fault, Fault::ReplaceDisk { .. }));
+        scenario.world.damage || scenario.plans(|fault| matches!(fault, Fault::ReplaceDisk(_)));
     let voters = if removes_voters {
         1
     } else {
@@ -114,7 +115,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
     };
     // A single node can detect the disk of another cluster only if its settings have the id.
     let has_id = (cluster.nodes.len() > 1 && node.role != Role::Joiner)
-        || scenario.plans(|fault| matches!(fault, Fault::ForeignDisk { .. }));
+        || scenario.plans(|fault| matches!(fault, Fault::ForeignDisk(_)));
     let security = scenario.tenants.as_ref().map(|it| it.security(&listeners));
     BrokerConfig {
         observer: None,

@@ -257,6 +257,7 @@ fn ending(scenario: &Scenario) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::faults::kinds::{PowerLoss, SlowDisk};
     use crate::faults::{Fault, Planned};
 
     #[test]
@@ -281,8 +282,8 @@ mod tests {
             commit: "4aa4678".to_owned(),
             scenario: "3 replicas".to_owned(),
             faults: vec![
-                fault(188, Fault::SlowDisk { factor: 8, ms: 49 }),
-                fault(367, Fault::PowerLoss { down_ms: 5 }),
+                fault(188, SlowDisk { factor: 8, ms: 49 }.into()),
+                fault(367, PowerLoss { down_ms: 5 }.into()),
             ],
             file: Some("failures/0x1eb.toml".to_owned()),
             page: Some("failures/0x1eb.html".to_owned()),

@@ -7,9 +7,17 @@ use types::BrokerId;
 
 use crate::faults::{Fault, Planned};
 use crate::recording::plain;
+pub use crate::workloads::admin::Admin;
+pub use crate::workloads::consume::Consumer;
+pub use crate::workloads::group::Group;
+pub use crate::workloads::hostile::Hostile;
+pub use crate::workloads::operator::{Operation, Operator};
+pub use crate::workloads::produce::{Producer, Sending};
+pub use crate::workloads::table::Table;
+pub use crate::workloads::team::Team;
 
 /// A run.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
     /// The seed of the scenario. It is only a name.
@@ -72,10 +80,11 @@ pub struct Scenario {
 }
 
 /// What happens to each node before everything is read back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Ending {
     /// Nothing.
+    #[default]
     Nothing,
     /// It is stopped cleanly and started again.
     CleanRestart,
@@ -90,7 +99,7 @@ pub enum Ending {
 }
 
 /// The cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
     /// The nodes. Their ids count from 1.
@@ -261,210 +270,6 @@ impl Topic {
             .iter()
             .any(|key| self.configs.get(*key).is_some_and(|value| value != "-1"))
     }
-}
-
-/// How records are sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Sending {
-    /// Our producer, idempotent, with `acks=all`.
-    Idempotent,
-    /// Our producer, not idempotent, with `acks=all`.
-    All,
-    /// Our producer, with `acks=1`.
-    Leader,
-    /// Our producer, with `acks=0`.
-    None,
-    /// A producer that sometimes sends acknowledged batches again.
-    Insistent,
-    /// A producer that sends each record once, in any version, and believes every refusal.
-    Once,
-    /// Our producer, idempotent. It is replaced by a new one after each burst of records.
-    Fleeting,
-}
-
-/// A producer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Producer {
-    /// The index in [`Scenario::topics`].
-    pub topic: usize,
-    /// How it sends records.
-    pub sending: Sending,
-    /// The number of the codec: none, gzip, snappy, lz4, zstd.
-    pub codec: i8,
-    /// Whether records have keys.
-    pub keyed: bool,
-    /// The number of records.
-    pub records: u32,
-    /// The size of the largest value.
-    pub value_bytes_max: u64,
-    /// The longest pause between records, in ms.
-    pub pause_ms_max: u64,
-    /// How long a batch waits for more records, in ms.
-    pub linger_ms: u64,
-    /// The number of requests at the same time.
-    pub in_flight: usize,
-}
-
-/// A consumer that reads everything, and some parts again.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Consumer {
-    /// The topic.
-    pub topic: usize,
-    /// The largest size of a response.
-    pub fetch_bytes_max: i32,
-    /// How long the broker can wait for new records, in ms.
-    pub wait_ms: i32,
-    /// The highest version of Fetch.
-    pub version_max: i16,
-    /// The chance for each response, in millionths, to continue at an older offset.
-    pub again_ppm: u32,
-    /// Whether it uses fetch sessions.
-    pub sessions: bool,
-    /// Whether it uses `read_committed`.
-    pub committed: bool,
-    /// Whether it reads from any replica.
-    #[serde(default)]
-    pub from_followers: bool,
-}
-
-/// A consumer group with the classic protocol.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Group {
-    /// The group id.
-    pub id: String,
-    /// The topic.
-    pub topic: usize,
-    /// The number of members.
-    pub members: u32,
-    /// Whether members are static.
-    pub fixed: bool,
-    /// Whether one more member has the instance id of the first, until the faults end.
-    #[serde(default)]
-    pub has_twin: bool,
-    /// The session timeout in ms.
-    pub session_ms: i32,
-    /// The rebalance timeout in ms.
-    pub rebalance_ms: i32,
-    /// The chance for each round, in millionths, that a member leaves and returns.
-    pub leave_ppm: u32,
-    /// The chance for each round, in millionths, that a member sends no heartbeats for longer than
-    /// its session timeout.
-    pub sleep_ppm: u32,
-}
-
-/// A group whose members use our own consumer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Team {
-    /// The group id.
-    pub id: String,
-    /// The topic.
-    pub topic: usize,
-    /// The number of members.
-    pub members: u32,
-    /// Whether members are static.
-    pub fixed: bool,
-    /// Whether members keep their partitions during a rebalance.
-    pub cooperative: bool,
-    /// The rack of the members.
-    pub rack: Option<String>,
-    /// The session timeout in ms.
-    pub session_ms: u64,
-    /// The rebalance timeout in ms.
-    pub rebalance_ms: u64,
-    /// How often offsets are committed, in ms.
-    pub commit_ms: u64,
-    /// The highest number of records in a poll.
-    pub poll_records_max: usize,
-    /// The chance for each poll, in millionths, that a member leaves and returns.
-    pub leave_ppm: u32,
-    /// The chance for each poll, in millionths, that a member stops polling for longer than its
-    /// session timeout.
-    pub sleep_ppm: u32,
-}
-
-/// A table in its own compacted topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Table {
-    /// The topic.
-    pub topic: String,
-    /// The settings of the topic. The cleanup policy is `compact` unless it is given.
-    pub configs: std::collections::BTreeMap<String, String>,
-    /// The number of updates.
-    pub updates: u64,
-    /// The number of keys of each process.
-    pub keys: u64,
-    /// The size of the largest value.
-    pub value_bytes_max: u64,
-    /// The longest pause between groups of updates, in ms.
-    pub pause_ms_max: u64,
-}
-
-/// An admin client.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Admin {
-    /// The number of operations.
-    pub operations: u32,
-    /// The longest pause between them, in ms.
-    pub pause_ms_max: u64,
-    /// Whether it deletes records of the load.
-    pub deletes_records: bool,
-}
-
-/// A client that changes the cluster under load.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Operator {
-    /// What it does, in random order, until the faults end.
-    pub operations: Vec<Operation>,
-    /// The longest pause between operations, in ms.
-    pub pause_ms_max: u64,
-}
-
-/// What an operator does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Operation {
-    /// Moves a partition to other brokers, or cancels a move.
-    Reassign,
-    /// Hands the leadership of a partition around quickly. Most epochs get no record.
-    PingPong,
-    /// Hands each partition of the clients' topics to its next replica.
-    RotateLeaders,
-    /// Does the same with an internal topic.
-    RotateCoordinators,
-    /// Drains a broker, or ends that.
-    Drain,
-    /// Removes a voter, or adds it again.
-    ChangeVoters,
-    /// Removes the voter with the shortest log, but never the first founder.
-    ShrinkQuorum,
-    /// Changes `min.insync.replicas` or a throttle.
-    ChangeSettings,
-    /// Moves a replica to the other log directory of its broker.
-    ChangeLogDir,
-    /// Deletes most committed records of a partition, so that followers fall behind the log start.
-    DeleteRecords,
-    /// Deletes a topic of its own and creates it again, when a broker has just registered.
-    RenewTopic,
-    /// Raises all feature levels. The controller must refuse while a node is old.
-    Upgrade,
-}
-
-/// A client that sends invalid or odd requests.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Hostile {
-    /// The number of requests.
-    pub operations: u32,
-    /// The longest pause between them, in ms.
-    pub pause_ms_max: u64,
 }
 
 impl Scenario {

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::faults::Target;
 use crate::scenario::Scenario;
+use crate::workloads::WORKLOADS;
 
 const DAY_MS: i64 = 86_400_000;
 /// Sums of such times still fit into nanoseconds.
@@ -115,10 +116,9 @@ fn topics(scenario: &Scenario) -> Result<(), String> {
         }
         settings(&format!("{place}.configs"), Scope::Topic, own)?;
     }
-    let mut named = (scenario.producers.iter().map(|it| it.topic))
-        .chain(scenario.consumers.iter().map(|it| it.topic))
-        .chain(scenario.groups.iter().map(|it| it.topic))
-        .chain(scenario.teams.iter().map(|it| it.topic));
+    let mut copy = scenario.clone();
+    let mut named =
+        (WORKLOADS.iter()).filter_map(|it| (it.topics)(&mut copy).into_iter().max().copied());
     match named.find(|topic| *topic > last) {
         Some(topic) => Err(format!(
             "a client has `topic = {topic}`; it counts the topics from 0, so choose a value from 0 to {last}"
@@ -187,7 +187,11 @@ mod tests {
         let error = serde_json::from_str::<Fault>("\"\"").expect_err("no fault");
         let error = error.to_string();
         let mut missing: Vec<_> = error.split('`').skip(3).step_by(2).collect();
-        assert!(missing.contains(&"kill"), "{error}");
+        assert_eq!(
+            missing,
+            Fault::NAMES,
+            "files and reports use the same names"
+        );
         missing.retain(|name| !page.contains(&format!("`{name}`")));
         assert!(missing.is_empty(), "add to scenarios.md: {missing:?}");
     }

@@ -6,7 +6,8 @@ use std::process::Command;
 
 use ottla_sim::TraceOptions;
 use ottla_sim::campaign::Report;
-use ottla_sim::faults::{Fault, Planned, Target};
+use ottla_sim::faults::kinds::{CrashLoop, Kill};
+use ottla_sim::faults::{Planned, Target};
 use ottla_sim::known::Known;
 use ottla_sim::run::run_scenario;
 use ottla_sim::scenario::{Ending, WorldFaults};
@@ -88,11 +89,12 @@ fn a_crash_loop_crashes_what_has_come_up() {
     let scenario = with_faults(vec![Planned {
         at_ms: 500,
         on: Target::All,
-        fault: Fault::CrashLoop {
+        fault: CrashLoop {
             times: 5,
             up_ms: 20,
             power: true,
-        },
+        }
+        .into(),
     }]);
     let (outcome, _) = run_scenario(&scenario, TraceOptions::default());
     assert_eq!(outcome.failure, None);
@@ -148,7 +150,7 @@ fn points_are_known_without_a_run_and_counted_for_each_run() {
     let restarted = reached(vec![Planned {
         at_ms: 500,
         on: Target::All,
-        fault: Fault::Kill { down_ms: 10 },
+        fault: Kill { down_ms: 10 }.into(),
     }]);
     let calm = reached(Vec::new());
     let name = "a broker registers again before it was fenced";

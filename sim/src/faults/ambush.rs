@@ -7,6 +7,7 @@ use storage::names;
 use world::tap::Route;
 use world::{NodeId, World};
 
+use super::kind::{Kind, Strike, Subject};
 use super::supervisor::Site;
 use super::{Fault, Planned, Target, apply};
 use crate::recording::{What, note};
@@ -29,6 +30,21 @@ pub struct Ambush {
     pub victim: Victim,
     /// The fault. Only the fragile node may lose durable data by it.
     pub fault: Option<Box<Fault>>,
+}
+
+impl Kind for Ambush {
+    const NAME: &str = "ambush";
+    /// [`Fault::keeps_data`] also asks the fault that it brings.
+    const KEEPS_DATA: bool = true;
+
+    fn apply(&self, strike: &mut Strike<'_>) {
+        strike.site.lay_ambush(self.clone(), strike.hit);
+    }
+
+    /// It is shown when its cue comes.
+    fn subject(&self) -> Subject {
+        Subject::Nobody
+    }
 }
 
 /// Something that a node does.

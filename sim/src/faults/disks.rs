@@ -12,9 +12,10 @@ use std::time::Duration;
 use env::{Disk, Env, File, OpenMode, OpenOptions};
 use world::{NodeId, SimEnv, World};
 
+use super::kinds::Whose;
 use super::process::{DiskIn, Server};
 use super::supervisor::Site;
-use super::{Fault, Planned, Whose};
+use super::{Fault, Planned};
 use crate::cluster::CLUSTER;
 
 const META: &str = "/data/meta.properties";
@@ -40,8 +41,8 @@ pub fn prepare_disks(world: &mut World, faults: &[Planned]) -> Result<Spares, wo
     let mut spares = Vec::new();
     for planned in faults {
         let whose = match planned.fault {
-            Fault::ForeignDisk { whose, .. } => Some(whose),
-            Fault::EmptyDisk { .. } => None,
+            Fault::ForeignDisk(it) => Some(it.whose),
+            Fault::EmptyDisk(_) => None,
             _ => continue,
         };
         if spares.iter().any(|(known, _)| *known == whose) {
@@ -95,19 +96,23 @@ async fn prepare(env: &SimEnv, whose: Whose) -> Option<()> {
     disk.sync_dir(Path::new("/data")).await.ok()
 }
 
-/// Replaces the broker's disk by another, and puts it back later.
-pub(super) fn put_in(world: &mut World, site: &Site, server: &Server, fault: &Fault, ms: u64) {
-    let (whose, kind) = match *fault {
-        Fault::ForeignDisk { whose, .. } => (Some(whose), DiskIn::Foreign),
-        _ => (None, DiskIn::Empty),
-    };
+/// Replaces the broker's disk by that of `whose` or by an empty one, and puts it back later.
+pub(super) fn put_in(
+    world: &mut World,
+    site: &Site,
+    server: &Server,
+    name: &'static str,
+    whose: Option<Whose>,
+    ms: u64,
+) {
+    let kind = whose.map_or(DiskIn::Empty, |_| DiskIn::Foreign);
     let Some(spare) = site.spares.of(whose) else {
         return;
     };
     if server.state().disk_in != DiskIn::Own {
         return;
     }
-    site.history.exercised(fault.name());
+    site.history.exercised(name);
     swap(world, site, server, spare);
     server.state().disk_in = kind;
     server.state().own_identity = own_identity(world, spare);

@@ -29,45 +29,11 @@ pub(super) fn cut(world: &mut World, site: &Site, links: Links, ms: u64) {
     site.later(world, ms, move |world, site| free(world, site, &links));
 }
 
-fn free(world: &mut World, site: &Site, links: &Links) {
+pub(super) fn free(world: &mut World, site: &Site, links: &Links) {
     // Clients must not reach a node on a borrowed disk.
     if site.fragile().state().disk_in != DiskIn::Empty {
         for (from, to) in links {
             world.free_link(*from, *to);
         }
     }
-}
-
-pub(super) fn flap(
-    world: &mut World,
-    site: &Site,
-    links: Links,
-    times: u32,
-    down_ms: u64,
-    up_ms: u64,
-) {
-    cut(world, site, links.clone(), down_ms);
-    if times > 1 {
-        site.later(world, down_ms + up_ms, move |world, site| {
-            flap(world, site, links, times - 1, down_ms, up_ms)
-        });
-    }
-}
-
-/// How often a partition or the quorum has got another leader.
-pub(super) fn leader_changes(site: &Site) -> u64 {
-    site.history.count_of("leader-changed") + site.history.count_of("controller-changed")
-}
-
-/// Interrupts the links until there were more leader changes than `before`.
-pub(super) fn cut_until_replaced(world: &mut World, site: &Site, links: Links, before: u64) {
-    if leader_changes(site) > before {
-        return free(world, site, &links);
-    }
-    for (from, to) in &links {
-        world.cut_link(*from, *to);
-    }
-    site.later(world, 50, move |world, site| {
-        cut_until_replaced(world, site, links, before)
-    });
 }

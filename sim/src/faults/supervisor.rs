@@ -154,6 +154,12 @@ impl Site {
         due.map(|(it, _)| it).collect()
     }
 
+    /// Whether each node has served. A cluster needs all its nodes once: to be founded, and to place replicas.
+    #[must_use]
+    pub fn is_founded(&self) -> bool {
+        self.servers.iter().all(|it| it.state().has_served)
+    }
+
     /// Keeps a machine down for `ms`.
     pub fn keep_down(&self, world: &World, machine: NodeId, ms: u64) {
         let mut plan = self.plan();
@@ -185,7 +191,7 @@ impl Site {
     /// Stops a node cleanly, and starts it again when it has ended and `down_ms` have passed. An old node
     /// is upgraded meanwhile.
     pub fn stop_cleanly(&self, world: &World, server: &Server, patience_ms: i64, down_ms: u64) {
-        let is_founded = self.servers.iter().all(|it| it.state().has_served);
+        let is_founded = self.is_founded();
         let mut state = server.state();
         state.is_upgraded |= is_founded;
         (state.is_serving, state.patience_ms) = (false, patience_ms);

@@ -5,6 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use protocol::ApiKey;
 
 use super::ambush::{Ambush, Cue, FileKind, Victim};
+use super::kind::Subject;
 use super::{Direction, Fault, Planned, Target};
 
 impl Display for Planned {
@@ -13,7 +14,7 @@ impl Display for Planned {
         match &self.fault {
             Fault::Ambush(ambush) if self.on == Target::All => write!(f, "{ambush}"),
             Fault::Ambush(ambush) => write!(f, "only for {}: {ambush}", self.on),
-            fault @ (Fault::KillClient { .. } | Fault::PauseClient { .. }) => {
+            fault if matches!(fault.subject(), Subject::Client(_)) => {
                 write!(f, "a client {fault}")
             }
             fault => write!(f, "{} {fault}", self.on),
@@ -36,73 +37,13 @@ impl Display for Target {
     }
 }
 
-/// What happens to a machine, without the subject: "is paused for 20 ms".
-impl Display for Fault {
+impl Display for Direction {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let cut = |direction| match direction {
+        f.write_str(match self {
             Direction::Both => "is cut off from",
             Direction::In => "receives nothing from",
             Direction::Out => "cannot send to",
-        };
-        match *self {
-            Fault::Kill { down_ms } | Fault::KillClient { down_ms, .. } => {
-                write!(f, "is killed, and down for {down_ms} ms")
-            }
-            Fault::PowerLoss { down_ms } => write!(f, "loses power for {down_ms} ms"),
-            Fault::LostSectors { down_ms } => {
-                write!(
-                    f,
-                    "loses power for {down_ms} ms, and a few unsynced sectors"
-                )
-            }
-            Fault::CrashLoop {
-                times,
-                up_ms,
-                power,
-            } => {
-                let how = if power { "loses power" } else { "is killed" };
-                write!(f, "{how} {times} times, {up_ms} ms apart")
-            }
-            Fault::CleanRestart { down_ms, .. } => {
-                write!(f, "is stopped cleanly, and down for {down_ms} ms")
-            }
-            Fault::RollingRestart { .. } => f.write_str("is restarted in its turn"),
-            Fault::Pause { ms, .. } | Fault::PauseClient { ms, .. } => {
-                write!(f, "is paused for {ms} ms")
-            }
-            Fault::Isolate {
-                ms,
-                direction,
-                from_clients,
-            } => {
-                let others = if from_clients {
-                    "all machines"
-                } else {
-                    "other nodes"
-                };
-                write!(f, "{} {others} for {ms} ms", cut(direction))
-            }
-            Fault::CutLink { ms, direction, .. } => {
-                write!(f, "{} one node for {ms} ms", cut(direction))
-            }
-            Fault::Partition { ms, .. } => write!(f, "has no link to a client for {ms} ms"),
-            Fault::Flap { times, down_ms, .. } => {
-                write!(f, "is cut off {times} times, for {down_ms} ms each")
-            }
-            Fault::MuteUntilReplaced => f.write_str("cannot send until a leader changes"),
-            Fault::HoldBack { ms } => write!(f, "has its messages held back for {ms} ms"),
-            Fault::SlowDisk { factor, ms } => {
-                write!(f, "has a disk {factor} times as slow for {ms} ms")
-            }
-            Fault::StallDisk { ms } => write!(f, "has a stalled disk for {ms} ms"),
-            Fault::DiskFull { ms, .. } => write!(f, "has a full disk for {ms} ms"),
-            Fault::WallJump { by_ms } => write!(f, "has its wall clock moved by {by_ms} ms"),
-            Fault::ClockRate { ppm } => write!(f, "has its clocks run {ppm:+} ppm fast"),
-            Fault::ReplaceDisk { .. } => f.write_str("gets an empty disk"),
-            Fault::LoseLog { .. } => f.write_str("is killed, and loses a log"),
-            Fault::LoseNode => f.write_str("is gone for good"),
-            _ => write!(f, "gets the fault {self:?}"),
-        }
+        })
     }
 }
 

@@ -7,6 +7,10 @@ use world::seed::Draw;
 use world::{NodeId, World};
 
 use super::STEP_MS;
+use crate::faults::kinds::{
+    CleanRestart, CutLink, DiskFull, HoldBack, Isolate, Kill, KillClient, Partition, Pause,
+    PauseClient, PowerLoss, SlowDisk, StallDisk, WallJump,
+};
 use crate::faults::supervisor::Site;
 use crate::faults::{Direction, Fault, Planned, Target, apply};
 
@@ -159,11 +163,12 @@ impl Faults {
         let Some(server) = site.servers.get(broker) else {
             let client = site.clients().iter().position(|it| Some(*it) == machine);
             let fault = match (kind, client) {
-                (Kind::Kill, Some(client)) => Fault::KillClient {
+                (Kind::Kill, Some(client)) => KillClient {
                     client,
                     down_ms: ms,
-                },
-                (Kind::Pause, Some(client)) => Fault::PauseClient { client, ms },
+                }
+                .into(),
+                (Kind::Pause, Some(client)) => PauseClient { client, ms }.into(),
                 _ => panic!("{kind:?} is a fault of a broker; a service can be killed or paused"),
             };
             return (Target::All, fault);
@@ -182,9 +187,9 @@ impl Faults {
             planned.at_ms += self.start_ms.unwrap_or(0);
             let text = planned.to_string();
             match planned.fault {
-                Fault::KillClient { client, .. }
-                | Fault::PauseClient { client, .. }
-                | Fault::Partition { client, .. } => {
+                Fault::KillClient(KillClient { client, .. })
+                | Fault::PauseClient(PauseClient { client, .. })
+                | Fault::Partition(Partition { client, .. }) => {
                     text.replace("a client", &world.node_name(site.client(client)))
                 }
                 _ => text,
@@ -219,42 +224,49 @@ fn any(dice: &mut ChaCha8Rng, site: &Site) -> (Kind, Option<NodeId>) {
 fn of_a_broker(dice: &mut ChaCha8Rng, site: &Site, kind: Kind, ms: u64) -> Fault {
     let (services, is_inward) = (site.clients().len(), dice.coin());
     match kind {
-        Kind::Kill => Fault::Kill { down_ms: ms },
-        Kind::Pause => Fault::Pause {
+        Kind::Kill => Kill { down_ms: ms }.into(),
+        Kind::Pause => Pause {
             ms,
             clock_goes_on: true,
-        },
-        Kind::PowerLoss => Fault::PowerLoss { down_ms: ms },
-        Kind::Partition => Fault::Isolate {
+        }
+        .into(),
+        Kind::PowerLoss => PowerLoss { down_ms: ms }.into(),
+        Kind::Partition => Isolate {
             ms,
             direction: Direction::Both,
             from_clients: true,
-        },
-        Kind::SlowDisk if dice.coin() => Fault::StallDisk { ms },
-        Kind::SlowDisk => Fault::SlowDisk {
+        }
+        .into(),
+        Kind::SlowDisk if dice.coin() => StallDisk { ms }.into(),
+        Kind::SlowDisk => SlowDisk {
             factor: dice.magnitude(2, 100),
             ms,
-        },
-        Kind::FullDisk => Fault::DiskFull { ms, bytes_left: 0 },
-        Kind::ClockJump => Fault::WallJump {
+        }
+        .into(),
+        Kind::FullDisk => DiskFull { ms, bytes_left: 0 }.into(),
+        Kind::ClockJump => WallJump {
             by_ms: dice.below(120_001) as i64 - 60_000,
-        },
-        Kind::LeaderChange => Fault::CleanRestart {
+        }
+        .into(),
+        Kind::LeaderChange => CleanRestart {
             down_ms: ms,
             patience_ms: 5_000,
-        },
-        Kind::BadNetwork if services > 0 && dice.below(3) > 0 => Fault::Partition {
+        }
+        .into(),
+        Kind::BadNetwork if services > 0 && dice.below(3) > 0 => Partition {
             client: dice.index(services),
             ms,
             to_broker: is_inward,
             from_broker: !is_inward,
-        },
-        Kind::BadNetwork if site.servers.len() > 1 && dice.coin() => Fault::CutLink {
+        }
+        .into(),
+        Kind::BadNetwork if site.servers.len() > 1 && dice.coin() => CutLink {
             ms,
             direction: [Direction::Out, Direction::In][usize::from(is_inward)],
             peer: dice.index(site.servers.len() - 1),
-        },
-        Kind::BadNetwork => Fault::HoldBack { ms },
+        }
+        .into(),
+        Kind::BadNetwork => HoldBack { ms }.into(),
         Kind::Any => unreachable!("`any` has chosen a kind"),
     }
 }

@@ -99,7 +99,7 @@ fn shrink_with(
     }
 }
 
-struct Search<'a> {
+pub(crate) struct Search<'a> {
     best: Shrunk,
     effort: Effort,
     is_first_round: bool,
@@ -108,8 +108,13 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// The smallest failing scenario so far.
+    pub fn scenario(&self) -> &Scenario {
+        &self.best.scenario
+    }
+
     /// Keeps a change if the scenario still fails with it.
-    fn attempt(&mut self, change: impl FnOnce(&mut Scenario)) -> bool {
+    pub fn attempt(&mut self, change: impl FnOnce(&mut Scenario)) -> bool {
         let mut smaller = self.best.scenario.clone();
         change(&mut smaller);
         if smaller == self.best.scenario {
@@ -135,12 +140,17 @@ impl Search<'_> {
     }
 
     /// Repeats a change while the scenario still fails.
-    fn repeat(&mut self, change: impl Fn(&mut Scenario)) {
+    pub fn repeat(&mut self, change: impl Fn(&mut Scenario)) {
         while self.attempt(&change) {}
     }
 
+    /// Removes a part, if it can.
+    pub fn remove<T>(&mut self, part: fn(&mut Scenario) -> &mut Option<T>) {
+        self.attempt(|smaller| *part(smaller) = None);
+    }
+
     /// Removes as much of a list as it can.
-    fn thin<T>(&mut self, list: fn(&mut Scenario) -> &mut Vec<T>) {
+    pub fn thin<T>(&mut self, list: fn(&mut Scenario) -> &mut Vec<T>) {
         let len = list(&mut self.best.scenario).len();
         thin(len, self.is_first_round, |part| {
             self.attempt(|smaller| drop(list(smaller).drain(part)))

@@ -2,6 +2,7 @@
 
 use super::{Search, nodes};
 use crate::scenario::{Ending, Scenario};
+use crate::workloads::WORKLOADS;
 
 /// Times below this are not made shorter.
 const TIME_MS_MIN: u64 = 100;
@@ -11,7 +12,9 @@ pub(super) fn round(search: &mut Search<'_>) {
     let failed_ms = search.best.failure.at_ns / 1_000_000 + 1;
     search.attempt(|it| end_at(it, failed_ms));
     search.thin(|it| &mut it.faults);
-    clients(search);
+    for workload in WORKLOADS.iter().rev() {
+        (workload.remove)(search);
+    }
     for switch in SWITCHES {
         search.attempt(switch);
     }
@@ -19,7 +22,9 @@ pub(super) fn round(search: &mut Search<'_>) {
         search.attempt(|it| nodes::remove(it, index));
     }
     topics(search);
-    operations(search);
+    for workload in WORKLOADS {
+        (workload.reduce)(search);
+    }
     time(search);
 }
 
@@ -42,21 +47,6 @@ const SWITCHES: [fn(&mut Scenario); 12] = [
     |it| it.cluster.journal_bytes = 0,
 ];
 
-fn clients(search: &mut Search<'_>) {
-    search.attempt(|it| it.tenants = None);
-    search.attempt(|it| it.pipeline = None);
-    search.attempt(|it| it.queue = None);
-    search.attempt(|it| it.operator = None);
-    search.thin(|it| &mut it.explorers);
-    search.thin(|it| &mut it.hostiles);
-    search.thin(|it| &mut it.admins);
-    search.thin(|it| &mut it.tables);
-    search.thin(|it| &mut it.teams);
-    search.thin(|it| &mut it.groups);
-    search.thin(|it| &mut it.consumers);
-    search.thin(|it| &mut it.producers);
-}
-
 fn topics(search: &mut Search<'_>) {
     for index in (0..search.best.scenario.topics.len()).rev() {
         if !search.attempt(|it| remove_topic(it, index)) {
@@ -73,45 +63,13 @@ fn remove_topic(scenario: &mut Scenario, index: usize) {
         return;
     }
     scenario.topics.remove(index);
-    let named = (scenario.producers.iter_mut().map(|it| &mut it.topic))
-        .chain(scenario.consumers.iter_mut().map(|it| &mut it.topic))
-        .chain(scenario.groups.iter_mut().map(|it| &mut it.topic))
-        .chain(scenario.teams.iter_mut().map(|it| &mut it.topic));
-    for topic in named {
-        *topic = match *topic == index {
-            true => 0,
-            false => *topic - usize::from(*topic > index),
-        };
-    }
-}
-
-fn operations(search: &mut Search<'_>) {
-    for index in 0..search.best.scenario.producers.len() {
-        search.repeat(|it| it.producers[index].records = it.producers[index].records.div_ceil(2));
-    }
-    search.repeat(|it| {
-        let counts = (it.admins.iter_mut().map(|it| &mut it.operations))
-            .chain(it.hostiles.iter_mut().map(|it| &mut it.operations))
-            .chain(it.explorers.iter_mut().map(|it| &mut it.operations));
-        counts.for_each(|count| *count = count.div_ceil(2));
-    });
-    search.repeat(|it| {
-        it.tables
-            .iter_mut()
-            .for_each(|it| it.updates = it.updates.div_ceil(2))
-    });
-    search.repeat(|it| {
-        let counts = (it.groups.iter_mut().map(|it| &mut it.members))
-            .chain(it.teams.iter_mut().map(|it| &mut it.members));
-        counts.for_each(|count| *count = count.div_ceil(2));
-    });
-    let operator = search.best.scenario.operator.as_ref();
-    for index in (0..operator.map_or(0, |it| it.operations.len())).rev() {
-        search.attempt(|it| {
-            if let Some(operator) = it.operator.as_mut().filter(|it| it.operations.len() > 1) {
-                operator.operations.remove(index);
-            }
-        });
+    for workload in WORKLOADS {
+        for topic in (workload.topics)(scenario) {
+            *topic = match *topic == index {
+                true => 0,
+                false => *topic - usize::from(*topic > index),
+            };
+        }
     }
 }
 

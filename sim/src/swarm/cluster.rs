@@ -7,7 +7,7 @@ use world::seed::{ChaCha8Rng, Draw};
 use super::{Size, text};
 use crate::scenario::{Cluster, Node, Role};
 
-pub(super) const SELECTOR: &str = "replica.selector.class";
+pub(crate) const SELECTOR: &str = "replica.selector.class";
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize, size: Size) -> Cluster {

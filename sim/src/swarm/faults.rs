@@ -7,20 +7,11 @@ use world::seed::{ChaCha8Rng, Draw};
 
 use super::Size;
 use crate::faults::ambush::{Ambush, Cue, Victim};
-use crate::faults::{AfterSync, Direction, Fault, Planned, Target, Whose};
-use crate::scenario::{Cluster, Role, Scenario, node_id};
-
-/// The kinds of files that a start reads.
-const FILES: [&str; 8] = [
-    ".log",
-    ".snapshot",
-    ".snapshot",
-    "index",
-    "checkpoint",
-    "log-state",
-    "durable-claims",
-    "partition.metadata",
-];
+use crate::faults::kinds::{
+    CleanRestart, Isolate, Kill, LoseLog, PowerLoss, ReplaceDisk, RollingRestart, StallDisk,
+};
+use crate::faults::{Aim, Direction, Fault, Kind, Planned, Target};
+use crate::scenario::{Cluster, Scenario, node_id};
 
 /// The requests between nodes that ambushes wait for.
 const APIS: [ApiKey; 8] = [
@@ -34,7 +25,31 @@ const APIS: [ApiKey; 8] = [
     ApiKey::FETCH,
 ];
 
-struct Planner<'a> {
+/// The scenario decides which classes of faults it can have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Class {
+    /// Of processes and clocks, in all scenarios.
+    Processes,
+    /// Of clients, in all scenarios.
+    Clients,
+    /// Disks that are slow, full or refuse to write, in all scenarios.
+    Disks,
+    /// Damage that shows, with `world.damage`.
+    Damage,
+    /// Damage that hides, with `world.damage_hides`.
+    HiddenDamage,
+    /// Another disk in a single node. That means a long time without a broker, so few runs should have one.
+    BorrowedDisks,
+    /// Between the nodes of a cluster.
+    Links,
+    /// Lost logs and disks, in a cluster that must survive that.
+    Losses,
+}
+
+pub(crate) struct Planner<'a> {
+    pub cluster: &'a Cluster,
+    /// The class that is being drawn.
+    class: Class,
     rng: &'a mut ChaCha8Rng,
     nodes: usize,
     size: Size,
@@ -55,26 +70,30 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario, size: Size) -> Vec
     let mut plan = Planner {
         bursts: (0..periods).map(burst).collect(),
         rng,
+        cluster,
+        class: Class::Processes,
         nodes: cluster.nodes.len(),
         planned: Vec::new(),
         size,
     };
-    plan.processes();
-    plan.clients();
-    plan.disks();
+    plan.class(Class::Processes);
+    plan.class(Class::Clients);
+    plan.class(Class::Disks);
     plan.ambushes();
-    if scenario.world.damage {
-        plan.damage(scenario.world.damage_hides);
+    match (scenario.world.damage, scenario.world.damage_hides) {
+        (true, true) => plan.class(Class::HiddenDamage),
+        (true, false) => plan.class(Class::Damage),
+        (false, _) => {}
     }
     if plan.nodes == 1 {
-        plan.borrowed_disks();
+        plan.class(Class::BorrowedDisks);
     } else {
-        plan.links();
+        plan.class(Class::Links);
         if cluster.begins_old {
             plan.planned.push(Planned {
                 at_ms: 0,
                 on: Target::All,
-                fault: Fault::RollingRestart { down_ms: 10 },
+                fault: RollingRestart { down_ms: 10 }.into(),
             });
         }
         if plan.rng.chance(if cluster.founders().len() == 1 {
@@ -86,25 +105,13 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, scenario: &Scenario, size: Size) -> Vec
         }
     }
     if cluster.survives_a_disk() {
-        // With two directories, the one that vanishes could be a copy that a move has left.
-        plan.class(if cluster.second_log_dir { 0 } else { 20 }, 2, |rng| {
-            Fault::LoseLog {
-                down_ms: down(rng),
-                log: rng.index(64),
-            }
-        });
-        plan.class(25, 2, |rng| Fault::ReplaceDisk { down_ms: down(rng) });
-        if cluster.replicas() > cluster.min_isr()
-            || cluster.nodes[cluster.fragile].role == Role::Controller
-        {
-            plan.class(10, 1, |_| Fault::LoseNode);
-        }
+        plan.class(Class::Losses);
     }
     plan.planned
 }
 
 /// The fault hits a node while it appends to a partition.
-pub(super) fn at_an_append(rng: &mut ChaCha8Rng, fault: Fault) -> Planned {
+pub(crate) fn at_an_append(rng: &mut ChaCha8Rng, fault: Fault) -> Planned {
     let ambush = Ambush {
         cue: Cue::Append,
         skip: rng.below(40) as u32,
@@ -120,15 +127,15 @@ pub(super) fn at_an_append(rng: &mut ChaCha8Rng, fault: Fault) -> Planned {
     }
 }
 
-fn down(rng: &mut ChaCha8Rng) -> u64 {
+pub(crate) fn down(rng: &mut ChaCha8Rng) -> u64 {
     rng.magnitude(1, 2_000)
 }
 
-fn signed(rng: &mut ChaCha8Rng, low: u64, high: u64) -> i64 {
+pub(crate) fn signed(rng: &mut ChaCha8Rng, low: u64, high: u64) -> i64 {
     rng.magnitude(low, high) as i64 * if rng.coin() { 1 } else { -1 }
 }
 
-fn direction(rng: &mut ChaCha8Rng) -> Direction {
+pub(crate) fn direction(rng: &mut ChaCha8Rng) -> Direction {
     [
         Direction::Both,
         Direction::Both,
@@ -138,47 +145,49 @@ fn direction(rng: &mut ChaCha8Rng) -> Direction {
 }
 
 impl Planner<'_> {
-    /// In `percent` of the large seeds and in fewer small ones, adds up to `most` faults of one class.
-    fn class(&mut self, percent: u32, most: u64, one: impl Fn(&mut ChaCha8Rng) -> Fault) {
-        if !self.rng.chance(
-            percent
-                * self
-                    .size
-                    .pick(if self.nodes == 1 { 7_000 } else { 4_500 }, 10_000),
-        ) {
+    fn class(&mut self, class: Class) {
+        self.class = class;
+        Fault::draw_each_kind(self);
+    }
+
+    pub fn is_cluster(&self) -> bool {
+        self.nodes > 1
+    }
+
+    /// Adds up to `most` faults, in `percent` of the large seeds that allow `class`, and in fewer small ones.
+    /// Most seeds are small: a single node then has 0.7 times that chance, and a cluster 0.45 times.
+    pub fn add<K: Kind>(
+        &mut self,
+        class: Class,
+        percent: u32,
+        most: u64,
+        one: impl Fn(&mut ChaCha8Rng) -> K,
+    ) {
+        let ppm = self
+            .size
+            .pick(if self.nodes == 1 { 7_000 } else { 4_500 }, 10_000);
+        if class != self.class || !self.rng.chance(percent * ppm) {
             return;
         }
         for _ in 0..1 + self.rng.below(self.size.pick(most.min(2), most)) {
             let burst = &self.bursts[self.rng.index(self.bursts.len())];
             let at_ms = self.rng.between(burst.start, burst.end);
-            let fault = one(self.rng);
-            let on = self.target(&fault);
+            let fault = one(self.rng).into();
+            let on = self.target(K::AIM);
             self.planned.push(Planned { at_ms, on, fault });
         }
     }
 
-    fn target(&mut self, fault: &Fault) -> Target {
+    fn target(&mut self, aim: Aim) -> Target {
         let (rng, nodes) = (&mut *self.rng, self.nodes);
-        let kinds = match fault {
+        let kinds = match (self.class, aim) {
             _ if nodes == 1 => return Target::All,
-            Fault::BitRot
-            | Fault::LatentSector
-            | Fault::Misdirect
-            | Fault::StaleReads
-            | Fault::DamagedEnd { .. }
-            | Fault::DamagedFile { .. }
-            | Fault::MisplacedBlock { .. }
-            | Fault::IoErrors { reads: 1.., .. }
-            | Fault::ReplaceDisk { .. }
-            | Fault::LoseLog { .. }
-            | Fault::LoseNode => return Target::Fragile,
-            Fault::RollingRestart { .. } | Fault::KillClient { .. } | Fault::PauseClient { .. } => {
-                return Target::All;
-            }
-            Fault::Kill { .. } | Fault::PowerLoss { .. } | Fault::Partition { .. } => 8,
-            Fault::Isolate { .. } => 7,
-            Fault::NoSpaceIn { .. } => 14,
-            _ => 6,
+            (Class::Damage | Class::HiddenDamage | Class::Losses, _) => return Target::Fragile,
+            (_, Aim::All) => return Target::All,
+            (_, Aim::One) => 6,
+            (_, Aim::OneOrHalf) => 7,
+            (_, Aim::Any) => 8,
+            (_, Aim::OftenAll) => 14,
         };
         let first = rng.index(nodes);
         let id = |step| ((first + step) % nodes) as i32 + 1;
@@ -189,35 +198,6 @@ impl Planner<'_> {
             6 => Target::Nodes((0..nodes.div_ceil(2)).map(id).collect()),
             _ => Target::All,
         }
-    }
-
-    fn processes(&mut self) {
-        self.class(50, 4, |rng| Fault::Kill { down_ms: down(rng) });
-        self.class(50, 3, |rng| Fault::PowerLoss { down_ms: down(rng) });
-        self.class(20, 2, |rng| Fault::CrashLoop {
-            times: 2 + rng.below(5) as u32,
-            up_ms: rng.magnitude(1, 300),
-            power: rng.coin(),
-        });
-        self.class(40, 3, |rng| Fault::CleanRestart {
-            down_ms: down(rng),
-            patience_ms: rng.magnitude(1, 5_000) as i64,
-        });
-        self.class(12, 2, |rng| Fault::SlowBoot {
-            down_ms: down(rng),
-            factor: rng.magnitude(2, 100),
-            ms: rng.magnitude(10, 3_000),
-        });
-        self.class(50, 3, |rng| Fault::Pause {
-            ms: rng.magnitude(10, 4_000),
-            clock_goes_on: rng.coin(),
-        });
-        self.class(30, 3, |rng| Fault::WallJump {
-            by_ms: signed(rng, 1, 86_400_000),
-        });
-        self.class(50, 2, |rng| Fault::ClockRate {
-            ppm: signed(rng, 10, 200_000),
-        });
     }
 
     /// Many cues never come, so there are more ambushes than other faults.
@@ -237,14 +217,17 @@ impl Planner<'_> {
             };
             let (down_ms, ms) = (rng.magnitude(1, 500), rng.magnitude(300, 4_000));
             let fault = match rng.below(8) {
-                0 | 1 => Some(Fault::Kill { down_ms }),
-                2 => Some(Fault::PowerLoss { down_ms }),
-                3 => Some(Fault::StallDisk { ms }),
-                4..7 => Some(Fault::Isolate {
-                    ms,
-                    direction: direction(rng),
-                    from_clients: false,
-                }),
+                0 | 1 => Some(Kill { down_ms }.into()),
+                2 => Some(PowerLoss { down_ms }.into()),
+                3 => Some(StallDisk { ms }.into()),
+                4..7 => Some(
+                    Isolate {
+                        ms,
+                        direction: direction(rng),
+                        from_clients: false,
+                    }
+                    .into(),
+                ),
                 _ => None,
             };
             let victim = match cue {
@@ -289,10 +272,11 @@ impl Planner<'_> {
             .into_iter()
             .filter(|id| *id != last && cluster.founders() != [*id])
         {
-            let fault = Fault::CleanRestart {
+            let fault = CleanRestart {
                 down_ms: rng.between(1_500, 3_000),
                 patience_ms: 1_000,
-            };
+            }
+            .into();
             self.planned.push(Planned {
                 at_ms,
                 on: Target::Nodes(vec![id.0]),
@@ -302,127 +286,18 @@ impl Planner<'_> {
         }
         let down_ms = rng.magnitude(1, 300);
         let fault = match rng.below(3) {
-            0 if cluster.survives_a_disk() => Fault::ReplaceDisk { down_ms },
-            1 if cluster.survives_a_disk() && !cluster.second_log_dir => Fault::LoseLog {
+            0 if cluster.survives_a_disk() => ReplaceDisk { down_ms }.into(),
+            1 if cluster.survives_a_disk() && !cluster.second_log_dir => LoseLog {
                 down_ms,
                 log: rng.index(64),
-            },
-            _ => Fault::PowerLoss { down_ms },
+            }
+            .into(),
+            _ => PowerLoss { down_ms }.into(),
         };
         self.planned.push(Planned {
             at_ms,
             on: Target::Fragile,
             fault,
-        });
-    }
-
-    fn clients(&mut self) {
-        // The number of a client is taken modulo the number of clients.
-        self.class(50, 6, |rng| Fault::KillClient {
-            client: rng.index(1_000),
-            down_ms: down(rng),
-        });
-        self.class(50, 4, |rng| Fault::PauseClient {
-            client: rng.index(1_000),
-            ms: rng.magnitude(1, 4_000),
-        });
-        self.class(50, 5, |rng| Fault::Partition {
-            client: rng.index(1_000),
-            ms: rng.magnitude(10, 4_000),
-            to_broker: rng.coin(),
-            from_broker: rng.coin(),
-        });
-    }
-
-    fn disks(&mut self) {
-        let percent = if self.nodes == 1 { 50 } else { 25 };
-        self.class(percent, 2, |rng| Fault::FailSync {
-            after: [AfterSync::Dropped, AfterSync::Kept, AfterSync::Dirty][rng.index(3)],
-        });
-        self.class(percent, 2, |rng| Fault::IoErrors {
-            reads: 0,
-            writes: 1 + rng.below(2) as u32,
-        });
-        self.class(percent, 2, |rng| Fault::NoSpace {
-            calls: 1 + rng.below(4) as u32,
-        });
-        self.class(50, 2, |rng| Fault::NoSpaceIn {
-            topic: ["load", "load", "__cluster_metadata", "__consumer_offsets"][rng.index(4)]
-                .to_owned(),
-        });
-        self.class(percent, 1, |rng| Fault::DiskFull {
-            ms: rng.magnitude(50, 3_000),
-            bytes_left: rng.magnitude(1, 100_000) - 1,
-        });
-        self.class(50, 3, |rng| Fault::SlowDisk {
-            factor: rng.magnitude(2, 100),
-            ms: rng.magnitude(10, 3_000),
-        });
-        self.class(50, 3, |rng| Fault::StallDisk {
-            ms: rng.magnitude(10, 3_000),
-        });
-    }
-
-    fn damage(&mut self, hides: bool) {
-        if hides {
-            self.class(70, 2, |_| Fault::Misdirect);
-            self.class(50, 2, |_| Fault::StaleReads);
-            self.class(80, 2, |rng| Fault::MisplacedBlock { down_ms: down(rng) });
-            return;
-        }
-        self.class(100, 3, |rng| Fault::DamagedFile {
-            ending: FILES[rng.index(FILES.len())].to_owned(),
-            unreadable: rng.chance(700_000),
-            down_ms: down(rng),
-        });
-        self.class(60, 4, |_| Fault::BitRot);
-        self.class(50, 2, |_| Fault::LatentSector);
-        self.class(30, 2, |rng| Fault::IoErrors {
-            reads: 1 + rng.below(2) as u32,
-            writes: 0,
-        });
-        self.class(60, 4, |rng| Fault::DamagedEnd {
-            power: rng.coin(),
-            unreadable: false,
-            down_ms: down(rng),
-            log: rng.index(64),
-            back: rng.below(512),
-        });
-    }
-
-    /// Another disk means a long time without a broker, so only few runs have one.
-    fn borrowed_disks(&mut self) {
-        self.class(5, 2, |rng| Fault::ForeignDisk {
-            whose: [Whose::OtherNode, Whose::OtherCluster, Whose::Nobody][rng.index(3)],
-            ms: rng.magnitude(50, 1_000),
-        });
-        self.class(5, 2, |rng| Fault::EmptyDisk {
-            ms: rng.magnitude(50, 2_000),
-        });
-    }
-
-    fn links(&mut self) {
-        self.class(50, 2, |rng| Fault::Isolate {
-            ms: rng.magnitude(100, 5_000),
-            direction: direction(rng),
-            from_clients: rng.chance(250_000),
-        });
-        self.class(50, 3, |rng| Fault::CutLink {
-            ms: rng.magnitude(100, 5_000),
-            direction: direction(rng),
-            peer: rng.index(12),
-        });
-        self.class(20, 1, |rng| Fault::Flap {
-            times: 2 + rng.below(5) as u32,
-            down_ms: rng.magnitude(50, 1_500),
-            up_ms: rng.magnitude(50, 1_500),
-        });
-        self.class(20, 2, |_| Fault::MuteUntilReplaced);
-        self.class(30, 2, |rng| Fault::HoldBack {
-            ms: rng.magnitude(300, 6_000),
-        });
-        self.class(15, 1, |rng| Fault::RollingRestart {
-            down_ms: rng.magnitude(1, 500),
         });
     }
 }

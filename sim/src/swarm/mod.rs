@@ -5,8 +5,8 @@
 //! seed costs a fraction of a large one.
 
 mod clients;
-mod cluster;
-mod faults;
+pub(crate) mod cluster;
+pub(crate) mod faults;
 mod pipeline;
 mod queue;
 mod storage;
@@ -17,17 +17,18 @@ use world::seed::{ChaCha8Rng, Draw, Mixer};
 
 use self::pipeline::Focus;
 pub use self::stories::Story;
+use crate::faults::kinds::{DiskFullForGood, PowerLoss, WallJump};
 use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Ending, Role, Scenario, WorldFaults};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Size {
+pub(crate) enum Size {
     Small,
     Large,
 }
 
 impl Size {
-    fn pick<T>(self, small: T, large: T) -> T {
+    pub fn pick<T>(self, small: T, large: T) -> T {
         if self == Size::Small { small } else { large }
     }
 }
@@ -131,20 +132,7 @@ fn draw_at_random(seed: u64, given: Given) -> Scenario {
             damage,
             damage_hides: (rng.coin() || given.misdirect) && damage && can_hide && may_lose,
         },
-        topics: Vec::new(),
-        producers: Vec::new(),
-        consumers: Vec::new(),
-        groups: Vec::new(),
-        teams: Vec::new(),
-        tables: Vec::new(),
-        admins: Vec::new(),
-        hostiles: Vec::new(),
-        explorers: Vec::new(),
-        operator: None,
-        pipeline: None,
-        queue: None,
-        tenants: None,
-        faults: Vec::new(),
+        ..Scenario::default()
     };
     scenario.faults = faults::draw(&mut stream("faults"), &scenario, size);
     clients::add(&mut stream("clients"), &mut scenario, size);
@@ -207,7 +195,7 @@ fn expose_to_damage(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             .min(rng.between(2_000, 6_000) as u32);
         scenario
             .faults
-            .push(faults::at_an_append(rng, Fault::PowerLoss { down_ms: 10 }));
+            .push(faults::at_an_append(rng, PowerLoss { down_ms: 10 }.into()));
     }
     for producer in &mut scenario.producers {
         producer.records = producer.records.max(60);
@@ -240,7 +228,7 @@ fn expire_offsets(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         scenario.faults.push(Planned {
             on: Target::All,
             at_ms: rng.below(scenario.storm_ms),
-            fault: Fault::WallJump { by_ms },
+            fault: WallJump { by_ms }.into(),
         });
     }
 
@@ -254,7 +242,7 @@ fn fill_the_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     scenario.faults.retain(|planned| {
         !matches!(
             planned.fault,
-            Fault::DiskFull { .. } | Fault::EmptyDisk { .. } | Fault::ForeignDisk { .. }
+            Fault::DiskFull(_) | Fault::EmptyDisk(_) | Fault::ForeignDisk(_)
         )
     });
     scenario.cluster.segment_bytes_max = rng.magnitude(20_000, 60_000) as u32;
@@ -277,11 +265,11 @@ fn fill_the_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     scenario.faults.push(Planned {
         on: Target::All,
         at_ms,
-        fault: Fault::DiskFullForGood { bytes_left },
+        fault: DiskFullForGood { bytes_left }.into(),
     });
 }
 
-fn text(value: impl ToString) -> String {
+pub(crate) fn text(value: impl ToString) -> String {
     value.to_string()
 }
 
@@ -302,7 +290,7 @@ mod tests {
         let all: Vec<Scenario> = (0..2_000).map(draw).collect();
         let faults = all.iter().flat_map(|it| &it.faults);
         let names: BTreeSet<_> = faults.map(|planned| planned.fault.name()).collect();
-        assert_eq!(names, Fault::NAMES.into());
+        assert_eq!(names, Fault::NAMES.iter().copied().collect());
         let sizes: BTreeSet<_> = all.iter().map(|it| it.cluster.nodes.len()).collect();
         assert_eq!(sizes, (1..=5).collect());
     }
@@ -316,8 +304,13 @@ mod tests {
         let faults = (0..5_000).flat_map(|seed| draw_with(seed, given).faults);
         let mut names: BTreeSet<_> = faults.map(|planned| planned.fault.name()).collect();
         // Only a story plans these.
-        names.extend(["damaged-epoch", "damaged-replay"]);
-        assert_eq!(names, Fault::NAMES.into());
+        names.extend([
+            "damaged-epoch",
+            "damaged-replay",
+            "lost-names",
+            "misplaced-state",
+        ]);
+        assert_eq!(names, Fault::NAMES.iter().copied().collect());
     }
 
     #[test]
@@ -327,7 +320,7 @@ mod tests {
             let shows = scenario.plans(|it| {
                 matches!(
                     it,
-                    Fault::BitRot | Fault::LatentSector | Fault::DamagedEnd { .. }
+                    Fault::BitRot | Fault::LatentSector | Fault::DamagedEnd(_)
                 )
             });
             assert!(!(hides && shows), "{}", scenario.seed);

@@ -5,6 +5,7 @@ use world::seed::{ChaCha8Rng, Draw};
 
 use super::text;
 use crate::faults::ambush::{Ambush, Cue, Victim};
+use crate::faults::kinds::{Kill, NoSpaceIn, PowerLoss, StallDisk};
 use crate::faults::{Fault, Planned, Target};
 use crate::oracles::table::YEAR_MS;
 use crate::scenario::{Operation, Operator, Scenario, node_id};
@@ -89,7 +90,7 @@ pub(super) fn make_room(scenario: &mut Scenario) {
 
 pub(super) fn aim_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario, targets: &[&str]) {
     for planned in &mut scenario.faults {
-        if let Fault::NoSpaceIn { topic } = &mut planned.fault
+        if let Fault::NoSpaceIn(NoSpaceIn { topic }) = &mut planned.fault
             && topic == "load"
         {
             *topic = text(targets[rng.index(targets.len())]);
@@ -157,9 +158,9 @@ pub(super) fn disturb_coordinators(
         let api = apis[rng.index(2)].0;
         let down_ms = rng.magnitude(1, 1_000);
         let kill = if rng.coin() {
-            Fault::Kill { down_ms }
+            Kill { down_ms }.into()
         } else {
-            Fault::PowerLoss { down_ms }
+            PowerLoss { down_ms }.into()
         };
         let ambush = Ambush {
             cue: [Cue::Request(api), Cue::Response(api)][rng.index(2)],
@@ -206,8 +207,8 @@ pub(super) fn lose_a_moment(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     };
     let start_ms = rng.below(scenario.storm_ms - 400);
     for (at_ms, fault) in [
-        (start_ms, Fault::StallDisk { ms: 400 }),
-        (start_ms + 350, Fault::PowerLoss { down_ms: 50 }),
+        (start_ms, StallDisk { ms: 400 }.into()),
+        (start_ms + 350, PowerLoss { down_ms: 50 }.into()),
     ] {
         scenario.faults.push(Planned {
             at_ms,

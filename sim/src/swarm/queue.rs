@@ -6,7 +6,7 @@ use world::seed::{ChaCha8Rng, Draw};
 use super::pipeline::{aim_faults, disturb_coordinators, lose_a_moment, make_room};
 use super::storage::stall_an_append;
 use super::text;
-use crate::faults::Fault;
+use crate::faults::kinds::PowerLoss;
 use crate::scenario::Scenario;
 use crate::workloads::queue::{Queue, Reset, TARGETS};
 
@@ -86,7 +86,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     // A node must not act on an append that is not durable.
     let is_alone = scenario.cluster.nodes.len() == 1;
     for _ in 0..rng.below(if is_alone { 5 } else { 2 }) {
-        stall_an_append(rng, scenario, Fault::PowerLoss { down_ms: 10 });
+        stall_an_append(rng, scenario, PowerLoss { down_ms: 10 }.into());
     }
     scenario.queue = Some(queue);
 }

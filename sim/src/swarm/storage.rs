@@ -5,7 +5,10 @@ use world::seed::{ChaCha8Rng, Draw};
 
 use crate::cluster::has_full_disk;
 use crate::faults::ambush::{Ambush, Cue, FileKind, Victim};
-use crate::faults::{AfterSync, Fault, Planned, Target};
+use crate::faults::kinds::{
+    AfterSync, DamagedFile, FailSync, Kill, LostSectors, NoSpace, NoSpaceIn, PowerLoss, StallDisk,
+};
+use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Admin, Operation, Operator, Scenario};
 
 /// Gives some scenarios busy logs, and many faults in the middle of their work. Most of them have a single
@@ -20,7 +23,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         if rng.coin() {
             // Appends pile up behind the write that fails.
             let topic = "load".to_owned();
-            stall_an_append(rng, scenario, Fault::NoSpaceIn { topic });
+            stall_an_append(rng, scenario, NoSpaceIn { topic }.into());
         }
     } else if !is_alone && rng.chance(80_000) {
         move_replicas(rng, scenario);
@@ -44,21 +47,24 @@ pub(super) fn add_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         }
     } else if world.damage && scenario.cluster.journal_bytes > 0 {
         // Only after a power loss does the journal have the only copy of a record.
-        plan(Fault::PowerLoss { down_ms });
-        plan(Fault::DamagedFile {
-            ending: JOURNAL_PREFIX.to_owned(),
-            unreadable: rng.coin(),
-            down_ms,
-        });
+        plan(PowerLoss { down_ms }.into());
+        plan(
+            DamagedFile {
+                ending: JOURNAL_PREFIX.to_owned(),
+                unreadable: rng.coin(),
+                down_ms,
+            }
+            .into(),
+        );
     } else if scenario.cluster.nodes.len() == 1 && scenario.seed.is_multiple_of(17) {
-        plan(Fault::LostSectors { down_ms });
+        plan(LostSectors { down_ms }.into());
     }
 }
 
 /// A node's disk stalls at an append, and `fault` comes before the stall ends.
 pub(super) fn stall_an_append(rng: &mut ChaCha8Rng, scenario: &mut Scenario, fault: Fault) {
     let (at_ms, skip) = (rng.below(scenario.storm_ms), rng.below(4) as u32);
-    for (delay_ms, fault) in [(0, Fault::StallDisk { ms: 300 }), (250, fault)] {
+    for (delay_ms, fault) in [(0, StallDisk { ms: 300 }.into()), (250, fault)] {
         (scenario.faults).push(ambush(at_ms, (Cue::Append, skip), delay_ms, fault));
     }
 }
@@ -103,12 +109,13 @@ fn ambush_a_write(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     };
     let down_ms = rng.magnitude(1, 50);
     let fault = match (cue, rng.below(8)) {
-        (Cue::Sync(_), 0..3) => Fault::FailSync {
+        (Cue::Sync(_), 0..3) => FailSync {
             after: [AfterSync::Dropped, AfterSync::Kept][rng.index(2)],
-        },
-        (Cue::Sync(_), 3..7) => Fault::LostSectors { down_ms },
-        (Cue::Append, 0..6) => Fault::NoSpace { calls: 1 },
-        _ => Fault::PowerLoss { down_ms },
+        }
+        .into(),
+        (Cue::Sync(_), 3..7) => LostSectors { down_ms }.into(),
+        (Cue::Append, 0..6) => NoSpace { calls: 1 }.into(),
+        _ => PowerLoss { down_ms }.into(),
     };
     let skip = rng.below(if cue == Cue::LogStart { 1 } else { 4 }) as u32;
     let at_ms = rng.below(scenario.storm_ms);
@@ -132,8 +139,8 @@ fn move_replicas(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         let at_ms = rng.between(scenario.storm_ms / 4, scenario.storm_ms - 1);
         let (delay_ms, down_ms) = (rng.magnitude(1, 30) - 1, rng.magnitude(1, 300));
         let fault = match rng.coin() {
-            true => Fault::Kill { down_ms },
-            false => Fault::LostSectors { down_ms },
+            true => Kill { down_ms }.into(),
+            false => LostSectors { down_ms }.into(),
         };
         (scenario.faults).push(ambush(at_ms, (Cue::EmptyLog, 0), delay_ms, fault));
     }

@@ -15,12 +15,9 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         return;
     }
     // A borrowed disk has other users, old nodes have none, and explorers cannot log in.
-    scenario.faults.retain(|it| {
-        !matches!(
-            it.fault,
-            Fault::EmptyDisk { .. } | Fault::ForeignDisk { .. }
-        )
-    });
+    scenario
+        .faults
+        .retain(|it| !matches!(it.fault, Fault::EmptyDisk(_) | Fault::ForeignDisk(_)));
     scenario.cluster.begins_old = false;
     scenario.explorers.clear();
     let configs = &mut scenario.cluster.configs;

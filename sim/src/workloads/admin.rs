@@ -6,16 +6,64 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::admin::{ConfigChange, NewTopic, Resource, TopicRef};
-use client::{Admin, Outcome, Producer, ProducerOptions, ProducerRecord, TopicPartition as Place};
+use client::{Outcome, Producer, ProducerOptions, ProducerRecord, TopicPartition as Place};
 use env::entropy::ChaCha8Rng;
 use protocol::Str;
+use serde::{Deserialize, Serialize};
 use types::{Offset, TimestampMs};
 use world::SimEnv;
 use world::seed::Draw;
 
-use super::Client;
-use crate::history::partition_of;
-use crate::scenario;
+use super::start::Clients;
+use super::{Client, Workload};
+use crate::history::{Needs, partition_of};
+use crate::scenario::{self, Scenario};
+use crate::swarm::Size;
+
+/// An admin client.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Admin {
+    /// The number of operations.
+    pub operations: u32,
+    /// The longest pause between them, in ms.
+    pub pause_ms_max: u64,
+    /// Whether it deletes records of the load.
+    pub deletes_records: bool,
+}
+
+pub(super) const WORKLOAD: Workload = Workload {
+    draw,
+    start,
+    remove: |search| search.thin(|it| &mut it.admins),
+    reduce: |search| {
+        search.repeat(|it| {
+            it.admins
+                .iter_mut()
+                .for_each(|it| it.operations = it.operations.div_ceil(2))
+        })
+    },
+    ..Workload::NOTHING
+};
+
+fn draw(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
+    if rng.chance(size.pick(150_000, 400_000)) {
+        scenario.admins.push(Admin {
+            operations: 5 + rng.below(size.pick(8, 30)) as u32,
+            pause_ms_max: rng.magnitude(5, 400),
+            deletes_records: rng.coin(),
+        });
+    }
+}
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for (number, spec) in scenario.admins.iter().enumerate() {
+        let (name, spec) = (format!("admin-{number}"), spec.clone());
+        clients.add(name, Needs::Everything, move |client, process| {
+            run(client, spec.clone(), process)
+        });
+    }
+}
 
 /// The topic of committed offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -31,9 +79,9 @@ struct Topic {
 
 /// Runs as many operations as `spec` says. `incarnation` makes the topic names of each process
 /// unique.
-pub async fn run(client: Client, spec: scenario::Admin, incarnation: u64) {
+pub async fn run(client: Client, spec: Admin, incarnation: u64) {
     let mut dice = client.dice();
-    let mut admin = Admin::new(&client.env, client.options());
+    let mut admin = client::Admin::new(&client.env, client.options());
     let mut mine: Vec<Topic> = Vec::new();
     for number in 0..spec.operations {
         if client.history.is_draining() {
@@ -71,7 +119,7 @@ pub async fn run(client: Client, spec: scenario::Admin, incarnation: u64) {
 
 /// Creates the topics of the scenario, and retries until they exist.
 pub async fn prepare(client: Client, topics: Vec<scenario::Topic>) {
-    let mut admin = Admin::new(&client.env, client.options());
+    let mut admin = client::Admin::new(&client.env, client.options());
     for topic in topics {
         let mut new = NewTopic::new(topic.name.as_str()).partitions(topic.partitions);
         let durability = if topic.synced { "synced" } else { "replicated" };
@@ -121,7 +169,7 @@ pub async fn prepare(client: Client, topics: Vec<scenario::Topic>) {
 /// Frees space on a full disk: deletes all records that some client has read or got acknowledged,
 /// again and again, until all other clients have finished.
 pub async fn clean_up(client: Client) {
-    let mut admin = Admin::new(&client.env, client.options());
+    let mut admin = client::Admin::new(&client.env, client.options());
     loop {
         if client.history.count_of("disk-full-for-good") > 0 {
             for topic in client.history.topics() {
@@ -147,7 +195,7 @@ pub async fn clean_up(client: Client) {
 
 async fn create(
     client: &Client,
-    admin: &mut Admin<SimEnv>,
+    admin: &mut client::Admin<SimEnv>,
     name: String,
     partitions: usize,
 ) -> Option<Topic> {
@@ -174,7 +222,7 @@ async fn create(
 /// Makes a topic, and renews it each time that a broker registers and begins to open its logs.
 pub(super) async fn renew_at_starts(
     client: &Client,
-    admin: &mut Admin<SimEnv>,
+    admin: &mut client::Admin<SimEnv>,
     dice: &mut ChaCha8Rng,
 ) {
     let epochs = || {
@@ -199,7 +247,7 @@ pub(super) async fn renew_at_starts(
 /// producer knows the old topic. Each partition of the new one must accept its record, or this client never finishes.
 async fn renew(
     client: &Client,
-    admin: &mut Admin<SimEnv>,
+    admin: &mut client::Admin<SimEnv>,
     topic: Topic,
     moment: impl Future<Output = ()>,
 ) -> Option<Topic> {
@@ -250,7 +298,7 @@ async fn write(
 }
 
 /// Returns whether the topic is certainly deleted.
-async fn delete(client: &Client, admin: &mut Admin<SimEnv>, topic: &Topic) -> bool {
+async fn delete(client: &Client, admin: &mut client::Admin<SimEnv>, topic: &Topic) -> bool {
     client.history.lock().admin.deleting(&topic.name);
     let named = TopicRef::Name(Str::from(topic.name.as_str()));
     match admin.delete_topics(&[named]).await {
@@ -273,7 +321,7 @@ async fn delete(client: &Client, admin: &mut Admin<SimEnv>, topic: &Topic) -> bo
 
 async fn grow(
     client: &Client,
-    admin: &mut Admin<SimEnv>,
+    admin: &mut client::Admin<SimEnv>,
     dice: &mut ChaCha8Rng,
     mine: &mut [Topic],
 ) {
@@ -303,7 +351,12 @@ async fn grow(
     topic.partitions = to;
 }
 
-async fn set(client: &Client, admin: &mut Admin<SimEnv>, dice: &mut ChaCha8Rng, mine: &[Topic]) {
+async fn set(
+    client: &Client,
+    admin: &mut client::Admin<SimEnv>,
+    dice: &mut ChaCha8Rng,
+    mine: &[Topic],
+) {
     if mine.is_empty() {
         return;
     }
@@ -337,7 +390,7 @@ async fn set(client: &Client, admin: &mut Admin<SimEnv>, dice: &mut ChaCha8Rng, 
     }
 }
 
-async fn delete_records(client: &Client, admin: &mut Admin<SimEnv>, dice: &mut ChaCha8Rng) {
+async fn delete_records(client: &Client, admin: &mut client::Admin<SimEnv>, dice: &mut ChaCha8Rng) {
     let topics = client.history.topics();
     if topics.is_empty() {
         return;
@@ -354,7 +407,7 @@ async fn delete_records(client: &Client, admin: &mut Admin<SimEnv>, dice: &mut C
 
 pub(super) async fn delete_before(
     client: &Client,
-    admin: &mut Admin<SimEnv>,
+    admin: &mut client::Admin<SimEnv>,
     topic: &crate::history::TopicFacts,
     partition: i32,
     before: i64,

@@ -8,13 +8,89 @@ use env::entropy::ChaCha8Rng;
 use env::{Clock, Env, race};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::FetchResponse;
+use serde::{Deserialize, Serialize};
 use types::{BrokerId, ErrorCode};
 use world::SimEnv;
 use world::seed::Draw;
 
-use super::Client;
-use crate::history::{Answer, Asked, TopicFacts, partition_of};
-use crate::scenario;
+use super::start::Clients;
+use super::{Client, Workload};
+use crate::history::{Answer, Asked, Needs, TopicFacts, partition_of};
+use crate::scenario::Scenario;
+use crate::swarm::Size;
+
+/// A consumer that reads everything, and some parts again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Consumer {
+    /// The topic.
+    pub topic: usize,
+    /// The largest size of a response.
+    pub fetch_bytes_max: i32,
+    /// How long the broker can wait for new records, in ms.
+    pub wait_ms: i32,
+    /// The highest version of Fetch.
+    pub version_max: i16,
+    /// The chance for each response, in millionths, to continue at an older offset.
+    pub again_ppm: u32,
+    /// Whether it uses fetch sessions.
+    pub sessions: bool,
+    /// Whether it uses `read_committed`.
+    pub committed: bool,
+    /// Whether it reads from any replica.
+    #[serde(default)]
+    pub from_followers: bool,
+}
+
+pub(super) const WORKLOAD: Workload = Workload {
+    draw,
+    start,
+    remove: |search| search.thin(|it| &mut it.consumers),
+    topics: |it| it.consumers.iter_mut().map(|it| &mut it.topic).collect(),
+    ..Workload::NOTHING
+};
+
+fn draw(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
+    let (topics, producers) = (&scenario.topics, &scenario.producers);
+    let mut consumers: Vec<Consumer> = (0..rng.index(size.pick(2, 3)))
+        .map(|_| consumer(rng, topics.len()))
+        .collect();
+    for consumer in &mut consumers {
+        // Fetch versions before 10 do not support zstd.
+        let index = consumer.topic;
+        let zstd = topics[index]
+            .configs
+            .get("compression.type")
+            .is_some_and(|c| c == "zstd");
+        if zstd || producers.iter().any(|p| p.topic == index && p.codec == 4) {
+            consumer.version_max = consumer.version_max.max(11);
+        }
+    }
+    scenario.consumers = consumers;
+}
+
+fn consumer(rng: &mut ChaCha8Rng, topics: usize) -> Consumer {
+    Consumer {
+        topic: rng.index(topics),
+        fetch_bytes_max: rng.magnitude(100, 1 << 20) as i32,
+        wait_ms: rng.magnitude(1, 1_000) as i32 - 1,
+        version_max: 4 + rng.below(15) as i16,
+        again_ppm: rng.magnitude(1, 300_000) as u32,
+        sessions: rng.coin(),
+        committed: rng.coin(),
+        from_followers: false,
+    }
+}
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for (number, spec) in scenario.consumers.iter().enumerate() {
+        let (spec, topic) = (spec.clone(), scenario.topics[spec.topic].name.clone());
+        let needs = Needs::Topic(topic.clone());
+        clients.add(format!("consumer-{number}"), needs, move |client, _| {
+            run(client, spec.clone(), topic.clone())
+        });
+    }
+}
 
 /// For so many rounds after the last fault, a consumer keeps its long waits. It asks the nodes in turn, so
 /// idle nodes would make a consumer with small fetches too slow to finish.
@@ -52,7 +128,7 @@ struct Fetched {
 }
 
 /// Reads until the run ends and all partitions are read.
-pub async fn run(client: Client, mut spec: scenario::Consumer, topic: String) {
+pub async fn run(client: Client, mut spec: Consumer, topic: String) {
     let topic = client.topic(&topic).await;
     let mut dice = client.dice();
     let mut cluster = Cluster::new(&client.env, client.options());
@@ -180,7 +256,7 @@ async fn sources(
 async fn fetch(
     client: &Client,
     cluster: &mut Cluster<SimEnv>,
-    spec: &scenario::Consumer,
+    spec: &Consumer,
     topic: &TopicFacts,
     positions: &BTreeMap<i32, i64>,
     session: &mut Session,

@@ -15,20 +15,100 @@ use protocol::{
     HeartbeatRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
     OffsetFetchRequest, Str,
 };
+use serde::{Deserialize, Serialize};
 use types::ErrorCode;
 use world::SimEnv;
 use world::seed::Draw;
 
-use super::Client;
+use super::start::Clients;
+use super::{Client, Workload};
 use crate::damage::Hidden;
-use crate::history::TopicFacts;
+use crate::history::{Needs, TopicFacts};
 use crate::oracles::group::Fate;
-use crate::scenario;
+use crate::scenario::Scenario;
+use crate::swarm::Size;
+
+/// A consumer group with the classic protocol.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Group {
+    /// The group id.
+    pub id: String,
+    /// The topic.
+    pub topic: usize,
+    /// The number of members.
+    pub members: u32,
+    /// Whether members are static.
+    pub fixed: bool,
+    /// Whether one more member has the instance id of the first, until the faults end.
+    #[serde(default)]
+    pub has_twin: bool,
+    /// The session timeout in ms.
+    pub session_ms: i32,
+    /// The rebalance timeout in ms.
+    pub rebalance_ms: i32,
+    /// The chance for each round, in millionths, that a member leaves and returns.
+    pub leave_ppm: u32,
+    /// The chance for each round, in millionths, that a member sends no heartbeats for longer than
+    /// its session timeout.
+    pub sleep_ppm: u32,
+}
+
+pub(super) const WORKLOAD: Workload = Workload {
+    draw,
+    start,
+    remove: |search| search.thin(|it| &mut it.groups),
+    reduce: |search| {
+        search.repeat(|it| {
+            it.groups
+                .iter_mut()
+                .for_each(|it| it.members = it.members.div_ceil(2))
+        })
+    },
+    topics: |it| it.groups.iter_mut().map(|it| &mut it.topic).collect(),
+};
+
+fn draw(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
+    let topics = scenario.topics.len();
+    if rng.chance(size.pick(200_000, 500_000)) {
+        scenario.groups = (0..1 + rng.index(size.pick(1, 2)))
+            .map(|index| group(rng, index, topics))
+            .collect();
+    }
+}
+
+fn group(rng: &mut ChaCha8Rng, index: usize, topics: usize) -> Group {
+    Group {
+        id: format!("group-{index}"),
+        topic: rng.index(topics),
+        members: 1 + rng.below(3) as u32,
+        fixed: rng.chance(300_000),
+        has_twin: rng.coin(),
+        session_ms: rng.magnitude(600, 3_000) as i32,
+        rebalance_ms: rng.magnitude(300, 3_000) as i32,
+        leave_ppm: rng.magnitude(1, 100_000) as u32,
+        sleep_ppm: rng.magnitude(1, 100_000) as u32,
+    }
+}
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for spec in &scenario.groups {
+        for number in 0..spec.members + u32::from(spec.fixed && spec.has_twin) {
+            let (spec, topic) = (spec.clone(), scenario.topics[spec.topic].name.clone());
+            let name = format!("{}-member-{number}", spec.id);
+            clients.history.await_recovery(&name);
+            let needs = Needs::GroupsAnd(topic.clone());
+            clients.add(name, needs, move |client, _| {
+                run(client, spec.clone(), number, topic.clone())
+            });
+        }
+    }
+}
 
 struct Member {
     client: Client,
     cluster: Cluster<SimEnv>,
-    spec: scenario::Group,
+    spec: Group,
     instance: Option<Str>,
     topic: TopicFacts,
     id: Str,
@@ -37,7 +117,7 @@ struct Member {
 }
 
 /// Takes part until the run ends.
-pub async fn run(client: Client, spec: scenario::Group, number: u32, topic: String) {
+pub async fn run(client: Client, spec: Group, number: u32, topic: String) {
     let topic = client.topic(&topic).await;
     let mut dice = client.dice();
     let mut member = Member {

@@ -9,16 +9,62 @@ use protocol::{
     ApiVersionsRequest, FetchRequest, ListGroupsRequest, Message, MetadataRequest, Reader, Request,
     decode_response_header, encode_request, response_header_version,
 };
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use world::seed::Draw;
 
-use super::Client;
+use super::start::Clients;
+use super::{Client, Workload};
 use crate::cluster::{PORT, host_of};
+use crate::history::Needs;
 use crate::oracles::wire::Wire;
-use crate::scenario;
+use crate::scenario::Scenario;
+use crate::swarm::Size;
+
+/// A client that sends invalid or odd requests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Hostile {
+    /// The number of requests.
+    pub operations: u32,
+    /// The longest pause between them, in ms.
+    pub pause_ms_max: u64,
+}
+
+pub(super) const WORKLOAD: Workload = Workload {
+    draw,
+    start,
+    remove: |search| search.thin(|it| &mut it.hostiles),
+    reduce: |search| {
+        search.repeat(|it| {
+            it.hostiles
+                .iter_mut()
+                .for_each(|it| it.operations = it.operations.div_ceil(2))
+        })
+    },
+    ..Workload::NOTHING
+};
+
+fn draw(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
+    if rng.chance(size.pick(80_000, 300_000)) {
+        scenario.hostiles.push(Hostile {
+            operations: 5 + rng.below(size.pick(8, 30)) as u32,
+            pause_ms_max: rng.magnitude(5, 300),
+        });
+    }
+}
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for (number, spec) in scenario.hostiles.iter().enumerate() {
+        let (name, spec) = (format!("hostile-{number}"), spec.clone());
+        clients.add(name, Needs::Everything, move |client, _| {
+            run(client, spec.clone())
+        });
+    }
+}
 
 /// Sends as many requests as `spec` says.
-pub async fn run(client: Client, spec: scenario::Hostile) {
+pub async fn run(client: Client, spec: Hostile) {
     let mut dice = client.dice();
     for _ in 0..spec.operations {
         if client.history.is_draining() {

@@ -31,6 +31,50 @@ use crate::cluster::{PORT, host_of};
 use crate::history::{History, TopicFacts};
 use crate::oracles::wire;
 use crate::scenario::Scenario;
+use crate::shrink::Search;
+use crate::swarm::Size;
+
+/// All kinds of clients, in the order in which they are drawn and get their machines. The shrinker
+/// removes the last first. Faults name a client by its position, so a new kind goes to the end.
+pub(crate) const WORKLOADS: &[Workload] = &[
+    produce::WORKLOAD,
+    consume::WORKLOAD,
+    group::WORKLOAD,
+    admin::WORKLOAD,
+    hostile::WORKLOAD,
+    explorer::WORKLOAD,
+    start::HELPERS,
+    team::WORKLOAD,
+    table::WORKLOAD,
+    operator::WORKLOAD,
+    pipeline::WORKLOAD,
+    queue::WORKLOAD,
+    tenants::WORKLOAD,
+];
+
+/// What the simulator must know of a kind of client. Its parameters are a field of [`Scenario`].
+pub(crate) struct Workload {
+    /// Adds it to some seeds. The swarm itself draws those that need a certain cluster, such as the operator.
+    pub draw: fn(&mut ChaCha8Rng, &mut Scenario, Size),
+    /// Gives each of its clients a machine.
+    pub start: fn(&mut start::Clients<'_>, &Scenario),
+    /// Tries a failing scenario without its clients.
+    pub remove: fn(&mut Search<'_>),
+    /// Tries a failing scenario in which they do less.
+    pub reduce: fn(&mut Search<'_>),
+    /// Its indexes into [`Scenario::topics`].
+    pub topics: fn(&mut Scenario) -> Vec<&mut usize>,
+}
+
+impl Workload {
+    const NOTHING: Workload = Workload {
+        draw: |_, _, _| {},
+        start: |_, _| {},
+        remove: |_| {},
+        reduce: |_| {},
+        topics: |_| Vec::new(),
+    };
+}
 
 /// A client.
 #[derive(Clone)]

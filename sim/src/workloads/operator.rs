@@ -12,24 +12,93 @@ use protocol::add_raft_voter_request::Listener;
 use protocol::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use protocol::{AddRaftVoterRequest, AlterReplicaLogDirsRequest, RemoveRaftVoterRequest};
+use serde::{Deserialize, Serialize};
 use types::{BrokerId, Uuid};
 use world::SimEnv;
 use world::seed::Draw;
 
-use super::Client;
+use super::start::Clients;
+use super::{Client, Workload};
 use crate::cluster::{CLUSTER, LOG_DIRS, host_of, quorum_listener};
-use crate::history::partition_of;
-use crate::scenario::{self, Operation};
+use crate::history::{Needs, partition_of};
+use crate::scenario::Scenario;
+use crate::shrink::Search;
 
-struct Operator {
+/// A client that changes the cluster under load.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Operator {
+    /// What it does, in random order, until the faults end.
+    pub operations: Vec<Operation>,
+    /// The longest pause between operations, in ms.
+    pub pause_ms_max: u64,
+}
+
+/// What an operator does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Operation {
+    /// Moves a partition to other brokers, or cancels a move.
+    Reassign,
+    /// Hands the leadership of a partition around quickly. Most epochs get no record.
+    PingPong,
+    /// Hands each partition of the clients' topics to its next replica.
+    RotateLeaders,
+    /// Does the same with an internal topic.
+    RotateCoordinators,
+    /// Drains a broker, or ends that.
+    Drain,
+    /// Removes a voter, or adds it again.
+    ChangeVoters,
+    /// Removes the voter with the shortest log, but never the first founder.
+    ShrinkQuorum,
+    /// Changes `min.insync.replicas` or a throttle.
+    ChangeSettings,
+    /// Moves a replica to the other log directory of its broker.
+    ChangeLogDir,
+    /// Deletes most committed records of a partition, so that followers fall behind the log start.
+    DeleteRecords,
+    /// Deletes a topic of its own and creates it again, when a broker has just registered.
+    RenewTopic,
+    /// Raises all feature levels. The controller must refuse while a node is old.
+    Upgrade,
+}
+
+pub(super) const WORKLOAD: Workload = Workload {
+    start,
+    remove: |search| search.remove(|it| &mut it.operator),
+    reduce,
+    ..Workload::NOTHING
+};
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    if let Some(spec) = scenario.operator.clone() {
+        clients.add("operator".to_owned(), Needs::Metadata, move |client, _| {
+            run(client, spec.clone())
+        });
+    }
+}
+
+fn reduce(search: &mut Search<'_>) {
+    let operator = search.scenario().operator.as_ref();
+    for index in (0..operator.map_or(0, |it| it.operations.len())).rev() {
+        search.attempt(|it| {
+            if let Some(operator) = it.operator.as_mut().filter(|it| it.operations.len() > 1) {
+                operator.operations.remove(index);
+            }
+        });
+    }
+}
+
+struct Process {
     client: Client,
     admin: Admin<SimEnv>,
     dice: ChaCha8Rng,
 }
 
 /// Operates until the faults end.
-pub async fn run(client: Client, spec: scenario::Operator) {
-    let mut operator = Operator {
+pub async fn run(client: Client, spec: Operator) {
+    let mut operator = Process {
         admin: Admin::new(&client.env, client.options()),
         dice: client.dice(),
         client: client.clone(),
@@ -65,7 +134,7 @@ pub async fn run(client: Client, spec: scenario::Operator) {
     client.history.finish(&client.name);
 }
 
-impl Operator {
+impl Process {
     /// Chooses a partition. Returns it with its replicas. If it moves, nodes may delete theirs.
     async fn choose(&mut self, moves: bool) -> Result<(Place, Vec<i32>)> {
         let topics = self.admin.list_topics().await?;
@@ -174,7 +243,7 @@ impl Operator {
     /// Two operators do not wait for each other.
     async fn change_voters_twice(&mut self) -> Result<()> {
         let client = self.client.clone();
-        let mut other = Operator {
+        let mut other = Process {
             admin: Admin::new(&client.env, client.options()),
             dice: client.env.entropy().stream("other", self.dice.word()),
             client: client.clone(),

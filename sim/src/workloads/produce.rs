@@ -5,37 +5,137 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{
-    Acks, Cluster, Outcome, Producer, ProducerOptions, ProducerRecord, TopicPartition as Place,
-};
+use client::{Acks, Cluster, Outcome, ProducerOptions, ProducerRecord, TopicPartition as Place};
 use env::entropy::ChaCha8Rng;
 use env::{Clock, Env};
 use futures_util::FutureExt;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::{InitProducerIdRequest, Str};
 use records::{BatchBuilder, Codec};
+use serde::{Deserialize, Serialize};
 use types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 use world::seed::Draw;
 
-use super::Client;
+use super::start::Clients;
+use super::{Client, Workload};
 use crate::damage::Hidden;
-use crate::history::{TopicFacts, partition_of};
+use crate::history::{Needs, TopicFacts, partition_of};
 use crate::oracles::producer::{LATE_START, after, may_refuse};
 use crate::payload::{self, Stamp};
-use crate::scenario::{self, Sending};
+use crate::scenario::Scenario;
+use crate::shrink::Search;
+use crate::swarm::Size;
+
+/// How records are sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Sending {
+    /// Our producer, idempotent, with `acks=all`.
+    Idempotent,
+    /// Our producer, not idempotent, with `acks=all`.
+    All,
+    /// Our producer, with `acks=1`.
+    Leader,
+    /// Our producer, with `acks=0`.
+    None,
+    /// A producer that sometimes sends acknowledged batches again.
+    Insistent,
+    /// A producer that sends each record once, in any version, and believes every refusal.
+    Once,
+    /// Our producer, idempotent. It is replaced by a new one after each burst of records.
+    Fleeting,
+}
+
+/// A producer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Producer {
+    /// The index in [`Scenario::topics`].
+    pub topic: usize,
+    /// How it sends records.
+    pub sending: Sending,
+    /// The number of the codec: none, gzip, snappy, lz4, zstd.
+    pub codec: i8,
+    /// Whether records have keys.
+    pub keyed: bool,
+    /// The number of records.
+    pub records: u32,
+    /// The size of the largest value.
+    pub value_bytes_max: u64,
+    /// The longest pause between records, in ms.
+    pub pause_ms_max: u64,
+    /// How long a batch waits for more records, in ms.
+    pub linger_ms: u64,
+    /// The number of requests at the same time.
+    pub in_flight: usize,
+}
+
+pub(super) const WORKLOAD: Workload = Workload {
+    draw,
+    start,
+    remove: |search| search.thin(|it| &mut it.producers),
+    reduce,
+    topics: |it| it.producers.iter_mut().map(|it| &mut it.topic).collect(),
+};
+
+fn draw(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
+    let topics = scenario.topics.len();
+    scenario.producers = (0..1 + rng.index(size.pick(2, 4)))
+        .map(|_| producer(rng, topics, size))
+        .collect();
+}
+
+fn producer(rng: &mut ChaCha8Rng, topics: usize, size: Size) -> Producer {
+    let sending = match rng.below(14) {
+        0..3 => Sending::Idempotent,
+        3..6 => Sending::Insistent,
+        6..8 => Sending::Fleeting,
+        8..10 => Sending::Once,
+        10 => Sending::All,
+        11 | 12 => Sending::Leader,
+        _ => Sending::None,
+    };
+    Producer {
+        topic: rng.index(topics),
+        sending,
+        codec: if rng.coin() { 0 } else { rng.below(5) as i8 },
+        keyed: rng.coin(),
+        records: rng.magnitude(20, size.pick(50, 200)) as u32,
+        value_bytes_max: rng.magnitude(16, 3_000),
+        pause_ms_max: rng.magnitude(10, 300),
+        linger_ms: rng.below(20),
+        in_flight: 1 + rng.index(5),
+    }
+}
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for (number, spec) in scenario.producers.iter().enumerate() {
+        let (spec, topic) = (spec.clone(), scenario.topics[spec.topic].name.clone());
+        let needs = Needs::Topic(topic.clone());
+        clients.add(format!("producer-{number}"), needs, move |client, _| {
+            run(client, spec.clone(), topic.clone())
+        });
+    }
+}
+
+fn reduce(search: &mut Search<'_>) {
+    for index in 0..search.scenario().producers.len() {
+        search.repeat(|it| it.producers[index].records = it.producers[index].records.div_ceil(2));
+    }
+}
 
 /// The number of records of a fleeting producer.
 const BURST: u32 = 5;
 
 /// Writes until all records are written or the run ends.
-pub async fn run(client: Client, spec: scenario::Producer, topic: String) {
+pub async fn run(client: Client, spec: Producer, topic: String) {
     let topic = client.topic(&topic).await;
     let mut dice = client.dice();
     match spec.sending {
         Sending::Insistent => insist(&client, &spec, &topic, dice).await,
         Sending::Once => send_once(&client, &spec, &topic, dice).await,
         Sending::Fleeting => {
-            let burst = scenario::Producer {
+            let burst = Producer {
                 records: BURST,
                 pause_ms_max: spec.linger_ms,
                 linger_ms: 0,
@@ -54,7 +154,7 @@ pub async fn run(client: Client, spec: scenario::Producer, topic: String) {
     client.history.finish(&client.name);
 }
 
-fn codec(spec: &scenario::Producer) -> Codec {
+fn codec(spec: &Producer) -> Codec {
     [
         Codec::None,
         Codec::Gzip,
@@ -65,12 +165,7 @@ fn codec(spec: &scenario::Producer) -> Codec {
 }
 
 /// Uses the producer of the client library.
-async fn produce(
-    client: &Client,
-    spec: &scenario::Producer,
-    topic: &TopicFacts,
-    dice: &mut ChaCha8Rng,
-) {
+async fn produce(client: &Client, spec: &Producer, topic: &TopicFacts, dice: &mut ChaCha8Rng) {
     let acks = match spec.sending {
         Sending::Leader => Acks::Leader,
         Sending::None => Acks::None,
@@ -88,7 +183,8 @@ async fn produce(
         allow_auto_create: false,
         ..ProducerOptions::default()
     };
-    let producer = Producer::new(&client.env, client.options(), options).expect("valid options");
+    let producer =
+        client::Producer::new(&client.env, client.options(), options).expect("valid options");
     let writer = client
         .history
         .lock()
@@ -178,12 +274,7 @@ fn settle(
 }
 
 /// Sends each batch once, without a producer id. So an error that means "not written" must be true.
-async fn send_once(
-    client: &Client,
-    spec: &scenario::Producer,
-    topic: &TopicFacts,
-    mut dice: ChaCha8Rng,
-) {
+async fn send_once(client: &Client, spec: &Producer, topic: &TopicFacts, mut dice: ChaCha8Rng) {
     let (history, mut cluster) = (&client.history, Cluster::new(&client.env, client.options()));
     let writer = history.lock().ledger.new_writer(topic.id, false);
     for _ in (0..spec.records).take_while(|_| !history.is_draining()) {
@@ -238,12 +329,7 @@ struct Sent {
 
 /// Sends requests without the client library, to one partition. Sends each batch until it is
 /// acknowledged, and sometimes sends one of the last five again.
-async fn insist(
-    client: &Client,
-    spec: &scenario::Producer,
-    topic: &TopicFacts,
-    mut dice: ChaCha8Rng,
-) {
+async fn insist(client: &Client, spec: &Producer, topic: &TopicFacts, mut dice: ChaCha8Rng) {
     let mut cluster = Cluster::new(&client.env, client.options());
     let partition = dice.below(topic.partitions as u64) as i32;
     let place = Place::new(topic.name.as_str(), partition);

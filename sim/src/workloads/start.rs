@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use world::{NodeId, SimEnv, World};
 
-use super::{
-    Client, admin, audit, consume, group, health, hostile, operator, produce, table, team,
-};
+use super::{Client, WORKLOADS, Workload, admin, audit, health};
 use crate::cluster::has_full_disk;
 use crate::history::{History, Needs};
 use crate::scenario::Scenario;
@@ -16,9 +14,9 @@ const PATIENCE_MS: u64 = 3_000;
 /// The same for the client that reads everything back.
 const AUDIT_PATIENCE_MS: u64 = 5_000;
 
-struct Clients<'a> {
+pub(crate) struct Clients<'a> {
     world: &'a mut World,
-    history: &'a History,
+    pub history: &'a History,
     scenario: Arc<Scenario>,
     patience_ms: u64,
     nodes: Vec<NodeId>,
@@ -41,7 +39,7 @@ impl<'a> Clients<'a> {
     }
 
     /// Adds a client. Each of its processes runs `body`, with the number of earlier processes.
-    fn add<F>(
+    pub fn add<F>(
         &mut self,
         name: String,
         needs: Needs,
@@ -88,50 +86,23 @@ pub fn add_auditor(world: &mut World, scenario: &Scenario, history: &History) ->
 /// Adds all other clients. Faults name them by their place in the result.
 pub fn add_clients(world: &mut World, scenario: &Scenario, history: &History) -> Vec<NodeId> {
     let mut clients = Clients::new(world, scenario, history, PATIENCE_MS);
-    let name_of = |index: usize| scenario.topics[index].name.clone();
-    for (number, spec) in scenario.producers.iter().enumerate() {
-        let (spec, topic) = (spec.clone(), name_of(spec.topic));
-        let needs = Needs::Topic(topic.clone());
-        clients.add(format!("producer-{number}"), needs, move |client, _| {
-            produce::run(client, spec.clone(), topic.clone())
-        });
+    for workload in WORKLOADS {
+        (workload.start)(&mut clients, scenario);
     }
-    for (number, spec) in scenario.consumers.iter().enumerate() {
-        let (spec, topic) = (spec.clone(), name_of(spec.topic));
-        let needs = Needs::Topic(topic.clone());
-        clients.add(format!("consumer-{number}"), needs, move |client, _| {
-            consume::run(client, spec.clone(), topic.clone())
-        });
-    }
-    for spec in &scenario.groups {
-        for number in 0..spec.members + u32::from(spec.fixed && spec.has_twin) {
-            let (spec, topic) = (spec.clone(), name_of(spec.topic));
-            let name = format!("{}-member-{number}", spec.id);
-            history.await_recovery(&name);
-            let needs = Needs::GroupsAnd(topic.clone());
-            clients.add(name, needs, move |client, _| {
-                group::run(client, spec.clone(), number, topic.clone())
-            });
-        }
-    }
-    for (number, spec) in scenario.admins.iter().enumerate() {
-        let (name, spec) = (format!("admin-{number}"), spec.clone());
-        clients.add(name, Needs::Everything, move |client, process| {
-            admin::run(client, spec.clone(), process)
-        });
-    }
-    for (number, spec) in scenario.hostiles.iter().enumerate() {
-        let (name, spec) = (format!("hostile-{number}"), spec.clone());
-        clients.add(name, Needs::Everything, move |client, _| {
-            hostile::run(client, spec.clone())
-        });
-    }
-    for (number, spec) in scenario.explorers.iter().enumerate() {
-        let (name, spec) = (format!("explorer-{number}"), spec.clone());
-        clients.add(name, Needs::Everything, move |client, _| {
-            super::explorer::run(client, spec.clone())
-        });
-    }
+    history.await_recovery("health");
+    clients.add("health".to_owned(), Needs::Metadata, |client, _| {
+        health::run(client)
+    });
+    clients.nodes
+}
+
+/// The clients that create the topics, and free a disk that stays full.
+pub(super) const HELPERS: Workload = Workload {
+    start: add_helpers,
+    ..Workload::NOTHING
+};
+
+fn add_helpers(clients: &mut Clients<'_>, scenario: &Scenario) {
     if has_full_disk(scenario) {
         clients.add("janitor".to_owned(), Needs::Everything, |client, _| {
             admin::clean_up(client)
@@ -141,54 +112,4 @@ pub fn add_clients(world: &mut World, scenario: &Scenario, history: &History) ->
     clients.add("preparer".to_owned(), Needs::Metadata, move |client, _| {
         admin::prepare(client, topics.clone())
     });
-    for spec in &scenario.teams {
-        for number in 0..spec.members {
-            let (spec, topic) = (spec.clone(), name_of(spec.topic));
-            let name = format!("{}-member-{number}", spec.id);
-            let needs = Needs::GroupsAnd(topic.clone());
-            history.await_recovery(&name);
-            clients.add(name, needs, move |client, process| {
-                team::run(client, spec.clone(), number, topic.clone(), process)
-            });
-        }
-    }
-    for (number, spec) in scenario.tables.iter().enumerate() {
-        let spec = spec.clone();
-        clients.add(
-            format!("table-{number}"),
-            Needs::Everything,
-            move |client, process| table::run(client, spec.clone(), process),
-        );
-    }
-    if let Some(spec) = scenario.operator.clone() {
-        clients.add("operator".to_owned(), Needs::Metadata, move |client, _| {
-            operator::run(client, spec.clone())
-        });
-    }
-    for (name, role) in scenario.pipeline.iter().flat_map(|it| it.clients()) {
-        clients.add(name, Needs::Everything, move |client, _| async move {
-            super::pipeline::run(&client, role).await;
-            client.history.finish(&client.name);
-        });
-    }
-    for (name, role) in scenario.queue.iter().flat_map(|it| it.clients()) {
-        clients.add(name, Needs::Everything, move |client, _| async move {
-            super::queue::run(&client, role).await;
-            client.history.finish(&client.name);
-        });
-    }
-    for name in scenario
-        .tenants
-        .iter()
-        .flat_map(|_| super::tenants::CLIENTS)
-    {
-        clients.add(name.to_owned(), Needs::Everything, |client, _| {
-            super::tenants::run(client)
-        });
-    }
-    history.await_recovery("health");
-    clients.add("health".to_owned(), Needs::Metadata, |client, _| {
-        health::run(client)
-    });
-    clients.nodes
 }

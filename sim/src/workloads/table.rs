@@ -17,16 +17,139 @@ use env::entropy::ChaCha8Rng;
 use env::{Clock, Either, Env, race};
 use protocol::Str;
 use records::Codec;
+use serde::{Deserialize, Serialize};
 use types::{ErrorCode, Offset, TimestampMs};
 use world::SimEnv;
 use world::seed::Draw;
 
-use super::Client;
 use super::compacted::{make_keyless_topic, read_batches};
+use super::start::Clients;
+use super::{Client, Workload};
 use crate::damage::Hidden;
 use crate::faults::Fault;
+use crate::faults::kinds::StallDisk;
+use crate::history::Needs;
 use crate::oracles::table::{Rows, Terms, Update, YEAR_MS, superfluous};
-use crate::scenario;
+use crate::scenario::Scenario;
+use crate::swarm::{Size, text};
+
+/// A table in its own compacted topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Table {
+    /// The topic.
+    pub topic: String,
+    /// The settings of the topic. The cleanup policy is `compact` unless it is given.
+    pub configs: std::collections::BTreeMap<String, String>,
+    /// The number of updates.
+    pub updates: u64,
+    /// The number of keys of each process.
+    pub keys: u64,
+    /// The size of the largest value.
+    pub value_bytes_max: u64,
+    /// The longest pause between groups of updates, in ms.
+    pub pause_ms_max: u64,
+}
+
+pub(super) const WORKLOAD: Workload = Workload {
+    draw,
+    start,
+    remove: |search| search.thin(|it| &mut it.tables),
+    reduce: |search| {
+        search.repeat(|it| {
+            it.tables
+                .iter_mut()
+                .for_each(|it| it.updates = it.updates.div_ceil(2))
+        })
+    },
+    ..Workload::NOTHING
+};
+
+fn draw(rng: &mut ChaCha8Rng, scenario: &mut Scenario, _size: Size) {
+    // The checks of a table do not know of borrowed disks.
+    let has_other_disk =
+        scenario.plans(|fault| matches!(fault, Fault::EmptyDisk(_) | Fault::ForeignDisk(_)));
+    if rng.chance(if scenario.cluster.nodes.len() == 1 {
+        250_000
+    } else {
+        80_000
+    }) && !has_other_disk
+    {
+        add_table(rng, scenario);
+    }
+}
+
+/// Adds a table in a compacted topic, and makes the brokers compact all the time.
+pub(crate) fn add_table(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let configs = &mut scenario.cluster.configs;
+    let mut set = |key: &str, value: u64| configs.insert(key.to_owned(), text(value));
+    set("log.cleaner.backoff.ms", rng.magnitude(100, 1_000));
+    set("log.cleaner.threads", 1 + rng.below(2));
+    set("log.cleaner.io.buffer.size", rng.magnitude(8_192, 524_288));
+    if rng.chance(300_000) {
+        // So little memory that a pass ends early.
+        set("log.cleaner.dedupe.buffer.size", rng.below(60_000));
+    }
+    scenario.cluster.segment_bytes_max = rng.magnitude(1_500, 10_000) as u32;
+    let retention_ms = match rng.chance(300_000) {
+        true => YEAR_MS,
+        false => rng.magnitude(10, 3_000) - 10,
+    };
+    if scenario.cluster.replicas() > 1 {
+        // Segments fill up that are not committed.
+        for _ in 0..2 {
+            scenario.faults.push(crate::swarm::faults::at_an_append(
+                rng,
+                StallDisk { ms: 1_500 }.into(),
+            ));
+        }
+    }
+    let ratio = ["0.0", "0.2", "0.5"][rng.index(3)];
+    let mut configs = vec![
+        ("min.cleanable.dirty.ratio", text(ratio)),
+        ("delete.retention.ms", text(retention_ms)),
+        ("index.interval.bytes", text(rng.magnitude(1, 8_192) - 1)),
+    ];
+    match rng.below(8) {
+        0 | 1 => configs.extend([
+            ("cleanup.policy", text("compact,delete")),
+            ("retention.ms", text(-1)),
+            ("retention.bytes", text(rng.magnitude(3_000, 50_000))),
+        ]),
+        2 => configs.push((
+            "min.compaction.lag.ms",
+            text(if rng.coin() { YEAR_MS } else { 500 }),
+        )),
+        // Only the age of the records starts a pass.
+        3 => configs.extend([
+            ("min.cleanable.dirty.ratio", text("1.0")),
+            ("max.compaction.lag.ms", text(1_000)),
+        ]),
+        _ => {}
+    }
+    scenario.tables.push(Table {
+        topic: "table".to_owned(),
+        configs: configs
+            .into_iter()
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect(),
+        updates: rng.magnitude(60, 300),
+        keys: rng.magnitude(2, 60),
+        value_bytes_max: rng.magnitude(100, 1_000),
+        pause_ms_max: rng.magnitude(100, 1_000),
+    });
+}
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for (number, spec) in scenario.tables.iter().enumerate() {
+        let spec = spec.clone();
+        clients.add(
+            format!("table-{number}"),
+            Needs::Everything,
+            move |client, process| run(client, spec.clone(), process),
+        );
+    }
+}
 
 /// How long an update waits before the client reads the topic meanwhile.
 const SLOW_COMMIT_MS: u64 = 400;
@@ -40,12 +163,12 @@ type Found = (Offset, Update);
 
 struct Keeper<'a> {
     client: &'a Client,
-    spec: &'a scenario::Table,
+    spec: &'a Table,
     place: Place,
 }
 
 /// Writes and reads until all updates are written or the faults end. Then waits for compaction.
-pub async fn run(client: Client, spec: scenario::Table, process: u64) {
+pub async fn run(client: Client, spec: Table, process: u64) {
     let (keeper, mut dice) = (Keeper::new(&client, &spec), client.dice());
     keeper.create().await;
     let keyless = match dice.chance(300_000) {
@@ -88,7 +211,7 @@ pub async fn run(client: Client, spec: scenario::Table, process: u64) {
 }
 
 /// Reads the table after the last restart.
-pub async fn audit(client: &Client, spec: &scenario::Table) {
+pub async fn audit(client: &Client, spec: &Table) {
     let keeper = Keeper::new(client, spec);
     while keeper.inspect().await.is_none() {
         if keeper.is_harmed() {
@@ -100,7 +223,7 @@ pub async fn audit(client: &Client, spec: &scenario::Table) {
 }
 
 impl<'a> Keeper<'a> {
-    fn new(client: &'a Client, spec: &'a scenario::Table) -> Self {
+    fn new(client: &'a Client, spec: &'a Table) -> Self {
         Keeper {
             client,
             spec,
@@ -243,7 +366,7 @@ impl<'a> Keeper<'a> {
     async fn await_compaction(&self, dice: &mut ChaCha8Rng) {
         let (scenario, history) = (&self.client.scenario, &self.client.history);
         let clocks_agree =
-            !scenario.world.clocks && !scenario.plans(|it| matches!(it, Fault::WallJump { .. }));
+            !scenario.world.clocks && !scenario.plans(|it| matches!(it, Fault::WallJump(_)));
         let lag_ms = self.setting("min.compaction.lag.ms");
         let is_due = (lag_ms == 0 || (lag_ms < YEAR_MS && clocks_agree))
             && !crate::cluster::has_full_disk(scenario);
@@ -397,7 +520,7 @@ impl<'a> Keeper<'a> {
             || self
                 .client
                 .scenario
-                .plans(|it| matches!(it, Fault::WallJump { .. }));
+                .plans(|it| matches!(it, Fault::WallJump(_)));
         let inner = &mut *self.client.history.lock();
         let Some((log_start, committed)) = inner
             .registers

@@ -7,20 +7,114 @@ use std::time::Duration;
 use client::{Assignor, ConsumerOptions, Error, GroupConsumer, GroupOptions, Polled, Reset};
 use env::entropy::ChaCha8Rng;
 use protocol::Str;
+use serde::{Deserialize, Serialize};
 use types::TopicPartition;
 use world::SimEnv;
 use world::seed::Draw;
 
-use super::Client;
-use crate::history::{TopicFacts, partition_of};
-use crate::scenario;
+use super::start::Clients;
+use super::{Client, Workload};
+use crate::history::{Needs, TopicFacts, partition_of};
+use crate::scenario::Scenario;
+use crate::swarm::Size;
+use crate::swarm::cluster::SELECTOR;
+
+/// A group whose members use our own consumer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Team {
+    /// The group id.
+    pub id: String,
+    /// The topic.
+    pub topic: usize,
+    /// The number of members.
+    pub members: u32,
+    /// Whether members are static.
+    pub fixed: bool,
+    /// Whether members keep their partitions during a rebalance.
+    pub cooperative: bool,
+    /// The rack of the members.
+    pub rack: Option<String>,
+    /// The session timeout in ms.
+    pub session_ms: u64,
+    /// The rebalance timeout in ms.
+    pub rebalance_ms: u64,
+    /// How often offsets are committed, in ms.
+    pub commit_ms: u64,
+    /// The highest number of records in a poll.
+    pub poll_records_max: usize,
+    /// The chance for each poll, in millionths, that a member leaves and returns.
+    pub leave_ppm: u32,
+    /// The chance for each poll, in millionths, that a member stops polling for longer than its
+    /// session timeout.
+    pub sleep_ppm: u32,
+}
+
+pub(super) const WORKLOAD: Workload = Workload {
+    draw,
+    start,
+    remove: |search| search.thin(|it| &mut it.teams),
+    reduce: |search| {
+        search.repeat(|it| {
+            it.teams
+                .iter_mut()
+                .for_each(|it| it.members = it.members.div_ceil(2))
+        })
+    },
+    topics: |it| it.teams.iter_mut().map(|it| &mut it.topic).collect(),
+};
+
+fn draw(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
+    let reads_by_rack = scenario.cluster.configs.contains_key(SELECTOR)
+        && scenario.cluster.nodes[0].rack != scenario.cluster.nodes[1].rack;
+    if rng.chance(if reads_by_rack {
+        300_000
+    } else {
+        size.pick(80_000, 300_000)
+    }) {
+        scenario.teams.push(team(rng, scenario));
+    }
+}
+
+fn team(rng: &mut ChaCha8Rng, scenario: &Scenario) -> Team {
+    Team {
+        id: "team".to_owned(),
+        topic: rng.index(scenario.topics.len()),
+        members: 1 + rng.below(3) as u32,
+        fixed: rng.chance(300_000),
+        rack: scenario.cluster.nodes[rng.index(scenario.cluster.nodes.len())]
+            .rack
+            .clone(),
+        cooperative: rng.coin(),
+        session_ms: rng.magnitude(400, 3_000),
+        rebalance_ms: rng.magnitude(400, 3_000),
+        commit_ms: rng.magnitude(100, 1_000),
+        poll_records_max: rng.magnitude(1, 100) as usize,
+        leave_ppm: rng.magnitude(1, 30_000) as u32,
+        sleep_ppm: rng.magnitude(1, 10_000) as u32,
+    }
+}
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for spec in &scenario.teams {
+        for number in 0..spec.members {
+            let (spec, topic) = (spec.clone(), scenario.topics[spec.topic].name.clone());
+            let name = format!("{}-member-{number}", spec.id);
+            let needs = Needs::GroupsAnd(topic.clone());
+            clients.history.await_recovery(&name);
+            clients.add(name, needs, move |client, process| {
+                run(client, spec.clone(), number, topic.clone(), process)
+            });
+        }
+    }
+}
 
 /// Without faults, a member leaves for good after this many empty polls.
 const QUIET: u32 = 3;
 
 struct Member {
     client: Client,
-    spec: scenario::Team,
+    spec: Team,
     topic: TopicFacts,
     /// A unique name. A restarted member gets a new one.
     name: String,
@@ -29,7 +123,7 @@ struct Member {
 }
 
 /// Takes part until everything is read.
-pub async fn run(client: Client, spec: scenario::Team, number: u32, topic: String, process: u64) {
+pub async fn run(client: Client, spec: Team, number: u32, topic: String, process: u64) {
     let topic = client.topic(&topic).await;
     let mut dice = client.dice();
     let mut quiet = 0;

@@ -6,6 +6,9 @@ use world::seed::{ChaCha8Rng, Draw};
 use super::Story;
 use super::steps::{ambush, calm_down, is_plain, node, operate, plan, set, set_replicas};
 use crate::faults::ambush::{Ambush, Cue, Victim};
+use crate::faults::kinds::{
+    CleanRestart, CutLink, IoErrors, Kill, KillClient, Partition, PowerLoss, StallDisk, WallJump,
+};
 use crate::faults::{Direction, Fault, Target};
 use crate::scenario::{Operation, Role, Scenario, Team};
 use crate::swarm::pipeline::{self, Focus, make_room};
@@ -134,11 +137,12 @@ fn restart_at_a_marker(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         Cue::Request(ApiKey::WRITE_TXN_MARKERS.0),
     );
     let down_ms = rng.between(1_500, 2_500);
-    let kill = ambush(cue, Victim::Actor, Fault::Kill { down_ms });
-    let restart = Fault::CleanRestart {
+    let kill = ambush(cue, Victim::Actor, Kill { down_ms }.into());
+    let restart = CleanRestart {
         down_ms: 10,
         patience_ms: rng.between(100, 500) as i64,
-    };
+    }
+    .into();
     let restart = Ambush {
         delay_ms: rng.between(20, 200),
         ..ambush(cue, Victim::Receiver, restart)
@@ -161,14 +165,14 @@ fn disturb_loads(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let minutes = scenario.cluster.number(RETENTION).expect("it suits") as u64;
     let by_ms = (minutes * rng.between(50_000, 90_000)) as i64;
     let mut at_ms = rng.between(1_000, 2_000);
-    plan(scenario, at_ms, Target::All, Fault::WallJump { by_ms });
+    plan(scenario, at_ms, Target::All, WallJump { by_ms }.into());
     at_ms += rng.between(500, 1_500);
     while at_ms < scenario.storm_ms {
         let down_ms = rng.magnitude(1, 300);
-        plan(scenario, at_ms, Target::All, Fault::Kill { down_ms });
+        plan(scenario, at_ms, Target::All, Kill { down_ms }.into());
         if rng.coin() {
             let (reads, writes) = (1 + rng.below(3) as u32, 0);
-            let fault = Fault::IoErrors { reads, writes };
+            let fault = IoErrors { reads, writes }.into();
             plan(
                 scenario,
                 at_ms,
@@ -203,13 +207,14 @@ fn delay_joins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         sleep_ppm: rng.between(35_000, 50_000) as u32,
     }];
     for _ in 0..50 {
-        let fault = Fault::Partition {
+        let fault = Partition {
             // The client that makes the topics comes first.
             client: 1 + rng.below(members) as usize,
             ms: rng.between(session_ms / 4, session_ms * 3 / 4),
             to_broker: rng.coin(),
             from_broker: true,
-        };
+        }
+        .into();
         plan(scenario, rng.below(scenario.storm_ms), Target::All, fault);
     }
 }
@@ -241,10 +246,10 @@ fn stall_a_queue(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             scenario,
             at_ms,
             Target::All,
-            at(Cue::Append, skip, 0, Fault::StallDisk { ms }),
+            at(Cue::Append, skip, 0, StallDisk { ms }.into()),
         );
         if rng.chance(power_loss_ppm) {
-            let fault = Fault::PowerLoss { down_ms: 10 };
+            let fault = PowerLoss { down_ms: 10 }.into();
             plan(
                 scenario,
                 at_ms,
@@ -290,14 +295,15 @@ fn hide_a_term(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     // The workers follow two other clients.
     for client in [2, 3] {
         let down_ms = 20;
-        let kill = Fault::KillClient { client, down_ms };
+        let kill = KillClient { client, down_ms }.into();
         plan(scenario, at_ms + 290, Target::All, kill);
-        let cut = Fault::Partition {
+        let cut = Partition {
             client,
             ms,
             to_broker: true,
             from_broker: true,
-        };
+        }
+        .into();
         plan(scenario, at_ms + 300, broker.clone(), cut);
     }
 }
@@ -372,11 +378,12 @@ fn add_simple_queue<'a>(
 
 /// The broker receives nothing from the controller.
 fn miss_metadata(ms: u64) -> Fault {
-    Fault::CutLink {
+    CutLink {
         ms,
         direction: Direction::In,
         peer: 0,
     }
+    .into()
 }
 
 fn hold(cue: Cue, skip: u64, hold_ms: u64) -> Fault {

@@ -7,7 +7,11 @@ use super::Story;
 use super::steps::{calm_down, is_plain, plan, set_replicas, set_roles};
 use crate::cluster::has_full_disk;
 use crate::faults::ambush::{Cue, FileKind};
-use crate::faults::{AfterSync, Direction, Fault, Planned, Target};
+use crate::faults::kinds::{
+    AfterSync, CleanRestart, DamagedEnd, DamagedEpoch, DamagedFile, DamagedReplay, DiskFullForGood,
+    FailSync, Isolate, Kill, LostNames, LostSectors, NoSpaceIn, PowerLoss, SlowDisk,
+};
+use crate::faults::{Direction, Fault, Planned, Target};
 use crate::scenario::{Consumer, Ending, Operation, Operator, Producer, Role, Scenario, Sending};
 use crate::swarm::storage::{ambush, stall_an_append};
 use crate::swarm::text;
@@ -149,18 +153,20 @@ fn damage_one_kind(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     for at_ms in times {
         let down_ms = rng.magnitude(1, 100);
         let fault = match [names::STATE, ".checkpoint", ".snapshot"].get(kind) {
-            Some(ending) => Fault::DamagedFile {
+            Some(ending) => DamagedFile {
                 ending: text(ending),
                 unreadable: rng.chance(if kind == 2 { 700_000 } else { 100_000 }),
                 down_ms,
-            },
-            None => Fault::DamagedEnd {
+            }
+            .into(),
+            None => DamagedEnd {
                 power: false,
                 unreadable: kind == 3,
                 down_ms,
                 log: rng.index(64),
                 back: rng.magnitude(1, 200) - 1,
-            },
+            }
+            .into(),
         };
         plan(scenario, at_ms, Target::All, fault);
     }
@@ -182,16 +188,16 @@ fn confuse_twins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         0 => {
             // Nothing proves records that were never synced.
             scenario.topics[0].synced = false;
-            (Fault::LostSectors { down_ms }, Fault::MisplacedStart)
+            (LostSectors { down_ms }.into(), Fault::MisplacedStart)
         }
         1 => {
             let (mut topic, mut producer) = (scenario.topics[0].clone(), producer.clone());
             (topic.name, producer.topic) = (text("load-1"), 1);
             scenario.topics.push(topic);
             scenario.producers.push(producer);
-            (Fault::Kill { down_ms }, Fault::MisplacedState)
+            (Kill { down_ms }.into(), Fault::MisplacedState)
         }
-        _ => (Fault::PowerLoss { down_ms }, Fault::MisplacedStart),
+        _ => (PowerLoss { down_ms }.into(), Fault::MisplacedStart),
     };
     plan(scenario, at_ms, Target::All, crash);
     plan(scenario, at_ms + 1, Target::All, fault);
@@ -205,14 +211,15 @@ fn stop_then_crash(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let mut at_ms = rng.between(1_000, 2_000);
     while at_ms < scenario.storm_ms {
         let (down_ms, patience_ms) = (rng.magnitude(1, 30), 1_000);
-        let stop = Fault::CleanRestart {
+        let stop = CleanRestart {
             down_ms,
             patience_ms,
-        };
+        }
+        .into();
         plan(scenario, at_ms, Target::All, stop);
         let crash = match rng.coin() {
-            true => Fault::Kill { down_ms },
-            false => Fault::PowerLoss { down_ms },
+            true => Kill { down_ms }.into(),
+            false => PowerLoss { down_ms }.into(),
         };
         let cue = (Cue::Append, rng.between(2, 10) as u32);
         scenario.faults.push(ambush(at_ms + 50, cue, 0, crash));
@@ -232,7 +239,7 @@ fn overflow_the_journal(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     for _ in 0..rng.between(2, 5) {
         let after = [AfterSync::Dropped, AfterSync::Kept][rng.index(2)];
         let (at_ms, cue) = (rng.below(2_500), (Cue::Sync(FileKind::Segment), 1));
-        (scenario.faults).push(ambush(at_ms, cue, 0, Fault::FailSync { after }));
+        (scenario.faults).push(ambush(at_ms, cue, 0, FailSync { after }.into()));
     }
 }
 
@@ -262,8 +269,8 @@ fn return_replicas(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         let (at_ms, delay_ms) = (rng.between(1_000, 3_000), rng.magnitude(1, 10) - 1);
         let down_ms = rng.magnitude(1, 100);
         let crash = match rng.coin() {
-            true => Fault::Kill { down_ms },
-            false => Fault::PowerLoss { down_ms },
+            true => Kill { down_ms }.into(),
+            false => PowerLoss { down_ms }.into(),
         };
         (scenario.faults).push(ambush(at_ms, (Cue::EmptyLog, 0), delay_ms, crash));
     }
@@ -280,17 +287,18 @@ fn tear_truncations(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         scenario.cluster.segment_bytes_max,
         scenario.world.quick_disk,
     ) = (200_000, true);
-    let fault = Fault::Isolate {
+    let fault = Isolate {
         ms,
         direction: Direction::Both,
         from_clients: false,
-    };
+    }
+    .into();
     let (at_ms, on) = (rng.between(300, 800), Target::Leader(1));
     scenario.faults.push(Planned { at_ms, on, fault });
     let down_ms = rng.magnitude(1, 100);
     let crash = match rng.below(4) {
-        0 => Fault::PowerLoss { down_ms },
-        _ => Fault::LostNames { down_ms },
+        0 => PowerLoss { down_ms }.into(),
+        _ => LostNames { down_ms }.into(),
     };
     let skip = u32::from(scenario.cluster.journal_bytes > 0 && rng.coin());
     let at_a_sync = ambush(0, (Cue::Sync(FileKind::Segment), skip), 0, crash).fault;
@@ -329,18 +337,20 @@ fn read_slowly(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         scenario,
         rng.between(500, 800),
         brokers,
-        Fault::Kill { down_ms },
+        Kill { down_ms }.into(),
     );
-    let cut = Fault::Isolate {
+    let cut = Isolate {
         ms,
         direction: Direction::Both,
         from_clients: false,
-    };
+    }
+    .into();
     plan(scenario, at_ms, Target::Leader(1), cut);
-    let slow = Fault::SlowDisk {
+    let slow = SlowDisk {
         factor: rng.magnitude(10_000, 1_000_000),
         ms: 300,
-    };
+    }
+    .into();
     plan(scenario, at_ms + ms - 300, Target::Nodes(vec![2, 3]), slow);
 }
 
@@ -353,14 +363,15 @@ fn damage_what_recovery_reads(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let fault = if rng.chance(250_000) {
         read_again_after_a_start(rng, scenario);
         scenario.topics[0].synced = false;
-        Fault::DamagedEpoch { down_ms }
+        DamagedEpoch { down_ms }.into()
     } else {
         forget_slow_producers(rng, scenario);
         let unreadable = rng.chance(700_000);
-        Fault::DamagedReplay {
+        DamagedReplay {
             unreadable,
             down_ms,
         }
+        .into()
     };
     plan(scenario, at_ms, Target::All, fault);
 }
@@ -409,7 +420,7 @@ fn fill_twice(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             scenario,
             at_ms,
             Target::All,
-            Fault::DiskFullForGood { bytes_left },
+            DiskFullForGood { bytes_left }.into(),
         );
     }
 }
@@ -429,6 +440,6 @@ fn take_back_segments(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     scenario.producers = vec![producer; 8];
     for _ in 0..3 {
         let topic = text("load");
-        stall_an_append(rng, scenario, Fault::NoSpaceIn { topic });
+        stall_an_append(rng, scenario, NoSpaceIn { topic }.into());
     }
 }

@@ -5,12 +5,14 @@ use world::seed::{ChaCha8Rng, Draw};
 
 use super::Story;
 use super::steps::{ambush, calm_down, is_plain, node, plan, set, set_replicas, set_roles, stop};
+use crate::faults::Fault;
 use crate::faults::ambush::{Ambush, Cue, FileKind, Victim};
-use crate::faults::{AfterSync, Fault};
+use crate::faults::kinds::{AfterSync, FailSync, Kill, RollingRestart, StallDisk};
 use crate::scenario::{
     Admin, Consumer, Ending, Operation, Operator, Producer, Role, Scenario, Sending,
 };
-use crate::swarm::{clients, tenants, text};
+use crate::swarm::{tenants, text};
+use crate::workloads::table::add_table;
 
 pub(super) const STORIES: &[Story] = &[
     Story {
@@ -88,9 +90,9 @@ fn compact_and_delete(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     for _ in 0..12 {
         let at_ms = rng.below(scenario.storm_ms);
         let fault = match rng.below(3) {
-            0 => Fault::Kill { down_ms: 1 },
+            0 => Kill { down_ms: 1 }.into(),
             // A new log start waits for the disk, and the pass may be faster.
-            _ => Fault::StallDisk { ms: 100 },
+            _ => StallDisk { ms: 100 }.into(),
         };
         let skip = rng.below(4) as u32;
         let ambush = ambush(Cue::Rename, Victim::Actor, fault);
@@ -114,7 +116,7 @@ fn shrink_segments(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         pipeline.table_retention_ms.get_or_insert(500);
     }
     let (at_ms, down_ms) = (rng.below(scenario.storm_ms), rng.magnitude(1, 300));
-    plan(scenario, at_ms, node(1), Fault::Kill { down_ms });
+    plan(scenario, at_ms, node(1), Kill { down_ms }.into());
 }
 
 /// When the replica has caught up, it crashes or becomes the leader.
@@ -124,7 +126,7 @@ fn keep_a_replica_away(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         only_a_table(rng, scenario);
         // The last batch of each producer stays, so only several batches of one leave a gap.
         scenario.tables[0].value_bytes_max = 900;
-        let kill = Fault::Kill { down_ms: 1 };
+        let kill = Kill { down_ms: 1 }.into();
         let joins = Cue::Request(ApiKey::ALTER_PARTITION.0);
         ambush(joins, Victim::Laggards, kill)
     } else {
@@ -225,7 +227,7 @@ fn renew_at_starts(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             scenario,
             at_ms,
             node(2),
-            Fault::RollingRestart { down_ms: 1 },
+            RollingRestart { down_ms: 1 }.into(),
         );
     }
     scenario.storm_ms = at_ms + 1_000;
@@ -243,13 +245,13 @@ fn fail_a_directory(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }];
     let (at_ms, after) = (rng.between(300, 1_200), AfterSync::Dirty);
     let probe = Cue::Sync(FileKind::Probe);
-    let error = Fault::Ambush(ambush(probe, Victim::Actor, Fault::FailSync { after }));
+    let error = Fault::Ambush(ambush(probe, Victim::Actor, FailSync { after }.into()));
     scenario.storm_ms = at_ms + 3_500;
     if rng.coin() {
         return plan(scenario, at_ms, node(2), error);
     }
     // It fails during a start, and the broker restarts once more when it makes its next log.
-    plan(scenario, at_ms, node(2), Fault::Kill { down_ms: 1 });
+    plan(scenario, at_ms, node(2), Kill { down_ms: 1 }.into());
     let registers = Cue::Request(ApiKey::BROKER_REGISTRATION.0);
     let late = Ambush {
         hold_ms: rng.between(1_000, 1_500),
@@ -258,7 +260,7 @@ fn fail_a_directory(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     plan(scenario, at_ms, node(2), Fault::Ambush(late));
     let again = Ambush {
         delay_ms: rng.magnitude(1, 200),
-        ..ambush(Cue::EmptyLog, Victim::Actor, Fault::Kill { down_ms: 1 })
+        ..ambush(Cue::EmptyLog, Victim::Actor, Kill { down_ms: 1 }.into())
     };
     plan(scenario, at_ms + 1_000, node(2), Fault::Ambush(again));
 }
@@ -280,8 +282,8 @@ fn change_rights(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             set(scenario, key, rng.between(1_000, 3_000));
             // The controller leads again, and has only its snapshot until it can commit.
             for at_ms in [rng.between(1_000, 1_500), rng.between(3_000, 3_500)] {
-                plan(scenario, at_ms, node(1), Fault::Kill { down_ms: 1 });
-                let stall = Fault::StallDisk { ms: 1_200 };
+                plan(scenario, at_ms, node(1), Kill { down_ms: 1 }.into());
+                let stall = StallDisk { ms: 1_200 }.into();
                 let leads = ambush(Cue::MetadataAppend, Victim::Actor, stall);
                 plan(scenario, at_ms + 1, node(1), Fault::Ambush(leads));
             }
@@ -310,7 +312,7 @@ fn only_load(scenario: &mut Scenario) {
 /// A table that is compacted all the time. Many of its keys come to rest, and its tombstones expire soon.
 fn only_a_table(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     only_load(scenario);
-    clients::add_table(rng, scenario);
+    add_table(rng, scenario);
     scenario.faults.clear();
     scenario.world.clocks = false;
     scenario.cluster.segment_bytes_max = rng.between(1_500, 3_000) as u32;

@@ -10,7 +10,11 @@ use super::steps::{
     ambush, calm_down, is_plain, node, operate, plan, set, set_replicas, set_roles, stop,
 };
 use crate::faults::ambush::{Ambush, Cue, Victim};
-use crate::faults::{AfterSync, Direction, Fault, Planned, Target};
+use crate::faults::kinds::{
+    AfterSync, DamagedEnd, DamagedFile, DiskFull, FailSync, Isolate, Kill, KillClient, LoseLog,
+    Partition, Pause, PauseClient, ReplaceDisk, SlowDisk,
+};
+use crate::faults::{Direction, Fault, Planned, Target};
 use crate::scenario::{Operation, Role, Scenario, Sending};
 use crate::swarm::text;
 
@@ -145,7 +149,7 @@ fn take_turns(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             scenario.faults.push(Planned {
                 at_ms,
                 on: node(id.0),
-                fault: Fault::Kill { down_ms },
+                fault: Kill { down_ms }.into(),
             });
             at_ms += down_ms + rng.between(300, 2_000);
         }
@@ -165,26 +169,27 @@ fn delete_alone(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         scenario,
         0,
         Target::Nodes(vec![3, 4]),
-        Fault::Kill { down_ms: turn_ms },
+        Kill { down_ms: turn_ms }.into(),
     );
     plan(
         scenario,
         turn_ms - ms,
         Target::All,
-        Fault::PauseClient {
+        PauseClient {
             client: PRODUCER,
             ms,
-        },
+        }
+        .into(),
     );
     let (client, down_ms) = (OPERATOR, scenario.storm_ms);
     plan(
         scenario,
         turn_ms,
         Target::All,
-        Fault::KillClient { client, down_ms },
+        KillClient { client, down_ms }.into(),
     );
     let down_ms = rng.between(2_000, 5_000);
-    plan(scenario, turn_ms, node(2), Fault::Kill { down_ms });
+    plan(scenario, turn_ms, node(2), Kill { down_ms }.into());
 }
 
 /// One disk is full for the whole time, and the other replicas must take the records.
@@ -197,10 +202,11 @@ fn fill_one_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     scenario.faults.push(Planned {
         at_ms: rng.below(500),
         on: Target::Leader(rng.index(16)),
-        fault: Fault::DiskFull {
+        fault: DiskFull {
             ms: scenario.storm_ms,
             bytes_left: rng.magnitude(1, 10_000) - 1,
-        },
+        }
+        .into(),
     });
 }
 
@@ -220,14 +226,15 @@ fn come_back(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
                     scenario,
                     at_ms,
                     Target::Fragile,
-                    Fault::Kill {
+                    Kill {
                         down_ms: rng.between(200, 1_000),
-                    },
+                    }
+                    .into(),
                 );
                 let cue = Cue::Request(ApiKey::ALTER_PARTITION.0);
                 let late = Ambush {
                     hold_ms: rng.between(300, 2_000),
-                    ..ambush(cue, Victim::Laggards, Fault::Kill { down_ms })
+                    ..ambush(cue, Victim::Laggards, Kill { down_ms }.into())
                 };
                 plan(scenario, at_ms, Target::All, Fault::Ambush(late));
             }
@@ -236,15 +243,16 @@ fn come_back(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
                 let cue = Cue::Request(ApiKey::BROKER_HEARTBEAT.0);
                 let late = Ambush {
                     hold_ms: rng.between(session_ms / 2, session_ms),
-                    ..ambush(cue, Victim::Actor, Fault::ReplaceDisk { down_ms })
+                    ..ambush(cue, Victim::Actor, ReplaceDisk { down_ms }.into())
                 };
                 plan(scenario, at_ms, Target::Fragile, Fault::Ambush(late));
             }
             // It resigns, and returns without its log while the leader is away.
             _ => {
-                let fault = Fault::FailSync {
+                let fault = FailSync {
                     after: AfterSync::Dirty,
-                };
+                }
+                .into();
                 plan(scenario, at_ms, Target::Fragile, fault);
                 let at_ms = at_ms + rng.between(300, 1_000);
                 plan(
@@ -253,7 +261,7 @@ fn come_back(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
                     other.clone(),
                     stop(rng.between(500, 2_000)),
                 );
-                let fault = Fault::LoseLog { down_ms, log: 0 };
+                let fault = LoseLog { down_ms, log: 0 }.into();
                 plan(scenario, at_ms + rng.below(400), Target::Fragile, fault);
             }
         }
@@ -270,13 +278,14 @@ fn damage_a_replica(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     if rng.chance(650_000) {
         plan(scenario, at_ms, other, stop(rng.between(700, 1_500)));
     }
-    let fault = Fault::DamagedEnd {
+    let fault = DamagedEnd {
         power: rng.coin(),
         down_ms: rng.magnitude(1, 300),
         log: 0,
         back: rng.magnitude(1, 300),
         unreadable: false,
-    };
+    }
+    .into();
     plan(scenario, at_ms + rng.below(300), Target::Fragile, fault);
 }
 
@@ -289,22 +298,24 @@ fn retry_damaged_batches(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     insist(scenario, 2);
     let at_ms = rng.between(100, 600);
     for client in 0..scenario.producers.len() {
-        let fault = Fault::Partition {
+        let fault = Partition {
             client,
             ms: 800,
             to_broker: false,
             from_broker: true,
-        };
+        }
+        .into();
         plan(scenario, at_ms, Target::All, fault);
     }
     plan(scenario, at_ms + 300, other, stop(rng.between(700, 1_500)));
-    let fault = Fault::DamagedEnd {
+    let fault = DamagedEnd {
         power: true,
         down_ms: rng.magnitude(1, 300),
         log: 0,
         back: rng.magnitude(1, 50),
         unreadable: false,
-    };
+    }
+    .into();
     plan(
         scenario,
         at_ms + rng.between(400, 600),
@@ -342,12 +353,13 @@ fn depose_a_leader(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         write_one_partition(scenario, ms + 4_000, 200);
         let producer = &mut scenario.producers[PRODUCER];
         (producer.sending, producer.linger_ms) = (Sending::Fleeting, rng.between(1, 20));
-        let fault = Fault::Partition {
+        let fault = Partition {
             client: PRODUCER,
             ms: ms + rng.between(1_000, 2_500),
             to_broker: true,
             from_broker: rng.coin(),
-        };
+        }
+        .into();
         faults.push((Victim::All, 0, fault));
         (rng.below(1_000), 0)
     } else {
@@ -363,7 +375,7 @@ fn depose_a_leader(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             rng.magnitude(20, 200),
         );
         let down_ms = ms + rng.between(500, 2_000);
-        faults.push((Victim::Actor, rng.between(20, 100), Fault::Kill { down_ms }));
+        faults.push((Victim::Actor, rng.between(20, 100), Kill { down_ms }.into()));
         // It is the last record, and two replicas append each one before it.
         (0, 2 * (records - 1))
     };
@@ -413,11 +425,12 @@ fn disturb_elections(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         allow_damage(scenario);
         write_one_partition(scenario, 2_000, 500);
         (scenario.warm_up_ms, scenario.cluster.fragile) = (0, 0);
-        let fault = Fault::DamagedFile {
+        let fault = DamagedFile {
             ending: text(".log"),
             unreadable: rng.coin(),
             down_ms: rng.magnitude(1, 500),
-        };
+        }
+        .into();
         let ambush = if rng.chance(300_000) {
             Ambush {
                 hold_ms: rng.below(3_000),
@@ -439,13 +452,15 @@ fn disturb_elections(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     write_one_partition(scenario, 2 * round_ms, 2_000);
     operate(scenario, &[Operation::ChangeSettings], 600);
     for at_ms in [0, round_ms] {
-        let slow = Fault::SlowDisk {
+        let slow = SlowDisk {
             factor: rng.magnitude(10, 100),
             ms: 1_000,
-        };
-        let kill = Fault::Kill {
+        }
+        .into();
+        let kill = Kill {
             down_ms: rng.magnitude(1, 500),
-        };
+        }
+        .into();
         for ambush in [
             ambush(Cue::MetadataAppend, Victim::Actor, isolate(ms)),
             ambush(Cue::Truncation, Victim::Actor, slow),
@@ -473,17 +488,18 @@ fn shrink_the_quorum(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         scenario,
         0,
         Target::All,
-        Fault::KillClient { client, down_ms },
+        KillClient { client, down_ms }.into(),
     );
     // The second node is the most likely successor of the first.
     let (away, other) = [(3, 2), (3, 2), (3, 2), (2, 3)][rng.index(4)];
-    let fault = Fault::Pause {
+    let fault = Pause {
         ms: restart_ms - at_ms + rng.between(100, 1_000),
         clock_goes_on: false,
-    };
+    }
+    .into();
     plan(scenario, at_ms, node(away), fault);
     for (id, down_ms) in [(1, rng.magnitude(1, 300)), (other, rng.between(100, 2_000))] {
-        plan(scenario, restart_ms, node(id), Fault::Kill { down_ms });
+        plan(scenario, restart_ms, node(id), Kill { down_ms }.into());
     }
 }
 
@@ -527,18 +543,19 @@ fn damage_metadata(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     let mut at_ms = 0;
     for _ in 0..rng.between(1, 4) {
         at_ms += rng.between(100, 400);
-        plan(scenario, at_ms, Target::All, Fault::Kill { down_ms: 1 });
+        plan(scenario, at_ms, Target::All, Kill { down_ms: 1 }.into());
     }
     at_ms += rng.between(50, 300);
     for _ in 0..rng.between(1, 4) {
-        let fault = Fault::DamagedFile {
+        let fault = DamagedFile {
             ending: format!(
                 "__cluster_metadata-0/{}",
                 storage::names::segment_file(0, "log")
             ),
             unreadable: true,
             down_ms: 10,
-        };
+        }
+        .into();
         plan(scenario, at_ms, Target::All, fault);
     }
 }
@@ -606,9 +623,10 @@ fn allow_damage(scenario: &mut Scenario) {
 }
 
 fn isolate(ms: u64) -> Fault {
-    Fault::Isolate {
+    Isolate {
         ms,
         direction: Direction::Both,
         from_clients: false,
     }
+    .into()
 }

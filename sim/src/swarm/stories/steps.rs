@@ -1,6 +1,7 @@
 //! The steps of which the stories are made.
 
 use crate::faults::ambush::{Ambush, Cue, Victim};
+use crate::faults::kinds::CleanRestart;
 use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Ending, Operation, Operator, Role, Scenario};
 use crate::swarm::text;
@@ -71,10 +72,11 @@ pub(super) fn ambush(cue: Cue, victim: Victim, fault: Fault) -> Ambush {
 }
 
 pub(super) fn stop(down_ms: u64) -> Fault {
-    Fault::CleanRestart {
+    CleanRestart {
         down_ms,
         patience_ms: 1_000,
     }
+    .into()
 }
 
 pub(super) fn node(id: i32) -> Target {

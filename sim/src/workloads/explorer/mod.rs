@@ -9,13 +9,48 @@ use client::Cluster;
 use env::{Connection, Either, Env, Network, race};
 use protocol::{ApiKey, Request};
 use tokio::io::AsyncWriteExt;
-use world::seed::Draw;
+use world::seed::{ChaCha8Rng, Draw};
 
 use self::arguments::Arguments;
-use super::Client;
-use super::hostile::{decode, read_frame};
+use super::hostile::{Hostile, decode, read_frame};
+use super::start::Clients;
+use super::{Client, Workload};
 use crate::cluster::{PORT, host_of};
-use crate::scenario;
+use crate::history::Needs;
+use crate::scenario::Scenario;
+use crate::swarm::Size;
+
+pub(super) const WORKLOAD: Workload = Workload {
+    draw,
+    start,
+    remove: |search| search.thin(|it| &mut it.explorers),
+    reduce: |search| {
+        search.repeat(|it| {
+            it.explorers
+                .iter_mut()
+                .for_each(|it| it.operations = it.operations.div_ceil(2))
+        })
+    },
+    ..Workload::NOTHING
+};
+
+fn draw(rng: &mut ChaCha8Rng, scenario: &mut Scenario, _size: Size) {
+    if rng.chance(120_000) {
+        scenario.explorers.push(Hostile {
+            operations: 100,
+            pause_ms_max: rng.magnitude(5, 100),
+        });
+    }
+}
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for (number, spec) in scenario.explorers.iter().enumerate() {
+        let (name, spec) = (format!("explorer-{number}"), spec.clone());
+        clients.add(name, Needs::Everything, move |client, _| {
+            run(client, spec.clone())
+        });
+    }
+}
 
 /// Some requests rightly wait for long, or get no answer.
 const PATIENCE_MS: u64 = 300;
@@ -61,7 +96,7 @@ const WRITING: &[Api] = apis! {
 };
 
 /// Sends as many requests as `spec` says.
-pub async fn run(client: Client, spec: scenario::Hostile) {
+pub async fn run(client: Client, spec: Hostile) {
     let (mut dice, mut cluster) = (client.dice(), Cluster::new(&client.env, client.options()));
     // An internal topic that is made before all brokers have registered gets fewer replicas.
     client.topic(&client.scenario.topics[0].name).await;

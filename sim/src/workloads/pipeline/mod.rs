@@ -38,8 +38,26 @@ use types::ErrorCode;
 use world::SimEnv;
 
 pub use self::spec::{Members, Pipeline};
-use super::Client;
+use super::start::Clients;
+use super::{Client, Workload};
+use crate::history::Needs;
 use crate::oracles::markers::Bounds;
+use crate::scenario::Scenario;
+
+pub(super) const WORKLOAD: Workload = Workload {
+    start,
+    remove: |search| search.remove(|it| &mut it.pipeline),
+    ..Workload::NOTHING
+};
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for (name, role) in scenario.pipeline.iter().flat_map(|it| it.clients()) {
+        clients.add(name, Needs::Everything, move |client, _| async move {
+            run(&client, role).await;
+            client.history.finish(&client.name);
+        });
+    }
+}
 
 const INPUT: &str = "input";
 const OUTPUT: &str = "output";

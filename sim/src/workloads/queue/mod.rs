@@ -20,12 +20,29 @@ use protocol::Str;
 use serde::{Deserialize, Serialize};
 use world::SimEnv;
 
-use super::Client;
 use super::pipeline::is_excused;
+use super::start::Clients;
+use super::{Client, Workload};
 use crate::faults::Fault;
+use crate::history::Needs;
 use crate::oracles::queue::{Content, Rules, Time};
 use crate::oracles::{self, Judge};
 use crate::scenario::Scenario;
+
+pub(super) const WORKLOAD: Workload = Workload {
+    start,
+    remove: |search| search.remove(|it| &mut it.queue),
+    ..Workload::NOTHING
+};
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for (name, role) in scenario.queue.iter().flat_map(|it| it.clients()) {
+        clients.add(name, Needs::Everything, move |client, _| async move {
+            run(&client, role).await;
+            client.history.finish(&client.name);
+        });
+    }
+}
 
 const GROUP: Str = Str::from_static("workers");
 const TASKS: &str = "tasks";
@@ -128,7 +145,7 @@ impl Queue {
     /// Whether a fault lets the wall clocks of nodes differ.
     #[must_use]
     pub fn skews_clocks(fault: &Fault) -> bool {
-        matches!(fault, Fault::WallJump { .. } | Fault::ClockRate { .. })
+        matches!(fault, Fault::WallJump(_) | Fault::ClockRate(_))
     }
 }
 
@@ -182,12 +199,12 @@ fn is_prompt(scenario: &Scenario) -> bool {
     fn may_delay(fault: &Fault) -> bool {
         match fault {
             Fault::Ambush(it) => it.fault.as_deref().is_some_and(may_delay),
-            Fault::Kill { .. }
-            | Fault::PowerLoss { .. }
-            | Fault::KillClient { .. }
-            | Fault::SlowDisk { .. }
-            | Fault::StallDisk { .. }
-            | Fault::CutLink { .. } => false,
+            Fault::Kill(_)
+            | Fault::PowerLoss(_)
+            | Fault::KillClient(_)
+            | Fault::SlowDisk(_)
+            | Fault::StallDisk(_)
+            | Fault::CutLink(_) => false,
             _ => true,
         }
     }

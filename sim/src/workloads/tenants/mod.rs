@@ -16,9 +16,24 @@ use security::sasl::scram::Hash;
 use security::{Principal, Secret};
 use serde::{Deserialize, Serialize};
 
-use super::Client;
+use super::start::Clients;
+use super::{Client, Workload};
+use crate::history::Needs;
 use crate::oracles::Judge;
 use crate::oracles::access::Policies;
+use crate::scenario::Scenario;
+
+pub(super) const WORKLOAD: Workload = Workload {
+    start,
+    remove: |search| search.remove(|it| &mut it.tenants),
+    ..Workload::NOTHING
+};
+
+fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
+    for name in scenario.tenants.iter().flat_map(|_| CLIENTS) {
+        clients.add(name.to_owned(), Needs::Everything, |client, _| run(client));
+    }
+}
 
 /// The names of the clients and of their users.
 pub const CLIENTS: [&str; 3] = [ADMINISTRATOR, USERS[0], USERS[1]];
