@@ -24,6 +24,8 @@ const MS: u64 = 1_000_000;
 const SLICE_MS: u64 = 50;
 /// The shortest time that clients get to finish, unless something that they need is damaged.
 const DRAIN_MS: u64 = 120_000;
+/// How long [`run_impatiently`] gives them.
+const IMPATIENT_DRAIN_MS: u64 = 8_000;
 /// How long after the last fault the cluster must work again.
 const RECOVERY_MS: u64 = 30_000;
 
@@ -36,6 +38,13 @@ pub struct RunFailure {
     pub words: String,
     /// The simulated time when it was found.
     pub at_ns: u64,
+}
+
+impl RunFailure {
+    /// Whether the run has waited two simulated minutes for a client that does not finish.
+    pub(crate) fn is_a_hang(&self) -> bool {
+        self.violation.invariant == "V1" && self.at_ns >= DRAIN_MS * MS
+    }
 }
 
 /// The result of a run.
@@ -63,6 +72,18 @@ pub struct Outcome {
 #[must_use]
 pub fn run_scenario(scenario: &Scenario, trace: TraceOptions) -> (Outcome, World) {
     run(new_world(scenario, trace), scenario, &History::default())
+}
+
+/// Runs a scenario, but gives up early on clients that do not finish. So V1 can break without a bug.
+pub(crate) fn run_impatiently(scenario: &Scenario) -> Outcome {
+    let history = History::default();
+    history.lock().is_impatient = true;
+    run(
+        new_world(scenario, TraceOptions::default()),
+        scenario,
+        &history,
+    )
+    .0
 }
 
 /// Runs a scenario, and writes down what happens. The run is the same as without that.
@@ -373,12 +394,20 @@ fn turn(
 /// All clients must finish in time.
 fn finish(world: &mut World, scenario: &Scenario, site: &Site) -> Result<(), Failure> {
     let history = &site.history;
-    turn(world, history, scenario.drain_ms, |history| {
+    let (drain_ms, bound_ms) = match history.lock().is_impatient {
+        true => (
+            scenario.drain_ms.min(IMPATIENT_DRAIN_MS),
+            IMPATIENT_DRAIN_MS,
+        ),
+        false => (scenario.drain_ms, scenario.drain_ms.max(DRAIN_MS)),
+    };
+    turn(world, history, drain_ms, |history| {
         history.unfinished().is_empty()
     })?;
     // Clients that need damaged data may never finish. The others get more time.
-    let more = DRAIN_MS.saturating_sub(scenario.drain_ms);
-    turn(world, history, more, |history| history.late().is_empty())?;
+    turn(world, history, bound_ms - drain_ms, |history| {
+        history.late().is_empty()
+    })?;
     let unfinished = history.unfinished();
     if !unfinished.is_empty() && history.late().is_empty() {
         for client in unfinished {
@@ -388,7 +417,7 @@ fn finish(world: &mut World, scenario: &Scenario, site: &Site) -> Result<(), Fai
         return Ok(());
     }
     let because = history.unfinished_because();
-    let (bound_ms, down) = (scenario.drain_ms.max(DRAIN_MS), site.not_serving());
+    let down = site.not_serving();
     liveness::judge("V1", &because, bound_ms, &down, &mut history.lock().judge);
     verdict(history)
 }

@@ -67,6 +67,8 @@ pub struct Inner {
     pub admin: Topics,
     /// The run ends soon after its events differ from these.
     pub expected: Option<world::Fingerprint>,
+    /// Whether the run gives up early on clients that do not finish.
+    pub is_impatient: bool,
     /// The node whose disk is the only one that was not destroyed. An operator may have to elect it,
     /// and nothing may be lost.
     pub survivor: Option<BrokerId>,

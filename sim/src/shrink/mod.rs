@@ -6,6 +6,7 @@
 mod nodes;
 mod passes;
 
+use std::cell::RefCell;
 use std::fmt;
 use std::ops::Range;
 
@@ -13,7 +14,7 @@ use world::TraceOptions;
 
 use crate::failure::{kind_of, refused_action};
 use crate::oracles::NO_PANIC;
-use crate::run::{RunFailure, run_scenario};
+use crate::run::{Outcome, RunFailure, run_impatiently, run_scenario};
 use crate::scenario::Scenario;
 
 /// `cluster::profile` looks at a schedule modulo 4, 5 and 8. Schedules this far apart agree in that.
@@ -61,13 +62,58 @@ pub fn shrink(
     let wanted = &failure.violation;
     // One invariant covers all panics, and one all guards of a specification.
     let is_broad = wanted.invariant == NO_PANIC || refused_action(&wanted.detail).is_some();
-    shrink_with(scenario, failure, effort, is_over, &|smaller| {
-        let (outcome, _) = run_scenario(smaller, TraceOptions::default());
+    let same = |outcome: Outcome| {
         outcome.failure.filter(|it| {
             it.violation.invariant == wanted.invariant
                 && (!is_broad || kind_of(&it.violation) == kind_of(wanted))
         })
-    })
+    };
+    let fails = |it: &Scenario| same(run_scenario(it, TraceOptions::default()).0);
+    if !failure.is_a_hang() {
+        return shrink_with(scenario, failure, effort, is_over, &fails);
+    }
+    let seems_to_fail = |it: &Scenario| same(run_impatiently(it));
+    shrink_by_guess(scenario, failure, effort, is_over, &seems_to_fail, &fails)
+}
+
+/// Searches with a cheap test that can be wrong, and confirms the result with the real one. After a
+/// wrong guess, the search goes on with the real test, from an earlier guess that was right.
+fn shrink_by_guess(
+    scenario: &Scenario,
+    failure: &RunFailure,
+    mut effort: Effort,
+    is_over: &dyn Fn() -> bool,
+    seems_to_fail: &dyn Fn(&Scenario) -> Option<RunFailure>,
+    fails: &dyn Fn(&Scenario) -> Option<RunFailure>,
+) -> Shrunk {
+    let guesses = RefCell::new(Vec::new());
+    let guess =
+        |it: &Scenario| seems_to_fail(it).inspect(|_| guesses.borrow_mut().push(it.clone()));
+    let runs = shrink_with(scenario, failure, effort, is_over, &guess).runs;
+    let guesses = guesses.into_inner();
+    let (mut scenario, mut failure) = (scenario.clone(), failure.clone());
+    // A binary search that begins with the last guess.
+    let (mut unknown, mut count) = (0..guesses.len(), guesses.len());
+    while !unknown.is_empty() {
+        match fails(&guesses[count - 1]) {
+            Some(real) => {
+                (scenario, failure, unknown.start) = (guesses[count - 1].clone(), real, count)
+            }
+            None => unknown.end = count - 1,
+        }
+        count = unknown.start + unknown.len().div_ceil(2);
+    }
+    if unknown.start == guesses.len() {
+        return Shrunk {
+            scenario,
+            failure,
+            runs,
+        };
+    }
+    effort.runs -= runs;
+    let mut shrunk = shrink_with(&scenario, &failure, effort, is_over, fails);
+    shrunk.runs += runs;
+    shrunk
 }
 
 fn shrink_with(
@@ -313,6 +359,17 @@ mod tests {
         };
         assert!(shrunk(one, fails).scenario.faults.len() > 10);
         assert_eq!(shrunk(PATIENT, fails).scenario.faults.len(), 1);
+    }
+
+    #[test]
+    fn a_wrong_guess_is_not_the_result() {
+        let first = shrunk(Effort { runs: 0, ..PATIENT }, |it| has(it, "kill"));
+        let fails = |it: &Scenario| has(it, "kill").then(|| first.failure.clone());
+        let always = |_: &Scenario| Some(first.failure.clone());
+        let (scenario, failure) = (&first.scenario, &first.failure);
+        let small = shrink_by_guess(scenario, failure, PATIENT, &|| false, &always, &fails);
+        assert_eq!(small.scenario.faults.len(), 1);
+        assert!(has(&small.scenario, "kill"));
     }
 
     #[test]
