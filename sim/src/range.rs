@@ -18,6 +18,8 @@ use crate::{junit, stop, swarm};
 
 /// The number of seeds without `--seeds` and `--for`.
 const SEEDS: u64 = 100;
+/// So many seeds of the general swarm exercise everything, so a hole in them is a defect.
+const CAMPAIGN_SEEDS: u64 = 10_000;
 /// So many failures are listed again before the verdict.
 const FAILURES_LISTED: usize = 10;
 
@@ -48,6 +50,7 @@ pub struct Run {
     #[arg(long)]
     no_shrink: bool,
     /// Fail if a kind of fault, an invariant or a common point was never exercised, and list them.
+    /// A run of 10,000 seeds or more does that anyway, unless options change its scenarios or plant a bug.
     #[arg(long)]
     no_holes: bool,
     /// Print how often each fault occurred, and how often each invariant was checked.
@@ -68,7 +71,7 @@ pub struct Ran {
     pub report: Report,
     /// Real time in seconds.
     pub seconds: f64,
-    /// With `--no-holes`, what was never exercised.
+    /// What was never exercised, if that fails the run.
     holes: Vec<String>,
     is_interrupted: bool,
     shows_counts: bool,
@@ -98,7 +101,7 @@ pub(crate) fn run(args: &Run) -> Result<Ran, SimError> {
     let report = in_threads(&campaign, args.threads);
     let ran = Ran {
         seconds: begun.elapsed().as_secs_f64(),
-        holes: match args.no_holes {
+        holes: match args.no_holes || must_be_whole(&report, args.given) {
             true => report.holes(),
             false => Vec::new(),
         },
@@ -118,6 +121,11 @@ pub(crate) fn run(args: &Run) -> Result<Ran, SimError> {
         write(path, &text)?;
     }
     Ok(ran)
+}
+
+/// A planted bug can end most runs early, or keep something from happening.
+fn must_be_whole(report: &Report, given: swarm::Given) -> bool {
+    report.seeds >= CAMPAIGN_SEEDS && given == swarm::Given::default() && planted().is_none()
 }
 
 /// Runs a campaign in some threads, each of which takes every so many-th seed.
@@ -231,7 +239,7 @@ impl fmt::Display for Ran {
             (false, true) => "FAILED, and stopped by a signal",
             (false, false) => "FAILED",
             (true, false) if self.holes.is_empty() => "passed",
-            (true, false) => "FAILED by --no-holes",
+            (true, false) => "FAILED by holes in its coverage",
         };
         writeln!(
             f,
@@ -248,6 +256,17 @@ impl fmt::Display for Ran {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_run_of_the_general_swarm_must_have_no_holes() {
+        let (mut report, mut given) = (Report::default(), swarm::Given::default());
+        report.seeds = CAMPAIGN_SEEDS - 1;
+        assert!(!must_be_whole(&report, given));
+        report.seeds += 1;
+        assert!(must_be_whole(&report, given));
+        given.nodes = Some(1);
+        assert!(!must_be_whole(&report, given));
+    }
 
     #[test]
     fn a_short_summary_ends_with_the_verdict() {
