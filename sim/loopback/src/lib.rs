@@ -31,11 +31,13 @@ mod relay;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use broker::{BrokerConfig, ClusterConfig, Limits, ListenerConfig};
 use client::Client;
 use client::admin::NewTopic;
+use env::{Disk as _, Env as _};
+use env_tokio::TokioEnv;
 use types::BrokerId;
 
 use self::hooks::Hooks;
@@ -53,12 +55,20 @@ const RELAY: u8 = 1;
 const CLIENTS: u8 = 2;
 const NODES: u8 = 3;
 
+/// Linux keeps these files in memory, so a sync costs nothing.
+const MEMORY_DIR: &str = "/dev/shm";
+/// A container often has only 64 MiB there. The journals of three nodes can fill that.
+const MEMORY_FREE_BYTES_MIN: u64 = 2 << 30;
+
 /// Settings that make a small cluster start and fail over quickly.
-const SETTINGS: [(&str, &str); 8] = [
+const SETTINGS: [(&str, &str); 9] = [
     ("broker.heartbeat.interval.ms", "500"),
     ("broker.session.timeout.ms", "3000"),
     ("controller.quorum.election.backoff.max.ms", "250"),
     ("controller.quorum.election.timeout.ms", "250"),
+    // The pause in the search for a leader. With less, a busy machine starts no sooner, and a node
+    // uses up its quick tries earlier.
+    ("controller.quorum.retry.backoff.ms", "5"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.num.partitions", "1"),
     ("replica.lag.time.max.ms", "5000"),
@@ -123,8 +133,7 @@ impl Builder {
         }
         let reservation = TcpListener::bind("127.0.0.1:0")?;
         let port = reservation.local_addr()?.port();
-        let dir = std::env::temp_dir().join(format!("ottla-{}-{port}", std::process::id()));
-        std::fs::create_dir(&dir)?;
+        let dir = create_dir(&format!("ottla-{}-{port}", std::process::id()))?;
         let mut cluster = Cluster {
             nodes: Vec::new(),
             hooks: Hooks::default(),
@@ -136,6 +145,11 @@ impl Builder {
         for id in 1..=self.nodes {
             let config = self.config(id, port, cluster.dir.join(format!("node-{id}")));
             let node = Node::start(config.clone(), cluster.relay(id.into()))?;
+            // Node 1 founds the cluster when all others have called it. They call it first, and
+            // after a refusal they try every other node before they call it again.
+            if id == 1 {
+                node.wait_until_listening();
+            }
             cluster.nodes.push((config, Some(node)));
         }
         (cluster.nodes.iter().flat_map(|it| &it.1)).try_for_each(Node::wait_until_ready)?;
@@ -195,18 +209,40 @@ fn host(network: u8, id: i32) -> String {
     format!("127.0.{network}.{id}")
 }
 
+/// Creates a temporary directory. It is in memory if there is room, unless `TMPDIR` names a place.
+fn create_dir(name: &str) -> io::Result<PathBuf> {
+    let memory = Path::new(MEMORY_DIR);
+    let has_room = || {
+        block_on(async |env| env.disk().free_bytes(memory).await)
+            .is_ok_and(|bytes| bytes >= MEMORY_FREE_BYTES_MIN)
+    };
+    let dir = memory.join(name);
+    if std::env::var_os("TMPDIR").is_none() && has_room() && std::fs::create_dir(&dir).is_ok() {
+        return Ok(dir);
+    }
+    let dir = std::env::temp_dir().join(name);
+    std::fs::create_dir(&dir)?;
+    Ok(dir)
+}
+
 fn create_topics(bootstrap: &str, topics: &[NewTopic]) -> io::Result<()> {
-    let create = || {
-        let runtime = node::runtime()?;
-        let client = Client::new(runtime.env(), bootstrap).map_err(io::Error::other)?;
-        let created = runtime.block_on(async { client.admin().create_topics(topics, false).await });
+    block_on(async |env| {
+        let client = Client::new(env, bootstrap).map_err(io::Error::other)?;
+        let created = client.admin().create_topics(topics, false).await;
         for (name, topic) in created.map_err(io::Error::other)? {
             topic.map_err(|error| io::Error::other(format!("topic {name}: {error}")))?;
         }
         Ok(())
+    })
+}
+
+fn block_on<T: Send>(work: impl AsyncFnOnce(&TokioEnv) -> io::Result<T> + Send) -> io::Result<T> {
+    let run = || {
+        let runtime = node::runtime()?;
+        runtime.block_on(work(runtime.env()))
     };
     // The caller's thread may belong to a runtime, and then cannot run another.
-    std::thread::scope(|scope| scope.spawn(create).join()).expect("the client does not panic")
+    std::thread::scope(|scope| scope.spawn(run).join()).expect("client and disk do not panic")
 }
 
 impl Cluster {

@@ -17,6 +17,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct Node {
     id: i32,
     thread: Option<JoinHandle<()>>,
+    /// Gets a message when the node listens, and closes if the node cannot start.
+    listening: Receiver<()>,
     ready: Receiver<io::Result<()>>,
     /// The node ends when this is dropped.
     pauses: Option<UnboundedSender<Pause>>,
@@ -40,9 +42,10 @@ impl Node {
     pub(crate) fn start(config: BrokerConfig, relay: Relay) -> io::Result<Node> {
         let id = config.node_id.0;
         let ((tell, ready), (pauses, orders)) = (mpsc::channel(), unbounded_channel());
+        let (listens, listening) = mpsc::channel();
         let run = move || match runtime() {
             Ok(runtime) => {
-                let serving = serve(runtime.env(), config, relay, &tell);
+                let serving = serve(runtime.env(), config, relay, listens, &tell);
                 runtime.block_on(env::race(serving, obey(orders)));
                 runtime.shutdown(PATIENCE);
             }
@@ -52,10 +55,16 @@ impl Node {
         Ok(Node {
             id,
             thread: Some(thread.spawn(run)?),
+            listening,
             ready,
             pauses: Some(pauses),
             paused: None,
         })
+    }
+
+    /// Also returns if the node fails. [`Node::wait_until_ready`] reports that.
+    pub(crate) fn wait_until_listening(&self) {
+        let _ = self.listening.recv_timeout(PATIENCE);
     }
 
     pub(crate) fn wait_until_ready(&self) -> io::Result<()> {
@@ -88,13 +97,23 @@ impl Drop for Node {
     }
 }
 
-async fn serve(env: &TokioEnv, config: BrokerConfig, relay: Relay, ready: &Sender<io::Result<()>>) {
+async fn serve(
+    env: &TokioEnv,
+    config: BrokerConfig,
+    relay: Relay,
+    listens: Sender<()>,
+    ready: &Sender<io::Result<()>>,
+) {
     if let Err(error) = relay.start(env).await {
         return drop(ready.send(Err(error)));
     }
     let mut tries = 0;
     let node = loop {
-        match broker::Node::start(env.clone(), config.clone()).await {
+        // A node hands out its monitor when it listens.
+        let tell = |_| {
+            let _ = listens.send(());
+        };
+        match broker::Node::start_monitored(env.clone(), config.clone(), tell).await {
             // The threads of a crashed node's disk may still hold the lock of its directory.
             Err(broker::StartError::Storage(_)) if tries < 100 => tries += 1,
             Err(error) => return drop(ready.send(Err(io::Error::other(error.to_string())))),
