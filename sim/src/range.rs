@@ -18,7 +18,7 @@ use crate::{junit, stop, swarm};
 
 /// The number of seeds without `--seeds` and `--for`.
 const SEEDS: u64 = 100;
-/// So many seeds of the general swarm exercise everything, so a hole in them is a defect.
+/// So many seeds of the general swarm almost always exercise everything.
 const CAMPAIGN_SEEDS: u64 = 10_000;
 /// So many failures are listed again before the verdict.
 const FAILURES_LISTED: usize = 10;
