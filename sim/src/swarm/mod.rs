@@ -288,8 +288,14 @@ mod tests {
     #[test]
     fn every_fault_and_size_is_drawn() {
         let all: Vec<Scenario> = (0..2_000).map(draw).collect();
-        let faults = all.iter().flat_map(|it| &it.faults);
-        let names: BTreeSet<_> = faults.map(|planned| planned.fault.name()).collect();
+        let mut names = BTreeSet::new();
+        for planned in all.iter().flat_map(|it| &it.faults) {
+            let chain = std::iter::successors(Some(&planned.fault), |fault| match fault {
+                Fault::Ambush(ambush) => ambush.fault.as_deref(),
+                _ => None,
+            });
+            names.extend(chain.map(Fault::name));
+        }
         assert_eq!(names, Fault::NAMES.iter().copied().collect());
         let sizes: BTreeSet<_> = all.iter().map(|it| it.cluster.nodes.len()).collect();
         assert_eq!(sizes, (1..=5).collect());
