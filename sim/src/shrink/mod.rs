@@ -190,6 +190,19 @@ impl Search<'_> {
         while self.attempt(&change) {}
     }
 
+    /// Halves a number of each item of a list, while the scenario still fails.
+    pub fn halve<T>(
+        &mut self,
+        list: fn(&mut Scenario) -> &mut Vec<T>,
+        number: fn(&mut T) -> &mut u32,
+    ) {
+        self.repeat(|smaller| {
+            for number in list(smaller).iter_mut().map(number) {
+                *number = number.div_ceil(2);
+            }
+        });
+    }
+
     /// Removes a part, if it can.
     pub fn remove<T>(&mut self, part: fn(&mut Scenario) -> &mut Option<T>) {
         self.attempt(|smaller| *part(smaller) = None);

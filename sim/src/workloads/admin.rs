@@ -36,13 +36,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     draw,
     start,
     remove: |search| search.thin(|it| &mut it.admins),
-    reduce: |search| {
-        search.repeat(|it| {
-            it.admins
-                .iter_mut()
-                .for_each(|it| it.operations = it.operations.div_ceil(2))
-        })
-    },
+    reduce: |search| search.halve(|it| &mut it.admins, |it| &mut it.operations),
     ..Workload::NOTHING
 };
 

@@ -58,13 +58,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     draw,
     start,
     remove: |search| search.thin(|it| &mut it.groups),
-    reduce: |search| {
-        search.repeat(|it| {
-            it.groups
-                .iter_mut()
-                .for_each(|it| it.members = it.members.div_ceil(2))
-        })
-    },
+    reduce: |search| search.halve(|it| &mut it.groups, |it| &mut it.members),
     topics: |it| it.groups.iter_mut().map(|it| &mut it.topic).collect(),
 };
 

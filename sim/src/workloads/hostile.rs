@@ -35,13 +35,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     draw,
     start,
     remove: |search| search.thin(|it| &mut it.hostiles),
-    reduce: |search| {
-        search.repeat(|it| {
-            it.hostiles
-                .iter_mut()
-                .for_each(|it| it.operations = it.operations.div_ceil(2))
-        })
-    },
+    reduce: |search| search.halve(|it| &mut it.hostiles, |it| &mut it.operations),
     ..Workload::NOTHING
 };
 

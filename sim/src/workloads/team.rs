@@ -54,13 +54,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     draw,
     start,
     remove: |search| search.thin(|it| &mut it.teams),
-    reduce: |search| {
-        search.repeat(|it| {
-            it.teams
-                .iter_mut()
-                .for_each(|it| it.members = it.members.div_ceil(2))
-        })
-    },
+    reduce: |search| search.halve(|it| &mut it.teams, |it| &mut it.members),
     topics: |it| it.teams.iter_mut().map(|it| &mut it.topic).collect(),
 };
 

@@ -24,13 +24,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     draw,
     start,
     remove: |search| search.thin(|it| &mut it.explorers),
-    reduce: |search| {
-        search.repeat(|it| {
-            it.explorers
-                .iter_mut()
-                .for_each(|it| it.operations = it.operations.div_ceil(2))
-        })
-    },
+    reduce: |search| search.halve(|it| &mut it.explorers, |it| &mut it.operations),
     ..Workload::NOTHING
 };
 
