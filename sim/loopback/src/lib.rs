@@ -321,7 +321,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.nodes.clear();
-        // What is left is in the directory for temporary files.
+        // A drop cannot report an error, and what is left is temporary.
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 }

@@ -94,7 +94,7 @@ fn shrink_by_guess(
     let (mut scenario, mut failure) = (scenario.clone(), failure.clone());
     // A binary search that begins with the last guess.
     let (mut unknown, mut count) = (0..guesses.len(), guesses.len());
-    while !unknown.is_empty() {
+    while !unknown.is_empty() && (unknown.len() == guesses.len() || !is_over()) {
         match fails(&guesses[count - 1]) {
             Some(real) => {
                 (scenario, failure, unknown.start) = (guesses[count - 1].clone(), real, count)
@@ -110,7 +110,8 @@ fn shrink_by_guess(
             runs,
         };
     }
-    effort.runs -= runs;
+    // The guesses may have used up all runs.
+    effort.runs = (effort.runs - runs).max(effort.runs / 4);
     let mut shrunk = shrink_with(&scenario, &failure, effort, is_over, fails);
     shrunk.runs += runs;
     shrunk
