@@ -316,6 +316,9 @@ impl<E: Env> Poll<E> {
                 }
                 match read_with_aborted(plan, answer.aborted, &self.context.read_ahead).await {
                     Ok((read, aborted)) => {
+                        if let Some(deposit) = answer.deposit {
+                            deposit.settle(read.bytes);
+                        }
                         data.records = Some(Records::from_chunks(read.chunks));
                         if let Some(list) = &mut data.aborted_transactions {
                             *list = aborted;

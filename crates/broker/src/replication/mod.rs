@@ -26,7 +26,7 @@ use types::Uuid;
 pub(crate) use fetchers::{Demand, Fetched, Fetchers};
 pub(crate) use isr_changes::send_isr_changes;
 pub(crate) use session::Ask;
-pub(crate) use throttle::Throttle;
+pub(crate) use throttle::{Deposit, Throttle};
 
 use isr_changes::IsrChanges;
 
@@ -39,7 +39,7 @@ pub(crate) struct Replication {
     dialer: Dialer,
     image: watch::Receiver<Arc<Image>>,
     pub isr_changes: IsrChanges,
-    pub leader_throttle: Throttle,
+    pub leader_throttle: Arc<Throttle>,
     pub follower_throttle: Throttle,
 }
 
@@ -50,7 +50,7 @@ impl Replication {
             dialer: config.security.to_brokers.clone(),
             image,
             isr_changes: IsrChanges::default(),
-            leader_throttle: Throttle::default(),
+            leader_throttle: Arc::default(),
             follower_throttle: Throttle::default(),
         })
     }

@@ -1,5 +1,6 @@
 //! Limits the bytes per second that replicas outside the ISR copy.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use types::Mono;
@@ -20,12 +21,45 @@ impl Throttle {
     }
 
     pub fn charge(&self, now: Mono, bytes: usize, bytes_per_second: u64) {
-        // With a tiny rate, one batch would keep the throttle closed long after the rate is raised.
-        const COST_NS_MAX: u64 = 10 * SECOND_NS;
-        let cost = (bytes as u64).saturating_mul(SECOND_NS) / bytes_per_second.max(1);
         (self.paid_at).fetch_max(now.0.saturating_sub(SECOND_NS), Ordering::Relaxed);
-        (self.paid_at).fetch_add(cost.min(COST_NS_MAX), Ordering::Relaxed);
+        (self.paid_at).fetch_add(cost_ns(bytes, bytes_per_second), Ordering::Relaxed);
     }
+
+    /// Charges the most that a read can return. Only the read of a file learns the true size.
+    pub fn charge_ahead(
+        self: &Arc<Self>,
+        now: Mono,
+        bytes: usize,
+        bytes_per_second: u64,
+    ) -> Deposit {
+        self.charge(now, bytes, bytes_per_second);
+        Deposit {
+            throttle: self.clone(),
+            bytes,
+            bytes_per_second,
+        }
+    }
+}
+
+/// What a throttle has charged for a read that has not run yet.
+pub(crate) struct Deposit {
+    throttle: Arc<Throttle>,
+    bytes: usize,
+    bytes_per_second: u64,
+}
+
+impl Deposit {
+    /// The read has returned so many bytes. The throttle gets the difference back.
+    pub fn settle(self, bytes: usize) {
+        let [paid, due] = [self.bytes, bytes].map(|it| cost_ns(it, self.bytes_per_second));
+        (self.throttle.paid_at).fetch_sub(paid.saturating_sub(due), Ordering::Relaxed);
+    }
+}
+
+fn cost_ns(bytes: usize, bytes_per_second: u64) -> u64 {
+    // With a tiny rate, one batch would keep the throttle closed long after the rate is raised.
+    const COST_NS_MAX: u64 = 10 * SECOND_NS;
+    ((bytes as u64).saturating_mul(SECOND_NS) / bytes_per_second.max(1)).min(COST_NS_MAX)
 }
 
 #[cfg(test)]

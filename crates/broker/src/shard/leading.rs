@@ -99,7 +99,7 @@ impl<E: Env> Partition<E> {
             answer.producers = self.replica.producers_for_restart(wanted.offset);
         }
         if let Some(rate) = rate {
-            throttle.charge(work.now().mono, answer.size_hint(), rate);
+            answer.deposit = Some(throttle.charge_ahead(work.now().mono, answer.size_hint(), rate));
         }
         // A follower that is out of range starts anew there.
         answer.log_start = self.replica.log_start();

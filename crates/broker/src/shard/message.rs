@@ -196,6 +196,8 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     /// The aborted transactions in the records, for `Isolation::Committed`.
     pub aborted: Option<AbortedPlan<D>>,
     pub plan: Option<ReadPlan<D>>,
+    /// For a throttled follower.
+    pub deposit: Option<crate::replication::Deposit>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -281,6 +283,7 @@ impl<D: env::Disk> FetchAnswer<D> {
             is_settled: false,
             aborted: None,
             plan: None,
+            deposit: None,
         }
     }
 }
