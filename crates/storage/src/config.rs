@@ -63,8 +63,8 @@ pub struct LogConfig {
     pub retention_bytes: i64,
     /// Buffered or direct I/O. Direct I/O is used only if the file system supports it.
     pub mode: OpenMode,
-    /// With `Direct`: logs that write less than this at once use buffered I/O until they write
-    /// more. Zero: never.
+    /// With `Direct`: a log uses buffered I/O until its writes have this size on average (see
+    /// `write_sizes`). Zero: never.
     pub direct_bytes_min: usize,
     /// Whether to allocate disk space for a segment in advance.
     pub preallocate: bool,

@@ -482,11 +482,11 @@ async fn writer<D: Disk>(
     match &known {
         // The I/O mode changes. Sync first, because errors of earlier writes are reported only for
         // the old handle.
-        Some(known) => known
-            .file
-            .sync(SyncKind::Data)
-            .await
-            .map_err(sync("syncing batches"))?,
+        Some(known) => {
+            types::sometimes!(Uncommon: "a log changes its I/O mode");
+            let synced = known.file.sync(SyncKind::Data).await;
+            synced.map_err(sync("syncing batches"))?;
+        }
         // A file with durable batches has a durable name.
         None if plan.durable.segment == segment && plan.durable.position > 0 => {}
         None => done.dir_dirty = true,

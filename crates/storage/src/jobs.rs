@@ -15,6 +15,7 @@ use crate::log_start;
 use crate::names;
 use crate::state::Mark;
 use crate::tail::{Chunk, JOB_BYTES_MAX, Place};
+use crate::write_sizes;
 
 impl<D: Disk> Log<D> {
     /// The next job checks the free space again.
@@ -101,7 +102,7 @@ impl<D: Disk> Log<D> {
         let state = state.then(|| Bytes::from(self.state_at(self.progress.durable()).encode()));
         self.housekeeping.take_state_changed();
         self.running.start_job(alone);
-        let bytes = chunks.iter().map(Chunk::len).sum();
+        let bytes = self.counted_size(chunks.iter().map(Chunk::len).sum());
         let write_files = &mut self.write_files;
         Some(Plan {
             mode: write_files.mode_for_job(bytes, beside_sync, &self.config),
@@ -139,13 +140,18 @@ impl<D: Disk> Log<D> {
     #[must_use]
     pub fn works_alone(&self) -> bool {
         let segment = self.progress.written().mark.segment;
-        let bytes = self.tail.pending_bytes().min(JOB_BYTES_MAX);
+        let bytes = self.counted_size(self.tail.pending_bytes().min(JOB_BYTES_MAX));
         !self.write_files.is_open(segment, bytes, &self.config)
             || self.health != Health::Online
             || self.housekeeping.is_due()
             || self.segments.waiting().next().is_some()
             || !self.snapshots.is_empty()
             || self.checkpoints.is_due(self.progress.durable())
+    }
+
+    /// What a write of the waiting batches counts as, when the I/O mode is chosen.
+    fn counted_size(&self, bytes: usize) -> usize {
+        write_sizes::counted(bytes, self.tail.batches_from(self.written_end()))
     }
 
     /// The writes and closed segments in order, the end of the writes, and the durable mark before

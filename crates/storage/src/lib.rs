@@ -13,6 +13,7 @@
 //! | `jobs`, [`job`], [`sync`] | plan, run and sync disk operations |
 //! | [`journal`] | one sync for the small writes of many logs |
 //! | `housekeeping`, `snapshots`, `write_files`, `running` | other tasks of jobs, their open files, and which are running |
+//! | `write_sizes` | whether a log writes enough for direct I/O |
 //! | `damage`, `log_start`, `directory` | damaged records, the start of the log, its directory |
 //! | [`read`], [`read_ahead`], [`time_lookup`] | reads by offset, in advance, and by time |
 //! | [`proof`], `selection` | which batches belong to the log, and which of them a read returns |
@@ -56,6 +57,7 @@ mod housekeeping;
 mod running;
 mod snapshots;
 mod write_files;
+mod write_sizes;
 
 pub mod read;
 pub mod read_ahead;

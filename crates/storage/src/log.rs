@@ -95,7 +95,7 @@ impl<D: Disk> Log<D> {
         &self.config
     }
 
-    /// Changes the settings. The I/O mode changes with the next segment.
+    /// Changes the settings.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
     }

@@ -22,7 +22,7 @@ use types::mutant;
 
 use crate::claims::{Claim, DIGESTS_MAX, SECTOR};
 use crate::job::{Failure, JobOutcome, Syncing, is_full, sync_both, write_claim};
-use crate::journal::{ENTRY_BYTES_MAX, Entry, SyncFiles};
+use crate::journal::{AWAITED_ENTRY_BYTES_MAX, ENTRY_BYTES_MAX, Entry, SyncFiles};
 use crate::log::{Health, Log};
 use crate::state::Mark;
 use crate::tail::JOB_BYTES_MAX;
@@ -56,8 +56,9 @@ impl<D: Disk> SyncDone<D> {
 
 impl<D: Disk> Log<D> {
     /// Syncs everything that is written now. Returns `None` if it is already durable, or if a job
-    /// must run first. [`Log::start_job`] with `sync` does both.
-    pub fn start_sync(&mut self) -> Option<BoxFuture<'static, SyncDone<D>>> {
+    /// must run first. [`Log::start_job`] with `sync` does both. `is_awaited` says whether a client
+    /// waits for the sync.
+    pub fn start_sync(&mut self, is_awaited: bool) -> Option<BoxFuture<'static, SyncDone<D>>> {
         let (written, durable) = (self.progress.written().mark, self.progress.durable());
         let is_dir_changed = self.housekeeping.is_dir_changed();
         let is_possible = self.running.may_sync() && self.health == Health::Online;
@@ -69,7 +70,11 @@ impl<D: Disk> Log<D> {
             return None;
         }
         let data = Some(writer.file.clone());
-        let sync = match self.sync_by_journal(durable, written) {
+        let is_small = self.fits_journal(durable, written, is_awaited);
+        let sync = match is_small
+            .then(|| self.sync_by_journal(durable, written))
+            .flatten()
+        {
             Some(sync) => sync,
             None => Box::pin(sync_files(
                 written,
@@ -86,11 +91,28 @@ impl<D: Disk> Log<D> {
         Some(sync)
     }
 
-    /// Gives the batches between the marks to the journal, if they are few and in memory.
+    /// Drops written batches from memory, except those that the next sync may give to the journal.
+    pub fn drop_cache(&mut self) {
+        let written = self.progress.written().mark;
+        let from = self.running.sync().unwrap_or(self.progress.durable());
+        let may_be_needed = self.fits_journal(from, written, true);
+        self.tail
+            .evict_before(if may_be_needed { from } else { written });
+    }
+
+    /// Whether the batches between the marks are few enough for an entry.
+    fn fits_journal(&self, from: Mark, to: Mark, is_awaited: bool) -> bool {
+        let most = match is_awaited && !self.write_files.has_large_writes() {
+            true => AWAITED_ENTRY_BYTES_MAX,
+            false => ENTRY_BYTES_MAX,
+        };
+        from.segment == to.segment && (1..=most).contains(&(to.position - from.position))
+    }
+
+    /// Gives the batches between the marks to the journal, if they are in memory.
     fn sync_by_journal(&self, from: Mark, to: Mark) -> Option<BoxFuture<'static, SyncDone<D>>> {
         let len = self.progress.unsynced_bytes();
-        let is_small = from.segment == to.segment && (1..=ENTRY_BYTES_MAX).contains(&len);
-        if !is_small || self.housekeeping.is_dir_changed() || !self.dir.journal()?.is_open() {
+        if self.housekeeping.is_dir_changed() || !self.dir.journal()?.is_open() {
             return None;
         }
         let batches = self.tail.bytes(to.segment, from.position, to.position);

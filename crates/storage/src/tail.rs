@@ -168,6 +168,11 @@ impl Tail {
         self.pending_bytes
     }
 
+    /// The number of batches in memory from `from` on.
+    pub(crate) fn batches_from(&self, from: NextOffset) -> usize {
+        self.batches.len() - self.batches.partition_point(|batch| batch.next <= from.0)
+    }
+
     #[must_use]
     pub fn memory(&self) -> usize {
         let filling = self
@@ -324,20 +329,51 @@ impl Tail {
 
     /// The first `count` waiting chunks are written. Drops old chunks above `cache_bytes`.
     pub fn written(&mut self, count: usize, cache_bytes: usize) {
-        for chunk in self.chunks.iter().skip(self.written).take(count) {
-            self.pending_bytes -= chunk.len();
-        }
-        self.written += count;
         assert!(
-            self.written <= self.chunks.len(),
+            self.written + count <= self.chunks.len(),
             "only chunks that were taken can be written"
         );
+        for _ in 0..count {
+            self.pending_bytes -= self.chunks[self.written].len();
+            self.written += 1;
+            self.drop_repeated_chunk();
+        }
         self.evict(cache_bytes);
+    }
+
+    /// If the carry of the last written chunk contains the whole chunk before it, that one is not
+    /// needed. Otherwise each small write would keep a buffer of its own.
+    fn drop_repeated_chunk(&mut self) {
+        let Some(at) = self.written.checked_sub(2) else {
+            return;
+        };
+        let (old, new) = (&self.chunks[at], &self.chunks[at + 1]);
+        if old.segment == new.segment && old.start >= new.aligned_start && old.end == new.start {
+            let old = self.chunks.remove(at).expect("it was just read");
+            self.chunks[at].start = old.start;
+            self.written -= 1;
+            self.memory -= old.memory();
+        }
     }
 
     /// Drops the oldest written chunks until at most `cache_bytes` are used.
     pub fn evict(&mut self, cache_bytes: usize) {
-        while self.cached_bytes() > cache_bytes {
+        self.evict_while(|tail| tail.cached_bytes() > cache_bytes);
+        if self.chunks.is_empty() && self.filling.is_none() {
+            self.chunks = VecDeque::new();
+            self.batches = VecDeque::new();
+            self.chunk_hint = 0;
+        }
+    }
+
+    /// Drops the written chunks that have nothing after `mark`.
+    pub(crate) fn evict_before(&mut self, mark: Mark) {
+        let is_before = |chunk: &Chunk| (chunk.segment, chunk.end) <= (mark.segment, mark.position);
+        self.evict_while(|tail| is_before(&tail.chunks[0]));
+    }
+
+    fn evict_while(&mut self, is_unwanted: impl Fn(&Tail) -> bool) {
+        while self.written > 0 && is_unwanted(self) {
             let chunk = self.chunks.pop_front().expect("written chunks are there");
             self.written -= 1;
             self.memory -= chunk.memory();
@@ -347,11 +383,6 @@ impl Tail {
             }) {
                 self.batches.pop_front();
             }
-        }
-        if self.chunks.is_empty() && self.filling.is_none() {
-            self.chunks = VecDeque::new();
-            self.batches = VecDeque::new();
-            self.chunk_hint = 0;
         }
     }
 
@@ -371,10 +402,14 @@ impl Tail {
             "the carry fills the block up to the mark"
         );
         self.filling = None;
-        while self.chunks.len() > self.written {
+        // Written chunks can have the first part of a large batch.
+        let is_after =
+            |chunk: &Chunk| (chunk.segment, chunk.start) >= (mark.segment, mark.position);
+        while self.chunks.len() > self.written || self.chunks.back().is_some_and(is_after) {
             let chunk = self.chunks.pop_back().expect("longer than zero");
             self.memory -= chunk.memory();
         }
+        self.written = self.chunks.len();
         // The last written chunk can end inside a batch whose rest was not written.
         if let Some(last) = self.chunks.back_mut()
             && last.segment == mark.segment
@@ -400,7 +435,13 @@ impl Tail {
         if len == 0 {
             return Some(Bytes::new());
         }
-        // The newest chunks are the most likely ones.
+        // Usually the mark is the end of the newest chunk. Then the carry is the answer.
+        let newest = self.chunks.back()?;
+        if (newest.segment, newest.end) == (mark.segment, mark.position)
+            && self.carry.len() == len as usize
+        {
+            return Some(self.carry.clone());
+        }
         let chunk = self.chunks.iter().rev().find(|chunk| {
             chunk.segment == mark.segment
                 && chunk.aligned_start <= mark.position - len
@@ -457,10 +498,9 @@ impl Tail {
 
     /// The bytes of a segment between two positions, as far as they are in memory.
     pub(crate) fn bytes(&self, segment: i64, from: u32, to: u32) -> Vec<Bytes> {
-        let mut out: Vec<Bytes> = self
-            .chunks
-            .iter()
-            .filter(|chunk| chunk.segment == segment)
+        let first = (self.chunks).partition_point(|it| (it.segment, it.end) <= (segment, from));
+        let mut out: Vec<Bytes> = (self.chunks.range(first..))
+            .take_while(|chunk| chunk.segment == segment && chunk.start < to)
             .filter_map(|chunk| chunk.slice(from, to))
             .collect();
         if let Some(filling) = &self.filling
@@ -539,6 +579,23 @@ mod tests {
     }
 
     #[test]
+    fn small_writes_share_their_buffers() {
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
+        let mut all = Vec::new();
+        for fill in 0..=255 {
+            push(&mut tail, fill, 100);
+            all.extend([fill; 100]);
+            let taken = tail.take().len();
+            tail.written(taken, 1 << 20);
+            assert_eq!(read(&tail, 0, 256, 1 << 20).as_ref(), Some(&all));
+        }
+        assert!(tail.cached_bytes() < 3 * all.len());
+        tail.evict_before(mark(200, 0, 20_000));
+        assert_eq!(read(&tail, 100, 256, 1 << 20), None);
+        assert_eq!(tail.bytes(0, 20_000, 25_600).concat(), all[20_000..]);
+    }
+
+    #[test]
     fn a_batch_larger_than_a_chunk() {
         let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
         push(&mut tail, 1, 100);
@@ -592,6 +649,22 @@ mod tests {
             tail.take()[0].blocks()[904..924],
             [[4; 10], [5; 10]].concat()
         );
+    }
+
+    #[test]
+    fn rolling_back_drops_the_written_part_of_a_large_batch() {
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
+        push(&mut tail, 1, 100);
+        let written = tail.place();
+        push(&mut tail, 2, 3 << 20);
+        assert!(tail.take().len() > 3);
+        tail.written(3, 64 << 20);
+        let carry = tail.block_before(written.mark).expect("in memory");
+        tail.roll_back(written, carry);
+        push(&mut tail, 3, 100);
+        let taken = tail.take().len();
+        tail.written(taken, 64 << 20);
+        assert_eq!(read(&tail, 0, 2, 1000), Some([[1; 100], [3; 100]].concat()));
     }
 
     #[test]

@@ -9,14 +9,14 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::config::LogConfig;
 use crate::file_budget::FileBudget;
 use crate::job::Writer;
+use crate::write_sizes::Sizes;
 
 pub(crate) struct WriteFiles<D: Disk> {
     writer: Option<Writer<D>>,
     claims: Option<D::File>,
     /// Allows the two files to stay open.
     permit: Option<Arc<OwnedSemaphorePermit>>,
-    /// The typical size of recent jobs.
-    job_bytes: usize,
+    sizes: Sizes,
     /// The last segment that was, or may have been, written with direct I/O.
     direct_upto: i64,
 }
@@ -27,7 +27,7 @@ impl<D: Disk> WriteFiles<D> {
             writer: None,
             claims: None,
             permit: None,
-            job_bytes: 0,
+            sizes: Sizes::default(),
             direct_upto: -1,
         }
     }
@@ -92,18 +92,14 @@ impl<D: Disk> WriteFiles<D> {
 
     /// The I/O mode for a job of this size. Direct I/O is faster only for large jobs.
     fn mode(&self, bytes: usize, config: &LogConfig) -> OpenMode {
-        let bytes = match bytes {
-            0 => self.job_bytes,
-            _ => self.recent_bytes(bytes),
-        };
-        match config.mode {
-            OpenMode::Direct if bytes >= config.direct_bytes_min => OpenMode::Direct,
-            _ => OpenMode::Buffered,
+        match self.sizes.with(bytes, config.direct_bytes_min).are_large {
+            true => config.mode,
+            false => OpenMode::Buffered,
         }
     }
 
-    fn recent_bytes(&self, bytes: usize) -> usize {
-        bytes.max(self.job_bytes / 8 * 7)
+    pub(crate) fn has_large_writes(&self) -> bool {
+        self.sizes.are_large
     }
 
     /// The I/O mode for the job that starts now. During a sync, the mode does not change, because
@@ -118,9 +114,7 @@ impl<D: Disk> WriteFiles<D> {
             Some(writer) if beside_sync => writer.mode,
             _ => self.mode(bytes, config),
         };
-        if bytes > 0 {
-            self.job_bytes = self.recent_bytes(bytes);
-        }
+        self.sizes = self.sizes.with(bytes, config.direct_bytes_min);
         mode
     }
 

@@ -45,12 +45,12 @@ impl Killed {
                 write(&mut log, &mut draw, &mut batches, false);
             }
             if draw.below(2) == 0 {
-                let sync = log.start_sync().unwrap();
+                let sync = log.start_sync(true).unwrap();
                 write(&mut log, &mut draw, &mut batches, false);
                 log.finish_sync(now(sync));
                 confirmed = log.durable_end();
             }
-            let sync = log.start_sync().unwrap();
+            let sync = log.start_sync(true).unwrap();
             log.finish_sync(now(sync));
         }
         assert_eq!(log.durable_end(), log.log_end_offset());

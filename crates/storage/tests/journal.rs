@@ -13,7 +13,7 @@ use env::{Disk, Wall};
 use futures_util::FutureExt;
 use ottla_storage::placement::DataDir;
 use ottla_storage::tools::verify;
-use ottla_storage::{Logs, StorageError, names};
+use ottla_storage::{LogConfig, Logs, StorageError, names};
 use types::{NextOffset, Uuid};
 
 #[test]
@@ -47,6 +47,39 @@ fn one_sync_serves_many_logs() {
         node.run_writer();
     }
     assert!(journals(&node.disk).is_empty());
+}
+
+#[test]
+fn many_small_batches_use_the_journal_if_somebody_waits() {
+    for is_awaited in [true, false] {
+        let (mut node, story) = (Node::start_with(empty(), 2 << 20), &mut Story::default());
+        let mut log = node.open(0, story);
+        log.set_config(LogConfig {
+            tail_cache_bytes: 1 << 20,
+            ..LogConfig::default()
+        });
+        node.commit(&mut log, 100, story);
+        for _ in 0..50 {
+            node.write(&mut log, 1_000, story);
+            log.drop_cache();
+        }
+        assert!(log.unsynced_bytes() > 32 << 10);
+        let before = node.disk.op_count();
+        let mut sync = log.start_sync(is_awaited).unwrap();
+        let done = (&mut sync).now_or_never().unwrap_or_else(|| {
+            node.run_writer();
+            now(sync)
+        });
+        let end = log.finish_sync(done).durable;
+        let ops = &node.disk.ops()[before..];
+        let syncs = ops.iter().filter(|op| matches!(op, Op::Sync { .. }));
+        assert_eq!(syncs.count() == 1, is_awaited);
+        log.drop_cache();
+        assert_eq!(log.cached_bytes(), 0);
+        let node = Node::start(node.lose_power());
+        assert_eq!(node.try_open(0).unwrap().log_end_offset(), end);
+        assert_eq!(end, NextOffset(52));
+    }
 }
 
 #[test]

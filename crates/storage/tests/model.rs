@@ -42,6 +42,7 @@ enum Action {
         now: i64,
     },
     ReleaseIdle,
+    DropCache,
     Checkpoint,
     Stop,
     Kill,
@@ -67,6 +68,7 @@ fn action() -> impl Strategy<Value = Action> {
         1 => any::<u16>().prop_map(|offset| Action::DeleteBefore { offset }),
         1 => (0..30_000i64, 0..3_000i64).prop_map(|(bytes, now)| Action::Retention { bytes, now }),
         1 => Just(Action::ReleaseIdle),
+        2 => Just(Action::DropCache),
         3 => Just(Action::Checkpoint),
         2 => Just(Action::Stop),
         2 => Just(Action::Kill),
@@ -181,6 +183,7 @@ impl Model {
                 self.wanted = wanted;
             }
             Action::ReleaseIdle => self.log.release_idle(),
+            Action::DropCache => self.log.drop_cache(),
             Action::Checkpoint => self.log.checkpoint(0),
             Action::Stop => self.stop(),
             Action::Kill => self.kill(),
@@ -450,7 +453,7 @@ proptest! {
     #[test]
     fn the_log_is_a_list(
         direct in any::<bool>(),
-        direct_bytes_min in prop_oneof![Just(0usize), Just(2_500)],
+        direct_bytes_min in prop_oneof![Just(0usize), Just(1_200)],
         cache in prop_oneof![Just(0usize), Just(20_000), Just(1 << 20)],
         segment in prop_oneof![Just(5_300u32), Just(16_384), Just(1 << 20)],
         interval in prop_oneof![Just(0u32), Just(600), Just(4096)],

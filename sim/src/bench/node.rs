@@ -33,7 +33,12 @@ pub(super) fn append(meter: &mut Meter) {
 pub(super) fn fetch(meter: &mut Meter) {
     const REQUESTS: i64 = 200;
     let mut rig = broker();
-    rig.run(|env| async move { produce(&connect(&env).await, &produce_request(-1, 1)).await });
+    rig.run(|env| async move {
+        let connection = connect(&env).await;
+        // A log keeps batches in memory only if it has had a reader.
+        fetched(&connection, &fetch_request(0)).await;
+        produce(&connection, &produce_request(-1, 1)).await
+    });
     let bytes = batch().len();
     measure(meter, &mut rig, 1, |_, connections| async move {
         let request = fetch_request(0);

@@ -208,9 +208,10 @@ impl<E: Env> LogDriver<E> {
                 jobs.push(Box::pin(async move { done(Done::Write(job.await)) }));
             }
         }
+        let is_awaited = self.syncs.is_awaited(self.log.durable_end());
         if self.syncing.is_none()
             && self.is_sync_due()
-            && let Some(sync) = self.log.start_sync()
+            && let Some(sync) = self.log.start_sync(is_awaited)
         {
             self.syncing = Some(self.fence);
             jobs.push(Box::pin(async move { done(Done::Sync(sync.await)) }));

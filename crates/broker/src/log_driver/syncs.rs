@@ -7,6 +7,8 @@ use types::{Mono, NextOffset};
 pub(super) struct Syncs {
     /// Somebody is waiting until all records below this offset are durable.
     urgent: NextOffset,
+    /// Nobody is waiting for the records below this offset, but their time has come.
+    overdue: NextOffset,
     put_off: Option<PutOff>,
 }
 
@@ -36,6 +38,7 @@ impl Syncs {
 
     /// Makes a delayed sync urgent. Returns whether there was one that is still needed.
     pub fn make_urgent(&mut self, durable: NextOffset) -> bool {
+        self.urgent(self.overdue);
         let Some(put_off) = self.put_off.take() else {
             return false;
         };
@@ -45,7 +48,7 @@ impl Syncs {
 
     pub fn tick(&mut self, now: Mono) {
         if let Some(put_off) = self.put_off.take_if(|put_off| put_off.at <= now) {
-            self.urgent(put_off.upto);
+            self.overdue = self.overdue.max(put_off.upto);
         }
     }
 
@@ -57,7 +60,11 @@ impl Syncs {
     pub fn is_due(&self, durable: NextOffset, unsynced_bytes: u32) -> bool {
         let enough =
             |put_off: PutOff| put_off.upto > durable && unsynced_bytes >= put_off.bytes_max;
-        self.urgent > durable || self.put_off.is_some_and(enough)
+        self.is_awaited(durable) || self.overdue > durable || self.put_off.is_some_and(enough)
+    }
+
+    pub fn is_awaited(&self, durable: NextOffset) -> bool {
+        self.urgent > durable
     }
 }
 
@@ -99,6 +106,7 @@ mod tests {
         syncs.tick(at(9));
         assert!(!syncs.is_due(START, 0));
         syncs.tick(at(10));
+        assert!(!syncs.is_awaited(START));
         assert!(syncs.is_due(NextOffset(6), 0));
         assert_eq!(syncs.deadline(), None);
 

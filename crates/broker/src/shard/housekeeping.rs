@@ -11,6 +11,7 @@ impl<E: Env> Partition<E> {
     pub fn clean_up(&mut self, work: &mut Work<E>) {
         let now = work.now();
         self.step(work, Input::ExpireProducers, None);
+        self.demand = self.demand.older();
         if !self.driver.is_busy() && self.replica.written_end() == self.replica.log_end() {
             self.driver.log.release_idle();
         }

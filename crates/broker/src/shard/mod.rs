@@ -37,7 +37,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use ::partition::{Defect, Remedy};
-use env::{Either3, Env, race3};
+use env::{Either3, Env, Spawner, race3};
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use storage::Logs;
@@ -169,11 +169,21 @@ impl<E: Env> Shard<E> {
             .after_ms(self.work.config.retention_check_ms);
         self.work.timers.add(first_check, Timer::Housekeeping);
         self.look_for_dirt_later();
+        // Whether the last produce request came together with others.
+        let mut is_crowded = false;
         loop {
             let sleep = self.work.sleep();
+            let mut produces = 0;
             match race3(next_job(&mut self.jobs), self.mailbox.recv(), sleep).await {
                 Either3::First(job) => self.finish(job),
-                Either3::Second(Some(message)) => self.take(message),
+                Either3::Second(Some(message)) => {
+                    produces += usize::from(matches!(message, ShardMessage::Produce(_)));
+                    self.take(message);
+                    if is_crowded && produces > 0 {
+                        // Other connections add their batches first, and one write serves all.
+                        self.work.env.spawner().yield_now().await;
+                    }
+                }
                 Either3::Second(None) => return,
                 Either3::Third(()) => {}
             }
@@ -185,7 +195,11 @@ impl<E: Env> Shard<E> {
                 let Ok(message) = self.mailbox.try_recv() else {
                     break;
                 };
+                produces += usize::from(matches!(message, ShardMessage::Produce(_)));
                 self.take(message);
+            }
+            if produces > 0 {
+                is_crowded = produces > 1;
             }
             self.fire_timers();
             self.unpark();

@@ -1,6 +1,6 @@
 //! Opens and deletes the logs of a shard.
 
-use env::{Clock, Env, OpenMode};
+use env::{Clock, Env};
 use metadata::TopicConfig;
 use partition::{Cut, EpochCache, Fence, ProducerRow};
 use storage::error::StorageError;
@@ -85,15 +85,11 @@ impl OpenFailures {
 }
 
 /// The settings of a log, from those of its topic.
-pub(crate) fn log_config(
-    config: &TopicConfig,
-    mode: OpenMode,
-    segment_bytes_max: u32,
-) -> LogConfig {
-    LogConfig {
+pub(crate) fn log_config<E: Env>(work: &Work<E>, config: &TopicConfig) -> LogConfig {
+    let settings = LogConfig {
         segment_bytes: u32::try_from(config.segment_bytes)
             .unwrap_or(u32::MAX)
-            .min(segment_bytes_max),
+            .min(work.config.segment_bytes_max),
         segment_ms: match config.compacts() {
             // Only closed segments are compacted, so they must be closed in time.
             true => config
@@ -116,9 +112,10 @@ pub(crate) fn log_config(
         // `preallocate`. So small logs stay small, and a large log does not run out of space during
         // a write.
         preallocate: true,
-        mode,
+        mode: work.config.open_mode,
         ..LogConfig::default()
-    }
+    };
+    buggify(&work.env, settings)
 }
 
 pub(crate) fn identity(
@@ -138,8 +135,7 @@ pub(crate) fn identity(
 pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source<E>) {
     let (fence, config, partition) = (work.next_fence(), &work.config, install.partition);
     let identity = identity(config, partition, &install.topic);
-    let settings = log_config(&install.config, config.open_mode, config.segment_bytes_max);
-    let mut settings = buggify(&work.env, settings);
+    let mut settings = log_config(work, &install.config);
     // The metadata include this process's registration, so they are newer than all batches of earlier ones.
     settings.leader_epoch_max = Some(install.registration.leader_epoch);
     let (env, logs) = (work.env.clone(), work.logs.clone());
@@ -215,6 +211,9 @@ fn buggify(env: &impl Env, mut settings: LogConfig) -> LogConfig {
     }
     if env.buggify("log writes small jobs with direct I/O") {
         settings.direct_bytes_min = 0;
+    }
+    if env.buggify("log changes between buffered and direct I/O") {
+        settings.direct_bytes_min = 400;
     }
     if env.buggify("log indexes every batch") {
         settings.index_interval_bytes = 0;

@@ -18,6 +18,7 @@ use super::following::Following;
 use super::leading::PastEnds;
 use super::message::Install;
 use super::open::{OpenLog, log_config};
+use super::tails::Demand;
 use super::timers::{Alarm, Timer};
 use super::transactions::Write;
 use super::waiting::{Fetches, Requests};
@@ -48,6 +49,7 @@ pub(crate) struct Partition<E: Env> {
     pub requests: Requests,
     pub consumers: Fetches,
     pub followers: Fetches,
+    pub demand: Demand,
     pub past_ends: PastEnds,
     pub following: Following,
     /// The log is cut as soon as none of its operations is running.
@@ -59,11 +61,7 @@ impl<E: Env> Partition<E> {
     /// A partition whose log was just opened. It is neither leader nor follower yet.
     pub fn new(work: &Work<E>, install: &Install, mut open: OpenLog<E>) -> Partition<E> {
         // The settings may have changed while the log was being opened.
-        open.log.set_config(log_config(
-            &install.config,
-            work.config.open_mode,
-            work.config.segment_bytes_max,
-        ));
+        open.log.set_config(log_config(work, &install.config));
         let config = ReplicaConfig {
             me: work.config.me,
             partition: install.partition,
@@ -89,6 +87,7 @@ impl<E: Env> Partition<E> {
             requests: Requests::default(),
             consumers: Fetches::default(),
             followers: Fetches::default(),
+            demand: Demand::None,
             past_ends: PastEnds::default(),
             following: Following::default(),
             cut: None,
@@ -122,6 +121,7 @@ impl<E: Env> Partition<E> {
         let is_new_epoch = leader_epoch > self.replica.leader_epoch();
         if is_new_epoch {
             self.past_ends = PastEnds::default();
+            self.demand = Demand::None;
             self.following.resume();
             self.wake_fetches();
         }
@@ -163,11 +163,7 @@ impl<E: Env> Partition<E> {
         if Arc::ptr_eq(&self.config, &config) {
             return;
         }
-        self.driver.log.set_config(log_config(
-            &config,
-            work.config.open_mode,
-            work.config.segment_bytes_max,
-        ));
+        self.driver.log.set_config(log_config(work, &config));
         let input = Input::ConfigChanged {
             durability: policy::durability(&config),
             min_insync_replicas: config.min_insync_replicas,
@@ -351,9 +347,8 @@ impl<E: Env> Partition<E> {
         for event in self.driver.finish(&work.env, ran_out, done) {
             self.step(work, event.into(), None);
         }
-        if !self.replica.is_leader() && !work.config.followers_serve {
-            // Nobody reads from this replica.
-            self.driver.log.shrink_cache(0);
+        if self.demand == Demand::None {
+            self.driver.log.drop_cache();
         }
         self.checkpoint_if_far(work);
         work.dirty.push(self.id);

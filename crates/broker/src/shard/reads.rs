@@ -10,6 +10,7 @@ use super::message::{
     OffsetQuery, OffsetSpec, Reader,
 };
 use super::partition::Partition;
+use super::tails::Demand;
 use super::work::Work;
 
 impl<E: Env> Partition<E> {
@@ -107,6 +108,9 @@ impl<E: Env> Partition<E> {
         isolation: partition::Isolation,
         budget: Budget,
     ) -> FetchAnswer<E::Disk> {
+        if readable.is_ok() {
+            self.demand = Demand::Recent;
+        }
         let mut answer = FetchAnswer::failed(wanted.index, ErrorCode::NONE);
         let end = match readable {
             Ok(Readable::UpTo(end)) => Some(end),

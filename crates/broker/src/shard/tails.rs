@@ -8,6 +8,26 @@ use std::collections::{BTreeMap, VecDeque};
 
 use types::TopicPartition;
 
+/// When a consumer or a follower last fetched from a log. Without any, the log keeps no batches for readers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Demand {
+    /// Since the last check of retention.
+    Recent,
+    /// In the interval before.
+    Earlier,
+    None,
+}
+
+impl Demand {
+    /// The same after one more check.
+    pub fn older(self) -> Demand {
+        match self {
+            Demand::Recent => Demand::Earlier,
+            Demand::Earlier | Demand::None => Demand::None,
+        }
+    }
+}
+
 pub(super) struct Tails {
     bytes_max: usize,
     /// The sum of `counted`.

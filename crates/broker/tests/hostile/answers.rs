@@ -39,7 +39,7 @@ pub fn produce(topic: &Str, bytes: usize) -> ProduceRequest {
     }
 }
 
-fn fetch(topic: &Str, bytes_max: usize) -> FetchRequest {
+pub fn fetch(topic: &Str, bytes_max: usize) -> FetchRequest {
     FetchRequest {
         topics: vec![FetchTopic {
             topic: topic.clone(),

@@ -19,7 +19,7 @@ use records::{BatchBuilder, Codec, Header};
 use tracing::{Event, Metadata, Subscriber, span};
 use types::{ErrorCode, TimestampMs, Uuid};
 
-use crate::answers::produce;
+use crate::answers::{fetch, produce};
 use crate::cluster::{Cluster, host};
 use crate::site::{PORT, Wire, make};
 
@@ -158,6 +158,8 @@ impl Cluster {
     /// Creates a topic with so many records.
     fn queue(&mut self, name: &str, replicas: &[i32], records: usize) -> Str {
         let topic = self.create(name, replicas);
+        // A log keeps records in memory only if it has had a reader.
+        self.ask(replicas[0], fetch(&topic, 1), 12);
         for _ in 0..records {
             let answer = self.ask(replicas[0], produce(&topic, 1), 12);
             assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);

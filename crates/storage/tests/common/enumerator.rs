@@ -63,7 +63,7 @@ impl Run {
     /// Starts a sync, writes another batch, and ends the sync.
     pub fn write_beside_sync(&mut self, size: usize) {
         let written = self.log.written_end();
-        let sync = self.log.start_sync().expect("something is not durable");
+        let sync = self.log.start_sync(true).expect("something is not durable");
         self.append(1, size, 0);
         let outcome = flush(&mut self.log, true).expect("there is something to write");
         assert_eq!(outcome.written, self.log.log_end_offset());

@@ -111,7 +111,7 @@ impl Node {
 
     /// Syncs the logs at the same time.
     pub fn sync(&mut self, logs: &mut [Log<MemDisk>]) -> Vec<JobOutcome> {
-        let mut syncs = join_all(logs.iter_mut().map(|log| log.start_sync().unwrap()));
+        let mut syncs = join_all(logs.iter_mut().map(|log| log.start_sync(true).unwrap()));
         let done = (&mut syncs).now_or_never().unwrap_or_else(|| {
             self.run_writer();
             now(syncs)

@@ -31,7 +31,7 @@ pub fn a_damaged_last_sector_is_no_torn_tail() {
         all.push(append(&mut log, &batch(number, 1, 300, 100), 0).2);
         flush(&mut log, sync).unwrap();
     }
-    let sync = log.start_sync().unwrap();
+    let sync = log.start_sync(true).unwrap();
     assert_eq!(log.finish_sync(now(sync)).durable, NextOffset(7));
     disk.damage(&segment(), |bytes| bytes[all.concat().len() - 1] ^= 1);
     let (log, recovered) = open(&disk, &large()).unwrap();
