@@ -7,6 +7,7 @@ import shutil
 import socket
 import subprocess
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 DIST = Path(__file__).resolve().parents[2] / f"target/{platform.machine()}-unknown-linux-gnu/dist/ottla"
@@ -21,12 +22,13 @@ def plain_environment():
     return {name: value for name, value in os.environ.items() if not name.startswith(("OTTLA_", "KAFKA_"))}
 
 
-def parser_with_sides(description):
+def parser_with_sides(description, against=True):
     """A parser with the options that choose the brokers and their place."""
     parser = argparse.ArgumentParser(description=description)
     add = parser.add_argument
     add("--ottla", type=Path, default=DIST, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
-    add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
+    if against:
+        add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
     add("--data", type=Path, help="a folder on the disk that you want to measure")
     add("--port", type=int, default=19000, help="the lowest port to use")
     return parser
@@ -84,6 +86,13 @@ class Brokers:
         self.pids = []
         self.start_seconds = None
 
+    def prepare(self, row, words):
+        """Gets ready for a run. Returns the arguments of `ottla bench` for this side."""
+        return words + row.durability.ottla_options.split()
+
+    def meaning(self, row):
+        return row.durability.ottla
+
     def is_listening(self):
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", self.port)) == 0
@@ -105,14 +114,14 @@ class Brokers:
 
 
 class Ottla(Brokers):
-    def start(self, stack, program):
+    def start(self, stack, program, *settings):
         voters = ",".join(f"{id}@127.0.0.1:{self.port + 2 * id - 2}" for id in range(1, self.nodes + 1))
         began, processes = time.monotonic(), []
         for id in range(1, self.nodes + 1):
             command = [program, "serve", f"--node-id={id}", "--data", self.folder / f"data-{id}"]
             command += ["-Xcluster.id=MkU3OEVBNTcwNTJENDM2Qk", f"-Xcontroller.quorum.voters={voters}"]
             # As tests/peers/kafka.sh sets them.
-            command += ["-Xgroup.initial.rebalance.delay.ms=0", "-Xgroup.consumer.assignment.interval.ms=0"]
+            command += ["-Xgroup.initial.rebalance.delay.ms=0", "-Xgroup.consumer.assignment.interval.ms=0", *settings]
             with open(self.folder / f"{id}.log", "w") as log:
                 process = subprocess.Popen(command, env=plain_environment(), stdout=subprocess.PIPE, stderr=log)
             stack.enter_context(process)
@@ -129,6 +138,12 @@ class Ottla(Brokers):
 
 class Kafka(Brokers):
     is_kafka = True
+
+    def prepare(self, row, words):
+        return words + row.durability.kafka_options.split()
+
+    def meaning(self, row):
+        return row.durability.kafka
 
     def start(self, stack):
         """With a heap of 1 GiB. The time for formatting does not count."""
@@ -147,3 +162,32 @@ class Kafka(Brokers):
         self.pids = [int((self.folder / f"{id}.pid").read_text()) for id in range(1, self.nodes + 1)]
         self.start_seconds = float(Path("/proc/uptime").read_text().split()[0]) - stat(self.pids[0], 22) / TICKS
         return self
+
+
+class Floor(Brokers):
+    """A minimal broker, which shows what the protocol costs. It cannot delete a topic, so each run gets a new process."""
+
+    def start(self, stack, program):
+        self.program, self.process = program, stack.enter_context(ExitStack())
+        return self
+
+    def prepare(self, row, words):
+        self.process.close()
+        shutil.rmtree(self.folder)
+        self.folder.mkdir()
+        partitions = "4"
+        if "-p" in words:
+            at = words.index("-p")
+            partitions, words = words[at + 1], words[:at] + words[at + 2 :]
+        command = [self.program, str(self.port), self.folder, partitions, row.floor, str(os.cpu_count())]
+        process = self.process.enter_context(subprocess.Popen(command))
+        self.process.callback(process.kill)
+        self.pids = [process.pid]
+        while not self.is_listening():
+            if process.poll() is not None:
+                raise SystemExit(f"{self.name} did not start")
+            time.sleep(0.01)
+        return [*words, "--topic", "floor"]
+
+    def meaning(self, row):
+        return {"wcd": "in memory", "wcf": "SYNCED", "wcs": "read"}[row.floor]

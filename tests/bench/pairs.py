@@ -12,7 +12,7 @@ from pathlib import Path
 from statistics import median
 
 sys.dont_write_bytecode = True
-from brokers import parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
+from brokers import Floor, parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
 from rows import PEAK, READ, ROWS, WRITTEN  # noqa: E402
 
 
@@ -27,6 +27,7 @@ def options():
     add("--prime", type=float, default=60, help="seconds of load for Kafka's JIT compiler first (default: 60)")
     add("--rest", type=float, default=10, help="seconds in which idle nodes are measured first (default: 10)")
     add("--quiet-partitions", type=int, default=0, metavar="N", help="first create a topic that nobody uses (N < 10,000)")
+    add("--floor", type=Path, metavar="PROGRAM", help="a minimal broker as a third side (see README.md)")
     add("--save", type=Path, metavar="DIR", help="keep the result of each run there, for `ottla bench compare`")
     add("--list", action="store_true", help="only list the rows")
     return parser.parse_args()
@@ -34,9 +35,7 @@ def options():
 
 def measure(args, row, side):
     """One run. Returns its result."""
-    durability = row.durability
-    own = durability.kafka_options if side.is_kafka else durability.ottla_options
-    command = [args.ottla, "bench", *f"{row.command} {durability.options} {own}".split()]
+    command = [args.ottla, "bench", *side.prepare(row, f"{row.command} {row.durability.options}".split())]
     if "--once" not in command:
         command += ["--duration", f"{args.seconds * 1e3:.0f}ms", "--warm-up", f"{args.warm_up * 1e3:.0f}ms"]
     if args.nodes > 1:
@@ -66,18 +65,22 @@ def context(runs):
     return " / ".join(latencies), f"{broker}, {generator}"
 
 
+def ratio(ours, theirs):
+    ratios = [a / b for a, b in zip(ours, theirs) if b]
+    return f"{median(ratios):.2f} ({min(ratios):.2f}-{max(ratios):.2f})" if ratios else ""
+
+
 def print_table(sides, rows, results):
-    heads = ["row", "what", *(side.name for side in sides), "ratio (spread)", "p50 / p99 us", "cores: broker, load"]
+    ratios = [f"ratio to {side.name} (spread)" for side in sides[1:]]
+    heads = ["row", "what", *(side.name for side in sides), *ratios, "p50 / p99 us", "cores: broker, load"]
     print("| " + " | ".join(heads) + " |\n" + "|---" * len(heads) + "|")
     for row in rows:
-        runs = [results[row.name, side.name] for side in sides]
+        runs = [results.get((row.name, side.name), []) for side in sides]
         for name, figure in row.figures.items():
             values = [list(map(figure, side)) for side in runs]
-            meanings = [row.durability.kafka if side.is_kafka else row.durability.ottla for side in sides]
-            cells = [f"{number(median(side))} ({meaning})" for side, meaning in zip(values, meanings)]
-            ratios = [a / b for a, b in zip(*values) if b] if len(sides) == 2 else []
-            ratio = f"{median(ratios):.2f} ({min(ratios):.2f}-{max(ratios):.2f})" if ratios else ""
-            print("| " + " | ".join([row.name, name, *cells, ratio, *context(runs)]) + " |")
+            cells = [f"{number(median(its))} ({side.meaning(row)})" if its else "" for side, its in zip(sides, values)]
+            cells += [ratio(values[0], theirs) for theirs in values[1:]]
+            print("| " + " | ".join([row.name, name, *cells, *context([it for it in runs if it])]) + " |")
 
 
 def compare(args, rows, stack):
@@ -99,11 +102,13 @@ def compare(args, rows, stack):
         peak = median(measure(args, PEAK, sides[-1])["series"][0]["records_per_second"] for _ in range(3))
         print(f"The peak of {sides[-1].name} with one consumer is {peak:.0f} records a second.\n")
         rows = [row.at(peak) for row in rows]
+    floor = [Floor("floor", folder, 1, args.port).start(stack, args.floor)] if args.floor else []
     results = {}
     for turn in range(args.pairs):
         for row in rows:
+            present = sides + floor if row.floor else sides
             # Each turn starts with the other side.
-            for side in sides[::-1] if turn % 2 else sides:
+            for side in present[::-1] if turn % 2 else present:
                 run = measure(args, row, side)
                 results.setdefault((row.name, side.name), []).append(run)
                 if args.save:
@@ -111,7 +116,7 @@ def compare(args, rows, stack):
                 figures = ", ".join(f"{number(figure(run))} {name}" for name, figure in row.figures.items())
                 told = "{}; p50 / p99 {} us; cores of broker, load {}".format(figures, *context([[run]]))
                 print(f"{row.name:23} {side.name:6}", "; ".join([told, *run["warnings"]]), file=sys.stderr)
-    print_table(sides, rows, results)
+    print_table(sides + floor, rows, results)
     for side, rest in zip(sides, rests):
         print(
             f"\n{side.name}: ready after {rest['start_ms']:.0f} ms; idle {rest['idle_mib']:.1f} MiB, "
@@ -126,6 +131,8 @@ def main():
     rows = [row for row in rows if args.nodes == 1 or row.durability not in (WRITTEN, READ)]
     if not rows:
         raise SystemExit("there is no such row: see --list")
+    if args.floor and args.nodes > 1:
+        raise SystemExit("the floor has no replicas: use --floor with one node")
     if args.list:
         for row in rows:
             meaning = f"[Ottla {row.durability.ottla}, Kafka {row.durability.kafka}]"

@@ -50,6 +50,8 @@ class Row(NamedTuple):
     command: str
     # The rate of the row, as a share of what the other side reaches in PEAK.
     share: float = 0
+    # The flags of the floor, if it can run this row: write, check, and then direct I/O, sendfile or a sync for each request.
+    floor: str = ""
 
     def at(self, peak):
         if not self.share:
@@ -65,19 +67,19 @@ PEAK = Row("peak", DEFAULT, BULK, "mixed --catch-up 0")
 # What a command leaves open has the default: records of 1 KiB, batches of 64 KiB, 4 partitions, 4 connections with
 # 5 requests in flight, acks=all.
 ROWS = [
-    Row("produce-1k", WRITTEN, BULK, "produce"),
+    Row("produce-1k", WRITTEN, BULK, "produce", floor="wcd"),
     Row("produce-100b", WRITTEN, BULK, "produce --record-size 100"),
-    Row("produce-all-1k", DEFAULT, BULK, "produce"),
+    Row("produce-all-1k", DEFAULT, BULK, "produce", floor="wcd"),
     Row("produce-all-32", DEFAULT, BULK, "produce --connections 32"),
     Row("produce-unsynced-1k", UNSYNCED, BULK, "produce"),
     Row("produce-synced-1k", SYNCED, BULK, "produce"),
-    Row("fetch-1k", READ, BULK, "consume -p 1 --fill 256MiB"),
-    Row("read-back-1k", READ, BULK, "consume --fill 4GB --once"),
-    Row("small-10x5", WRITTEN, SMALL, "produce --record-size 100 --batch 1 --connections 10"),
-    Row("small-1x1", WRITTEN, SMALL, f"{ONE_BY_ONE} --record-size 100 -p 1 --connections 1"),
-    Row("synced-1", SYNCED, SMALL, f"{ONE_BY_ONE} -p 1 --connections 1"),
-    Row("synced-64", SYNCED, SMALL, f"{ONE_BY_ONE} -p 1 --connections 64"),
-    Row("synced-64x64", SYNCED, SMALL, f"{ONE_BY_ONE} -p 64 --connections 64"),
+    Row("fetch-1k", READ, BULK, "consume -p 1 --fill 256MiB", floor="wcs"),
+    Row("read-back-1k", READ, BULK, "consume --fill 4GB --once", floor="wcs"),
+    Row("small-10x5", WRITTEN, SMALL, "produce --record-size 100 --batch 1 --connections 10", floor="wcd"),
+    Row("small-1x1", WRITTEN, SMALL, f"{ONE_BY_ONE} --record-size 100 -p 1 --connections 1", floor="wcd"),
+    Row("synced-1", SYNCED, SMALL, f"{ONE_BY_ONE} -p 1 --connections 1", floor="wcf"),
+    Row("synced-64", SYNCED, SMALL, f"{ONE_BY_ONE} -p 1 --connections 64", floor="wcd"),
+    Row("synced-64x64", SYNCED, SMALL, f"{ONE_BY_ONE} -p 64 --connections 64", floor="wcd"),
     Row("light-all", DEFAULT, STEADY, LIGHT),
     Row("light-synced", SYNCED, STEADY, LIGHT),
     Row("e2e-1k", DEFAULT, STEADY, "e2e --rate 1000 --in-flight 100"),

@@ -1,0 +1,117 @@
+#!/usr/bin/env python3
+"""Runs several loads on one node at the same time, for long. Prints their latency, and draws it with the node's memory."""
+
+import json
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+from brokers import Ottla, parser_with_sides, plain_environment  # noqa: E402
+from chart import Panel, svg  # noqa: E402
+
+
+def kept(mib):
+    return f"-c retention.bytes={mib << 20} -c segment.bytes={mib << 18}"
+
+
+# The measured loads. All have acks=all.
+LOADS = {
+    "100 MB/s, 2 consumers": f"e2e --rate 100000 -p 4 --consumers 2 --in-flight 100 {kept(256)}",
+    "1,000 small records/s, 200 partitions": f"e2e --rate 1000 --record-size 100 -p 200 --in-flight 100 {kept(4)}",
+    "50 transactions/s": f"txn --rate 50 --producers 4 {kept(4)}",
+}
+OLD_BYTES = "512MiB"
+PAUSE_SECONDS = 10
+
+
+def options():
+    parser = parser_with_sides(__doc__, against=False)
+    add = parser.add_argument
+    add("--minutes", type=float, default=60, help="(default: 60)")
+    add("--chart", type=Path, default="soak.svg", metavar="FILE", help="(default: soak.svg)")
+    add("--save", type=Path, metavar="FILE", help="keep the results of the loads there, as JSON")
+    return parser.parse_args()
+
+
+def background(ottla):
+    """Creates the topics of two further loads. Returns a function that runs each once."""
+    old = json.loads(ottla(f"bench consume --keep --once --fill {OLD_BYTES} --output json"))["topic"]
+    ottla(f"topic create table -c cleanup.policy=compact -c segment.bytes={16 << 20}")
+    updates = "".join(f"{number % 5000} {number:0200}\n" for number in range(50_000))
+
+    def once():
+        ottla(f"bench consume --once --topic {old}")
+        ottla("produce table --format", "%k %v\n", input=updates)
+
+    return once
+
+
+def soak(args, node, stack):
+    def command(words, *more):
+        return [args.ottla, *words.split(), *more, "-b", node.address, "--timeout", "60s"]
+
+    def ottla(*words, input=""):
+        done = subprocess.run(command(*words), env=plain_environment(), input=input, capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise SystemExit(done.stderr)
+        return done.stdout
+
+    def start(load):
+        words = f"bench {load} -d {args.minutes * 60:.0f}s --pid {node.pids[0]} --output json"
+        output = stack.enter_context(tempfile.TemporaryFile())
+        process = stack.enter_context(subprocess.Popen(command(words), env=plain_environment(), stdout=output))
+        stack.callback(process.kill)
+        return process, output
+
+    once, rounds = background(ottla), 0
+    loads = {name: start(load) for name, load in LOADS.items()}
+    while all(process.poll() is None for process, _ in loads.values()):
+        began = time.monotonic()
+        once()
+        rounds += 1
+        time.sleep(max(0, began + PAUSE_SECONDS - time.monotonic()))
+    results = {}
+    for name, (process, output) in loads.items():
+        if process.wait() != 0:
+            raise SystemExit(f"the load of {name} has failed")
+        output.seek(0)
+        results[name] = json.load(output)
+    print(f"Beside them, {rounds} times: {OLD_BYTES} of old records were read, and 10 MB went to a compacted topic.\n")
+    return results
+
+
+def report(results, path):
+    print("| ms | p50 | p99 | p99.9 | max | never sent |\n|---|--:|--:|--:|--:|--:|")
+    panels = []
+    for name, run in results.items():
+        series = next(it for it in run["series"] if it["name"] != "produce")
+        figures = [f"{series['latency_ms'][key]:.1f}" for key in ("p50", "p99", "p999", "max")]
+        print("| " + " | ".join([name, *figures, str(sum(it["missed"] for it in run["series"]))]) + " |")
+        lines = {key: [(it["second"], it[f"{key}_ms"]) for it in series["timeline"] if it["p50_ms"]] for key in ("max", "p99", "p50")}
+        panels.append(Panel(f"{name}: latency, ms", lines, is_logarithmic=True))
+    memory = [(it["second"], it["bytes"] / 2**20) for it in run["broker"]["timeline"]]
+    cores = run["broker"]["cpu_seconds"] / run["seconds"]
+    print(f"\nThe node used {cores:.2f} cores and at most {max(mib for _, mib in memory):.0f} MiB.")
+    path.write_text(svg([*panels, Panel("memory of the node, MiB", {"": memory}, is_logarithmic=False)]))
+
+
+def main():
+    args = options()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
+        # With the default of five minutes, the node would need 30 GB more.
+        node = Ottla("Ottla", folder, 1, args.port).start(stack, args.ottla, "-Xlog.retention.check.interval.ms=10000")
+        results = soak(args, node, stack)
+    if args.save:
+        args.save.write_text(json.dumps(results))
+    report(results, args.chart)
+
+
+if __name__ == "__main__":
+    main()
