@@ -22,7 +22,7 @@ pub(super) fn install(stage: &Stage, root: &Path) -> Result<()> {
         } else if file.ends_with(".md") {
             let page = fs::read_to_string(from)?;
             stage.write(&to, &without_source_links(&file, &page, &mut files)?)?;
-        } else if file.ends_with(".png") || file.starts_with(EXAMPLES) {
+        } else if file.ends_with(".png") || file.ends_with(".svg") || file.starts_with(EXAMPLES) {
             stage.copy(&from, &to)?;
         }
     }
