@@ -137,16 +137,30 @@ impl<E: Env> Context<E> {
         items: impl IntoIterator<Item = T>,
         partition: impl Fn(&T) -> TopicPartition,
     ) -> Vec<(usize, Vec<T>)> {
-        let mut order: Vec<(usize, Vec<T>)> = Vec::new();
+        let mut split = ByShard::default();
         for item in items {
-            let shard = self.shard_of(&partition(&item));
-            // There are as many shards as processors, and most requests concern few of them.
-            match order.iter_mut().find(|(known, _)| *known == shard) {
-                Some((_, items)) => items.push(item),
-                None => order.push((shard, vec![item])),
-            }
+            split.add(self.shard_of(&partition(&item)), item);
         }
-        order
+        split.0
+    }
+}
+
+/// Items, by the number of their shard.
+pub(crate) struct ByShard<T>(pub Vec<(usize, Vec<T>)>);
+
+impl<T> Default for ByShard<T> {
+    fn default() -> Self {
+        ByShard(Vec::new())
+    }
+}
+
+impl<T> ByShard<T> {
+    pub fn add(&mut self, shard: usize, item: T) {
+        // There are as many shards as processors, and most requests concern few of them.
+        match self.0.iter_mut().find(|(known, _)| *known == shard) {
+            Some((_, items)) => items.push(item),
+            None => self.0.push((shard, vec![item])),
+        }
     }
 }
 

@@ -187,7 +187,12 @@ async fn is_admitted<E: Env>(context: &Context<E>, peer: &Peer) -> bool {
     }
     let mut is_ready = context.is_ready.clone();
     matches!(
-        within(&context.env, STARTING_MS, is_ready.wait_for(|it| *it)).await,
+        Box::pin(within(
+            &context.env,
+            STARTING_MS,
+            is_ready.wait_for(|it| *it)
+        ))
+        .await,
         Some(Ok(()))
     )
 }
@@ -210,7 +215,8 @@ fn close(reason: Reason, detail: impl Into<String>) -> Reply {
 }
 
 /// Hands a request (without its size) to its handler. When this returns, the request is in every queue that it needs, so
-/// the next request of the connection cannot overtake it.
+/// the next request of the connection cannot overtake it. Each connection has room for this future, so its rare waits
+/// are boxed.
 pub(crate) async fn dispatch<E: Env>(
     context: &Arc<Context<E>>,
     peer: &mut Peer,
@@ -234,7 +240,7 @@ pub(crate) async fn dispatch<E: Env>(
         && let Err(why) = session.admit(key, context.env.clock().mono())
     {
         let reply = api::sasl::out_of_turn(session, to, frame);
-        api::sasl::fail(context, peer, why.into()).await;
+        Box::pin(api::sasl::fail(context, peer, why.into())).await;
         return reply.unwrap_or(Reply::Now(Outcome::Nothing));
     }
     let Some(served) = find(key.0).filter(|_| offers(&context.config, peer)(key)) else {
@@ -283,7 +289,7 @@ pub(crate) async fn dispatch<E: Env>(
     if let Some(session) = &peer.sasl
         && let Err(why) = session.admit(key, context.env.clock().mono())
     {
-        api::sasl::fail(context, peer, why.into()).await;
+        Box::pin(api::sasl::fail(context, peer, why.into())).await;
         return Reply::Now(Outcome::Nothing);
     }
     let call = Call {

@@ -494,6 +494,12 @@ impl Replica {
         self.written_end
     }
 
+    /// Whether a write without a sync can answer a request or move the high watermark.
+    #[must_use]
+    pub fn is_write_awaited(&self) -> bool {
+        self.config.durability == Durability::Replicated || self.waiting.awaits_write()
+    }
+
     #[must_use]
     pub fn durable_end(&self) -> NextOffset {
         self.durable_end

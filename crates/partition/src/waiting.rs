@@ -60,6 +60,10 @@ impl Waiting {
         self.deletes.insert((before, token));
     }
 
+    pub(crate) fn awaits_write(&self) -> bool {
+        !self.written.is_empty()
+    }
+
     fn insert(&mut self, token: u64, wait: Wait) {
         let before = self.waits.insert(token, wait);
         assert!(before.is_none(), "token {token} already waits");

@@ -12,6 +12,7 @@
     reason = "these macros panic if the pipe is closed: use `tell!`, or `writeln!`"
 )]
 
+mod allocator;
 mod cli;
 mod commands;
 mod completion;
@@ -34,9 +35,6 @@ mod usage;
 mod when;
 
 use std::process::ExitCode;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]

@@ -30,6 +30,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use env::Disk;
 use types::{NextOffset, mutant};
 
+use crate::digests::{self, digest};
 use crate::proof::{WAYPOINTS_MAX, Waypoint};
 use crate::source::Source;
 use crate::state::Mark;
@@ -91,12 +92,6 @@ impl PartialSector {
     }
 }
 
-#[must_use]
-pub fn digest(sector: &[u8]) -> u16 {
-    let crc = crc_fast::crc32_iscsi(sector);
-    (crc ^ (crc >> 16)) as u16
-}
-
 /// What was written to a segment since the durable mark. The next claim is made from it.
 #[derive(Clone, Debug, Default)]
 pub struct Unsynced {
@@ -125,30 +120,18 @@ impl Unsynced {
     }
 
     /// Adds a write. `blocks` starts at `aligned_start`, and its new bytes are from `start` to
-    /// `end`. Replaces the digests of sectors that were written before.
+    /// `end`. Drops the digests that earlier writes left from the sector of `start` on.
     pub fn note(&mut self, aligned_start: u32, start: u32, end: u32, blocks: &[u8]) {
         let sector = SECTOR as u32;
         let first = start / sector * sector;
-        if self.digests.is_empty() {
-            self.from = first;
+        match (first.checked_sub(self.from)).map(|before| before as usize / SECTOR) {
+            Some(kept) if kept <= self.digests.len() => self.digests.truncate(kept),
+            // The write does not continue the previous one. Start again.
+            _ => (self.from, self.digests) = (first, Vec::new()),
         }
-        for position in (first..end).step_by(SECTOR) {
-            let at = (position - aligned_start) as usize;
-            let digest = digest(&blocks[at..at + SECTOR]);
-            let number = position
-                .checked_sub(self.from)
-                .map(|from| from as usize / SECTOR);
-            match number {
-                Some(number) if number < self.digests.len() => self.digests[number] = digest,
-                Some(number) if number == self.digests.len() => self.digests.push(digest),
-                _ => {
-                    // The write does not continue the previous one. Start again.
-                    self.digests.clear();
-                    self.digests.push(digest);
-                    self.from = position;
-                }
-            }
-        }
+        let [from, to] = [first, end.next_multiple_of(sector)].map(|it| it - aligned_start);
+        let sectors = blocks[from as usize..to as usize].as_chunks().0;
+        digests::extend(&mut self.digests, sectors);
         let last = end / sector * sector;
         self.partial.extend(PartialSector::new(
             end,

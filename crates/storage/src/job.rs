@@ -265,7 +265,7 @@ fn sync(what: &'static str) -> impl Fn(io::Error) -> Failure {
 }
 
 /// Runs a job. Errors are in the result.
-pub(crate) async fn run<D: Disk>(plan: Plan<D>) -> JobDone<D> {
+pub(crate) async fn run<D: Disk>(plan: Box<Plan<D>>) -> JobDone<D> {
     let mut done = JobDone {
         writer: plan.writer.clone(),
         claims_file: plan.claims_file.clone(),
@@ -285,13 +285,14 @@ pub(crate) async fn run<D: Disk>(plan: Plan<D>) -> JobDone<D> {
         probe: plan.probe,
         failure: None,
     };
-    if let Err(failure) = execute(plan, &mut done).await {
+    // This future has kilobytes, and each caller would copy them.
+    if let Err(failure) = Box::pin(execute(&plan, &mut done)).await {
         done.failure = Some(failure);
     }
     done
 }
 
-async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Failure> {
+async fn execute<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), Failure> {
     let (disk, dir) = (plan.dir.disk(), plan.dir.path());
     if plan.is_alone && !(plan.state.is_some() && types::mutant!("JRN-settle")) {
         plan.dir.settle().await?;
@@ -306,21 +307,21 @@ async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Fa
     if let Some(mark) = plan.cut
         && !types::mutant!("STO-40")
     {
-        cut(&plan, mark).await?;
+        cut(plan, mark).await?;
         done.writer = None;
     }
     done.cut_done = true;
     if let Some(copy) = &plan.gaps_copy {
-        prepare_gaps(&plan, copy).await?;
+        prepare_gaps(plan, copy).await?;
     }
     for step in &plan.steps {
         match step {
-            Step::Write(chunks) => write(&plan, done, chunks).await?,
-            Step::Seal(seal) => close_segment(&plan, done, seal).await?,
+            Step::Write(chunks) => write(plan, done, chunks).await?,
+            Step::Seal(seal) => close_segment(plan, done, seal).await?,
         }
     }
     if plan.sync {
-        make_durable(&plan, done).await?;
+        make_durable(plan, done).await?;
     }
     // Write snapshots before `log-state`, because the new state may delete the batches that they
     // replace.
@@ -333,23 +334,23 @@ async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Fa
     if let Some(swap) = plan.swaps.first()
         && types::mutant!("STO-43")
     {
-        place(&plan, swap).await?;
+        place(plan, swap).await?;
     }
     if let Some(state) = &plan.state
         && !(plan.start_copy.is_some() && types::mutant!("CMP-20"))
     {
-        replace(&plan, names::STATE, state).await?;
+        replace(plan, names::STATE, state).await?;
         sync_dir(&plan.dir).await?;
         done.dir_dirty = false;
     }
     if let Some(start) = &plan.start_copy {
-        replace(&plan, names::START, start).await?;
+        replace(plan, names::START, start).await?;
         sync_dir(&plan.dir).await?;
         done.dir_dirty = false;
     }
     done.log_start = Some(plan.log_start);
     for swap in &plan.swaps {
-        place(&plan, swap).await?;
+        place(plan, swap).await?;
         done.swaps += 1;
     }
     for path in &plan.removals {
@@ -360,11 +361,11 @@ async fn execute<D: Disk>(plan: Plan<D>, done: &mut JobDone<D>) -> Result<(), Fa
     }
     if let Some(checkpoint) = &plan.checkpoint {
         // It is only a shortcut, so a lack of space does not stop the log.
-        let written = replace(&plan, names::CHECKPOINT, checkpoint).await;
+        let written = replace(plan, names::CHECKPOINT, checkpoint).await;
         written.or_else(|failure| if failure.fence { Err(failure) } else { Ok(()) })?;
     }
     if plan.probe {
-        probe(&plan, done).await?;
+        probe(plan, done).await?;
     }
     if plan.close_files {
         (done.writer, done.claims_file) = (None, None);

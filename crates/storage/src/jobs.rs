@@ -33,9 +33,13 @@ impl<D: Disk> Log<D> {
         sync: bool,
     ) -> Option<impl Future<Output = JobDone<D>> + Send + 'static + use<D>> {
         let plan = self.plan_job(sync)?;
-        let dir = self.dir.clone();
+        // Any other job opens no file, so it need not wait for the jobs of other logs.
+        let dir = plan.is_alone.then(|| self.dir.clone());
         Some(async move {
-            let _turn = dir.turn().await;
+            let _turn = match &dir {
+                Some(dir) => Some(dir.turn().await),
+                None => None,
+            };
             job::run(plan).await
         })
     }
@@ -54,7 +58,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Plans the next job, which then counts as running.
-    pub(crate) fn plan_job(&mut self, sync: bool) -> Option<Plan<D>> {
+    pub(crate) fn plan_job(&mut self, sync: bool) -> Option<Box<Plan<D>>> {
         assert!(!self.running.has_job(), "one job of a log at a time");
         let alone = self.works_alone();
         let beside_sync = self.running.sync().is_some();
@@ -78,6 +82,9 @@ impl<D: Disk> Log<D> {
         // An error of a write is reported to the handle that wrote, so sync before closing it.
         let sync = sync || close_files;
         let alone = alone || sync;
+        if !alone && !self.tail.has_pending() {
+            return None;
+        }
         let chunks = if is_full {
             Vec::new()
         } else {
@@ -104,8 +111,8 @@ impl<D: Disk> Log<D> {
         self.running.start_job(alone);
         let bytes = self.counted_size(chunks.iter().map(Chunk::len).sum());
         let write_files = &mut self.write_files;
-        Some(Plan {
-            mode: write_files.mode_for_job(bytes, beside_sync, &self.config),
+        Some(Box::new(Plan {
+            mode: write_files.mode_for_job(bytes, alone, &self.config),
             dir: self.dir.clone(),
             preallocate: self.config.preallocate,
             segment_bytes: self.config.segment_bytes,
@@ -132,7 +139,7 @@ impl<D: Disk> Log<D> {
             probe,
             close_files,
             steps,
-        })
+        }))
     }
 
     /// Whether the next job does more than write to the open file. Such a job cannot run together

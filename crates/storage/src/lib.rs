@@ -78,6 +78,7 @@ mod producer_recovery;
 pub mod recovery;
 
 pub mod claims;
+mod digests;
 mod expectation;
 pub mod proof;
 mod scan;

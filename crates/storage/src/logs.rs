@@ -151,10 +151,19 @@ impl<D: Disk> Logs<D> {
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let dir = self.lease(identity).await?;
         let _permit = self.opens.acquire().await;
+        // Thousands of logs can wait for the permit, and this future is large.
+        Box::pin(self.open_or_create(dir, config, now)).await
+    }
+
+    async fn open_or_create(
+        &self,
+        dir: Arc<Directory<D>>,
+        config: LogConfig,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
         let _turn = dir.turn().await;
         if dir.exists().await? {
-            // Thousands of logs can wait for their turn, and this future is large.
-            match Box::pin(Log::open_in(dir.clone(), config.clone(), now)).await {
+            match Log::open_in(dir.clone(), config.clone(), now).await {
                 // No other topic has ever had this directory, and it has the vote of this node.
                 Err(StorageError::Identity { found, .. }) if dir.identity().is_metadata() => {
                     let reason = format!(

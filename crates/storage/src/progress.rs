@@ -2,6 +2,8 @@
 //!
 //! Invariant: *durable* <= *written* <= log end. Both only advance while the log is open.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use types::mutant;
 
@@ -86,13 +88,13 @@ impl Progress {
             "closed segments need no claim"
         );
         let mut unsynced = if confirmed == self.durable {
-            self.unsynced.clone()
+            Cow::Borrowed(&self.unsynced)
         } else {
-            Unsynced::default()
+            Cow::default()
         };
         for chunk in chunks {
             if chunk.segment == intended.segment {
-                chunk.note(&mut unsynced);
+                chunk.note(unsynced.to_mut());
             }
         }
         Claim {

@@ -102,16 +102,16 @@ impl<D: Disk> WriteFiles<D> {
         self.sizes.are_large
     }
 
-    /// The I/O mode for the job that starts now. During a sync, the mode does not change, because
-    /// that would open the file again.
+    /// The I/O mode for the job that starts now. Only a job that runs alone can change it, because
+    /// that opens the file again.
     pub(crate) fn mode_for_job(
         &mut self,
         bytes: usize,
-        beside_sync: bool,
+        is_alone: bool,
         config: &LogConfig,
     ) -> OpenMode {
         let mode = match &self.writer {
-            Some(writer) if beside_sync => writer.mode,
+            Some(writer) if !is_alone => writer.mode,
             _ => self.mode(bytes, config),
         };
         self.sizes = self.sizes.with(bytes, config.direct_bytes_min);

@@ -24,6 +24,7 @@ use types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 use super::Call;
 use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
+use crate::context::ByShard;
 use crate::guard::{Topic, TransactionalId, Write, needs, with_partition};
 use crate::policy;
 use crate::rejections::{Closing, Reason};
@@ -52,10 +53,12 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
         throttle_time_ms: call
             .meter
             .spend(quota::Kind::Produce, call.frame_bytes as f64),
+        responses: Vec::with_capacity(request.topic_data.len()),
         ..Default::default()
     };
     let held = Arc::new(call.held.take());
-    let (mut accepted, mut named) = (Vec::new(), BTreeSet::new());
+    let is_single = matches!(&request.topic_data[..], [it] if it.partition_data.len() == 1);
+    let (mut accepted, mut named) = (ByShard::default(), BTreeSet::new());
     // The result of each accepted batch, and its place in the response.
     let mut waiting = Vec::new();
     let mut is_producer = None;
@@ -75,7 +78,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
         let mut topic_response = TopicProduceResponse {
             name: topic_data.name,
             topic_id: topic_data.topic_id,
-            ..Default::default()
+            partition_responses: Vec::with_capacity(topic_data.partition_data.len()),
         };
         for data in topic_data.partition_data {
             let mut out = PartitionProduceResponse {
@@ -96,7 +99,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
             );
             match judged {
                 // The same partition twice: the first is served, the second refused.
-                Ok((partition, _)) if !named.insert(partition) => {
+                Ok((partition, _)) if !is_single && !named.insert(partition) => {
                     out.error_code = ErrorCode::INVALID_REQUEST.0
                 }
                 Ok((_, batch))
@@ -117,7 +120,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                     }
                     let (reply, result) = oneshot::channel();
                     waiting.push((partition, place, result));
-                    accepted.push(Produce {
+                    let produce = Produce {
                         partition,
                         batch,
                         writer,
@@ -125,7 +128,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                         timeout_ms: request.timeout_ms,
                         held: held.clone(),
                         reply,
-                    });
+                    };
+                    accepted.add(context.shard_of(&partition), produce);
                 }
                 Err(refusal) => {
                     out.error_code = refusal.code.0;
@@ -146,7 +150,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
             response.responses.push(topic_response);
         }
     }
-    for (shard, batches) in context.by_shard(accepted, |it| it.partition) {
+    for (shard, batches) in accepted.0 {
         rare_pause(&context.env, "batches reach their shard late", 3).await;
         match context.shards[shard].reserve().await {
             Ok(place) => place.send(ShardMessage::Produce(batches)),

@@ -24,6 +24,7 @@ use crate::link::CLIENT_ID;
 use crate::memory::{Account, Grown, Held, OVER_LIMIT_MS_MAX, PRIVATE_BYTES};
 use crate::monitor::Recording;
 use crate::rejections::{Closing, Reason};
+use crate::wait::KeptTimer;
 
 /// Size of the read buffer. Requests up to this size are copied out of it; larger ones are read into their own buffer.
 const AHEAD_BYTES: usize = 16 * 1024;
@@ -92,6 +93,7 @@ pub(super) async fn read_loop<E: Env>(
     let answers = Budget::new(ANSWER_BYTES_MAX);
     let mut frames = Frames::<E> {
         clock: context.env.clock().clone(),
+        timer: KeptTimer::default(),
         reader,
         ahead: BytesMut::new(),
         last_size: 0,
@@ -124,9 +126,7 @@ pub(super) async fn read_loop<E: Env>(
         if let Some(span) = &peer.span {
             span.received();
         }
-        // Boxed, because most connections are idle most of the time, and this future is large.
-        let handled = Box::pin(dispatch::dispatch(&context, &mut peer, frame, &mut held));
-        let mut reply = handled.await;
+        let mut reply = dispatch::dispatch(&context, &mut peer, frame, &mut held).await;
         let span = peer.span.take();
         if let Some(span) = &span {
             reply = span.follow(reply);
@@ -170,6 +170,7 @@ pub(super) async fn read_loop<E: Env>(
 /// Splits the bytes of a connection into requests.
 pub(super) struct Frames<E: Env> {
     clock: E::Clock,
+    timer: KeptTimer,
     reader: channel::Reader<E>,
     /// The read buffer. Begins with the size of a request, unless it is empty.
     ahead: BytesMut,
@@ -182,8 +183,8 @@ impl<E: Env> Frames<E> {
     pub async fn size(&mut self, context: &Context<E>) -> Result<usize, End> {
         let limits = &context.config.limits;
         self.begin(limits.connection_idle_ms_max).await?;
-        let soon = self.clock.mono().after_ms(HEAD_MS);
-        self.fill(4, soon).await?;
+        let mut deadline = None;
+        self.fill(4, &mut deadline).await?;
         let b = &self.ahead;
         let size = i32::from_be_bytes([b[0], b[1], b[2], b[3]]);
         let general = limits.request_bytes_max;
@@ -194,7 +195,7 @@ impl<E: Env> Frames<E> {
         let Some(fits) = within(general) else {
             return Err(End::Closed(refused_size(size, general, &self.ahead[..4])));
         };
-        self.fill(HEAD_BYTES.min(4 + fits), soon).await?;
+        self.fill(HEAD_BYTES.min(4 + fits), &mut deadline).await?;
         let key = i16::from_be_bytes([self.ahead[4], self.ahead[5]]);
         let limit = dispatch::frame_bytes_max(key, general);
         within(limit).ok_or_else(|| End::Closed(refused_size(size, limit, &self.ahead[..4])))
@@ -202,7 +203,7 @@ impl<E: Env> Frames<E> {
 
     /// The size of a frame that is not a request. It is not checked.
     pub async fn raw_size(&mut self) -> Result<usize, End> {
-        self.fill(4, self.clock.mono().after_ms(HEAD_MS)).await?;
+        self.fill(4, &mut None).await?;
         Ok((&self.ahead[..]).get_u32() as usize)
     }
 
@@ -214,7 +215,7 @@ impl<E: Env> Frames<E> {
         {
             return Ok(false);
         }
-        self.fill(end, self.clock.mono().after_ms(HEAD_MS)).await?;
+        self.fill(end, &mut None).await?;
         Ok(&self.ahead[HEAD_BYTES..end] == CLIENT_ID.as_bytes())
     }
 
@@ -241,9 +242,10 @@ impl<E: Env> Frames<E> {
         }
     }
 
-    /// Reads the head of a request until `wanted` bytes are there.
-    async fn fill(&mut self, wanted: usize, deadline: Mono) -> Result<(), End> {
+    /// Reads the head of a request until `wanted` bytes are there. The first wait sets `deadline`.
+    async fn fill(&mut self, wanted: usize, deadline: &mut Option<Mono>) -> Result<(), End> {
         while self.ahead.len() < wanted {
+            let deadline = *deadline.get_or_insert_with(|| self.clock.mono().after_ms(HEAD_MS));
             if !self.read_ahead(AHEAD_BYTES, deadline).await? {
                 let why = "a request begins too slowly";
                 return Err(End::Closed(Closing::new(Reason::SlowRequest, why)));
@@ -257,7 +259,7 @@ impl<E: Env> Frames<E> {
         let missing = room.saturating_sub(self.ahead.len()).max(1);
         self.ahead.reserve(missing);
         let read = self.reader.read_buf(&mut self.ahead);
-        match race(read, self.clock.sleep_until(deadline)).await {
+        match race(read, self.timer.until(&self.clock, deadline)).await {
             Either::First(Ok(0)) if self.ahead.is_empty() => Err(End::Eof),
             Either::First(Ok(0)) => Err(incomplete()),
             Either::First(Ok(_)) => Ok(true),
@@ -287,16 +289,11 @@ impl<E: Env> Frames<E> {
             self.ahead.advance(size);
             return Ok((frame, held));
         }
-        let arrived = size.min(self.ahead.len());
-        let mut frame = self.ahead[..arrived].to_vec();
-        self.ahead.advance(arrived);
-        held.grow(arrived).await;
+        let mut frame = Vec::new();
         loop {
-            let have = frame.len();
-            if have == size {
-                return Ok((frame.into(), held));
-            }
-            if have == frame.capacity() {
+            let ahead = self.ahead.len().min(size - frame.len());
+            let have = frame.len() + ahead;
+            if frame.len() == frame.capacity() && frame.len() < size {
                 // The buffer grows with what has arrived, because clients can announce any size.
                 let room = size.min(PRIVATE_BYTES.max(2 * have.max(proven)));
                 match held.grow(room).await {
@@ -304,11 +301,16 @@ impl<E: Env> Frames<E> {
                     Grown::Waited => pace = Pace::begin(self.clock.mono(), have),
                     Grown::OverLimit => pace = Pace::over_limit(self.clock.mono(), have, size),
                 }
-                frame.reserve_exact(room - have);
+                frame.reserve_exact(room - frame.len());
+                frame.extend_from_slice(&self.ahead[..ahead]);
+                self.ahead.advance(ahead);
+            }
+            if have == size {
+                return Ok((frame.into(), held));
             }
             let mut rest = (&mut frame).limit(size - have);
             let read = self.reader.read_buf(&mut rest);
-            match race(read, self.clock.sleep_until(pace.next_check)).await {
+            match race(read, self.timer.until(&self.clock, pace.next_check)).await {
                 Either::First(Ok(0)) => return Err(incomplete()),
                 Either::First(Ok(_)) => {}
                 Either::First(Err(error)) => return Err(End::Io(error)),

@@ -4,11 +4,12 @@
 //! answers.
 
 use std::future::Future;
+use std::io::IoSlice;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use env::{Clock, Either, Env, race};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -29,6 +30,8 @@ const BLOCKING_INTERVAL_MS: i64 = 2_000;
 const BLOCKING_INTERVAL_BYTES_MIN: usize = 256 * 1024;
 /// Answers that are ready are written together, up to about so many bytes.
 const GATHER_BYTES_MAX: usize = 1024 * 1024;
+/// Chunks in one write.
+const CHUNKS_MAX: usize = 64;
 
 pub(super) async fn write_loop<E: Env>(
     clock: E::Clock,
@@ -66,9 +69,9 @@ pub(super) async fn write_loop<E: Env>(
         }
         let is_over_limit = pending.held.is_over_limit();
         let deadline = is_over_limit.then(|| clock.mono().after_ms(OVER_LIMIT_MS_MAX));
-        let mut gathered = vec![pending];
+        let mut gathered = Vec::new();
         let mut bytes = len(&out);
-        while close.is_none() && out.len() < 64 && bytes < GATHER_BYTES_MAX {
+        while close.is_none() && out.len() < CHUNKS_MAX && bytes < GATHER_BYTES_MAX {
             let Ok(mut next) = queue.try_recv() else {
                 break;
             };
@@ -95,7 +98,11 @@ pub(super) async fn write_loop<E: Env>(
         if let Err(end) = write_all::<E>(&clock, &mut writer, out, deadline, &account).await {
             return end;
         }
-        for span in gathered.iter().flat_map(|it| &it.span) {
+        for span in [&pending]
+            .into_iter()
+            .chain(&gathered)
+            .flat_map(|it| &it.span)
+        {
             span.sent();
         }
         if let Some(reason) = close {
@@ -134,17 +141,14 @@ async fn write_all<E: Env>(
     account: &Account,
 ) -> Result<(), End> {
     chunks.retain(|chunk| !chunk.is_empty());
-    let mut first = 0;
+    let mut slices: Vec<_> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
+    let mut rest = &mut slices[..];
     let mut pace = Pace::begin(clock.mono());
-    while first < chunks.len() {
-        let slices: Vec<std::io::IoSlice<'_>> = chunks[first..]
-            .iter()
-            .take(64)
-            .map(|chunk| std::io::IoSlice::new(chunk))
-            .collect();
+    while !rest.is_empty() {
+        let write = writer.write_vectored(&rest[..rest.len().min(CHUNKS_MAX)]);
         let next_check = pace.next_check();
         let wait = deadline.map_or(next_check, |deadline| deadline.min(next_check));
-        let written = match race(writer.write_vectored(&slices), clock.sleep_until(wait)).await {
+        let written = match race(write, clock.sleep_until(wait)).await {
             Either::First(Ok(0)) => return Err(End::Io(std::io::ErrorKind::WriteZero.into())),
             Either::First(Ok(written)) => written,
             Either::First(Err(error)) => return Err(End::Io(error)),
@@ -157,18 +161,9 @@ async fn write_all<E: Env>(
             },
         };
         pace.took(clock.mono(), written);
-        let mut left = written;
-        while left > 0 {
-            if left >= chunks[first].len() {
-                left -= chunks[first].len();
-                first += 1;
-            } else {
-                chunks[first].advance(left);
-                left = 0;
-            }
-        }
+        IoSlice::advance_slices(&mut rest, written);
     }
-    let deadline = clock.mono().after_ms(STALL_MS_MAX);
+    let deadline = pace.last_taken.after_ms(STALL_MS_MAX);
     match race(writer.flush(), clock.sleep_until(deadline)).await {
         Either::First(Ok(())) => Ok(()),
         Either::First(Err(error)) => Err(End::Io(error)),

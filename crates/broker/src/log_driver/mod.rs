@@ -6,7 +6,8 @@
 //!
 //! One write and one sync can run at a time. Everything that arrives meanwhile is done by the next
 //! ones. Each has the [`Fence`] of the log when it started. So if the owner has truncated or
-//! reopened the log since then, it ignores the result.
+//! reopened the log since then, it ignores the result. The owner's [`Pace`] says whether small
+//! writes and syncs take turns.
 //!
 //! | Error | What the driver does |
 //! |---|---|
@@ -14,6 +15,7 @@
 //! | the disk is full, and appends were rolled back | the log must be opened again |
 //! | any other error | the log is not used until the node starts again |
 
+mod gathering;
 mod syncs;
 
 use std::task::Poll;
@@ -30,6 +32,8 @@ use storage::sync::SyncDone;
 use tokio::sync::Notify;
 use types::{LeaderEpoch, Mono, NextOffset, Offset, TopicPartition, Wall};
 
+use gathering::Gathering;
+pub(crate) use gathering::Pace;
 use syncs::Syncs;
 
 /// How long to wait after the disk was full.
@@ -81,6 +85,7 @@ pub(crate) struct LogDriver<E: Env> {
     writing: Option<Fence>,
     syncing: Option<Fence>,
     syncs: Syncs,
+    gathering: Gathering,
     /// When to try again after the disk was full. There are no syncs until then.
     retry_at: Option<Mono>,
     /// Appends were rolled back, so the log must be opened again when no operation is running.
@@ -101,6 +106,7 @@ impl<E: Env> LogDriver<E> {
             writing: None,
             syncing: None,
             syncs: Syncs::default(),
+            gathering: Gathering::default(),
             retry_at: None,
             must_reopen: false,
         }
@@ -194,26 +200,35 @@ impl<E: Env> LogDriver<E> {
     /// results for the owner.
     pub fn start<T: 'static>(
         &mut self,
+        pace: Pace,
         jobs: &mut Vec<BoxFuture<'static, T>>,
         done: impl Fn(Done<E>) -> T + Copy + Send + Sync + 'static,
     ) {
         if self.must_reopen {
             return;
         }
-        if self.writing.is_none() {
+        let is_write_held = self.syncing.is_some() && pace.holds_write(self.log.pending_bytes());
+        if self.writing.is_none() && !is_write_held {
             // A job that runs alone also does the sync.
-            let sync = self.syncing.is_none() && self.log.works_alone() && self.is_sync_due();
+            let sync = self.syncing.is_none() && self.is_sync_due() && self.log.works_alone();
             if let Some(job) = self.log.start_job(sync) {
                 (self.writing, self.is_used) = (Some(self.fence), true);
+                match sync {
+                    true => self.gathering.sync_started(),
+                    false => self.gathering.write_started(),
+                }
                 jobs.push(Box::pin(async move { done(Done::Write(job.await)) }));
             }
         }
         let is_awaited = self.syncs.is_awaited(self.log.durable_end());
+        let unsynced = self.log.unsynced_bytes() as usize;
         if self.syncing.is_none()
             && self.is_sync_due()
+            && !(self.writing.is_some() && self.gathering.holds_sync(pace, unsynced))
             && let Some(sync) = self.log.start_sync(is_awaited)
         {
             self.syncing = Some(self.fence);
+            self.gathering.sync_started();
             jobs.push(Box::pin(async move { done(Done::Sync(sync.await)) }));
         }
     }

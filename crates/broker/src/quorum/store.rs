@@ -15,7 +15,7 @@ use types::{LeaderEpoch, NextOffset, Offset, sometimes};
 
 use super::open::report_opened;
 use super::{Job, Jobs, METADATA_PARTITION};
-use crate::log_driver::{LogDriver, Place};
+use crate::log_driver::{LogDriver, Pace, Place};
 
 /// The controller refuses requests when this many bytes wait for the disk.
 const PENDING_BYTES_MAX: usize = 16 << 20;
@@ -108,7 +108,8 @@ impl<E: Env> Store<E> {
     pub fn start(&mut self, env: &E, logs: &Logs<E::Disk>, may_cut: bool, jobs: &mut Jobs<E>) {
         let Some(&Change::Cut(cut, fence)) = self.queue.front() else {
             if let Some(driver) = &mut self.driver {
-                driver.start(jobs, Job::Log);
+                // The metadata log has few batches, so there is little to gather.
+                driver.start(Pace::AtOnce, jobs, Job::Log);
             }
             return;
         };

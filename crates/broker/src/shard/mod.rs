@@ -179,7 +179,9 @@ impl<E: Env> Shard<E> {
                 Either3::Second(Some(message)) => {
                     produces += usize::from(matches!(message, ShardMessage::Produce(_)));
                     self.take(message);
-                    if is_crowded && produces > 0 {
+                    // On one thread, requests come together only after a yield. So a running
+                    // write or sync also counts as a sign of other producers.
+                    if produces > 0 && (is_crowded || self.work.log_jobs > 0) {
                         // Other connections add their batches first, and one write serves all.
                         self.work.env.spawner().yield_now().await;
                     }
@@ -245,6 +247,7 @@ impl<E: Env> Shard<E> {
                 }
             }
             Job::Log(id, done) => {
+                self.work.log_jobs -= 1;
                 if let Ok((partition, work)) = self.open_slot(&id) {
                     partition.finish_job(work, done);
                     let bytes = partition.driver.log.cached_bytes();

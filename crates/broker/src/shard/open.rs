@@ -6,8 +6,8 @@ use partition::{Cut, EpochCache, Fence, ProducerRow};
 use storage::error::StorageError;
 use storage::log::Log;
 use storage::recovery::Recovered;
-use storage::{LogConfig, LogIdentity};
-use types::{Mono, TopicPartition, sometimes};
+use storage::{LogConfig, LogIdentity, Logs};
+use types::{Mono, TopicPartition, Wall, sometimes};
 
 use super::ShardConfig;
 use super::message::Install;
@@ -152,24 +152,19 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
             return Job::Opened(partition, Box::new(Err(error)));
         }
         let wall = clock.wall();
+        // Thousands of logs can wait here. The boxes keep the rare cases from making each larger.
         let result = match source {
             Source::Disk(Mode::Existing) => logs.open_existing(identity, settings, wall).await,
             Source::Disk(Mode::OrCreate) => logs.open(identity, settings, wall).await,
-            Source::Cut(log, Cut::Truncate { to }, _) => logs.truncate(*log, to, wall).await,
+            Source::Cut(log, Cut::Truncate { to }, _) => {
+                Box::pin(logs.truncate(*log, to, wall)).await
+            }
             Source::Cut(log, Cut::Restart { at }, producers) => {
-                logs.restart_at(*log, at, producers, wall).await
+                Box::pin(logs.restart_at(*log, at, producers, wall)).await
             }
             Source::RolledBack(log, epochs) => Box::pin(log.resume(epochs)).await,
             Source::Disk(Mode::OrReplace) => {
-                match logs.open(identity.clone(), settings.clone(), wall).await {
-                    Err(error) if !error.is_full() && !error.is_starved() => {
-                        sometimes!(Uncommon: "a log that cannot be opened is replaced");
-                        let to = types::NextOffset(0);
-                        env.observe(env::Seen::Truncated { partition, to });
-                        logs.replace(identity, settings, wall).await
-                    }
-                    opened => opened,
-                }
+                Box::pin(open_or_replace(&env, &logs, identity, settings, wall)).await
             }
         };
         let result = result.map(|(log, found)| {
@@ -202,6 +197,24 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
         });
         Job::Opened(partition, Box::new(result))
     }));
+}
+
+async fn open_or_replace<E: Env>(
+    env: &E,
+    logs: &Logs<E::Disk>,
+    identity: LogIdentity,
+    settings: LogConfig,
+    now: Wall,
+) -> Result<(Log<E::Disk>, Recovered), StorageError> {
+    match logs.open(identity.clone(), settings.clone(), now).await {
+        Err(error) if !error.is_full() && !error.is_starved() => {
+            sometimes!(Uncommon: "a log that cannot be opened is replaced");
+            let (partition, to) = (identity.topic_partition(), types::NextOffset(0));
+            env.observe(env::Seen::Truncated { partition, to });
+            logs.replace(identity, settings, now).await
+        }
+        opened => opened,
+    }
 }
 
 /// Makes rare paths of the log common in the simulator.

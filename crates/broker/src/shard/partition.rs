@@ -23,7 +23,7 @@ use super::timers::{Alarm, Timer};
 use super::transactions::Write;
 use super::waiting::{Fetches, Requests};
 use super::work::{Job, Work};
-use crate::log_driver::{Done, LogDriver, Place};
+use crate::log_driver::{Done, LogDriver, Pace, Place};
 use crate::policy;
 
 /// How long a written batch can wait for its sync if nobody waits for it. Consumers see only
@@ -329,7 +329,14 @@ impl<E: Env> Partition<E> {
     pub fn start_jobs(&mut self, work: &mut Work<E>) {
         let id = self.id;
         if self.cut.is_none() {
-            (self.driver).start(&mut work.jobs, move |done| Job::Log(id, done));
+            let pace =
+                match self.replica.is_write_awaited() || work.env.buggify("log does not gather") {
+                    true => Pace::AtOnce,
+                    false => Pace::Gathered,
+                };
+            let before = work.jobs.len();
+            (self.driver).start(pace, &mut work.jobs, move |done| Job::Log(id, done));
+            work.log_jobs += work.jobs.len() - before;
         }
         self.update_fetcher(work);
         let deadlines = [

@@ -1,7 +1,6 @@
 //! The state that all partitions of a shard share: timers, fetchers, and jobs to start.
 
 use std::collections::BTreeSet;
-use std::future::Future;
 
 use env::{Clock, Env};
 use futures_util::future::BoxFuture;
@@ -18,6 +17,7 @@ use super::timers::{Timer, Timers};
 use crate::flight::ShardRecorder;
 use crate::log_driver::Done;
 use crate::replication::{Fetched, Fetchers};
+use crate::wait::KeptTimer;
 
 /// The timeout of a request is meant for other replicas. The sync of the own disk gets at least this
 /// time. Otherwise a timeout of 0 would fail here, but not in Kafka, which does not sync.
@@ -52,6 +52,8 @@ pub(crate) struct Work<E: Env> {
     pub timers: Timers,
     /// Operations to start at the end of this turn.
     pub jobs: Vec<JobFuture<E>>,
+    /// How many writes and syncs are running.
+    pub log_jobs: usize,
     pub fetchers: Fetchers<E>,
     /// What recovery has found so far.
     pub tally: Tally,
@@ -66,7 +68,7 @@ pub(crate) struct Work<E: Env> {
     pub effects: Vec<partition::Effect>,
     pub recorder: Option<ShardRecorder>,
     fences: u64,
-    sleep: Option<(Mono, BoxFuture<'static, ()>)>,
+    sleep: KeptTimer,
 }
 
 impl<E: Env> Work<E> {
@@ -77,6 +79,7 @@ impl<E: Env> Work<E> {
             config,
             timers: Timers::default(),
             jobs: Vec::new(),
+            log_jobs: 0,
             fetchers: Fetchers::new(),
             tally: Tally::default(),
             recovering: 0,
@@ -85,7 +88,7 @@ impl<E: Env> Work<E> {
             effects: Vec::new(),
             recorder: None,
             fences: 0,
-            sleep: None,
+            sleep: KeptTimer::default(),
         }
     }
 
@@ -116,26 +119,11 @@ impl<E: Env> Work<E> {
         now.after_ms(timeout_ms.max(SYNC_PATIENCE_MS))
     }
 
-    /// Waits for the next timer. The future is kept between turns, because the next timer rarely
-    /// changes.
-    pub fn sleep(&mut self) -> impl Future<Output = ()> + Send + '_ {
-        let next = self.timers.next();
-        if self.sleep.as_ref().map(|(at, _)| *at) != next {
-            self.sleep = next.map(|at| {
-                let sleep: BoxFuture<'static, ()> = Box::pin(self.env.clock().sleep_until(at));
-                (at, sleep)
-            });
+    /// Waits for the next timer.
+    pub async fn sleep(&mut self) {
+        match self.timers.next() {
+            Some(at) => self.sleep.until(self.env.clock(), at).await,
+            None => std::future::pending().await,
         }
-        let sleep = &mut self.sleep;
-        std::future::poll_fn(move |cx| match sleep {
-            None => std::task::Poll::Pending,
-            Some((_, future)) => {
-                let polled = future.as_mut().poll(cx);
-                if polled.is_ready() {
-                    *sleep = None;
-                }
-                polled
-            }
-        })
     }
 }

@@ -20,6 +20,7 @@ mod connections;
 mod coordinator;
 mod founding;
 mod full_disk;
+mod gathering;
 mod large_requests;
 mod log_dirs;
 mod logins;

@@ -183,6 +183,35 @@ fn nor_can_those_whose_answers_nobody_takes() {
     assert!(served);
 }
 
+#[test]
+fn a_request_that_exceeds_the_limit_with_its_first_bytes_must_hurry_too() {
+    const POOL: usize = 4 << 20;
+    let limits = Limits {
+        queued_request_bytes_max: POOL,
+        ..limits()
+    };
+    let mut site = Site::new(limits, &[]);
+    let start = |size: usize, sent: usize| {
+        [head(size as u32, ApiKey::PRODUCE.0, 7), vec![0; sent]].concat()
+    };
+    site.client(|env| async move {
+        let (mut filler, mut slow) = (Wire::connect(&env).await, Wire::connect(&env).await);
+        let orders = Str::from("orders");
+        slow.create(&orders, 1).await;
+        filler.send(&start(POOL + 32 * KIB, POOL + KIB)).await;
+        pause(&env, 1000).await;
+        // This fetch waits, and holds nearly all of the connection's own memory.
+        let fetch = longer(frame(&await_a_record(&orders, 300_000), 12), 30 * KIB);
+        let both = [fetch, start(900 * KIB, 16 * KIB)].concat();
+        slow.send(&both).await;
+        for _ in 0..15 {
+            slow.pause(1000).await;
+            slow.send(&[0; 20 * KIB]).await;
+        }
+    });
+    assert_eq!(site.refused("request_memory"), 1);
+}
+
 /// `clients` send the same bytes again and again, and never read. Returns the most memory that was used, and how long
 /// another client waits for the answers to a small and a large request.
 fn attack(site: &mut Site, clients: usize, bytes: Vec<u8>) -> (usize, [i64; 2]) {

@@ -170,6 +170,10 @@ impl Site {
         assert_eq!(totals, [(reason, times)]);
     }
 
+    pub fn disk_calls(&self) -> u64 {
+        self.world.disk_calls(self.broker)
+    }
+
     /// Nothing completes on the broker's disk for so long.
     pub fn stall_disk(&mut self, ms: u64) {
         self.world.stall_disk(self.broker, ms * 1_000_000);

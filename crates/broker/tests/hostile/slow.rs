@@ -25,7 +25,8 @@ fn who_says_nothing_for_ten_minutes_is_closed() {
         assert!(answer.is_some());
         wire.closed_after(3_600_000).await
     });
-    around(took, 600_000 - SLACK);
+    // The answer can be under way for longer than the close, or the other way round.
+    around(took, 600_000 - SLACK / 2);
     site.refused_only("idle", 1);
 }
 

@@ -321,8 +321,8 @@ impl File for TokioFile {
             if !file.direct && len <= this.shared.options.inline_write_bytes_max as u64 {
                 return file.write_blocking(offset, &buffers);
             }
-            this.run(move |file| file.write_blocking(offset, &buffers))
-                .await
+            let write = move || this.file.write_blocking(offset, &buffers);
+            this.shared.writers.run(write).await
         }
     }
 
@@ -336,7 +336,8 @@ impl File for TokioFile {
         len: u64,
         allocation: Allocation,
     ) -> impl Future<Output = io::Result<()>> + Send + 'static {
-        self.run(move |file| {
+        let file = Arc::clone(&self.file);
+        self.shared.writers.run(move || {
             file.may_change()?;
             if len == 0 {
                 return Ok(());

@@ -41,8 +41,8 @@ const RELEASE: Duration = Duration::from_secs(5);
 /// The number of threads, and the limits for work on the calling thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskOptions {
-    /// Threads for reads that are not in the page cache, for `Direct` files, large writes and
-    /// directories.
+    /// Threads for reads that are not in the page cache, and for directories. Writes that are large
+    /// or `Direct` have as many of their own.
     pub threads_max: usize,
     /// How many operations can wait for these threads. Others wait until there is room.
     pub queue_max: usize,
@@ -82,6 +82,9 @@ pub struct TokioDisk {
 struct Shared {
     options: DiskOptions,
     pool: Pool,
+    /// Producers wait for writes and their space. These must not queue behind the files of a new topic,
+    /// or behind reads of old records.
+    writers: Pool,
     buffers: Arc<Buffers>,
     reclaimer: Reclaimer,
     /// By device number.
@@ -98,6 +101,7 @@ impl TokioDisk {
         TokioDisk {
             shared: Arc::new(Shared {
                 pool: Pool::new("ottla-disk", options.threads_max, options.queue_max),
+                writers: Pool::new("ottla-write", options.threads_max, options.queue_max),
                 buffers: Arc::new(Buffers::new(options.buffers_kept_bytes_max)),
                 reclaimer: Reclaimer::new(),
                 volumes: Mutex::default(),

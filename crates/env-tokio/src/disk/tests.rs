@@ -343,3 +343,25 @@ async fn a_directory_has_one_owner_until_it_is_gone() {
     drop(first);
     second.lock_dir(&scratch.0).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_write_does_not_wait_for_the_threads_that_read() {
+    let scratch = Scratch::new("writers");
+    let disk = TokioDisk::new(DiskOptions {
+        threads_max: 1,
+        inline_write_bytes_max: 0,
+        ..DiskOptions::default()
+    });
+    let path = scratch.0.join("file");
+    let file = disk.open(&path, OpenOptions::CREATE).await.unwrap();
+    let (_release, released) = std::sync::mpsc::channel::<()>();
+    let block = move || released.iter().for_each(drop);
+    disk.shared.pool.push(Box::new(block));
+    let write = async {
+        // Some file systems cannot allocate.
+        let _ = file.allocate(0, 4096, Allocation::Extend).await;
+        file.write_at(0, vec![Bytes::from("record")]).await
+    };
+    let written = tokio::time::timeout(Duration::from_secs(120), write).await;
+    written.expect("the write is not stuck").unwrap();
+}

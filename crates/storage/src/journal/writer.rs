@@ -28,7 +28,8 @@ use crate::tail::BLOCK;
 
 /// Logs settle after this time, or when half of the ring is in use.
 const SETTLE_MS: i64 = 30_000;
-/// So many logs settle at once. Other syncs wait behind theirs, also those of the journal.
+/// So many logs settle at once if it is urgent. Otherwise they settle one by one, because the syncs
+/// of the journal wait behind theirs.
 const SETTLING_MAX: usize = 32;
 /// How long to wait after a failure.
 const RETRY_MS: i64 = 5_000;
@@ -118,13 +119,13 @@ impl<D: Disk, C: Clock> Writer<D, C> {
                 return false;
             }
             state.group_bytes_max = self.group_bytes_max() as usize;
+            if state.waiters.is_empty() {
+                return true;
+            }
             let room = Vec::with_capacity(state.group.len());
             let entries = std::mem::replace(&mut state.group, room);
             (entries, std::mem::take(&mut state.waiters))
         };
-        if waiters.is_empty() {
-            return true;
-        }
         match self.append(rings, &entries).await {
             Ok(is_durable) => {
                 // A waiter without an answer syncs its own files.
@@ -239,7 +240,12 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             logs.clear();
         }
         let mut is_settled = true;
-        for some in logs.chunks(SETTLING_MAX) {
+        let mut rest = &logs[..];
+        while !rest.is_empty() {
+            let is_urgent = !self.journal.is_open() || self.used() >= self.ring_bytes / 4 * 3;
+            let count = if is_urgent { SETTLING_MAX } else { 1 };
+            let (some, others) = rest.split_at(count.min(rest.len()));
+            rest = others;
             let results = join_all(some.iter().map(|log| self.journal.settle(*log))).await;
             is_settled &= results.iter().all(Result::is_ok);
         }
@@ -250,8 +256,11 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     }
 
     fn is_half_used(&self) -> bool {
-        let used = self.head.load(Ordering::SeqCst) - self.settled.load(Ordering::SeqCst);
-        used >= self.ring_bytes / 2
+        self.used() >= self.ring_bytes / 2
+    }
+
+    fn used(&self) -> u64 {
+        self.head.load(Ordering::SeqCst) - self.settled.load(Ordering::SeqCst)
     }
 
     fn group_bytes_max(&self) -> u64 {

@@ -111,6 +111,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     let end = runtime.block_on(async {
         let mut signals = Signals::listen().context("cannot listen for signals")?;
         flight.listen().context("cannot listen for signals")?;
+        tokio::spawn(crate::allocator::keep_releasing());
         let panicked = runtime.env().spawner().panicked(DISPENSABLE_TASKS);
         let http = Http::start(runtime.env(), &http_port, console).await?;
         let addresses = listeners.iter().map(|it| (it.host.clone(), it.port));

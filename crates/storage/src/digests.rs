@@ -1,0 +1,71 @@
+//! The digests of sectors, which [`crate::claims`] keeps. Every written byte passes through here.
+
+use crate::claims::SECTOR;
+
+/// The CRC-32C of a sector, folded to 16 bits.
+pub(crate) fn digest(sector: &[u8; SECTOR]) -> u16 {
+    fold(crc_fast::crc32_iscsi(sector))
+}
+
+/// Adds the digest of each sector to `out`.
+pub(crate) fn extend(out: &mut Vec<u16>, sectors: &[[u8; SECTOR]]) {
+    // Each of the four checksums walks through its own quarter, so the processor can prefetch.
+    let (first, quarter) = (out.len(), sectors.len() / 4);
+    out.resize(first + 4 * quarter, 0);
+    for at in 0..quarter {
+        let [a, b, c, d] = [at, at + quarter, at + 2 * quarter, at + 3 * quarter];
+        let out = &mut out[first..];
+        [out[a], out[b], out[c], out[d]] =
+            of_four([&sectors[a], &sectors[b], &sectors[c], &sectors[d]]);
+    }
+    out.extend(sectors[4 * quarter..].iter().map(digest));
+}
+
+fn of_four(sectors: [&[u8; SECTOR]; 4]) -> [u16; 4] {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("sse4.2") {
+        #[allow(unsafe_code, reason = "the library takes one buffer at a time")]
+        // SAFETY: the processor has the instructions.
+        return unsafe { interleaved(sectors) }.map(fold);
+    }
+    sectors.map(digest)
+}
+
+/// Each step of a checksum waits for the step before it. The processor computes the other
+/// checksums meanwhile.
+#[cfg(target_arch = "x86_64")]
+#[target_feature(enable = "sse4.2")]
+fn interleaved(sectors: [&[u8; SECTOR]; 4]) -> [u32; 4] {
+    let [a, b, c, d] = sectors.map(|it| it.as_chunks().0);
+    let step = |crc, word| std::arch::x86_64::_mm_crc32_u64(crc, u64::from_le_bytes(word));
+    let mut crcs = [u64::from(u32::MAX); 4];
+    for at in 0..SECTOR / 8 {
+        crcs[0] = step(crcs[0], a[at]);
+        crcs[1] = step(crcs[1], b[at]);
+        crcs[2] = step(crcs[2], c[at]);
+        crcs[3] = step(crcs[3], d[at]);
+    }
+    crcs.map(|crc| !crc as u32)
+}
+
+fn fold(crc: u32) -> u16 {
+    (crc ^ (crc >> 16)) as u16
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn many_sectors_get_the_digests_of_single_ones(bytes in vec(any::<u8>(), 0..20 * SECTOR)) {
+            let (sectors, mut digests) = (bytes.as_chunks().0, vec![7]);
+            extend(&mut digests, sectors);
+            prop_assert_eq!(digests.remove(0), 7);
+            prop_assert_eq!(digests, sectors.iter().map(digest).collect::<Vec<_>>());
+        }
+    }
+}
