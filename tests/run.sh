@@ -49,7 +49,8 @@ conformance() {
     echo "conformance: $(find tests/conformance -name '*.session' | wc -l) passed, 0 failed, 0 skipped"
 }
 
-parts="conformance kill log-dirs clients groups transactions queues tools scripts cluster security monitoring console packages viewer backup quick-start launchers telemetry"
+# The viewer needs the simulator, which CI builds meanwhile.
+parts="conformance kill log-dirs clients groups transactions queues tools scripts cluster security monitoring console packages backup quick-start launchers telemetry viewer"
 for name in ${*:-$parts}; do
     case $name in
         conformance) part conformance conformance ;;

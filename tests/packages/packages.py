@@ -30,6 +30,13 @@ def archive(site):
     pages(site.folder / "usr")
 
 
+def training(site):
+    """CI does not build with a profile, but the loads for that must keep working."""
+    # `timeout` kills the nodes, too.
+    command = ["timeout", "--signal=KILL", "600", ROOT / "tests/bench/train.sh", binary(), site.folder / "training", "200ms"]
+    subprocess.run(command, stdin=subprocess.DEVNULL, check=True)
+
+
 def package(site):
     site.run("dpkg-deb --raw-extract out/*.deb root; for script in root/DEBIAN/p*; do sh -n $script; done")
     unit = dict(re.findall(r"^(\w+)=(.*)", site.read("root/lib/systemd/system/ottla.service"), re.M))
@@ -104,7 +111,7 @@ def main():
         return results.close()
     shutil.rmtree(OUT, ignore_errors=True)
     subprocess.run(["cargo", "xtask", "dist", "--binary", binary(), "--out", OUT], cwd=ROOT, check=True)
-    for test in archive, package, image, compose_one_node, compose_three_nodes, chart:
+    for test in archive, package, image, compose_one_node, compose_three_nodes, chart, training:
         try:
             with Site(test.__name__) as site:
                 (site.folder / "out").symlink_to(OUT)

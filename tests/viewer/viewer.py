@@ -40,7 +40,7 @@ except Missing as reason:
     sys.exit(results.close())
 pages = WORK / "viewer"
 pages.mkdir(parents=True, exist_ok=True)
-# The program under test may have no simulator. CI has built this one before.
+# The program under test may have no simulator. CI builds this one anyway.
 simulator = "cargo run --quiet --profile sim -p ottla-sim --features tripwire,mutants --bin ottla-sim --".split()
 writers = []
 for name, text in SCENARIOS.items():

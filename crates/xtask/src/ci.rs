@@ -51,6 +51,10 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
     steps.run("tidy", || tidy::run(root))?;
     steps.run("codegen", || codegen::run(root, true))?;
     steps.run("format", || words(root, "fmt --all --check"))?;
+    // Tests often wait, and a core is idle then.
+    let mut early = (extent == Extent::Full)
+        .then(|| InIdleTime::start(root, RELEASE_BUILD))
+        .flatten();
     steps.run("lints", || {
         words(
             root,
@@ -58,10 +62,6 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         )
     })?;
     steps.run("fuzz targets", || fuzz_targets(root))?;
-    // Tests often wait, and a core is idle then.
-    let mut early = (extent == Extent::Full)
-        .then(|| InIdleTime::start(root, RELEASE_BUILD))
-        .flatten();
     steps.run("tests", || {
         // Tests that start the built program come last.
         words(
@@ -72,6 +72,17 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
     })?;
     if extent == Extent::Full {
         steps.run("mutants", || mutants(root))?;
+        steps.run("release build", || {
+            InIdleTime::wait(&mut early)?;
+            words(root, RELEASE_BUILD)
+        })?;
+        // Real clients wait most of the time, so all further builds run beside them.
+        let mut early = InIdleTime::start(root, &format!("build {}", simulator::BUILD));
+        // Cargo reads the compiler flags from the folder in which it runs.
+        let guest = root.join("sim/guest");
+        let mut early_guest = InIdleTime::start(&guest, &format!("{GUEST_TESTS} --no-run"));
+        steps.run("outside", || command(root, "bash", &["tests/run.sh"]))?;
+        InIdleTime::wait(&mut early)?;
         let simulate = |line: &str| simulator::run(root, &line.split(' ').collect::<Vec<_>>());
         steps.run("simulator", || simulate("gate --threads 2"))?;
         steps.run("scoreboard", || {
@@ -80,16 +91,8 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         })?;
         steps.run("determinism", || simulate("meta --seed 7"))?;
         steps.run("benchmarks", || bench::in_ci(root))?;
-        steps.run("release build", || {
-            InIdleTime::wait(&mut early)?;
-            words(root, RELEASE_BUILD)
-        })?;
-        // Cargo reads the compiler flags from the folder in which it runs.
-        let guest = root.join("sim/guest");
-        let mut early = InIdleTime::start(&guest, &format!("{GUEST_TESTS} --no-run"));
-        steps.run("outside", || command(root, "bash", &["tests/run.sh"]))?;
         steps.run("turmoil and madsim", || {
-            InIdleTime::wait(&mut early)?;
+            InIdleTime::wait(&mut early_guest)?;
             words(&guest, "fmt --check")?;
             words(&guest, GUEST_TESTS)
         })?;

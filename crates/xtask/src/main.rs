@@ -32,8 +32,9 @@ usage: cargo xtask COMMAND
   ci from STEP          go on after a failure, from the step of this name
   hunt [--for 10m]      build the simulator and run `ottla sim hunt`, which looks for new failures
   bench [--save]        count the instructions of the micro-benchmarks; --save makes them the baseline
-  dist [--arch amd64|arm64 | --binary FILE] [--out DIR]
-                        static program: archive, Debian package, image and chart, in target/packages
+  dist [--arch amd64|arm64 | --binary FILE | --guided] [--out DIR]
+                        static program: archive, Debian package, image and chart, in target/packages;
+                        --guided builds it twice, with a profile: it is faster and 2 MB larger
   fix                   format, regenerate, fix what lints can fix
   codegen [--check]     crates/protocol/src/generated from crates/protocol/schemas
   conformance ...       record Kafka's answers, compare others with them (tests/conformance/README.md)

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use crate::{as_from_a_shell, cargo};
 
 /// All steps of CI use the same build, also `tests/viewer/viewer.py`. Its planted bugs are off.
-const BUILD: &str =
+pub(crate) const BUILD: &str =
     "--quiet --profile sim -p ottla-sim --features tripwire,mutants --bin ottla-sim";
 
 pub(crate) fn run(root: &Path, args: &[&str]) -> Result<()> {

@@ -1,0 +1,49 @@
+//! Records a profile of the program under load, which guides the compiler
+//! (docs/decisions/0059-guided-build.md).
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::architecture::Architecture;
+
+/// Builds a program that counts its branches, and runs the loads on it. Returns the path of the profile.
+pub(super) fn record(root: &Path, target: &Path, architecture: Architecture) -> Result<PathBuf> {
+    let mut merge = Command::new(llvm_profdata(root)?);
+    let dir = target.join("training");
+    if dir.exists() {
+        fs::remove_dir_all(&dir)?;
+    }
+    fs::create_dir_all(&dir)?;
+    let (program, counts, profile) = (dir.join("ottla"), dir.join("counts"), dir.join("profile"));
+    // It is slow, so it must not stay where the real program is expected.
+    let built = architecture.build(root, target, Some("-Cprofile-generate"))?;
+    fs::rename(built, &program)?;
+    let mut train = Command::new(root.join("tests/bench/train.sh"));
+    // With `%m`, all processes add to one file.
+    train.env("LLVM_PROFILE_FILE", counts.join("%m.profraw"));
+    succeed(train.arg(&program).arg(dir.join("data")))?;
+    succeed(merge.args(["merge", "-o"]).arg(&profile).arg(counts))?;
+    Ok(profile)
+}
+
+/// The tool must be of the compiler's version of LLVM. Installs it if it is missing.
+fn llvm_profdata(root: &Path) -> Result<PathBuf> {
+    let mut rustc = Command::new("rustc");
+    let printed = rustc.arg("--print=target-libdir").current_dir(root);
+    let libraries = String::from_utf8(printed.output()?.stdout)?;
+    let tool = Path::new(libraries.trim()).with_file_name("bin/llvm-profdata");
+    if !tool.exists() {
+        crate::command(root, "rustup", &["component", "add", "llvm-tools"])
+            .context("llvm-profdata is missing: install it, or leave out --guided")?;
+    }
+    Ok(tool)
+}
+
+fn succeed(command: &mut Command) -> Result<()> {
+    let status = command.status()?;
+    ensure!(status.success(), "{command:?} failed ({status})");
+    Ok(())
+}
