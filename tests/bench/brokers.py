@@ -90,6 +90,9 @@ class Brokers:
         """Gets ready for a run. Returns the arguments of `ottla bench` for this side."""
         return words + row.durability.ottla_options.split()
 
+    def can_run(self, row):
+        return True
+
     def meaning(self, row):
         return row.durability.ottla
 
@@ -189,5 +192,18 @@ class Floor(Brokers):
             time.sleep(0.01)
         return [*words, "--topic", "floor"]
 
+    def can_run(self, row):
+        return bool(row.floor)
+
     def meaning(self, row):
         return {"wcd": "in memory", "wcf": "SYNCED", "wcs": "read"}[row.floor]
+
+
+class SyncedFloor(Floor):
+    """The example `synced_floor` of crates/env-tokio. It answers after a sync, as Ottla does."""
+
+    def can_run(self, row):
+        return bool(row.floor) and row.durability.ottla == "SYNCED"
+
+    def meaning(self, row):
+        return "SYNCED"

@@ -1,4 +1,4 @@
-"""Draws values over time as SVG, in panels below each other."""
+"""Draws SVG: values over time in panels below each other, or bars."""
 
 from math import ceil, floor, log10
 from statistics import median
@@ -8,6 +8,7 @@ WIDTH, HEIGHT = 760, 170
 LEFT, RIGHT, TOP, BOTTOM = 60, WIDTH - 16, 30, HEIGHT - 26
 COLOURS = ["#1f4e9c", "#d9730d", "#8a8f98"]
 POINTS_MAX = 360
+BAR_HEIGHT = 16
 
 
 class Panel(NamedTuple):
@@ -58,10 +59,32 @@ def draw(panel):
         yield f'<text x="{RIGHT - 40 * (len(lines) - 1 - place)}" y="18" text-anchor="end" fill="{COLOURS[place]}">{name}</text>'
 
 
-def svg(panels):
-    size = f'viewBox="0 0 {WIDTH} {HEIGHT * len(panels)}" width="{WIDTH}"'
+def draw_bars(title, sides):
+    left, right = 230, RIGHT - 60
+    scale = (right - left) / (max(map(max, sides.values())) or 1)
+    yield f'<text x="10" y="22" font-weight="bold">{title}</text>'
+    for place, (name, values) in enumerate(sides.items()):
+        y, value = 18 + BAR_HEIGHT * place, median(values)
+        low, middle, high = (round(left + it * scale) for it in (min(values), value, max(values)))
+        yield f'<text x="{left - 6}" y="{y + 4}" text-anchor="end">{name}</text>'
+        yield f'<path d="M{left} {y}H{middle}" stroke="{COLOURS[place]}" stroke-width="{BAR_HEIGHT - 3}"/>'
+        yield f'<path d="M{low} {y - 3}v6v-3H{high}v3v-6" fill="none" stroke="black"/>'
+        yield f'<text x="{high + 6}" y="{y + 4}">{float(f"{value:.3g}"):,.10g}</text>'
+
+
+def stacked(drawings, height):
+    size = f'viewBox="0 0 {WIDTH} {height * len(drawings)}" width="{WIDTH}"'
     parts = [f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="12">']
     parts.append('<rect width="100%" height="100%" fill="white"/>')
-    for place, panel in enumerate(panels):
-        parts += [f'<g transform="translate(0 {HEIGHT * place})">', *draw(panel), "</g>"]
+    for place, drawing in enumerate(drawings):
+        parts += [f'<g transform="translate(0 {height * place})">', *drawing, "</g>"]
     return "\n".join([*parts, "</svg>\n"])
+
+
+def svg(panels):
+    return stacked([draw(panel) for panel in panels], HEIGHT)
+
+
+def bars(groups):
+    """`groups` has the values of one or two sides, by title and name. A bar shows their median, and a line their spread."""
+    return stacked([draw_bars(*group) for group in groups.items()], 3 * BAR_HEIGHT)

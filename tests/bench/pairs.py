@@ -12,8 +12,12 @@ from pathlib import Path
 from statistics import median
 
 sys.dont_write_bytecode = True
-from brokers import Floor, parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
+from brokers import Floor, SyncedFloor, parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
+from chart import bars  # noqa: E402
+from disk import rates  # noqa: E402
 from rows import PEAK, READ, ROWS, WRITTEN  # noqa: E402
+
+DISK = "disk"
 
 
 def options():
@@ -28,6 +32,9 @@ def options():
     add("--rest", type=float, default=10, help="seconds in which idle nodes are measured first (default: 10)")
     add("--quiet-partitions", type=int, default=0, metavar="N", help="first create a topic that nobody uses (N < 10,000)")
     add("--floor", type=Path, metavar="PROGRAM", help="a minimal broker as a third side (see README.md)")
+    add("--synced-floor", type=Path, metavar="PROGRAM", help="a minimal broker that syncs, as another side (see README.md)")
+    add("--disk", action="store_true", help="also measure what the disk takes without a broker")
+    add("--chart", type=Path, metavar="FILE", help="draw the first figure of each row, as SVG")
     add("--save", type=Path, metavar="DIR", help="keep the result of each run there, for `ottla bench compare`")
     add("--list", action="store_true", help="only list the rows")
     return parser.parse_args()
@@ -83,6 +90,25 @@ def print_table(sides, rows, results):
             print("| " + " | ".join([row.name, name, *cells, *context([it for it in runs if it])]) + " |")
 
 
+def first_figures(row, runs):
+    return [next(iter(row.figures.values()))(run) for run in runs]
+
+
+def print_limits(rows, results):
+    print("\n| row | what | the disk alone (spread) | Ottla's share (spread) |\n|---|---|---|---|")
+    for row in filter(lambda row: row.disk, rows):
+        ours, disk = (first_figures(row, results[row.name, name]) for name in ("Ottla", DISK))
+        spread = f"{number(median(disk))} ({number(min(disk))}-{number(max(disk))})"
+        print("| " + " | ".join([row.name, next(iter(row.figures)), spread, ratio(ours, disk)]) + " |")
+
+
+def chart(sides, rows, results):
+    def of(row):
+        return {side.name: first_figures(row, results[row.name, side.name]) for side in sides}
+
+    return bars({f"{row.name}, {next(iter(row.figures))}": of(row) for row in rows})
+
+
 def compare(args, rows, stack):
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
     sides = [kind(name, folder, args.nodes, args.port).start(stack, *program) for kind, name, program in sides_of(args)]
@@ -102,11 +128,13 @@ def compare(args, rows, stack):
         peak = median(measure(args, PEAK, sides[-1])["series"][0]["records_per_second"] for _ in range(3))
         print(f"The peak of {sides[-1].name} with one consumer is {peak:.0f} records a second.\n")
         rows = [row.at(peak) for row in rows]
-    floor = [Floor("floor", folder, 1, args.port).start(stack, args.floor)] if args.floor else []
+    floors = [(Floor, "floor", args.floor), (SyncedFloor, "synced floor", args.synced_floor)]
+    # A floor takes its port only when a run begins.
+    floors = [kind(name, folder, 1, args.port + 10 * at).start(stack, it) for at, (kind, name, it) in enumerate(floors, 1) if it]
     results = {}
     for turn in range(args.pairs):
         for row in rows:
-            present = sides + floor if row.floor else sides
+            present = [side for side in sides + floors if side.can_run(row)]
             # Each turn starts with the other side.
             for side in present[::-1] if turn % 2 else present:
                 run = measure(args, row, side)
@@ -115,8 +143,16 @@ def compare(args, rows, stack):
                     (args.save / f"{row.name}-{side.name}-{turn + 1}.json").write_text(json.dumps(run))
                 figures = ", ".join(f"{number(figure(run))} {name}" for name, figure in row.figures.items())
                 told = "{}; p50 / p99 {} us; cores of broker, load {}".format(figures, *context([[run]]))
-                print(f"{row.name:23} {side.name:6}", "; ".join([told, *run["warnings"]]), file=sys.stderr)
-    print_table(sides + floor, rows, results)
+                print(f"{row.name:23} {side.name:12}", "; ".join([told, *run["warnings"]]), file=sys.stderr)
+            if args.disk and row.disk:
+                wait_for_the_disk(folder)
+                run = {"series": [rates(folder, row.disk, args.nodes, args.seconds)]}
+                results.setdefault((row.name, DISK), []).append(run)
+    print_table(sides + floors, rows, results)
+    if args.disk:
+        print_limits(rows, results)
+    if args.chart:
+        args.chart.write_text(chart(sides, rows, results))
     for side, rest in zip(sides, rests):
         print(
             f"\n{side.name}: ready after {rest['start_ms']:.0f} ms; idle {rest['idle_mib']:.1f} MiB, "
@@ -131,8 +167,8 @@ def main():
     rows = [row for row in rows if args.nodes == 1 or row.durability not in (WRITTEN, READ)]
     if not rows:
         raise SystemExit("there is no such row: see --list")
-    if args.floor and args.nodes > 1:
-        raise SystemExit("the floor has no replicas: use --floor with one node")
+    if (args.floor or args.synced_floor) and args.nodes > 1:
+        raise SystemExit("a floor has no replicas: use it with one node")
     if args.list:
         for row in rows:
             meaning = f"[Ottla {row.durability.ottla}, Kafka {row.durability.kafka}]"

@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+from disk import Writes
+
 
 class Durability(NamedTuple):
     """What an answer means on each side, and the options that make it so."""
@@ -52,6 +54,8 @@ class Row(NamedTuple):
     share: float = 0
     # The flags of the floor, if it can run this row: write, check, and then direct I/O, sendfile or a sync for each request.
     floor: str = ""
+    # What shows the disk's limit, if the row has one.
+    disk: Writes | None = None
 
     def at(self, peak):
         if not self.share:
@@ -62,14 +66,17 @@ class Row(NamedTuple):
 
 ONE_BY_ONE = "produce --batch 1 --in-flight 1"
 LIGHT = "produce --batch 1 --connections 10 --rate 500 --in-flight 100"
+# More than the producers have in flight.
+LARGE_WRITES = Writes(threads=2, size=4 << 20, requests=64)
+ALL_IN_ONE_WRITE = Writes(threads=1, size=72 << 10, requests=64)
 PEAK = Row("peak", DEFAULT, BULK, "mixed --catch-up 0")
 
 # What a command leaves open has the default: records of 1 KiB, batches of 64 KiB, 4 partitions, 4 connections with
 # 5 requests in flight, acks=all.
 ROWS = [
-    Row("produce-1k", WRITTEN, BULK, "produce", floor="wcd"),
+    Row("produce-1k", WRITTEN, BULK, "produce", floor="wcd", disk=LARGE_WRITES),
     Row("produce-100b", WRITTEN, BULK, "produce --record-size 100"),
-    Row("produce-all-1k", DEFAULT, BULK, "produce", floor="wcd"),
+    Row("produce-all-1k", DEFAULT, BULK, "produce", floor="wcd", disk=LARGE_WRITES),
     Row("produce-all-32", DEFAULT, BULK, "produce --connections 32"),
     Row("produce-unsynced-1k", UNSYNCED, BULK, "produce"),
     Row("produce-synced-1k", SYNCED, BULK, "produce"),
@@ -77,9 +84,9 @@ ROWS = [
     Row("read-back-1k", READ, BULK, "consume --fill 4GB --once", floor="wcs"),
     Row("small-10x5", WRITTEN, SMALL, "produce --record-size 100 --batch 1 --connections 10", floor="wcd"),
     Row("small-1x1", WRITTEN, SMALL, f"{ONE_BY_ONE} --record-size 100 -p 1 --connections 1", floor="wcd"),
-    Row("synced-1", SYNCED, SMALL, f"{ONE_BY_ONE} -p 1 --connections 1", floor="wcf"),
-    Row("synced-64", SYNCED, SMALL, f"{ONE_BY_ONE} -p 1 --connections 64", floor="wcd"),
-    Row("synced-64x64", SYNCED, SMALL, f"{ONE_BY_ONE} -p 64 --connections 64", floor="wcd"),
+    Row("synced-1", SYNCED, SMALL, f"{ONE_BY_ONE} -p 1 --connections 1", floor="wcf", disk=Writes(1, 4096, 1)),
+    Row("synced-64", SYNCED, SMALL, f"{ONE_BY_ONE} -p 1 --connections 64", floor="wcd", disk=ALL_IN_ONE_WRITE),
+    Row("synced-64x64", SYNCED, SMALL, f"{ONE_BY_ONE} -p 64 --connections 64", floor="wcd", disk=ALL_IN_ONE_WRITE),
     Row("light-all", DEFAULT, STEADY, LIGHT),
     Row("light-synced", SYNCED, STEADY, LIGHT),
     Row("e2e-1k", DEFAULT, STEADY, "e2e --rate 1000 --in-flight 100"),

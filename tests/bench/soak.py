@@ -7,12 +7,15 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
+from statistics import median
 
 sys.dont_write_bytecode = True
 from brokers import Ottla, parser_with_sides, plain_environment  # noqa: E402
 from chart import Panel, svg  # noqa: E402
+from disk import synced_appends  # noqa: E402
 
 
 def kept(mib):
@@ -27,6 +30,8 @@ LOADS = {
 }
 OLD_BYTES = "512MiB"
 PAUSE_SECONDS = 10
+PROBE_PAUSE_SECONDS = 0.01
+STALL_MS = 50
 
 
 def options():
@@ -51,6 +56,17 @@ def background(ottla):
     return once
 
 
+def probe(appends, is_over):
+    """Syncs a small file beside the node. Returns the milliseconds of the syncs, by second. They include any wait for a core."""
+    start, seconds = time.monotonic(), {}
+    while not is_over():
+        began = time.monotonic()
+        time.sleep(PROBE_PAUSE_SECONDS)
+        next(appends)
+        seconds.setdefault(int(began - start) + 1, []).append((time.monotonic() - began - PROBE_PAUSE_SECONDS) * 1e3)
+    return seconds
+
+
 def soak(args, node, stack):
     def command(words, *more):
         return [args.ottla, *words.split(), *more, "-b", node.address, "--timeout", "60s"]
@@ -69,8 +85,16 @@ def soak(args, node, stack):
         return process, output
 
     once, rounds = background(ottla), 0
+    # Without direct I/O, this fails now and not after the hour.
+    next(appends := synced_appends(node.folder, 4096))
+    threads = stack.enter_context(ThreadPoolExecutor(1))
     loads = {name: start(load) for name, load in LOADS.items()}
-    while all(process.poll() is None for process, _ in loads.values()):
+
+    def is_over():
+        return any(process.poll() is not None for process, _ in loads.values())
+
+    syncs = threads.submit(probe, appends, is_over)
+    while not is_over():
         began = time.monotonic()
         once()
         rounds += 1
@@ -82,18 +106,24 @@ def soak(args, node, stack):
         output.seek(0)
         results[name] = json.load(output)
     print(f"Beside them, {rounds} times: {OLD_BYTES} of old records were read, and 10 MB went to a compacted topic.\n")
-    return results
+    return results, syncs.result()
 
 
-def report(results, path):
-    print("| ms | p50 | p99 | p99.9 | max | never sent |\n|---|--:|--:|--:|--:|--:|")
+def report(results, syncs, path):
+    print(f"| ms | p50 | p99 | p99.9 | max | seconds with over {STALL_MS} ms | never sent |\n|---|--:|--:|--:|--:|--:|--:|")
     panels = []
     for name, run in results.items():
         series = next(it for it in run["series"] if it["name"] != "produce")
         figures = [f"{series['latency_ms'][key]:.1f}" for key in ("p50", "p99", "p999", "max")]
+        figures.append(str(sum((it["max_ms"] or 0) > STALL_MS for it in series["timeline"])))
         print("| " + " | ".join([name, *figures, str(sum(it["missed"] for it in run["series"]))]) + " |")
         lines = {key: [(it["second"], it[f"{key}_ms"]) for it in series["timeline"] if it["p50_ms"]] for key in ("max", "p99", "p50")}
         panels.append(Panel(f"{name}: latency, ms", lines, is_logarithmic=True))
+    lines = {key: [(second, of(its)) for second, its in syncs.items()] for key, of in [("max", max), ("p50", median)]}
+    panels.append(Panel("another program on this machine: a sync of 4 KiB, ms", lines, is_logarithmic=True))
+    slowest = [ms for _, ms in lines["max"]]
+    stalls = sum(ms > STALL_MS for ms in slowest)
+    print(f"\nThe sync of another program took over {STALL_MS} ms in {stalls} seconds, and at most {max(slowest):.0f} ms.")
     memory = [(it["second"], it["bytes"] / 2**20) for it in run["broker"]["timeline"]]
     cores = run["broker"]["cpu_seconds"] / run["seconds"]
     print(f"\nThe node used {cores:.2f} cores and at most {max(mib for _, mib in memory):.0f} MiB.")
@@ -107,10 +137,10 @@ def main():
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
         # With the default of five minutes, the node would need 30 GB more.
         node = Ottla("Ottla", folder, 1, args.port).start(stack, args.ottla, "-Xlog.retention.check.interval.ms=10000")
-        results = soak(args, node, stack)
+        results, syncs = soak(args, node, stack)
     if args.save:
-        args.save.write_text(json.dumps(results))
-    report(results, args.chart)
+        args.save.write_text(json.dumps({**results, "syncs": syncs}))
+    report(results, syncs, args.chart)
 
 
 if __name__ == "__main__":
