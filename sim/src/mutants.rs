@@ -326,6 +326,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a follower that starts anew knows no producers"),
     bug("OWN-empty-follower", "partition", &["X10"], "broker",
         "an empty follower keeps a log start from before an unclean election"),
+    bug("OWN-first-bytes", "broker", &["V1"], "broker",
+        "a request that exceeds the memory limit with its first bytes may arrive slowly"),
     bug("OWN-full-leader", "broker", &["V5"], "broker",
         "a leader with a full disk does not resign"),
     bug("OWN-growing", "partition", &["V5", "R7"], "broker",

@@ -184,7 +184,7 @@ fn nor_can_those_whose_answers_nobody_takes() {
 }
 
 #[test]
-fn a_request_that_exceeds_the_limit_with_its_first_bytes_must_hurry_too() {
+pub(crate) fn a_request_that_exceeds_the_limit_with_its_first_bytes_must_hurry_too() {
     const POOL: usize = 4 << 20;
     let limits = Limits {
         queued_request_bytes_max: POOL,

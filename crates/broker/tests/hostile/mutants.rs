@@ -32,6 +32,7 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-4bacd", replication::a_replica_that_starts_anew_recognises_retries_of_deleted_batches),
     ("OWN-founded-again", founding::a_broker_does_not_follow_a_second_founding),
     ("OWN-empty-follower", replication::an_empty_follower_does_not_delete_what_came_after_an_unclean_election),
+    ("OWN-first-bytes", crate::memory::a_request_that_exceeds_the_limit_with_its_first_bytes_must_hurry_too),
     ("OWN-full-leader", replication::a_leader_with_a_full_disk_makes_way),
     ("OWN-growing", replication::a_partition_takes_records_while_it_gets_its_second_replica),
     ("OTT-c", replication::records_that_a_full_disk_takes_back_do_not_stay_on_a_follower),
