@@ -130,6 +130,7 @@ fn each_workload_cleans_up_and_can_be_drawn() {
         let (a, b, page) = (file("a.json"), file("b.json"), file("page.html"));
         std::fs::write(&a, report.to_string()).unwrap();
         std::fs::write(&b, slower.to_string()).unwrap();
+        run(&["bench", "compare", &a, &b, "--html", &a]).expect(2);
         let compared = run(&["bench", "compare", &a, &b, "--html", &page, "--output=json"]);
         assert!(compared.stderr.contains("differ in partitions"));
         let mut rows = compared.json().as_array().unwrap().clone();
@@ -175,10 +176,22 @@ fn a_stall_counts_for_all_requests_that_were_due() {
 }
 
 #[test]
+fn kafkas_words_are_understood_and_a_few_samples_get_a_warning() {
+    let report = bench(
+        &Node::start(),
+        "produce --acks -1 --throughput 1 --batch 100",
+    );
+    let warnings = report["warnings"].to_string();
+    assert!(warnings.contains("too few samples"), "{warnings}");
+}
+
+#[test]
 fn failures_say_why() {
     let mut node = Node::start();
     for (line, code, text) in [
         ("produce -c max.message.bytes=1000", 1, "MESSAGE_TOO_LARGE"),
+        ("produce --batch 2000", 1, "counts records"),
+        ("produce --batch 64KiB", 2, "number of records"),
         ("produce --topic missing", 4, "topic missing"),
         ("produce --batch 100000", 2, "64 MiB"),
         ("produce --pid 0", 4, "process 0"),

@@ -76,6 +76,15 @@ pub(super) fn run(args: &Compare, output: Output) -> Result<Exit> {
         return Err(Failure::usage(text).into());
     }
     if let Some(path) = &args.html {
+        let is_page = |input: &Path| {
+            input
+                .canonicalize()
+                .is_ok_and(|it| path.canonicalize().is_ok_and(|page| page == it))
+        };
+        if is_page(&args.a) || is_page(&args.b) {
+            let text = format!("the page would overwrite the result {}", path.display());
+            return Err(Failure::usage(text).next("give --html another file").into());
+        }
         Page::create(path)?.write(&[&a, &b])?;
     }
     let lines = differences.iter().map(|it| Line {

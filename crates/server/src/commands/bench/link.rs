@@ -142,6 +142,9 @@ impl Link {
             ErrorCode::NOT_LEADER_OR_FOLLOWER => {
                 failure.next("a run ends if a leader changes; run it again")
             }
+            ErrorCode::MESSAGE_TOO_LARGE => failure.next(
+                "lower --batch, which counts records, or --record-size; a new topic takes `-c max.message.bytes=N`",
+            ),
             _ => failure,
         }
     }

@@ -33,7 +33,8 @@ pub(super) struct Common {
     #[arg(long, value_name = "FILE", help_heading = MEASUREMENT)]
     pub html: Option<PathBuf>,
 
-    /// Use this topic, which must exist, and leave it there [default: a new topic, which is deleted afterwards].
+    /// Use this topic, which must exist, and leave it there. Test records that the run writes stay in it [default: a new
+    /// topic, which is deleted afterwards].
     #[arg(
         long,
         conflicts_with_all = ["partitions", "replication_factor", "config", "keep"],
@@ -69,7 +70,7 @@ pub(super) struct Records {
     pub record_size: u64,
     /// Records in a request [default: as many as fit into 64 KiB; with a rate: those that are due on a connection in
     /// 1 ms; for txn: 1].
-    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), help_heading = RECORDS)]
+    #[arg(long, value_name = "N", value_parser = record_count, help_heading = RECORDS)]
     pub batch: Option<u32>,
     /// Compression of the batches.
     #[arg(short = 'z', long, value_enum, default_value_t, value_name = "CODEC", help_heading = RECORDS)]
@@ -85,7 +86,7 @@ pub(super) struct Producers {
     #[arg(long, default_value_t = 5, value_name = "N", value_parser = value_parser!(u16).range(1..))]
     pub in_flight: u16,
     /// Who must have a record before the broker answers: the leader, or all replicas in sync.
-    #[arg(long, value_enum, default_value = "all")]
+    #[arg(long, value_enum, default_value = "all", allow_negative_numbers = true)]
     pub acks: Acks,
 }
 
@@ -100,6 +101,11 @@ pub(super) enum Acks {
 
 fn duration(text: &str) -> Result<Duration, String> {
     when::duration_ms(text).map(|ms| Duration::from_millis(ms.unsigned_abs()))
+}
+
+fn record_count(text: &str) -> Result<u32, &'static str> {
+    let count = text.parse().ok().filter(|count| *count > 0);
+    count.ok_or("write a number of records above zero, not a size in bytes")
 }
 
 /// Parses `100`, `100B`, `64KiB` or `4GB`.

@@ -266,9 +266,14 @@ impl Report {
             doubts.push(doubt.to_owned());
         }
         for series in &self.series {
+            if series.requests < 100 {
+                let (name, count) = (&series.name, series.requests);
+                doubts.push(format!("{name} has too few samples for a p99: {count}"));
+            }
             if series.missed > 1 + series.requests / 100 {
                 doubts.push(format!(
-                    "the rate was not reached: {} of {} requests were never sent, so the latency grows with --duration",
+                    "the rate was not reached: {} of {} requests were never sent, so the latency grows with --duration; \
+                     a larger --batch, or more requests at a time, can help",
                     series.missed,
                     series.missed + series.requests
                 ));

@@ -41,7 +41,7 @@ Examples:
 Replaces: kafka-producer-perf-test.sh")]
 pub(super) struct Produce {
     /// Records per second, of all connections together [default: as many as possible].
-    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, alias = "throughput", value_name = "N", value_parser = value_parser!(u32).range(1..))]
     rate: Option<u32>,
     #[command(flatten)]
     producers: Producers,
@@ -318,7 +318,8 @@ impl Workload for Connections {
 /// Measure how long a group needs until a new member and all others have their partitions.
 ///
 /// In each round one member leaves, and a new one connects and joins. Members do not wait for their heartbeat interval,
-/// so the time is that of the coordinator, with its delays such as group.initial.rebalance.delay.ms.
+/// so the time is that of the coordinator, with its delays: group.initial.rebalance.delay.ms for classic groups, and
+/// group.consumer.assignment.interval.ms (a second by default) for consumer groups.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -35,7 +35,9 @@ pub(in crate::commands::bench) async fn start_on_backlog(
             Exit::Precondition,
             format!("topic {} is empty", target.topic),
         );
-        return Err(failure.next("`--fill 256MiB` writes records first").into());
+        return Err(failure
+            .next("`--fill 256MiB` first writes test records to it")
+            .into());
     }
     run.setting("fetch-connections", parts.len());
     if once {
