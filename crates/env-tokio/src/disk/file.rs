@@ -5,6 +5,7 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use bytes::Bytes;
 use env::{Allocation, File, OpenMode, SyncKind};
@@ -13,6 +14,7 @@ use rustix::io::{Errno, ReadWriteFlags};
 
 use super::Shared;
 use super::buffers::Block;
+use super::reads::LARGE_READ_BYTES;
 use super::sync::{self, Volume, Waiters};
 use crate::pool::Pool;
 
@@ -284,11 +286,20 @@ impl File for TokioFile {
                     Err(so_far) => filled = so_far,
                 }
             }
-            this.run(move |file| {
+            let is_large = file.direct && len >= LARGE_READ_BYTES;
+            let threads = match is_large {
+                true => &file.volume.readers.large,
+                false => &file.volume.readers.other,
+            };
+            let file = Arc::clone(file);
+            let read = move || {
+                if is_large {
+                    file.volume.readers.note_large_read(len, Instant::now());
+                }
                 let filled = file.read_blocking(offset, &mut block, filled)?;
                 Ok(block.freeze(filled))
-            })
-            .await
+            };
+            threads.run(read).await
         }
     }
 
@@ -318,6 +329,7 @@ impl File for TokioFile {
             {
                 return Err(io::ErrorKind::FileTooLarge.into());
             }
+            file.volume.readers.note_write(len);
             if !file.direct && len <= this.shared.options.inline_write_bytes_max as u64 {
                 return file.write_blocking(offset, &buffers);
             }

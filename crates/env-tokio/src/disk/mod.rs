@@ -4,11 +4,12 @@
 //! run on the calling thread, because they only copy memory and a thread switch would cost more.
 //! [`DiskOptions`] has the limits, and docs/decisions/0003-disk-threads.md has the measurements.
 //!
-//! [`file`] reads and writes, [`sync`] syncs (with group commit), [`buffers`] has the memory for
-//! reads, and [`reclaim`] frees deleted files.
+//! [`file`] reads and writes, [`sync`] syncs (with group commit), [`reads`] has the threads for
+//! reads and [`buffers`] their memory, and [`reclaim`] frees deleted files.
 
 mod buffers;
 mod file;
+mod reads;
 mod reclaim;
 mod sync;
 
@@ -41,8 +42,8 @@ const RELEASE: Duration = Duration::from_secs(5);
 /// The number of threads, and the limits for work on the calling thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskOptions {
-    /// Threads for reads that are not in the page cache, and for directories. Writes that are large
-    /// or `Direct` have as many of their own.
+    /// Threads for directories, and for opening and closing files. Writes that are large or `Direct`
+    /// have as many of their own, and the reads of each file system twice as many.
     pub threads_max: usize,
     /// How many operations can wait for these threads. Others wait until there is room.
     pub queue_max: usize,
@@ -53,8 +54,10 @@ pub struct DiskOptions {
     /// Buffered reads up to this size run on the calling thread if the data is in the page cache.
     pub inline_read_bytes_max: usize,
     /// If at least this many files of a file system wait for a sync, one `syncfs` is used for all.
-    /// `None`: never.
+    /// It also writes the files that nobody waits for, so a short queue is not worth it. `None`: never.
     pub syncfs_files_min: Option<usize>,
+    /// After a sync of this length, large `Direct` reads run one at a time for a while.
+    pub slow_sync: Duration,
     /// How much memory to keep for the buffers of later reads.
     pub buffers_kept_bytes_max: usize,
 }
@@ -64,10 +67,11 @@ impl Default for DiskOptions {
         DiskOptions {
             threads_max: 4,
             queue_max: 1024,
-            sync_threads_max: 4,
+            sync_threads_max: 8,
             inline_write_bytes_max: 256 << 10,
             inline_read_bytes_max: 256 << 10,
-            syncfs_files_min: Some(8),
+            syncfs_files_min: Some(32),
+            slow_sync: Duration::from_millis(10),
             buffers_kept_bytes_max: 32 << 20,
         }
     }
@@ -82,8 +86,7 @@ pub struct TokioDisk {
 struct Shared {
     options: DiskOptions,
     pool: Pool,
-    /// Producers wait for writes and their space. These must not queue behind the files of a new topic,
-    /// or behind reads of old records.
+    /// Producers wait for writes and their space. These must not queue behind the files of a new topic.
     writers: Pool,
     buffers: Arc<Buffers>,
     reclaimer: Reclaimer,

@@ -16,7 +16,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::pool::Pool;
 
-const STEP_BYTES: u64 = 8 << 20;
+const STEP_BYTES: u64 = 2 << 20;
+/// A smaller file is freed at once, and leaves the places in the queue to segments.
+const LARGE_FILE_BYTES: u64 = 8 << 20;
 /// Each file that waits is open, and so is its directory. Further ones are freed at once.
 const FILES_MAX: usize = 64;
 /// With less free space than this, getting space is more urgent than latency.
@@ -63,7 +65,7 @@ impl Reclaimer {
     /// Opens the file and its directory.
     fn hold(&self, path: &Path) -> Option<(File, File, OwnedSemaphorePermit)> {
         let meta = std::fs::symlink_metadata(path).ok()?;
-        if !meta.is_file() || meta.len() <= STEP_BYTES {
+        if !meta.is_file() || meta.len() <= LARGE_FILE_BYTES {
             return None;
         }
         let space = rustix::fs::statvfs(path).ok()?;

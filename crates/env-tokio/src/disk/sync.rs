@@ -24,6 +24,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use env::SyncKind;
 use rustix::fs::{Mode, OFlags};
@@ -32,15 +33,17 @@ use tokio::sync::oneshot;
 
 use super::DiskOptions;
 use super::file::OpenFile;
+use super::reads::Readers;
 use crate::pool::Pool;
 
 /// `f_type` of ext2, ext3 and ext4.
 const EXT_MAGIC: u64 = 0xEF53;
 
-/// A file system with files that wait to be synced.
+/// A file system with its readers, and the files that wait to be synced.
 #[derive(Debug)]
 pub(super) struct Volume {
     pool: Pool,
+    pub(super) readers: Readers,
     /// Each file once. Its length is bounded by the number of open files.
     waiting: Mutex<VecDeque<Arc<OpenFile>>>,
     syncfs: Option<SyncFs>,
@@ -82,6 +85,7 @@ impl Volume {
         };
         Ok(Arc::new(Volume {
             pool: Pool::new("ottla-sync", options.sync_threads_max, usize::MAX),
+            readers: Readers::new(options, Instant::now()),
             waiting: Mutex::default(),
             syncfs,
         }))
@@ -107,6 +111,7 @@ impl Volume {
     /// Serves one file, or all of them at once. There is one call per queued file, so after a `syncfs`
     /// the other calls find nothing to do.
     fn serve(self: &Arc<Self>) {
+        let began = Instant::now();
         let mut waiting = self.lock();
         let syncfs = self.syncfs.as_ref().filter(|syncfs| {
             waiting.len() >= syncfs.files_min && syncfs.trusted.load(Ordering::Acquire)
@@ -118,7 +123,10 @@ impl Volume {
         } else if let Some(file) = waiting.pop_front() {
             drop(waiting);
             self.serve_one(&file);
+        } else {
+            return;
         }
+        self.readers.note_sync(began, Instant::now());
     }
 
     fn serve_one(self: &Arc<Self>, file: &Arc<OpenFile>) {

@@ -345,11 +345,12 @@ async fn a_directory_has_one_owner_until_it_is_gone() {
 }
 
 #[tokio::test]
-async fn a_write_does_not_wait_for_the_threads_that_read() {
+async fn writes_and_reads_do_not_wait_for_the_threads_that_open_files() {
     let scratch = Scratch::new("writers");
     let disk = TokioDisk::new(DiskOptions {
         threads_max: 1,
         inline_write_bytes_max: 0,
+        inline_read_bytes_max: 0,
         ..DiskOptions::default()
     });
     let path = scratch.0.join("file");
@@ -357,11 +358,45 @@ async fn a_write_does_not_wait_for_the_threads_that_read() {
     let (_release, released) = std::sync::mpsc::channel::<()>();
     let block = move || released.iter().for_each(drop);
     disk.shared.pool.push(Box::new(block));
-    let write = async {
+    let write_and_read = async {
         // Some file systems cannot allocate.
         let _ = file.allocate(0, 4096, Allocation::Extend).await;
-        file.write_at(0, vec![Bytes::from("record")]).await
+        file.write_at(0, vec![Bytes::from("record")]).await?;
+        file.read_at(0, 6).await
     };
-    let written = tokio::time::timeout(Duration::from_secs(120), write).await;
-    written.expect("the write is not stuck").unwrap();
+    let read = tokio::time::timeout(Duration::from_secs(120), write_and_read).await;
+    assert_eq!(read.expect("nothing is stuck").unwrap(), "record");
+}
+
+#[tokio::test]
+async fn the_readers_hear_of_writes_slow_syncs_and_large_direct_reads() {
+    const LEN: usize = 1 << 20;
+    let scratch = Scratch::new("readers");
+    let disk = TokioDisk::new(DiskOptions {
+        slow_sync: Duration::ZERO,
+        sync_threads_max: 1,
+        ..DiskOptions::default()
+    });
+    let path = scratch.0.join("file");
+    let file = disk.open(&path, OpenOptions::CREATE).await.unwrap();
+    let readers = &file.open_file().volume().readers;
+    let (.., before) = readers.counts();
+    file.write_at(0, vec![vec![1; LEN].into()]).await.unwrap();
+    // The thread answers first, so only the second answer proves that it has noted a sync.
+    for _ in 0..2 {
+        file.sync(SyncKind::Data).await.unwrap();
+    }
+    file.read_at(0, LEN).await.unwrap();
+    let (written, read, busy_until) = readers.counts();
+    assert_eq!((written, read), (LEN as u64, 0));
+    assert!(busy_until > before);
+    // Some file systems have no direct I/O.
+    if let Ok(direct) = disk
+        .open(&path, OpenOptions::READ.mode(OpenMode::Direct))
+        .await
+    {
+        direct.read_at(0, LEN).await.unwrap();
+        direct.read_at(0, 4096).await.unwrap();
+        assert_eq!(readers.counts().1, LEN as u64);
+    }
 }
