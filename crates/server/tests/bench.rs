@@ -186,6 +186,22 @@ fn kafkas_words_are_understood_and_a_few_samples_get_a_warning() {
 }
 
 #[test]
+fn a_run_that_only_reads_refuses_options_for_records() {
+    let node = Node::start();
+    ask(&node, "topic create load").expect(0);
+    let read = |more| ask(&node, &format!("bench consume --topic load {more}"));
+    read("--once --fill 1MB").expect(0);
+    read("--once").expect(0);
+    for option in ["--record-size 5", "--batch 2", "-z gzip"] {
+        let ran = read(option);
+        assert!(
+            ran.code == 2 && ran.stderr.contains("no effect"),
+            "{option}"
+        );
+    }
+}
+
+#[test]
 fn failures_say_why() {
     let mut node = Node::start();
     for (line, code, text) in [

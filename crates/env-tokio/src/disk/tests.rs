@@ -390,13 +390,12 @@ async fn the_readers_hear_of_writes_slow_syncs_and_large_direct_reads() {
     let (written, read, busy_until) = readers.counts();
     assert_eq!((written, read), (LEN as u64, 0));
     assert!(busy_until > before);
-    // Some file systems have no direct I/O.
-    if let Ok(direct) = disk
-        .open(&path, OpenOptions::READ.mode(OpenMode::Direct))
-        .await
-    {
-        direct.read_at(0, LEN).await.unwrap();
-        direct.read_at(0, 4096).await.unwrap();
-        assert_eq!(readers.counts().1, LEN as u64);
-    }
+    let options = OpenOptions::READ.mode(OpenMode::Direct);
+    let direct = match disk.open(&path, options).await {
+        Err(error) if error.kind() == ErrorKind::Unsupported => return,
+        opened => opened.unwrap(),
+    };
+    direct.read_at(0, LEN).await.unwrap();
+    direct.read_at(0, 4096).await.unwrap();
+    assert_eq!(readers.counts().1, LEN as u64);
 }

@@ -13,6 +13,7 @@ const TOPIC: &str = "Topic";
 const RECORDS: &str = "Records";
 const MEASUREMENT: &str = "Measurement";
 
+const RECORD_SIZE: &str = "1KiB";
 pub(super) const CONNECTIONS_MAX: i64 = 1_000_000;
 
 #[derive(Debug, Args)]
@@ -66,7 +67,7 @@ impl Common {
 #[derive(Debug, Args)]
 pub(super) struct Records {
     /// Size of the value of a record.
-    #[arg(long, default_value = "1KiB", value_name = "SIZE", value_parser = size, help_heading = RECORDS)]
+    #[arg(long, default_value = RECORD_SIZE, value_name = "SIZE", value_parser = size, help_heading = RECORDS)]
     pub record_size: u64,
     /// Records in a request [default: as many as fit into 64 KiB; with a rate: those that are due on a connection in
     /// 1 ms; for txn: 1].
@@ -75,6 +76,14 @@ pub(super) struct Records {
     /// Compression of the batches.
     #[arg(short = 'z', long, value_enum, default_value_t, value_name = "CODEC", help_heading = RECORDS)]
     pub compression: Compression,
+}
+
+impl Records {
+    pub fn are_default(&self) -> bool {
+        size(RECORD_SIZE) == Ok(self.record_size)
+            && self.batch.is_none()
+            && matches!(self.compression, Compression::None)
+    }
 }
 
 #[derive(Debug, Args)]

@@ -11,6 +11,7 @@ use super::load::payload::Payload;
 use super::load::{consume, idle, produce, rebalance, transactions};
 use super::options::{CONNECTIONS_MAX, Common, Producers, Records, size};
 use super::run::Run;
+use crate::exit::Failure;
 
 const FILL_BYTES: u64 = 256 << 20;
 
@@ -100,6 +101,11 @@ impl Workload for Consume {
     }
 
     async fn measure(&self, run: &mut Run<'_>) -> Result<()> {
+        if self.common.topic.is_some() && self.fill.is_none() && !self.records.are_default() {
+            let text = "--record-size, --batch and --compression have no effect: this run writes no records";
+            let next = "leave them out, or write test records to the topic with --fill";
+            return Err(Failure::usage(text).next(next).into());
+        }
         let backlog = backlog(run, &self.common, &self.records, self.fill).await?;
         consume::start_on_backlog(run, self.connections, &backlog, self.once).await?;
         match self.once {
