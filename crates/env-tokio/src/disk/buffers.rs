@@ -9,6 +9,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use env::AlignedBuf;
 
+use super::huge_pages::{HugePages, Slot};
+
 /// Blocks have 16, 20, 24, 28, 32, 40 KiB, ... 2 MiB. Smaller and larger ones come from the allocator.
 const SMALLEST: usize = 16 << 10;
 const CLASSES: usize = 29;
@@ -19,6 +21,7 @@ pub(super) struct Buffers {
     classes: [Mutex<Kept>; CLASSES],
     kept_bytes: AtomicUsize,
     kept_bytes_max: usize,
+    huge_pages: HugePages,
 }
 
 /// Free blocks of one size.
@@ -42,6 +45,8 @@ enum Memory {
     Plain(Vec<u8>),
     /// Of a class or larger than all classes, and aligned.
     Aligned(Loan),
+    /// For a large direct read.
+    Huge(Slot),
 }
 
 #[derive(Debug)]
@@ -56,6 +61,7 @@ impl Buffers {
             classes: std::array::from_fn(|_| Mutex::default()),
             kept_bytes: AtomicUsize::new(0),
             kept_bytes_max,
+            huge_pages: HugePages::default(),
         }
     }
 
@@ -65,6 +71,12 @@ impl Buffers {
         if len < SMALLEST / 2 && !aligned {
             return Block {
                 memory: Memory::Plain(vec![0; len]),
+                len,
+            };
+        }
+        if aligned && let Some(slot) = self.huge_pages.take(len) {
+            return Block {
+                memory: Memory::Huge(slot),
                 len,
             };
         }
@@ -99,6 +111,7 @@ impl Buffers {
 
     /// Frees the blocks that were not needed since the last call.
     pub(super) fn release_unused(&self) {
+        self.huge_pages.release_unused();
         for class in 0..CLASSES {
             let mut kept = self.lock(class);
             let unused = kept.unused;
@@ -140,6 +153,7 @@ impl Block {
     pub(super) fn as_mut(&mut self) -> &mut [u8] {
         match &mut self.memory {
             Memory::Plain(bytes) => bytes,
+            Memory::Huge(slot) => &mut slot.as_mut()[..self.len],
             Memory::Aligned(loan) => {
                 let block = loan.block.as_mut().expect("there until it is dropped");
                 &mut block.as_mut()[..self.len]
@@ -155,7 +169,8 @@ impl Block {
                 bytes.truncate(filled);
                 Bytes::from(bytes)
             }
-            Memory::Aligned(_) if filled == 0 => Bytes::new(),
+            _ if filled == 0 => Bytes::new(),
+            Memory::Huge(slot) => Bytes::from_owner(slot).slice(..filled),
             Memory::Aligned(loan) => Bytes::from_owner(loan).slice(..filled),
         }
     }

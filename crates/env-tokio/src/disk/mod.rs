@@ -5,10 +5,11 @@
 //! [`DiskOptions`] has the limits, and docs/decisions/0003-disk-threads.md has the measurements.
 //!
 //! [`file`] reads and writes, [`sync`] syncs (with group commit), [`reads`] has the threads for
-//! reads and [`buffers`] their memory, and [`reclaim`] frees deleted files.
+//! reads, [`buffers`] and [`huge_pages`] their memory, and [`reclaim`] frees deleted files.
 
 mod buffers;
 mod file;
+mod huge_pages;
 mod reads;
 mod reclaim;
 mod sync;
