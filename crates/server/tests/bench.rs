@@ -203,7 +203,7 @@ fn a_run_that_only_reads_refuses_options_for_records() {
 
 #[test]
 fn failures_say_why() {
-    let mut node = Node::start();
+    let node = Node::start();
     for (line, code, text) in [
         ("produce -c max.message.bytes=1000", 1, "MESSAGE_TOO_LARGE"),
         ("produce --batch 2000", 1, "counts records"),
@@ -223,13 +223,23 @@ fn failures_say_why() {
         );
     }
     assert_nothing_is_left(&node);
+}
 
-    let child = start(&node, "bench e2e");
+#[test]
+fn a_run_keeps_its_figures_if_the_broker_dies() {
+    let mut node = Node::start();
+    let child = start(&node, "bench e2e --batch 1 --connections 1 --in-flight 1");
     let _watchdog = watchdog(&child);
+    // The third record is sent only after the first has its answer.
+    while ends(&node, "load")[0] < 3 {}
     node.kill();
     let ended = child.wait_with_output().unwrap();
     assert_eq!(ended.status.code(), Some(6));
     assert!(String::from_utf8_lossy(&ended.stderr).contains("broke"));
+    let report: Value = serde_json::from_slice(&ended.stdout).unwrap();
+    assert!(count(&report, "produce", "requests") > 0);
+    assert!(report["warnings"].to_string().contains("has failed"));
+    assert!(report["error"].is_string());
 }
 
 /// The node needs about 450 MiB. When each log kept its own end in memory, it needed 1,280.

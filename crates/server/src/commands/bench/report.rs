@@ -33,6 +33,8 @@ rows! {
         seconds: f64,
         /// Whether a signal has ended the run early.
         interrupted: bool,
+        /// Why the run has failed, if it has.
+        error: Option<String>,
         /// One for each kind of request. The first is the subject of the workload.
         series: Vec<Series>,
         /// The user and system time of this program in the measured time.
@@ -257,6 +259,9 @@ impl Report {
         let mut doubts = Vec::new();
         if self.interrupted {
             doubts.push("the run was interrupted".to_owned());
+        }
+        if self.error.is_some() {
+            doubts.push("the run has failed, and its unanswered requests do not count".to_owned());
         }
         if cfg!(debug_assertions) {
             doubts.push("this program is a debug build, which is slow".to_owned());

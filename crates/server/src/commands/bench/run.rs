@@ -71,6 +71,10 @@ pub(super) struct Run<'a> {
     signals: Signals,
     clients: JoinSet<Result<()>>,
     recorders: Vec<Rc<Recorder>>,
+    /// The memory of the brokers during the current phase.
+    memory: Vec<Memory>,
+    /// Whether a measured request has got its answer.
+    has_figures: bool,
 }
 
 /// A part of a run.
@@ -101,6 +105,7 @@ impl<'a> Run<'a> {
             settings: common.config.iter().cloned().collect(),
             seconds: 0.0,
             interrupted: false,
+            error: None,
             series: Vec::new(),
             generator_cpu_seconds: 0.0,
             broker: None,
@@ -115,6 +120,8 @@ impl<'a> Run<'a> {
             signals,
             clients: JoinSet::new(),
             recorders: Vec::new(),
+            memory: Vec::new(),
+            has_figures: false,
         };
         run.setting("partitions", target.partitions());
         run.setting("replication-factor", target.replicas);
@@ -181,9 +188,11 @@ impl<'a> Run<'a> {
         self.measure(None).await
     }
 
-    pub fn report(mut self) -> Report {
+    /// The result of a run that has `ended` so. After an error there is one only if something was measured.
+    pub fn report(mut self, ended: &Result<()>) -> Option<Report> {
+        self.report.error = ended.as_ref().err().map(ToString::to_string);
         self.report.warnings = self.report.doubts();
-        self.report
+        (ended.is_ok() || self.has_figures).then_some(self.report)
     }
 
     async fn measure(&mut self, length: Option<Duration>) -> Result<()> {
@@ -191,24 +200,29 @@ impl<'a> Run<'a> {
         let before = (Usage::of(own)?, Usage::of(brokers)?);
         let began = self.restart();
         self.schedule.start.set();
-        let timeline = self.watch("measuring", length).await?;
-        let stopped = self.schedule.stop.set();
-        self.watch("waiting for the last answers", None).await?;
-        let after = (Usage::of(own)?, Usage::of(brokers)?);
+        let mut ended = self.watch("measuring", length).await;
+        let (stopped, timeline) = (self.schedule.stop.set(), std::mem::take(&mut self.memory));
+        if ended.is_ok() {
+            ended = self.watch("waiting for the last answers", None).await;
+        }
+        // A broker may have died.
+        let after = (Usage::of(own)?, Usage::of(brokers));
 
         let used = |before: Usage, after: Usage| {
             ((after.cpu_seconds - before.cpu_seconds) * 100.0).round() / 100.0
         };
         self.report.seconds = seconds(began.elapsed());
         self.report.generator_cpu_seconds = used(before.0, after.0);
-        self.report.broker = (!brokers.is_empty()).then(|| BrokerUsage {
-            cpu_seconds: used(before.1, after.1),
-            memory_bytes: after.1.memory_bytes,
+        let usage = after.1.as_ref().ok().filter(|_| !brokers.is_empty());
+        self.report.broker = usage.map(|usage| BrokerUsage {
+            cpu_seconds: used(before.1, *usage),
+            memory_bytes: usage.memory_bytes,
             timeline,
         });
         let series = self.take_series(stopped);
+        self.has_figures = series.iter().any(|it| it.requests > 0);
         self.report.series.splice(..0, series);
-        Ok(())
+        ended.and(after.1.map(drop))
     }
 
     fn restart(&self) -> Instant {
@@ -222,9 +236,8 @@ impl<'a> Run<'a> {
         recorders.map(|it| it.series(stopped)).collect()
     }
 
-    /// Lets the clients work until they have ended, for `length`, or until a signal comes. Returns the memory of the
-    /// brokers over time.
-    async fn watch(&mut self, name: &'static str, length: Option<Duration>) -> Result<Vec<Memory>> {
+    /// Lets the clients work until they have ended, for `length`, or until a signal comes.
+    async fn watch(&mut self, name: &'static str, length: Option<Duration>) -> Result<()> {
         let began = Instant::now();
         let phase = Phase {
             name,
@@ -236,7 +249,8 @@ impl<'a> Run<'a> {
             Some(length) => Duration::from_secs(1).max(length / POINTS_MAX),
             None => Duration::from_millis(250),
         };
-        let (mut line, mut memory, mut next) = (StatusLine::new(), Vec::new(), began + step);
+        let (mut line, mut next) = (StatusLine::new(), began + step);
+        self.memory.clear();
         loop {
             let tick = tokio::time::sleep_until(next.into());
             match race3(tick, self.clients.join_next(), self.signals.next()).await {
@@ -245,25 +259,25 @@ impl<'a> Run<'a> {
                     ended??;
                     continue;
                 }
-                Either3::Second(None) => return Ok(memory),
+                Either3::Second(None) => return Ok(()),
                 Either3::Third(_) if self.schedule.stop.get().is_some() => {
                     return Err(interrupted());
                 }
                 Either3::Third(_) => {
                     self.report.interrupted = true;
-                    return Ok(memory);
+                    return Ok(());
                 }
             }
             let now = Instant::now();
             let text = self.progress(&phase, now)?;
             line.show(|| text);
-            memory.push(Memory {
+            self.memory.push(Memory {
                 second: seconds(now - began),
                 bytes: Usage::of(&self.common.pid)?.memory_bytes,
             });
             // Rounding can make the last step end just before the phase does.
             if length.is_some_and(|length| now + step / 100 >= began + length) {
-                return Ok(memory);
+                return Ok(());
             }
             while next <= now {
                 next += step;
