@@ -167,29 +167,51 @@ class Kafka(Brokers):
         return self
 
 
-class Floor(Brokers):
-    """A minimal broker, which shows what the protocol costs. It cannot delete a topic, so each run gets a new process."""
+class OneRun(Brokers):
+    """A broker that gets a new process and an empty folder for each run."""
 
     def start(self, stack, program):
-        self.program, self.process = program, stack.enter_context(ExitStack())
+        self.program, self.process = Path(program).resolve(), stack.enter_context(ExitStack())
         return self
 
-    def prepare(self, row, words):
+    def restart(self, *arguments):
         self.process.close()
         shutil.rmtree(self.folder)
         self.folder.mkdir()
-        partitions = "4"
-        if "-p" in words:
-            at = words.index("-p")
-            partitions, words = words[at + 1], words[:at] + words[at + 2 :]
-        command = [self.program, str(self.port), self.folder, partitions, row.floor, str(os.cpu_count())]
-        process = self.process.enter_context(subprocess.Popen(command))
+        process = subprocess.Popen([self.program, *arguments], cwd=self.folder, stdout=subprocess.DEVNULL)
+        self.process.enter_context(process)
         self.process.callback(process.kill)
         self.pids = [process.pid]
         while not self.is_listening():
             if process.poll() is not None:
                 raise SystemExit(f"{self.name} did not start")
             time.sleep(0.01)
+
+
+class Tansu(OneRun):
+    """Tansu with SQLite, which does not sync before an answer."""
+
+    def prepare(self, row, words):
+        url = f"tcp://{self.address}"
+        self.restart("broker", f"--listener-url={url}", f"--advertised-listener-url={url}", "--storage-engine=sqlite://tansu.db")
+        return [*words, "--keep"]
+
+    def can_run(self, row):
+        return bool(row.floor) and row.durability.kafka == "written"
+
+    def meaning(self, row):
+        return "written"
+
+
+class Floor(OneRun):
+    """A minimal broker, which shows what the protocol costs. It cannot delete a topic."""
+
+    def prepare(self, row, words):
+        partitions = "4"
+        if "-p" in words:
+            at = words.index("-p")
+            partitions, words = words[at + 1], words[:at] + words[at + 2 :]
+        self.restart(str(self.port), ".", partitions, row.floor, str(os.cpu_count()))
         return [*words, "--topic", "floor"]
 
     def can_run(self, row):

@@ -12,7 +12,7 @@ from pathlib import Path
 from statistics import median
 
 sys.dont_write_bytecode = True
-from brokers import Floor, SyncedFloor, parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
+from brokers import Floor, SyncedFloor, Tansu, parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
 from chart import bars  # noqa: E402
 from disk import rates  # noqa: E402
 from rows import PEAK, READ, ROWS, WRITTEN  # noqa: E402
@@ -33,6 +33,7 @@ def options():
     add("--quiet-partitions", type=int, default=0, metavar="N", help="first create a topic that nobody uses (N < 10,000)")
     add("--floor", type=Path, metavar="PROGRAM", help="a minimal broker as a third side (see README.md)")
     add("--synced-floor", type=Path, metavar="PROGRAM", help="a minimal broker that syncs, as another side (see README.md)")
+    add("--tansu", type=Path, metavar="PROGRAM", help="Tansu as another side (see README.md)")
     add("--disk", action="store_true", help="also measure what the disk takes without a broker")
     add("--chart", type=Path, metavar="FILE", help="draw the first figure of each row, as SVG")
     add("--save", type=Path, metavar="DIR", help="keep the result of each run there, for `ottla bench compare`")
@@ -128,13 +129,13 @@ def compare(args, rows, stack):
         peak = median(measure(args, PEAK, sides[-1])["series"][0]["records_per_second"] for _ in range(3))
         print(f"The peak of {sides[-1].name} with one consumer is {peak:.0f} records a second.\n")
         rows = [row.at(peak) for row in rows]
-    floors = [(Floor, "floor", args.floor), (SyncedFloor, "synced floor", args.synced_floor)]
-    # A floor takes its port only when a run begins.
-    floors = [kind(name, folder, 1, args.port + 10 * at).start(stack, it) for at, (kind, name, it) in enumerate(floors, 1) if it]
+    others = [(Floor, "floor", args.floor), (SyncedFloor, "synced floor", args.synced_floor), (Tansu, "Tansu", args.tansu)]
+    # These take their ports only when a run begins.
+    others = [kind(name, folder, 1, args.port + 10 * at).start(stack, it) for at, (kind, name, it) in enumerate(others, 1) if it]
     results = {}
     for turn in range(args.pairs):
         for row in rows:
-            present = [side for side in sides + floors if side.can_run(row)]
+            present = [side for side in sides + others if side.can_run(row)]
             # Each turn starts with the other side.
             for side in present[::-1] if turn % 2 else present:
                 run = measure(args, row, side)
@@ -148,7 +149,7 @@ def compare(args, rows, stack):
                 wait_for_the_disk(folder)
                 run = {"series": [rates(folder, row.disk, args.nodes, args.seconds)]}
                 results.setdefault((row.name, DISK), []).append(run)
-    print_table(sides + floors, rows, results)
+    print_table(sides + others, rows, results)
     if args.disk:
         print_limits(rows, results)
     if args.chart:
@@ -167,8 +168,8 @@ def main():
     rows = [row for row in rows if args.nodes == 1 or row.durability not in (WRITTEN, READ)]
     if not rows:
         raise SystemExit("there is no such row: see --list")
-    if (args.floor or args.synced_floor) and args.nodes > 1:
-        raise SystemExit("a floor has no replicas: use it with one node")
+    if (args.floor or args.synced_floor or args.tansu) and args.nodes > 1:
+        raise SystemExit("the floors and Tansu have no replicas: use them with one node")
     if args.list:
         for row in rows:
             meaning = f"[Ottla {row.durability.ottla}, Kafka {row.durability.kafka}]"

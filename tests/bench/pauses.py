@@ -1,0 +1,59 @@
+#!/usr/bin/env python3
+"""Shows whether the host stops this virtual machine when its cores and its disk are busy at the same time. No broker runs."""
+
+import argparse
+import os
+import sys
+import time
+from multiprocessing import Pool
+from statistics import median
+
+sys.dont_write_bytecode = True
+from disk import synced_appends  # noqa: E402
+
+SECONDS = 5
+# The scheduler of the guest causes shorter ones.
+PAUSE_SECONDS_MIN = 0.01
+
+
+def spin(core):
+    """Keeps a core busy. Returns the start and the end of each time in which it did not run."""
+    os.sched_setaffinity(0, {core})
+    pauses, last = [], time.monotonic()
+    end = last + SECONDS
+    while last < end:
+        if (now := time.monotonic()) - last >= PAUSE_SECONDS_MIN:
+            pauses.append((last, now))
+        last = now
+    return pauses
+
+
+def measure(beside):
+    """Describes the pauses that all cores have in common, while `beside` is called again and again."""
+    cores = os.sched_getaffinity(0)
+    with Pool(len(cores)) as processes:
+        spinning = processes.map_async(spin, cores, chunksize=1)
+        while not spinning.ready():
+            beside()
+        common, *others = spinning.get()
+    for pauses in others:
+        overlaps = [(max(one[0], other[0]), min(one[1], other[1])) for one in common for other in pauses]
+        common = [(start, end) for start, end in overlaps if end - start >= PAUSE_SECONDS_MIN]
+    lengths = [end - start for start, end in common]
+    text = f"{len(common)} pauses of all cores, {sum(lengths) / SECONDS:.0%} of the time"
+    if len(common) > 2:
+        period = median(later[1] - earlier[1] for earlier, later in zip(common, common[1:]))
+        text += f"; usually {median(lengths) * 1e3:.0f} ms of each {period * 1e3:.0f} ms"
+    return text
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--data", help="a folder on the disk that you want to measure")
+    appends = synced_appends(parser.parse_args().data, 4 << 20)
+    print("idle disk:", measure(lambda: time.sleep(0.1)))
+    print("busy disk:", measure(lambda: next(appends)))
+
+
+if __name__ == "__main__":
+    main()

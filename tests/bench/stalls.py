@@ -1,0 +1,85 @@
+#!/usr/bin/env python3
+"""Shows how long a light load waits for each kind of work that a node does by itself. The machine is mostly idle meanwhile."""
+
+import json
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from typing import NamedTuple
+
+sys.dont_write_bytecode = True
+from brokers import Ottla, parser_with_sides, plain_environment, wait_for_the_disk  # noqa: E402
+
+WARM_UP_SECONDS = 3
+SETTINGS = ["-Xlog.retention.check.interval.ms=3000", "-Xlog.cleaner.backoff.ms=100"]
+
+
+class Work(NamedTuple):
+    """The options of the topic and of the load, what the topics `load` and `table` get before, and a command during the load."""
+
+    topic: str = "-p 1"
+    load: str = "--rate 200"
+    fill: str = ""
+    updates: int = 0
+    during: str = ""
+
+
+DELETION = Work(f"-p 1 -c segment.bytes={4 << 20}", fill="240MiB", during="topic alter load -c retention.bytes=1")
+WORKS = {
+    "nothing": Work(),
+    "a segment is closed each second": Work(f"-p 1 -c segment.bytes={2 << 20}", "--rate 2000 --batch 10"),
+    "retention deletes 60 segments": DELETION,
+    "the same, and four are closed each second": DELETION._replace(load="--rate 16000 --batch 80"),
+    "retention checks 500 partitions": Work("-p 500", "--rate 1000 --record-size 100"),
+    "100 MB of another topic are compacted": Work(updates=500_000, during="topic alter table -c cleanup.policy=compact"),
+}
+
+
+def measure(args, program, work):
+    """The latency of the load on a new node, in ms."""
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
+        node = Ottla("Ottla", folder, 1, args.port).start(stack, program, *SETTINGS)
+
+        def ottla(words, *more, input=""):
+            command = [args.ottla, *words.split(), *more, "-b", node.address, "--timeout", "60s"]
+            done = subprocess.run(command, env=plain_environment(), input=input, capture_output=True, text=True, check=False)
+            if done.returncode != 0:
+                raise SystemExit(done.stderr)
+            return done.stdout
+
+        ottla(f"topic create load {work.topic}")
+        if work.fill:
+            ottla(f"bench consume --topic load --once --fill {work.fill}")
+        if work.updates:
+            ottla(f"topic create table -p 1 -c segment.bytes={16 << 20}")
+            ottla("produce table --format", "%k %v\n", input="".join(f"{it % 50_000} {it:0200}\n" for it in range(work.updates)))
+        wait_for_the_disk(folder)
+        words = f"bench produce --topic load {work.load} --in-flight 100 --warm-up {WARM_UP_SECONDS}s -d 6s --output json"
+        load = stack.enter_context(ThreadPoolExecutor(1)).submit(ottla, words)
+        if work.during:
+            time.sleep(WARM_UP_SECONDS + 0.5)
+            ottla(work.during)
+        return json.loads(load.result())["series"][0]["latency_ms"]
+
+
+def main():
+    parser = parser_with_sides(__doc__, against=False)
+    parser.add_argument("--against", type=Path, help="another build of the program")
+    parser.add_argument("--turns", type=int, default=3, help="(default: 3)")
+    args = parser.parse_args()
+    programs = [it for it in (args.ottla, args.against) if it]
+    print("| ms, each turn | program | p99 | slowest |\n|---|---|--:|--:|")
+    for name, work in WORKS.items():
+        turns = [[measure(args, program, work) for program in programs] for _ in range(args.turns)]
+        for program, runs in zip(programs, zip(*turns)):
+            cells = [", ".join(f"{run[key]:.0f}" for run in runs) for key in ("p99", "max")]
+            print("| " + " | ".join([name, str(program), *cells]) + " |", flush=True)
+
+
+if __name__ == "__main__":
+    main()
