@@ -52,12 +52,12 @@ impl Checkpoint {
 #[derive(Default)]
 pub(crate) struct Checkpoints {
     newest: Option<Mark>,
-    /// Its content, until a job has taken it.
+    /// Its content, until upkeep has taken it.
     waiting: Option<Bytes>,
 }
 
 impl Checkpoints {
-    /// Whether a job can write the newest one, now that the log is durable up to `durable`.
+    /// Whether upkeep can write the newest one, now that the log is durable up to `durable`.
     pub(crate) fn is_due(&self, durable: Mark) -> bool {
         let is_durable = |mark: Mark| mark.offset <= durable.offset || mutant!("STO-checkpoint");
         self.waiting.is_some() && self.newest.is_some_and(is_durable)
@@ -70,7 +70,7 @@ impl Checkpoints {
 
 impl<D: Disk> Log<D> {
     /// Notes a checkpoint at the end of the log, if the last one is at least `distance` bytes back.
-    /// A job writes it when the log is durable up to there. `state` is the current state of the log.
+    /// Upkeep writes it when the log is durable up to there. `state` is the current state of the log.
     /// Returns whether it has noted one.
     pub fn checkpoint(&mut self, state: &LogState, distance: u32) -> bool {
         let end = self.tail.mark();

@@ -22,7 +22,7 @@ impl<D: Disk> Log<D> {
     /// The disk fails. The log is closed anyway, and the next start recovers it.
     ///
     /// # Panics
-    /// If a job or a sync is running.
+    /// If a job, a sync or upkeep is running.
     pub async fn close(mut self, state: &LogState) -> Result<(), StorageError> {
         assert!(
             self.running.is_idle(),

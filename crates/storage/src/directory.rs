@@ -101,8 +101,8 @@ impl<D: Disk> Directory<D> {
         self.journal.as_deref()
     }
 
-    /// Syncs what is durable only in the journal. This must precede each change of the files other
-    /// than a write of batches.
+    /// Syncs what is durable only in the journal. This must precede a new `log-state`, and each
+    /// change of the active segment other than a write of batches.
     pub(crate) async fn settle(&self) -> Result<(), Failure> {
         match &self.journal {
             Some(journal) => Box::pin(journal.settle(self.identity.topic_partition())).await,

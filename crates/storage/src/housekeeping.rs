@@ -1,7 +1,6 @@
-//! The tasks of the next job besides writing batches: checkpoints, deletions, and cutting off the
-//! rest of a failed write.
+//! What a log must do besides writing batches. A job or [`crate::upkeep`] does it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::index::SegmentIndex;
@@ -21,7 +20,11 @@ pub(crate) struct Housekeeping {
     cut: Option<Mark>,
     /// Check whether the disk has free space again.
     look_for_room: bool,
+    /// Upkeep has lacked space or descriptors. A job repeats it, and handles the error.
+    upkeep_failed: bool,
     removals: Vec<PathBuf>,
+    /// The next upkeep does at least so many of them.
+    urgent_removals: usize,
     swaps: Vec<Swap>,
 }
 
@@ -42,12 +45,17 @@ impl Housekeeping {
         self.state_changed = true;
     }
 
+    pub(crate) fn upkeep_failed(&mut self) {
+        self.upkeep_failed = true;
+        self.state_changed |= !types::mutant!("STO-upkeep/c");
+    }
+
     pub(crate) fn new_gap(&mut self) {
         self.new_gap = true;
         self.state_changed = true;
     }
 
-    /// Called by the job that replaces `log-start`.
+    /// The caller replaces `log-start`.
     pub(crate) fn take_new_gap(&mut self) -> bool {
         std::mem::take(&mut self.new_gap)
     }
@@ -58,6 +66,18 @@ impl Housekeeping {
 
     pub(crate) fn remove(&mut self, files: impl IntoIterator<Item = PathBuf>) {
         self.removals.extend(files);
+    }
+
+    /// The next upkeep deletes these files, however many wait. A later compaction pass can use their
+    /// names again, or drop the tombstones of their records.
+    pub(crate) fn remove_soon(&mut self, files: impl IntoIterator<Item = PathBuf>) {
+        self.remove(files);
+        self.urgent_removals = self.removals.len();
+    }
+
+    /// No upkeep may be running.
+    pub(crate) fn cancel_removal(&mut self, path: &Path) {
+        (self.removals).retain(|it| it != path || types::mutant!("OWN-repaired-snapshot"));
     }
 
     /// Puts this segment in place after `log-state` names it.
@@ -96,17 +116,19 @@ impl Housekeeping {
         self.cut
     }
 
-    pub(crate) fn removals(&self) -> &[PathBuf] {
-        &self.removals
+    /// The oldest `count` removals, or more if they are urgent.
+    pub(crate) fn removals(&self, count: usize) -> Vec<PathBuf> {
+        let count = count.max(self.urgent_removals);
+        self.removals.iter().take(count).cloned().collect()
     }
 
-    /// Whether the next job must do more than write, sync, and check the free space.
-    pub(crate) fn is_due(&self) -> bool {
-        self.clean_marker
-            || self.cut.is_some()
-            || self.state_changed
-            || !self.removals.is_empty()
-            || !self.swaps.is_empty()
+    /// Whether a job must do something before the next write.
+    pub(crate) fn needs_job(&self) -> bool {
+        self.clean_marker || self.cut.is_some() || self.new_gap || self.upkeep_failed
+    }
+
+    pub(crate) fn needs_upkeep(&self) -> bool {
+        self.state_changed || !self.removals.is_empty() || !self.swaps.is_empty()
     }
 
     /// Called by the job that checks the free space.
@@ -114,7 +136,7 @@ impl Housekeeping {
         std::mem::take(&mut self.look_for_room)
     }
 
-    /// Called by the job that replaces `log-state`.
+    /// The caller replaces `log-state`.
     pub(crate) fn take_state_changed(&mut self) -> bool {
         std::mem::take(&mut self.state_changed)
     }
@@ -123,12 +145,18 @@ impl Housekeeping {
     pub(crate) fn finish<D: env::Disk>(&mut self, done: &JobDone<D>, worked_alone: bool) {
         if worked_alone {
             self.dir_changed = done.dir_dirty;
+            self.upkeep_failed = false;
         }
         self.clean_marker &= !done.clean_marker_removed;
         if done.cut_done {
             self.cut = None;
         }
-        self.removals.drain(..done.removals);
-        self.swaps.drain(..done.swaps);
+    }
+
+    /// So many of the oldest swaps and removals are done.
+    pub(crate) fn finish_upkeep(&mut self, swaps: usize, removals: usize) {
+        self.swaps.drain(..swaps);
+        self.removals.drain(..removals);
+        self.urgent_removals = self.urgent_removals.saturating_sub(removals);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Only one job of a log runs at a time. Appends continue meanwhile and are written together by the
 //! next job (group commit). A job owns all its data, so it can run anywhere. A job that only writes
-//! can run together with a sync ([`crate::sync`]). A job that does more runs alone.
+//! can run together with a [`crate::sync`] and with upkeep. A job that does more runs alone.
 //!
 //! Recovery depends on the order of the steps:
 //!
@@ -13,10 +13,9 @@
 //!    creating the next one. So only the last segment can be torn.
 //! 4. Write the claim after the data, and sync both together. If there are new files, sync the
 //!    directory, too. The metadata log syncs all that first, and then writes the claim.
-//! 5. Delete files after the new `log-state`, which does not need them, is durable.
+//! 5. Do the [`crate::upkeep`] that is due.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -28,11 +27,11 @@ use crate::claims::Claim;
 use crate::directory::Directory;
 use crate::error::StorageError;
 use crate::files;
-use crate::housekeeping::Swap;
 use crate::index::SegmentIndex;
 use crate::names;
 use crate::state::{Mark, SegmentRow};
 use crate::tail::{BLOCK, Chunk, Place};
+use crate::upkeep::{Completed, Upkeep};
 
 /// The open file of the active segment.
 #[derive(Clone)]
@@ -72,7 +71,7 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) segment_bytes: u32,
     pub(crate) writer: Option<Writer<D>>,
     pub(crate) claims_file: Option<D::File>,
-    /// The job does more than write, and no sync runs beside it.
+    /// The job does more than write, and nothing runs beside it.
     pub(crate) is_alone: bool,
     pub(crate) remove_clean_marker: bool,
     /// The rest of a failed write must be cut off after this mark.
@@ -85,17 +84,7 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) dir_dirty: bool,
     pub(crate) sync: bool,
     pub(crate) claim: Option<Claim>,
-    pub(crate) state: Option<Bytes>,
-    pub(crate) log_start: Offset,
-    /// The new file `log-start`, if the start changes.
-    pub(crate) start_copy: Option<Bytes>,
-    pub(crate) snapshots: Vec<(PathBuf, Bytes)>,
-    pub(crate) checkpoint: Option<Bytes>,
-    /// Segments from compaction.
-    pub(crate) swaps: Vec<Swap>,
-    /// The new file `log-start`, if these segments or the new batches have gaps.
-    pub(crate) gaps_copy: Option<Bytes>,
-    pub(crate) removals: Vec<PathBuf>,
+    pub(crate) upkeep: Option<Box<Upkeep>>,
     /// Whether to check only if there is free space.
     pub(crate) probe: bool,
     /// The node has too many open files, so the job closes its own.
@@ -125,10 +114,7 @@ pub struct JobDone<D: Disk> {
     pub(crate) claim: Option<u64>,
     pub(crate) synced: bool,
     pub(crate) dir_dirty: bool,
-    pub(crate) log_start: Option<Offset>,
-    pub(crate) snapshots: usize,
-    pub(crate) swaps: usize,
-    pub(crate) removals: usize,
+    pub(crate) upkeep: Completed,
     pub(crate) probe: bool,
     pub(crate) failure: Option<Failure>,
 }
@@ -247,7 +233,7 @@ pub(crate) fn is_starved(error: &io::Error) -> bool {
 
 /// The error of a step that does not affect durable records. The log survives a full disk and a
 /// lack of resources.
-fn step(what: &'static str) -> impl Fn(io::Error) -> Failure {
+pub(crate) fn step(what: &'static str) -> impl Fn(io::Error) -> Failure {
     move |error| Failure {
         fence: !is_full(&error) && !is_starved(&error),
         error,
@@ -278,10 +264,7 @@ pub(crate) async fn run<D: Disk>(plan: Box<Plan<D>>) -> JobDone<D> {
         claim: None,
         synced: false,
         dir_dirty: plan.dir_dirty,
-        log_start: None,
-        snapshots: 0,
-        swaps: 0,
-        removals: 0,
+        upkeep: Completed::default(),
         probe: plan.probe,
         failure: None,
     };
@@ -294,7 +277,8 @@ pub(crate) async fn run<D: Disk>(plan: Box<Plan<D>>) -> JobDone<D> {
 
 async fn execute<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), Failure> {
     let (disk, dir) = (plan.dir.disk(), plan.dir.path());
-    if plan.is_alone && !(plan.state.is_some() && types::mutant!("JRN-settle")) {
+    let replaces_state = plan.upkeep.as_ref().is_some_and(|it| it.replaces_state());
+    if plan.is_alone && !(replaces_state && types::mutant!("JRN-settle")) {
         plan.dir.settle().await?;
     }
     if plan.remove_clean_marker && !types::mutant!("STO-06") {
@@ -311,58 +295,21 @@ async fn execute<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), F
         done.writer = None;
     }
     done.cut_done = true;
-    if let Some(copy) = &plan.gaps_copy {
-        prepare_gaps(plan, copy).await?;
+    if let Some(upkeep) = &plan.upkeep {
+        Box::pin(upkeep.prepare_gaps(&plan.dir)).await?;
     }
     for step in &plan.steps {
         match step {
             Step::Write(chunks) => write(plan, done, chunks).await?,
-            Step::Seal(seal) => close_segment(plan, done, seal).await?,
+            Step::Seal(seal) => Box::pin(close_segment(plan, done, seal)).await?,
         }
     }
     if plan.sync {
-        make_durable(plan, done).await?;
+        Box::pin(make_durable(plan, done)).await?;
     }
-    // Write snapshots before `log-state`, because the new state may delete the batches that they
-    // replace.
-    for (path, bytes) in &plan.snapshots {
-        files::replace(disk, path, bytes.clone())
-            .await
-            .map_err(step("writing a snapshot"))?;
-        done.snapshots += 1;
-    }
-    if let Some(swap) = plan.swaps.first()
-        && types::mutant!("STO-43")
-    {
-        place(plan, swap).await?;
-    }
-    if let Some(state) = &plan.state
-        && !(plan.start_copy.is_some() && types::mutant!("CMP-20"))
-    {
-        replace(plan, names::STATE, state).await?;
-        sync_dir(&plan.dir).await?;
-        done.dir_dirty = false;
-    }
-    if let Some(start) = &plan.start_copy {
-        replace(plan, names::START, start).await?;
-        sync_dir(&plan.dir).await?;
-        done.dir_dirty = false;
-    }
-    done.log_start = Some(plan.log_start);
-    for swap in &plan.swaps {
-        place(plan, swap).await?;
-        done.swaps += 1;
-    }
-    for path in &plan.removals {
-        files::remove(disk, path)
-            .await
-            .map_err(step("removing a file"))?;
-        done.removals += 1;
-    }
-    if let Some(checkpoint) = &plan.checkpoint {
-        // It is only a shortcut, so a lack of space does not stop the log.
-        let written = replace(plan, names::CHECKPOINT, checkpoint).await;
-        written.or_else(|failure| if failure.fence { Err(failure) } else { Ok(()) })?;
+    if let Some(upkeep) = &plan.upkeep {
+        Box::pin(upkeep.run(&plan.dir, &mut done.upkeep)).await?;
+        done.dir_dirty &= !replaces_state;
     }
     if plan.probe {
         probe(plan, done).await?;
@@ -373,69 +320,35 @@ async fn execute<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), F
     Ok(())
 }
 
-/// Tells recovery that the gaps of this job are not damage. Before `log-state` names segments from
-/// compaction, their names must also be durable, and the old tags durably deleted.
-async fn prepare_gaps<D: Disk>(plan: &Plan<D>, copy: &Bytes) -> Result<(), Failure> {
-    replace(plan, names::START, copy).await?;
-    for swap in &plan.swaps {
-        let tags = plan.dir.segment_file(swap.row.base, names::TAGS);
-        files::remove(plan.dir.disk(), &tags)
-            .await
-            .map_err(step("removing an index"))?;
-    }
-    sync_dir(&plan.dir).await
-}
-
-/// Moves a segment from compaction over the old one. `log-state` already names it, so recovery
-/// would do the same.
-async fn place<D: Disk>(plan: &Plan<D>, swap: &Swap) -> Result<(), Failure> {
-    let (row, dir) = (&swap.row, &plan.dir);
-    let from = dir.file(&names::of_compacted(row));
-    let to = dir.segment_file(row.base, names::LOG);
-    match dir.disk().rename(&from, &to).await {
-        // An earlier job has renamed it, and then ran out of file descriptors.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        renamed => renamed.map_err(step("placing a compacted segment"))?,
-    }
-    // Delete the other old segments only after this.
-    sync_dir(&plan.dir).await?;
-    if swap.index.txns.is_empty() {
-        let stale = dir.segment_file(row.base, names::TXN_INDEX);
-        let removed = files::remove(dir.disk(), &stale).await;
-        removed.map_err(step("removing an index"))?;
-    }
-    match write_index(plan, row, &swap.index).await {
-        // An incomplete index fails its checks and is rebuilt from the segment.
-        Err(failure) if !failure.fence => Ok(()),
-        written => written,
-    }
-}
-
 /// The index must be durable before `log-state` names the segment. It can be rebuilt, but only its
 /// tags prove that the batches belong to this segment.
-async fn write_index<D: Disk>(
-    plan: &Plan<D>,
+pub(crate) async fn write_index<D: Disk>(
+    dir: &Directory<D>,
     row: &SegmentRow,
     index: &SegmentIndex,
 ) -> Result<(), Failure> {
-    let files = index.files(plan.dir.index_seed(row.chain));
+    let files = index.files(dir.index_seed(row.chain));
     let writes = files.map(|(suffix, bytes)| async move {
-        let path = plan.dir.segment_file(row.base, suffix);
-        write_side_file(plan.dir.disk(), &path, bytes).await
+        let path = dir.segment_file(row.base, suffix);
+        write_side_file(dir.disk(), &path, bytes).await
     });
     let written = future::join_all(writes).await;
     let written: io::Result<()> = written.into_iter().collect();
     written.map_err(step("writing an index"))
 }
 
-async fn sync_dir<D: Disk>(dir: &Directory<D>) -> Result<(), Failure> {
+pub(crate) async fn sync_dir<D: Disk>(dir: &Directory<D>) -> Result<(), Failure> {
     let synced = dir.disk().sync_dir(dir.path()).await;
     synced.map_err(sync("syncing the directory"))
 }
 
-async fn replace<D: Disk>(plan: &Plan<D>, name: &str, bytes: &Bytes) -> Result<(), Failure> {
-    let path = plan.dir.file(name);
-    files::replace(plan.dir.disk(), &path, bytes.clone())
+pub(crate) async fn replace<D: Disk>(
+    dir: &Directory<D>,
+    name: &str,
+    bytes: &Bytes,
+) -> Result<(), Failure> {
+    let path = dir.file(name);
+    files::replace(dir.disk(), &path, bytes.clone())
         .await
         .map_err(step("replacing a checkpoint"))
 }
@@ -606,7 +519,7 @@ async fn close_segment<D: Disk>(
     writer(plan, done, row.base).await?;
     let file = done.writer.as_ref().expect("opened above").file.clone();
     if types::mutant!("STO-33") {
-        replace(plan, names::STATE, &seal.state).await?;
+        replace(&plan.dir, names::STATE, &seal.state).await?;
     }
     file.set_len(u64::from(row.size))
         .await
@@ -614,16 +527,16 @@ async fn close_segment<D: Disk>(
     file.sync(SyncKind::All)
         .await
         .map_err(sync("syncing a segment"))?;
-    write_index(plan, row, &seal.index).await?;
+    write_index(&plan.dir, row, &seal.index).await?;
     if done.dir_dirty {
         // `log-state` names the segment, so the name of the segment must be durable first.
         sync_dir(&plan.dir).await?;
         done.dir_dirty = false;
     }
     if let Some(epochs) = &seal.epochs {
-        replace(plan, names::EPOCH_CHECKPOINT, epochs).await?;
+        replace(&plan.dir, names::EPOCH_CHECKPOINT, epochs).await?;
     }
-    replace(plan, names::STATE, &seal.state).await?;
+    replace(&plan.dir, names::STATE, &seal.state).await?;
     sync_dir(&plan.dir).await?;
     done.dir_dirty = false;
     done.writer = None;

@@ -11,8 +11,6 @@ use crate::epochs;
 use crate::error::StorageError;
 use crate::job::{self, Failure, JobDone, JobError, JobOutcome, Plan, Seal, Step};
 use crate::log::{Health, Log};
-use crate::log_start;
-use crate::names;
 use crate::state::Mark;
 use crate::tail::{Chunk, JOB_BYTES_MAX, Place};
 use crate::write_sizes;
@@ -24,7 +22,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Starts a job that writes everything that is waiting. With `sync`, it also syncs. Returns
-    /// `None` if there is nothing to do, or if the job must wait for the running sync.
+    /// `None` if there is nothing to do, or if the job must wait for the running sync or upkeep.
     ///
     /// # Panics
     /// If a job is running.
@@ -61,23 +59,26 @@ impl<D: Disk> Log<D> {
     pub(crate) fn plan_job(&mut self, sync: bool) -> Option<Box<Plan<D>>> {
         assert!(!self.running.has_job(), "one job of a log at a time");
         let alone = self.works_alone();
+        let beside_upkeep = self.running.has_upkeep() && !(alone && mutant!("STO-upkeep"));
+        if beside_upkeep && (alone || self.progress.unsynced().is_full()) {
+            sometimes!(Common: "a job waits for upkeep");
+            return None;
+        }
         let beside_sync = self.running.sync().is_some();
         let must_wait = beside_sync && (alone || !self.may_write_beside_sync());
         self.running.wait_for_sync(must_wait && alone);
         if must_wait {
             return None;
         }
-        let sync = sync && !beside_sync;
         let is_full = self.health == Health::Full;
         let probe = self.housekeeping.take_look_for_room() && is_full;
         if self.health == Health::Offline || is_full && !probe {
             return None;
         }
-        // The durable start of a log is never after its durable end.
-        let starts_beyond = self.housekeeping.is_state_changed()
-            && self.start.wanted().end_before() > self.progress.durable().offset;
-        let sync = sync || starts_beyond || self.progress.unsynced().is_full();
-        let opens_files = self.tail.has_pending() && !beside_sync;
+        let is_beside = beside_sync || beside_upkeep;
+        let must_sync = self.starts_after_durable_end() || self.progress.unsynced().is_full();
+        let sync = (sync || must_sync) && !is_beside;
+        let opens_files = self.tail.has_pending() && !is_beside;
         let close_files = opens_files && !self.write_files.may_stay_open(self.dir.budget());
         // An error of a write is reported to the handle that wrote, so sync before closing it.
         let sync = sync || close_files;
@@ -91,23 +92,19 @@ impl<D: Disk> Log<D> {
             self.tail.take()
         };
         let (steps, target, confirmed) = self.steps(&chunks);
-        let closes = steps.iter().any(|step| matches!(step, Step::Seal(_)));
+        let seals = steps.iter().filter(|step| matches!(step, Step::Seal(_)));
         let is_dir_changed = self.housekeeping.is_dir_changed();
         let needs_sync = sync && (target.mark != confirmed || is_dir_changed);
-        // Closing a segment also replaces `log-state`.
-        let state = self.housekeeping.is_state_changed() && !closes;
-        let snapshots = self.snapshots.due(target.mark.offset);
-        let removals = self.housekeeping.removals().to_vec();
-        let swaps = self.housekeeping.swaps().to_vec();
-        let checkpoint = self.checkpoints.take_due(self.progress.durable());
-        let has_more = state || !removals.is_empty() || !snapshots.is_empty() || !swaps.is_empty();
-        if steps.is_empty() && !needs_sync && !has_more && checkpoint.is_none() && !probe {
+        let upkeep = match alone {
+            true => self.plan_upkeep(target.mark.offset, seals.count()),
+            false => None,
+        };
+        if steps.is_empty() && !needs_sync && upkeep.is_none() && !probe {
             return None;
         }
         let claim = (needs_sync && target.mark != confirmed)
             .then(|| self.progress.claim(confirmed, target.mark, &chunks));
-        let state = state.then(|| Bytes::from(self.state_at(self.progress.durable()).encode()));
-        self.housekeeping.take_state_changed();
+        sometimes!(Common: "a log writes during its upkeep" if beside_upkeep);
         self.running.start_job(alone);
         let bytes = self.counted_size(chunks.iter().map(Chunk::len).sum());
         let write_files = &mut self.write_files;
@@ -126,16 +123,7 @@ impl<D: Disk> Log<D> {
             dir_dirty: is_dir_changed,
             sync: needs_sync,
             claim,
-            state,
-            log_start: self.start.wanted(),
-            start_copy: (self.start.wanted() > self.start.offset())
-                .then(|| log_start::encode(self.start.wanted(), self.compacted.gaps_to())),
-            snapshots,
-            checkpoint,
-            gaps_copy: (self.housekeeping.take_new_gap() || !swaps.is_empty())
-                .then(|| log_start::encode(self.start.offset(), self.compacted.gaps_to())),
-            swaps,
-            removals,
+            upkeep,
             probe,
             close_files,
             steps,
@@ -143,17 +131,20 @@ impl<D: Disk> Log<D> {
     }
 
     /// Whether the next job does more than write to the open file. Such a job cannot run together
-    /// with a sync.
+    /// with a sync or with upkeep.
     #[must_use]
     pub fn works_alone(&self) -> bool {
+        !self.can_write_plainly() || self.is_upkeep_due() && !self.running.has_upkeep()
+    }
+
+    /// Whether the waiting batches need nothing but a write to the open file.
+    pub(crate) fn can_write_plainly(&self) -> bool {
         let segment = self.progress.written().mark.segment;
         let bytes = self.counted_size(self.tail.pending_bytes().min(JOB_BYTES_MAX));
-        !self.write_files.is_open(segment, bytes, &self.config)
-            || self.health != Health::Online
-            || self.housekeeping.is_due()
-            || self.segments.waiting().next().is_some()
-            || !self.snapshots.is_empty()
-            || self.checkpoints.is_due(self.progress.durable())
+        self.write_files.is_open(segment, bytes, &self.config)
+            && self.health == Health::Online
+            && !self.housekeeping.needs_job()
+            && self.segments.waiting().next().is_none()
     }
 
     /// What a write of the waiting batches counts as, when the I/O mode is chosen.
@@ -202,9 +193,6 @@ impl<D: Disk> Log<D> {
     /// If no job is running.
     pub fn finish_job(&mut self, done: JobDone<D>) -> JobOutcome {
         let worked_alone = self.running.finish_job();
-        for swap in &self.housekeeping.swaps()[..done.swaps] {
-            self.segments.placed(swap.row.base);
-        }
         self.housekeeping.finish(&done, worked_alone);
         self.write_files.set_writer(done.writer);
         if worked_alone {
@@ -234,14 +222,9 @@ impl<D: Disk> Log<D> {
         if let Some(number) = done.claim {
             self.progress.claimed(number);
         }
-        if let Some(log_start) = done.log_start {
-            self.move_start(log_start);
+        if worked_alone {
+            self.apply_upkeep(done.upkeep);
         }
-        let active = NextOffset(self.segments.active().base());
-        let obsolete = self.snapshots.written(done.snapshots, active);
-        let obsolete = obsolete.into_iter();
-        let obsolete = obsolete.map(|at| self.dir.segment_file(at.0, names::SNAPSHOT));
-        self.housekeeping.remove(obsolete);
         let mut rolled_back = None;
         let error = match done.failure {
             None => {

@@ -11,6 +11,7 @@
 //! | [`tail`], `buffers` | the end of the log in memory |
 //! | `progress`, [`claims`] | what is written and durable, and the proof for recovery |
 //! | `jobs`, [`job`], [`sync`] | plan, run and sync disk operations |
+//! | [`upkeep`] | writes and deletes the other files, beside appends |
 //! | [`journal`] | one sync for the small writes of many logs |
 //! | `housekeeping`, `snapshots`, `write_files`, `running` | other tasks of jobs, their open files, and which are running |
 //! | `write_sizes` | whether a log writes enough for direct I/O |
@@ -52,6 +53,7 @@ pub mod job;
 mod jobs;
 pub mod journal;
 pub mod sync;
+pub mod upkeep;
 
 mod housekeeping;
 mod running;

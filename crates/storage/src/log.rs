@@ -386,7 +386,7 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// The next job writes a producer snapshot for `at`, unless there is one.
+    /// The next upkeep writes a producer snapshot for `at`, unless there is one.
     pub(crate) fn keep_snapshot(&mut self, at: i64, state: &LogState) {
         if !self.snapshots.has(NextOffset(at)) {
             let path = self.dir.segment_file(at, names::SNAPSHOT);
@@ -410,6 +410,11 @@ impl<D: Disk> Log<D> {
             closed += self.write_files.close();
         }
         closed
+    }
+
+    /// Frees the indexes and file handles that reads have loaded.
+    pub fn release_readers(&mut self) {
+        self.segments.release();
     }
 
     /// Frees buffers, indexes and file handles that are not needed now.

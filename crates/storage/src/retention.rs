@@ -1,7 +1,7 @@
 //! Deletes old records: by time, by size, and by DeleteRecords.
 //!
-//! First a later start of the log is requested. The next job makes it durable, and the log starts
-//! there. The job after that deletes the files. So after a crash the log never starts before its
+//! First a later start of the log is requested. [`crate::upkeep`] makes it durable, and the log
+//! starts there. The next upkeep deletes the files. So after a crash the log never starts before its
 //! files, and no record is refused that a crash could bring back. Only whole segments are deleted,
 //! and never the active one.
 
@@ -40,6 +40,8 @@ impl<D: Disk> Log<D> {
         high_watermark: NextOffset,
         now: Wall,
     ) -> Retained {
+        // One of them may still have been active when the start moved to its end.
+        self.drop_segments_before_start();
         let limit = self.config.retention_ms;
         let too_old = |timestamp: i64| {
             limit >= 0 && timestamp >= 0 && now.0.saturating_sub(timestamp) > limit
@@ -58,7 +60,7 @@ impl<D: Disk> Log<D> {
         let mut removed = 0;
         for segment in self.segments.closed() {
             let row = segment.row();
-            // It is closed by the next job. The one after that can delete it.
+            // It is closed by the next job. Only then can it be deleted.
             if segment.is_waiting() {
                 break;
             }
@@ -82,7 +84,7 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Requests a later start. Nothing changes until the next job has made it durable. Returns
+    /// Requests a later start. Nothing changes until upkeep has made it durable. Returns
     /// false if it was requested before.
     fn ask_for_start(&mut self, offset: Offset) -> bool {
         let is_new = self.start.ask(offset);
@@ -94,18 +96,22 @@ impl<D: Disk> Log<D> {
         is_new
     }
 
-    /// The log now durably starts at `offset`. The next job deletes the files before it.
+    /// The log now durably starts at `offset`. The next upkeep deletes the files before it.
     pub(crate) fn move_start(&mut self, offset: Offset) {
         if !self.start.move_to(offset) {
             return;
         }
         self.housekeeping.look_for_room();
-        for row in self.segments.remove_before(offset) {
+        self.damage.forget_before(offset);
+        self.drop_segments_before_start();
+    }
+
+    fn drop_segments_before_start(&mut self) {
+        for row in self.segments.remove_before(self.start.offset()) {
             // The current `log-state` may still contain this segment.
             self.housekeeping.state_changed();
             let files = names::SEGMENT_FILES.map(|suffix| self.dir.segment_file(row.base, suffix));
             self.housekeeping.remove(files);
         }
-        self.damage.forget_before(offset);
     }
 }

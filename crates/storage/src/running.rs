@@ -1,5 +1,5 @@
-//! The running disk operations of a log: at most one job and one sync. A job that does more than
-//! write runs alone.
+//! The running disk operations of a log: at most one job, one sync, and upkeep. A job that does
+//! more than write runs alone.
 
 use crate::state::Mark;
 
@@ -8,13 +8,14 @@ pub(crate) struct Running {
     job: Option<Job>,
     /// The end of the running sync.
     sync: Option<Mark>,
+    has_upkeep: bool,
     /// A job that runs alone waits for the sync, so no other sync may start.
     is_alone_wanted: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Job {
-    /// It only writes, so a sync can run at the same time.
+    /// It only writes, so a sync and upkeep can run at the same time.
     Writes,
     Alone,
 }
@@ -30,7 +31,25 @@ impl Running {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.job.is_none() && self.sync.is_none()
+        self.job.is_none() && self.sync.is_none() && !self.has_upkeep
+    }
+
+    pub(crate) fn has_upkeep(&self) -> bool {
+        self.has_upkeep
+    }
+
+    pub(crate) fn may_start_upkeep(&self) -> bool {
+        !self.has_upkeep && !self.is_alone_wanted && self.job != Some(Job::Alone)
+    }
+
+    pub(crate) fn start_upkeep(&mut self) {
+        self.has_upkeep = true;
+    }
+
+    /// # Panics
+    /// If no upkeep is running.
+    pub(crate) fn finish_upkeep(&mut self) {
+        assert!(std::mem::take(&mut self.has_upkeep), "upkeep was started");
     }
 
     pub(crate) fn may_sync(&self) -> bool {

@@ -8,7 +8,7 @@
 //! * A sync covers everything that was *written* when it started, and its claim says the same. A
 //!   write at the same time can add data to the last block of the claim, but does not change the
 //!   bytes before. So a sector has the content of the claim, or a continuation of it.
-//! * Other work of a job (closing a segment, opening a file, replacing the state) must have a
+//! * Other work of a job (closing a segment, opening a file, cutting off a failed write) must have a
 //!   certain order relative to syncs and claims. Such a job runs alone.
 //! * [`AHEAD_BYTES_MAX`] limits the writes during a sync, so that the next claim has room for all
 //!   digests.

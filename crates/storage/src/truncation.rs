@@ -38,7 +38,7 @@ impl<D: Disk> Log<D> {
     /// The disk fails. Open the log again: it is truncated completely or not at all.
     ///
     /// # Panics
-    /// If a job or a sync is running.
+    /// If a job, a sync or upkeep is running.
     pub async fn truncate(
         self,
         to: NextOffset,
@@ -67,7 +67,7 @@ impl<D: Disk> Log<D> {
     /// As for [`Log::truncate`].
     ///
     /// # Panics
-    /// If a job or a sync is running.
+    /// If a job, a sync or upkeep is running.
     pub async fn restart_at(
         self,
         start: Offset,

@@ -16,7 +16,7 @@ mod mutants {
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use common::{checkpoints, follower, journal, metadata_log};
+use common::{checkpoints, follower, journal, metadata_log, upkeep};
 use mutants::{compaction, crashes, damage, failures, offsets, owners};
 
 type Check = fn();
@@ -52,6 +52,7 @@ const MUTANTS: &[(&str, Check)] = &[
         "JRN-settle",
         journal::a_log_settles_before_its_state_changes,
     ),
+    ("JRN-settle/b", upkeep::crashes_while_records_are_committed),
     ("JRN-skip", journal::entries_are_outdated_without_the_claims),
     (
         "OWN-19df9",
@@ -73,6 +74,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ("OWN-6637e", metadata_log::power_losses_are_no_damage),
     ("OWN-854", crashes::a_vote_that_is_being_written_stays),
     ("OWN-acae1", metadata_log::no_topic_serves_its_first_block),
+    ("OWN-repaired-snapshot", upkeep::a_repaired_snapshot_stays),
     (
         "OWN-replay",
         damage::a_transaction_whose_marker_is_skipped_is_not_served,
@@ -133,6 +135,12 @@ const MUTANTS: &[(&str, Check)] = &[
         "STO-checkpoint/b",
         checkpoints::damage_in_the_block_of_a_checkpoint,
     ),
+    ("STO-upkeep", upkeep::no_segment_is_closed_meanwhile),
+    (
+        "STO-upkeep/b",
+        upkeep::the_start_is_never_after_the_durable_end,
+    ),
+    ("STO-upkeep/c", upkeep::a_job_repeats_what_has_failed),
 ];
 
 #[test]

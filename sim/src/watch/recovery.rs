@@ -11,7 +11,7 @@ use records::{BatchHeader, Batches};
 use storage::claims::Claims;
 use storage::state::{CleanMarker, StateFile, Truncation};
 use storage::{names, producer_snapshot};
-use types::{NextOffset, TopicPartition};
+use types::{NextOffset, Offset, TopicPartition};
 use world::{NodeId, SeenAt, World};
 
 use crate::cluster::LOG_DIRS;
@@ -112,10 +112,43 @@ impl RecoveryFiles {
                     });
                 }
             }
+            Seen::LogStart { log_start, .. } if at != METADATA && is_sound() => {
+                self.judge_start(world, history, (node, at), log_start);
+            }
             Seen::Faulty { to, .. } if self.broken.insert((node, at)) => {
                 judge_damage(world, history, (node, at), to);
             }
             _ => {}
+        }
+    }
+
+    /// A log reports a new start only when `log-state` has it, and the records before it are durable.
+    fn judge_start(
+        &self,
+        world: &World,
+        history: &History,
+        (node, at): (NodeId, TopicPartition),
+        start: Offset,
+    ) {
+        let data = Path::new(LOG_DIRS[0]);
+        let files = world
+            .list(node, data)
+            .into_iter()
+            .map(|dir| data.join(dir).join(names::STATE));
+        let mut states = files.filter_map(|file| self.sound_state(world, node, &file));
+        let state = states.find(|it| it.identity.topic_partition() == at);
+        if let (Some(state), Some(synced)) = (state, self.synced.get(&(node, at))) {
+            history.judge(
+                "L9",
+                start <= state.log_start && start.end_before() <= *synced,
+                || {
+                    format!(
+                        "{} starts at offset {start}, but is durable from {} to {synced}",
+                        show(at),
+                        state.log_start
+                    )
+                },
+            );
         }
     }
 
@@ -190,7 +223,8 @@ fn headers(world: &World, (node, file): (NodeId, &Path), base: i64) -> Vec<Batch
     batches.map(|batch| *batch.header()).collect()
 }
 
-/// Recovery would miss a segment that is deleted while `log-state` names it.
+/// Recovery would miss a segment that is deleted while `log-state` names it. It would set a segment
+/// aside if an older `log-state` replaced the one that names it.
 fn judge_segments(world: &World, history: &History, place: (NodeId, &Path), state: &StateFile) {
     let found = segments(world, place);
     let mut rows = state.segments.iter();
@@ -198,6 +232,14 @@ fn judge_segments(world: &World, history: &History, place: (NodeId, &Path), stat
     history.judge("L6", missing.is_none(), || {
         let (at, id) = (state.identity.topic_partition(), place.0.index() + 1);
         format!("{} on node {id} has no file for {missing:?}", show(at))
+    });
+    let is_known = |base: &i64| *base <= state.recovery.segment || state.truncation.is_some();
+    history.judge("L6", found.iter().all(is_known), || {
+        let (at, id) = (state.identity.topic_partition(), place.0.index() + 1);
+        format!(
+            "{} on node {id} has segments after the end in log-state: {found:?}",
+            show(at)
+        )
     });
 }
 

@@ -4,7 +4,7 @@
 //! sync, and reports the results as an [`Event`]. It never waits: disk operations are futures that
 //! the owner runs.
 //!
-//! One write and one sync can run at a time. Everything that arrives meanwhile is done by the next
+//! One write, one sync and upkeep can run at a time. What arrives meanwhile is done by the next
 //! ones. Each has the [`Fence`] of the log when it started. So if the owner has truncated or
 //! reopened the log since then, it ignores the result. The owner's [`Pace`] says whether small
 //! writes and syncs take turns.
@@ -29,6 +29,7 @@ use storage::error::AppendError;
 use storage::job::{JobDone, JobError};
 use storage::log::{Appended, Health, Log};
 use storage::sync::SyncDone;
+use storage::upkeep::UpkeepDone;
 use tokio::sync::Notify;
 use types::{LeaderEpoch, Mono, NextOffset, Offset, TopicPartition, Wall};
 
@@ -43,6 +44,7 @@ pub(crate) const RETRY_MS: i64 = 500;
 pub(crate) enum Done<E: Env> {
     Write(JobDone<E::Disk>),
     Sync(SyncDone<E::Disk>),
+    Upkeep(UpkeepDone),
 }
 
 /// The next job that ends. Waits if there are no jobs.
@@ -78,12 +80,15 @@ pub(crate) struct LogDriver<E: Env> {
     pub log: Log<E::Disk>,
     /// Whether it was read or written since the last [`LogDriver::close_unused_files`].
     pub is_used: bool,
+    /// Whether it got a batch since the last [`LogDriver::release_idle`].
+    has_grown: bool,
     partition: TopicPartition,
     /// The current fence of the owner.
     fence: Fence,
-    /// The fences of the running write and sync.
+    /// The fences of the running operations.
     writing: Option<Fence>,
     syncing: Option<Fence>,
+    upkeep: Option<Fence>,
     syncs: Syncs,
     gathering: Gathering,
     /// When to try again after the disk was full. There are no syncs until then.
@@ -101,10 +106,12 @@ impl<E: Env> LogDriver<E> {
             told: (log.written_end(), log.durable_end(), log.log_start_offset()),
             log,
             is_used: true,
+            has_grown: false,
             partition,
             fence,
             writing: None,
             syncing: None,
+            upkeep: None,
             syncs: Syncs::default(),
             gathering: Gathering::default(),
             retry_at: None,
@@ -151,7 +158,7 @@ impl<E: Env> LogDriver<E> {
     }
 
     fn appended(&mut self, env: &E, fence: Fence, leader_epoch: LeaderEpoch, batch: Appended) {
-        self.fence = fence;
+        (self.fence, self.has_grown) = (fence, true);
         env.observe(Seen::Appended {
             partition: self.partition,
             leader_epoch,
@@ -182,7 +189,7 @@ impl<E: Env> LogDriver<E> {
     }
 
     pub fn is_busy(&self) -> bool {
-        self.writing.is_some() || self.syncing.is_some()
+        self.writing.is_some() || self.syncing.is_some() || self.upkeep.is_some()
     }
 
     /// Whether appends will be durable soon, as far as known.
@@ -196,7 +203,7 @@ impl<E: Env> LogDriver<E> {
         self.must_reopen && !self.is_busy()
     }
 
-    /// Starts a write, and a sync of what is already written, if needed. `done` converts their
+    /// Starts upkeep, a write, and a sync of what is written, if needed. `done` converts their
     /// results for the owner.
     pub fn start<T: 'static>(
         &mut self,
@@ -206,6 +213,10 @@ impl<E: Env> LogDriver<E> {
     ) {
         if self.must_reopen {
             return;
+        }
+        if let Some(upkeep) = self.log.start_upkeep() {
+            self.upkeep = Some(self.fence);
+            jobs.push(Box::pin(async move { done(Done::Upkeep(upkeep.await)) }));
         }
         let is_write_held = self.syncing.is_some() && pace.holds_write(self.log.pending_bytes());
         if self.writing.is_none() && !is_write_held {
@@ -244,6 +255,15 @@ impl<E: Env> LogDriver<E> {
         self.log.close_files()
     }
 
+    /// Frees memory and files. A log that has grown since the last call keeps what its next write
+    /// needs: to open its files again, it would have to sync them.
+    pub fn release_idle(&mut self) {
+        match std::mem::take(&mut self.has_grown) || self.log.pending_bytes() > 0 {
+            true => self.log.release_readers(),
+            false => self.log.release_idle(),
+        }
+    }
+
     fn is_sync_due(&self) -> bool {
         let (durable, unsynced) = (self.log.durable_end(), self.log.unsynced_bytes());
         let is_due = self.log.is_claim_nearly_full() || self.syncs.is_due(durable, unsynced);
@@ -262,6 +282,7 @@ impl<E: Env> LogDriver<E> {
                 let had_room = !done.ran_out_of_room();
                 (self.syncing.take(), had_room, self.log.finish_sync(done))
             }
+            Done::Upkeep(done) => (self.upkeep.take(), true, self.log.finish_upkeep(done)),
         };
         let fence = fence.expect("what ends was begun");
         if !had_room {

@@ -12,9 +12,7 @@ impl<E: Env> Partition<E> {
         let now = work.now();
         self.step(work, Input::ExpireProducers, None);
         self.demand = self.demand.older();
-        if !self.driver.is_busy() && self.replica.written_end() == self.replica.log_end() {
-            self.driver.log.release_idle();
-        }
+        self.driver.release_idle();
         if self.driver.log.can_roll() && work.env.buggify("roll an idle segment") {
             self.driver.log.roll(self.replica.log_state(), now.wall);
         }

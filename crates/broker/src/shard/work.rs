@@ -52,7 +52,7 @@ pub(crate) struct Work<E: Env> {
     pub timers: Timers,
     /// Operations to start at the end of this turn.
     pub jobs: Vec<JobFuture<E>>,
-    /// How many writes and syncs are running.
+    /// How many disk operations of logs are running.
     pub log_jobs: usize,
     pub fetchers: Fetchers<E>,
     /// What recovery has found so far.

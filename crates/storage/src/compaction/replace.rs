@@ -1,7 +1,7 @@
 //! The log's part of compaction: starts a pass, and replaces old segments with new ones.
 //!
 //! A new segment is written and synced under a temporary name, which contains its row in
-//! `log-state`. The next job replaces the old segments. After a crash at any step the log is
+//! `log-state`. Upkeep replaces the old segments. After a crash at any step the log is
 //! complete:
 //!
 //! 1. Sync the directory, so that the new name is durable. Durably delete the old tags, because the
@@ -181,7 +181,7 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Takes over the result of a pass. The next job puts the new segment in place. Returns false
+    /// Takes over the result of a pass. Upkeep puts the new segment in place. Returns false
     /// if some of the old segments do not exist any more, or if the log was truncated.
     pub fn replace_segments(&mut self, replacement: Replacement<D>) -> bool {
         let Replacement {
@@ -203,14 +203,14 @@ impl<D: Disk> Log<D> {
         if !is_done && !mutant!("CMP-18") {
             sometimes!(Rare: "a log changes under a compaction pass");
             let unused = row.map(|row| self.dir.file(&names::of_compacted(&row)));
-            self.housekeeping.remove(unused);
+            self.housekeeping.remove_soon(unused);
             return false;
         }
         let gone = sources.iter().skip(usize::from(row.is_some()));
         for old in gone {
             sometimes!(Common: "compaction merges or drops segments");
             let files = names::SEGMENT_FILES.map(|suffix| self.dir.segment_file(old.base, suffix));
-            self.housekeeping.remove(files);
+            self.housekeeping.remove_soon(files);
         }
         if let (Some(row), Some(index)) = (row, index) {
             self.housekeeping.place(Swap { row, index });

@@ -14,6 +14,7 @@ pub mod follower;
 pub mod journal;
 pub mod metadata_log;
 pub mod ten;
+pub mod upkeep;
 
 use ottla_storage as storage;
 
