@@ -72,6 +72,8 @@ def main():
     parser.add_argument("--against", type=Path, help="another build of the program")
     parser.add_argument("--turns", type=int, default=3, help="(default: 3)")
     args = parser.parse_args()
+    if not args.ottla.exists():
+        raise SystemExit(f"{args.ottla} is missing: cargo xtask dist")
     programs = [it for it in (args.ottla, args.against) if it]
     print("| ms, each turn | program | p99 | slowest |\n|---|---|--:|--:|")
     for name, work in WORKS.items():

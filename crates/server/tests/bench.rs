@@ -239,7 +239,23 @@ fn a_run_keeps_its_figures_if_the_broker_dies() {
     let report: Value = serde_json::from_slice(&ended.stdout).unwrap();
     assert!(count(&report, "produce", "requests") > 0);
     assert!(report["warnings"].to_string().contains("has failed"));
-    assert!(report["error"].is_string());
+
+    let dir = common::TempDir::new();
+    let [failed, other] = ["failed", "other"].map(|it| dir.join(it).display().to_string());
+    std::fs::write(&failed, &ended.stdout).unwrap();
+    std::fs::write(&other, bench(&Node::start(), "produce").to_string()).unwrap();
+    assert!(
+        run(&["bench", "compare", &failed, &other])
+            .expect(0)
+            .contains("FAILED after")
+    );
+    let rows = run(&["bench", "compare", &failed, &other, "--output", "json"]).json();
+    assert!(
+        rows.as_array()
+            .unwrap()
+            .iter()
+            .all(|it| it["better"].is_null())
+    );
 }
 
 /// The node needs about 450 MiB. When each log kept its own end in memory, it needed 1,280.

@@ -46,7 +46,7 @@ rows! {
         b: f64,
         /// b divided by a.
         ratio: f64,
-        /// The label of the better run, or the name of its file. Null if they differ by less than 5 %.
+        /// The label of the better run, or the name of its file. Null if they differ by less than 5 %, or if one has failed.
         better: Option<String>,
     }
 
@@ -128,6 +128,8 @@ pub(super) fn name(report: &Report) -> &str {
 /// The figures that both runs have.
 pub(super) fn differences(a: &Report, b: &Report) -> Vec<Difference> {
     let of_b = b.figures();
+    // A failed run lacks its slowest requests.
+    let are_complete = a.error.is_none() && b.error.is_none();
     let pairs = a.figures().into_iter().filter_map(|figure| {
         let mut others = of_b.iter();
         let other = others.find(|it| (&it.subject, it.name) == (&figure.subject, figure.name))?;
@@ -140,7 +142,7 @@ pub(super) fn differences(a: &Report, b: &Report) -> Vec<Difference> {
             a: figure.value,
             b: other.value,
             ratio,
-            better: (ratio.max(1.0 / ratio) >= NOISE).then(|| better.to_owned()),
+            better: (are_complete && ratio.max(1.0 / ratio) >= NOISE).then(|| better.to_owned()),
         })
     });
     pairs.collect()

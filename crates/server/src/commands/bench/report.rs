@@ -234,7 +234,12 @@ impl Report {
     pub(super) fn summary(&self) -> String {
         let brokers = output::counted(self.brokers, "broker");
         let (workload, seconds, at) = (&self.workload, self.seconds, &self.bootstrap);
-        format!("{workload} for {seconds:.1} s at {at} ({brokers})")
+        let how = if self.error.is_some() {
+            "FAILED after"
+        } else {
+            "for"
+        };
+        format!("{workload} {how} {seconds:.1} s at {at} ({brokers})")
     }
 
     pub(super) fn load(&self) -> String {
@@ -260,8 +265,8 @@ impl Report {
         if self.interrupted {
             doubts.push("the run was interrupted".to_owned());
         }
-        if self.error.is_some() {
-            doubts.push("the run has failed, and its unanswered requests do not count".to_owned());
+        if let Some(error) = &self.error {
+            doubts.push(format!("the run has failed, so the latencies lack all requests that were still waiting: {error}"));
         }
         if cfg!(debug_assertions) {
             doubts.push("this program is a debug build, which is slow".to_owned());

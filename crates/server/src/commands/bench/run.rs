@@ -190,7 +190,9 @@ impl<'a> Run<'a> {
 
     /// The result of a run that has `ended` so. After an error there is one only if something was measured.
     pub fn report(mut self, ended: &Result<()>) -> Option<Report> {
-        self.report.error = ended.as_ref().err().map(ToString::to_string);
+        // Further lines are advice for the terminal.
+        let error = ended.as_ref().err().map(ToString::to_string);
+        self.report.error = error.and_then(|it| it.lines().next().map(str::to_owned));
         self.report.warnings = self.report.doubts();
         (ended.is_ok() || self.has_figures).then_some(self.report)
     }
