@@ -45,15 +45,20 @@ fn a_disk_error_takes_the_log_offline() {
 }
 
 #[test]
-fn crashes_while_a_checkpoint_is_written_after_later_commits() {
-    let mut busy = Busy::new();
-    busy.log.checkpoint(0);
-    let (from, upkeep) = (busy.node.disk.op_count(), busy.log.start_upkeep().unwrap());
-    busy.commit();
-    busy.finish(upkeep);
+fn a_checkpoint_comes_after_the_sync_of_its_segment() {
     let active = dir().join("00000000000000000002.log");
-    assert!(busy.node.lose_power().read(&active) == busy.node.disk.read(&active));
-    busy.crash_from(from);
+    let is_synced = |it: &Busy| it.node.lose_power().read(&active) == it.node.disk.read(&active);
+    // More commits can make the journal sync the segment.
+    for commits in [0, 1] {
+        let mut busy = Busy::new();
+        busy.log.checkpoint(0);
+        let (from, upkeep) = (busy.node.disk.op_count(), busy.log.start_upkeep().unwrap());
+        assert!(!is_synced(&busy));
+        (0..commits).for_each(|_| busy.commit());
+        busy.finish(upkeep);
+        assert!(is_synced(&busy));
+        busy.crash_from(from);
+    }
 }
 
 #[test]
