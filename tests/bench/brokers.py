@@ -96,6 +96,16 @@ class Brokers:
     def meaning(self, row):
         return row.durability.ottla
 
+    def command(self, program, words, *more):
+        return [program, *words.split(), *more, "-b", self.address, "--timeout", "60s"]
+
+    def ask(self, *words, input=""):
+        """Runs a `command`, and returns its output."""
+        done = subprocess.run(self.command(*words), env=plain_environment(), input=input, capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise SystemExit(done.stderr)
+        return done.stdout
+
     def is_listening(self):
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", self.port)) == 0

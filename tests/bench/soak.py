@@ -9,6 +9,7 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from statistics import median
 
@@ -68,23 +69,14 @@ def probe(appends, is_over):
 
 
 def soak(args, node, stack):
-    def command(words, *more):
-        return [args.ottla, *words.split(), *more, "-b", node.address, "--timeout", "60s"]
-
-    def ottla(*words, input=""):
-        done = subprocess.run(command(*words), env=plain_environment(), input=input, capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise SystemExit(done.stderr)
-        return done.stdout
-
     def start(load):
         words = f"bench {load} -d {args.minutes * 60:.0f}s --pid {node.pids[0]} --output json"
         output = stack.enter_context(tempfile.TemporaryFile())
-        process = stack.enter_context(subprocess.Popen(command(words), env=plain_environment(), stdout=output))
+        process = stack.enter_context(subprocess.Popen(node.command(args.ottla, words), env=plain_environment(), stdout=output))
         stack.callback(process.kill)
         return process, output
 
-    once, rounds = background(ottla), 0
+    once, rounds = background(partial(node.ask, args.ottla)), 0
     # Without direct I/O, this fails now and not after the hour.
     next(appends := synced_appends(node.folder, 4096))
     threads = stack.enter_context(ThreadPoolExecutor(1))

@@ -2,17 +2,17 @@
 """Shows how long a light load waits for each kind of work that a node does by itself. The machine is mostly idle meanwhile."""
 
 import json
-import subprocess
 import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
-from brokers import Ottla, parser_with_sides, plain_environment, wait_for_the_disk  # noqa: E402
+from brokers import Ottla, parser_with_sides, wait_for_the_disk  # noqa: E402
 
 WARM_UP_SECONDS = 3
 SETTINGS = ["-Xlog.retention.check.interval.ms=3000", "-Xlog.cleaner.backoff.ms=100"]
@@ -44,14 +44,7 @@ def measure(args, program, work):
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
         node = Ottla("Ottla", folder, 1, args.port).start(stack, program, *SETTINGS)
-
-        def ottla(words, *more, input=""):
-            command = [args.ottla, *words.split(), *more, "-b", node.address, "--timeout", "60s"]
-            done = subprocess.run(command, env=plain_environment(), input=input, capture_output=True, text=True, check=False)
-            if done.returncode != 0:
-                raise SystemExit(done.stderr)
-            return done.stdout
-
+        ottla = partial(node.ask, args.ottla)
         ottla(f"topic create load {work.topic}")
         if work.fill:
             ottla(f"bench consume --topic load --once --fill {work.fill}")
