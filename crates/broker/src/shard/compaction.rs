@@ -171,7 +171,8 @@ impl<E: Env> Partition<E> {
 
     /// What a pass would compact, if one is due.
     fn dirt(&self, now: Now) -> Option<Dirt> {
-        let settings = settings(&self.config).filter(|_| self.driver.is_sound())?;
+        let is_ready = self.driver.is_sound() && self.driver.log.can_compact();
+        let settings = settings(&self.config).filter(|_| is_ready)?;
         let stable = self.replica.last_stable_offset();
         let dirt = self.driver.log.dirt(stable, now.wall, &settings);
         dirt.is_due(&settings).then_some(dirt)

@@ -129,13 +129,17 @@ impl<D: Disk> Log<D> {
         self.can_roll() && first >= 0 && now.0.saturating_sub(first) > config.lag_ms_max
     }
 
+    /// Whether the disk has space, and the result of the last pass is in place.
+    #[must_use]
+    pub fn can_compact(&self) -> bool {
+        self.health == Health::Online && self.housekeeping.swaps().is_empty()
+    }
+
     /// Starts a pass if there is something to compact. Only one pass can run at a time.
     #[must_use]
     pub fn start_compaction(&self, order: CompactionOrder) -> Option<Pass<D>> {
         let dirt = self.dirt(order.stable, order.now, &order.config);
-        // Wait until the result of an earlier pass is in place. Do not write if the disk is full.
-        let is_ready = self.health == Health::Online && self.housekeeping.swaps().is_empty();
-        if dirt.dirty_bytes == 0 || !is_ready {
+        if dirt.dirty_bytes == 0 || !self.can_compact() {
             return None;
         }
         let sources = self
