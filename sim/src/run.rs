@@ -263,7 +263,11 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     );
     verdict(history)?;
     finish(world, scenario, &site)?;
-    await_deletions(world, &site)?;
+    await_deletions(world, &site, "V14", files::leftovers)?;
+    let check_ms = scenario.cluster.number("log.retention.check.interval.ms");
+    if check_ms.is_some_and(|ms| ms as u64 <= RECOVERY_MS / 2) {
+        await_deletions(world, &site, "V21", files::outdated_segments)?;
+    }
     end(world, scenario, &site)?;
     let auditor = add_auditor(world, scenario, history);
     world.start(auditor);
@@ -279,14 +283,21 @@ fn drive(world: &mut World, scenario: &Scenario, history: &History) -> Result<()
     verdict(history)
 }
 
-fn await_deletions(world: &mut World, site: &Site) -> Result<(), Failure> {
+/// Nothing that `find` lists may stay.
+fn await_deletions(
+    world: &mut World,
+    site: &Site,
+    invariant: &'static str,
+    find: fn(&World, &Site) -> Vec<String>,
+) -> Result<(), Failure> {
     let until = world.now_ns() + RECOVERY_MS * MS;
-    while !files::leftovers(world, site).is_empty() && world.now_ns() < until {
+    let mut left = find(world, site);
+    while !left.is_empty() && world.now_ns() < until {
         turn(world, &site.history, 200, |_| false)?;
+        left = find(world, site);
     }
-    let left = files::leftovers(world, site);
     liveness::judge(
-        "V14",
+        invariant,
         &left,
         RECOVERY_MS,
         &[],

@@ -8,8 +8,9 @@ use env::watch;
 use metadata::Image;
 use storage::{Logs, ReadAhead};
 use tokio::sync::{Semaphore, mpsc};
-use types::TopicPartition;
+use types::{ErrorCode, TopicPartition};
 
+use crate::backpressure::Credits;
 use crate::config::BrokerConfig;
 use crate::connection::Peer;
 use crate::fetch_session::Slots;
@@ -23,7 +24,7 @@ use crate::memory::Memory;
 use crate::monitor::{Counters, Pushes, Tracer};
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
-use crate::shard::ShardMessage;
+use crate::shard::{Produce, ShardMessage};
 use crate::share::dead_letters::DeadLetterSender;
 use crate::share::registry::Shares;
 use crate::share::state::StateLanes;
@@ -50,6 +51,7 @@ pub(crate) struct Context<E: Env> {
     pub dead_letters: DeadLetterSender<E>,
     pub share_state: StateLanes<E>,
     pub connection_slots: Arc<Semaphore>,
+    pub credits: Credits,
     pub first_batches: Arc<FirstBatches>,
     pub fetch_session_slots: Slots,
     /// Memory for requests and answers.
@@ -129,6 +131,18 @@ impl<E: Env> Context<E> {
     /// Which shard owns a partition.
     pub fn shard_of(&self, partition: &TopicPartition) -> usize {
         shard_of(partition, self.shards.len())
+    }
+
+    /// Refuses the batches if their shard has stopped.
+    pub async fn send_batches(&self, shard: usize, batches: Vec<Produce>) {
+        match self.shards[shard].reserve().await {
+            Ok(place) => place.send(ShardMessage::Produce(batches)),
+            Err(_) => {
+                for batch in batches {
+                    batch.refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+                }
+            }
+        }
     }
 
     /// Splits `items` by the shard that owns each one's partition; shards without items are left out.

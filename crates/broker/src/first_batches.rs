@@ -16,7 +16,7 @@ use types::{Mono, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Uuid};
 /// Beyond this number, the older half of the batches is forgotten.
 const BATCHES_MAX: usize = 16_384;
 /// The batches that were sent behind a first one arrive within this time.
-const KEEP_MS: i64 = 30_000;
+pub(crate) const KEEP_MS: i64 = 30_000;
 
 /// The topic id is zero if this node did not know the topic yet.
 pub(crate) type Key = (ProducerId, ProducerEpoch, PartitionIndex, Uuid);

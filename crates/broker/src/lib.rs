@@ -10,6 +10,7 @@
 //! | `dispatch` | calls the handler of a request; the list of supported APIs |
 //! | `api` | one file for each API |
 //! | `guard` | logins, rights and quotas |
+//! | `backpressure` | slows down producers that are faster than their partition |
 //! | `fetch_session` | incremental fetches |
 //! | `shard` | owns partitions with their replicas, logs and coordinators |
 //! | `replication`, `link` | fetches from other brokers, and ISR changes |
@@ -53,6 +54,7 @@ mod context;
 mod api;
 
 mod auto_create;
+mod backpressure;
 mod cleaner;
 mod coordinators;
 mod disk_watch;

@@ -67,8 +67,16 @@ impl<D: Disk> Log<D> {
                 ));
             }
         }
-        // Delete segments and index files that `log-state` does not name. They were deleted or
-        // compacted before.
+        self.delete_old_segments(listing, active).await
+    }
+
+    /// Deletes the files of segments that `log-state` does not name. They were deleted or compacted
+    /// before.
+    pub(crate) async fn delete_old_segments(
+        &mut self,
+        listing: &Listing,
+        active: i64,
+    ) -> Result<(), StorageError> {
         for (base, name) in &listing.side_files {
             let is_known = self.segments.get(*base).is_some() || *base == active;
             if *base < active && !is_known {

@@ -63,6 +63,7 @@ mod write_sizes;
 
 pub mod read;
 pub mod read_ahead;
+mod read_history;
 mod selection;
 pub mod time_lookup;
 

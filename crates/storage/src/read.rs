@@ -256,13 +256,32 @@ impl<D: Disk> ReadPlan<D> {
         }
     }
 
-    /// The approximate size of the read. For a file, this is the largest possible size.
+    /// The approximate size of the read. For a file, this is the largest possible size, unless the
+    /// first batch may exceed the limit.
     #[must_use]
     pub fn size_hint(&self) -> usize {
         match &self.kind {
             Kind::Memory(chunks) => chunks.iter().map(Bytes::len).sum(),
-            Kind::File(plan) => plan.max_bytes.min(plan.row.size as usize),
+            Kind::File(plan) => {
+                // Zero would mean that the next partition has the first batch of the fetch.
+                let least = usize::from(plan.min_one && !mutant!("OWN-zero-limit"));
+                plan.max_bytes.max(least).min(plan.row.size as usize)
+            }
         }
+    }
+
+    /// By how much the first batch can exceed [`ReadPlan::size_hint`]. This loads the index.
+    pub async fn excess_max(&self) -> usize {
+        let plan = match &self.kind {
+            Kind::File(plan) if plan.min_one => plan,
+            Kind::File(_) | Kind::Memory(_) => return 0,
+        };
+        // The read tries again, and may succeed.
+        let Ok(index) = plan.index().await else {
+            return READ_BYTES_MAX.min(plan.row.size as usize);
+        };
+        let span = index.span(plan.from.0 - plan.row.base, 0, plan.row.size, plan.last_tag);
+        ((span.end - span.start) as usize).saturating_sub(self.size_hint())
     }
 
     /// Runs the read.
@@ -436,7 +455,11 @@ impl<D: Disk> FilePlan<D> {
         let part = wanted.select(&bytes, span, &self.row, self.dir.seed())?;
         Ok(Checked {
             start: span.start + part.start as u32,
-            bytes: bytes.slice(part),
+            // Readers count only what they get, so a small part must not keep a large buffer.
+            bytes: match part.len() < bytes.len() / 2 {
+                true => Bytes::copy_from_slice(&bytes[part]),
+                false => bytes.slice(part),
+            },
         })
     }
 

@@ -8,6 +8,8 @@
 //! A segment that was written without the page cache is read without it, too. But a piece that is
 //! read a second time goes through the page cache, so that further readers spare the disk.
 //!
+//! Nothing is read ahead for a reader that jumps around ([`crate::read_history`]).
+//!
 //! If a piece is not there yet, its reader waits for it. If reading it failed, or if there was no
 //! memory for it, the reader reads the file itself.
 
@@ -29,6 +31,8 @@ use crate::segment::ReadFile;
 pub(crate) const PIECE_BYTES_MAX: u32 = 1 << 20;
 /// How far to read ahead of a reader.
 pub(crate) const AHEAD_BYTES_MAX: usize = 4 << 20;
+/// Four reads are prepared for each reader until all pieces have this much memory. Then only one is.
+const DEEP_BYTES_MAX: usize = 32 << 20;
 /// How many pieces to keep after they were read, for other readers.
 const KEPT: usize = 4;
 /// Memory is counted in units of this size.
@@ -39,6 +43,8 @@ pub struct ReadAhead<D: Disk> {
     /// Oldest first.
     pieces: Arc<Mutex<Vec<Piece<D>>>>,
     room: Arc<Semaphore>,
+    /// The units of `room`, free or not.
+    units: usize,
     piece_bytes: u32,
 }
 
@@ -73,6 +79,7 @@ impl<D: Disk> Clone for ReadAhead<D> {
         ReadAhead {
             pieces: Arc::clone(&self.pieces),
             room: Arc::clone(&self.room),
+            units: self.units,
             piece_bytes: self.piece_bytes,
         }
     }
@@ -82,10 +89,11 @@ impl<D: Disk> ReadAhead<D> {
     /// Uses at most `bytes_max` of memory, in pieces of `piece_bytes`.
     #[must_use]
     pub fn new(bytes_max: usize, piece_bytes: u32) -> ReadAhead<D> {
-        let units = bytes_max / UNIT_BYTES as usize;
+        let units = (bytes_max / UNIT_BYTES as usize).min(Semaphore::MAX_PERMITS);
         ReadAhead {
             pieces: Arc::default(),
-            room: Arc::new(Semaphore::new(units.min(Semaphore::MAX_PERMITS))),
+            room: Arc::new(Semaphore::new(units)),
+            units,
             piece_bytes: piece_bytes.clamp(1, PIECE_BYTES_MAX),
         }
     }
@@ -116,7 +124,13 @@ impl<D: Disk> ReadAhead<D> {
             // The node is short of file descriptors, and each piece would take one.
             return Ok(chunks);
         }
-        let ahead = plan.max_bytes.saturating_mul(4).min(AHEAD_BYTES_MAX) as u32;
+        let len = chunks.iter().map(Bytes::len).sum::<usize>() as u32;
+        if !lock(&plan.file.history).add_read(end - len..end) {
+            return Ok(chunks);
+        }
+        let used = (self.units - self.room.available_permits()) * UNIT_BYTES as usize;
+        let reads = if used < DEEP_BYTES_MAX { 4 } else { 1 };
+        let ahead = plan.max_bytes.saturating_mul(reads).min(AHEAD_BYTES_MAX) as u32;
         let until = end.saturating_add(ahead).min(plan.row.size);
         for number in end / self.piece_bytes..=until / self.piece_bytes {
             self.begin(plan, &index, number);
@@ -197,7 +211,7 @@ impl<D: Disk> ReadAhead<D> {
         };
         let may_open = || (plan.dir.budget()).may_keep_reader(plan.dir.disk().open_files() + 1);
         let is_cached = plan.mode == OpenMode::Direct
-            && !lock(&plan.file.read_once).insert(number)
+            && !lock(&plan.file.history).add_piece(number)
             && (plan.file.cached.get().is_some() || may_open());
         sometimes!(Rare: "a piece is read again, through the page cache" if is_cached);
         let piece = FilePlan {

@@ -223,6 +223,10 @@ impl<D: Disk> Log<D> {
         if clean {
             sometimes!(Common: "a log opens after a clean stop");
             log.housekeeping.opened_clean();
+            if !mutant!("OWN-382") {
+                let active = log.segments.active().base();
+                log.delete_old_segments(&listing, active).await?;
+            }
         } else {
             // The directory's own name may not be durable yet.
             log.dir.sync_parent().await?;

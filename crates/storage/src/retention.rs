@@ -41,7 +41,9 @@ impl<D: Disk> Log<D> {
         now: Wall,
     ) -> Retained {
         // One of them may still have been active when the start moved to its end.
-        self.drop_segments_before_start();
+        if !mutant!("OWN-emptied") {
+            self.drop_segments_before_start();
+        }
         let limit = self.config.retention_ms;
         let too_old = |timestamp: i64| {
             limit >= 0 && timestamp >= 0 && now.0.saturating_sub(timestamp) > limit

@@ -1,6 +1,5 @@
 //! A segment in memory: closed, or active.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use env::{Disk, Wall};
@@ -9,6 +8,7 @@ use records::BatchHeader;
 
 use crate::config::LogConfig;
 use crate::index::{IndexBuilder, SegmentIndex, TxnEntry};
+use crate::read_history::ReadHistory;
 use crate::state::{Mark, SegmentRow};
 use crate::tail::Place;
 use crate::transactions::unstable;
@@ -20,8 +20,7 @@ pub(crate) struct ReadFile<D: Disk> {
     pub(crate) handle: OnceLock<D::File>,
     /// If `handle` bypasses the page cache, this one does not.
     pub(crate) cached: OnceLock<D::File>,
-    /// The pieces that were read ahead without the page cache.
-    pub(crate) read_once: Mutex<BTreeSet<u32>>,
+    pub(crate) history: Mutex<ReadHistory>,
 }
 
 impl<D: Disk> Default for ReadFile<D> {
@@ -29,7 +28,7 @@ impl<D: Disk> Default for ReadFile<D> {
         ReadFile {
             handle: OnceLock::new(),
             cached: OnceLock::new(),
-            read_once: Mutex::default(),
+            history: Mutex::default(),
         }
     }
 }
@@ -105,7 +104,7 @@ impl<D: Disk> Segment<D> {
         segment.file = Arc::new(ReadFile {
             handle: OnceLock::from(file.clone()),
             cached: OnceLock::from(file),
-            read_once: Mutex::default(),
+            history: Mutex::default(),
         });
         segment.is_out_of_place = true;
         segment

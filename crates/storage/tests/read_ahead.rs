@@ -213,3 +213,21 @@ fn memory_is_counted_until_its_last_reader_is_done() {
     assert!(calls() > 0);
     assert_eq!(calls(), 0);
 }
+
+#[test]
+fn nothing_is_read_ahead_until_a_reader_continues() {
+    let disk = MemDisk::default();
+    let large = LogConfig {
+        segment_bytes: 1 << 20,
+        ..config()
+    };
+    let (log, ahead) = (written(&disk, &large, &[250; 400]), ahead());
+    let (_, mut next) = read(&log, &ahead, Offset(700), 3_000).unwrap();
+    let before = disk.calls();
+    for from in [100, 500, 300] {
+        next = read(&log, &ahead, Offset(from), 3_000).unwrap().1;
+    }
+    assert_eq!(disk.calls(), before + 3);
+    read(&log, &ahead, next, 3_000).unwrap();
+    assert!(disk.calls() > before + 6);
+}

@@ -108,8 +108,8 @@ fn deletion_keeps_up_if_each_job_closes_segments() {
     assert!(segment_files(&disk) <= 7);
 }
 
-#[test]
-fn a_segment_that_was_emptied_while_it_was_active_is_deleted() {
+/// The records of the first segment were deleted while it was active.
+fn with_an_emptied_segment() -> (MemDisk, common::Log<MemDisk>) {
     let disk = MemDisk::default();
     let mut log = create(&disk, &config());
     append(&mut log, &batch(1, 1, 5_000, 100), 0);
@@ -119,6 +119,20 @@ fn a_segment_that_was_emptied_while_it_was_active_is_deleted() {
     append(&mut log, &batch(2, 1, 5_000, 100), 0);
     flush(&mut log, true);
     assert_eq!(segment_files(&disk), 2);
+    (disk, log)
+}
+
+#[test]
+fn a_start_after_a_clean_stop_deletes_an_emptied_segment() {
+    let (disk, log) = with_an_emptied_segment();
+    now(log.close()).unwrap();
+    assert!(open(&disk, &config()).unwrap().1.clean);
+    assert_eq!(segment_files(&disk), 1);
+}
+
+#[test]
+fn retention_deletes_an_emptied_segment() {
+    let (disk, mut log) = with_an_emptied_segment();
     log.apply_retention(Wall(100), NextOffset(2));
     flush(&mut log, true);
     assert_eq!(segment_files(&disk), 1);

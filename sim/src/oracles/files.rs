@@ -2,9 +2,12 @@
 //! register, it does not rely on the checksums that nodes report.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use bytes::Bytes;
 use records::{BatchHeader, Batches};
+use storage::names;
+use storage::state::StateFile;
 use types::Uuid;
 use world::{NodeId, World};
 
@@ -161,6 +164,39 @@ pub fn leftovers(world: &World, site: &Site) -> Vec<String> {
         }
     }
     left
+}
+
+/// The closed segments that end before the start of their logs, on nodes whose disks have always worked.
+#[must_use]
+pub fn outdated_segments(world: &World, site: &Site) -> Vec<String> {
+    let has_damage = site.history.lock().has_damage();
+    let inner = site.history.lock();
+    let mut left = Vec::new();
+    let is_sound = |id| inner.has_good_disk(id) && !(has_damage && id == site.fragile().id);
+    for server in site.servers.iter().filter(|it| is_sound(it.id)) {
+        for data in crate::cluster::LOG_DIRS.iter().map(Path::new) {
+            for dir in world.list(server.machine, data) {
+                if let Some(base) = outdated_segment(world, server.machine, &data.join(&dir)) {
+                    left.push(format!(
+                        "node {} to delete segment {base} of {dir}",
+                        server.id.0
+                    ));
+                }
+            }
+        }
+    }
+    left
+}
+
+/// The base offset of the oldest such segment, if `dir` is the log of a topic.
+fn outdated_segment(world: &World, node: NodeId, dir: &Path) -> Option<i64> {
+    let state = StateFile::decode(&world.visible_bytes(node, &dir.join(names::STATE))?).ok()?;
+    let (files, active) = (world.list(node, dir), state.recovery.segment);
+    let parsed = files.iter().filter_map(|it| names::parse_segment_file(it));
+    let mut closed = parsed.filter(|(base, kind)| *kind == names::LOG && *base < active);
+    let (base, end) = (closed.next()?.0, closed.next().map_or(active, |it| it.0));
+    let is_of_topic = dir.ends_with(state.identity.dir_name()) && !state.identity.is_metadata();
+    (is_of_topic && end <= state.log_start.0).then_some(base)
 }
 
 /// The topic and the partition of a segment file.

@@ -205,6 +205,8 @@ pub const INVARIANTS: &[Invariant] = &[
         "A request with a topic id never reaches another topic of the same name."),
     invariant("W10", "at-least-once",
         "The members of a group read every record at least once."),
+    invariant("W11", "fetch-within-limit",
+        "Only a single batch exceeds the limit of a fetch, or the limit for a partition."),
     invariant("X1", "latest-value-kept",
         "Whoever reads a compacted topic to its end knows the newest value of every key."),
     invariant("X2", "compaction-keeps-order",
@@ -265,6 +267,8 @@ pub const INVARIANTS: &[Invariant] = &[
         "Without faults, every transaction ends within 30 seconds after its timeout."),
     invariant("V19", "full-disk-survived",
         "A full disk does not end the broker."),
+    invariant("V21", "deleted-records-go",
+        "A broker with a good disk deletes the closed segments before the start of a log. This is judged if retention runs at least every 15 seconds."),
     invariant(NO_PANIC, "no-panic",
         "No process ends by a panic, and nothing outside the simulation has an influence on it."),
 ];

@@ -6,8 +6,10 @@ use bytes::Bytes;
 use client::{Cluster, Isolation, Lane, OffsetSpec, TopicPartition as Place};
 use env::entropy::ChaCha8Rng;
 use env::{Clock, Env, race};
+use protocol::Records;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use protocol::fetch_response::FetchResponse;
+use protocol::fetch_response::{FetchResponse, PartitionData};
+use records::Batches;
 use serde::{Deserialize, Serialize};
 use types::{BrokerId, ErrorCode};
 use world::SimEnv;
@@ -25,7 +27,7 @@ use crate::swarm::Size;
 pub struct Consumer {
     /// The topic.
     pub topic: usize,
-    /// The largest size of a response.
+    /// The largest size of a partition in a response. It also decides the limit of the whole response.
     pub fetch_bytes_max: i32,
     /// How long the broker can wait for new records, in ms.
     pub wait_ms: i32,
@@ -72,7 +74,10 @@ fn draw(rng: &mut ChaCha8Rng, scenario: &mut Scenario, size: Size) {
 fn consumer(rng: &mut ChaCha8Rng, topics: usize) -> Consumer {
     Consumer {
         topic: rng.index(topics),
-        fetch_bytes_max: rng.magnitude(100, 1 << 20) as i32,
+        fetch_bytes_max: match rng.magnitude(100, 1 << 20) {
+            ..150 => 0,
+            bytes => bytes as i32,
+        },
         wait_ms: rng.magnitude(1, 1_000) as i32 - 1,
         version_max: 4 + rng.below(15) as i16,
         again_ppm: rng.magnitude(1, 300_000) as u32,
@@ -304,10 +309,15 @@ async fn fetch(
         (true, false) => (0, 0),
         (true, true) => (session.id, session.epoch),
     };
+    let max_bytes = match spec.fetch_bytes_max % 3 {
+        0 => i32::MAX,
+        1 => spec.fetch_bytes_max,
+        _ => (spec.fetch_bytes_max / 2).saturating_mul(3),
+    };
     let request = FetchRequest {
         max_wait_ms: spec.wait_ms,
         min_bytes: 1,
-        max_bytes: spec.fetch_bytes_max,
+        max_bytes,
         isolation_level: i8::from(spec.committed),
         session_id,
         session_epoch,
@@ -326,6 +336,12 @@ async fn fetch(
     if !error.is_none() {
         return Err(client::Error::server(error));
     }
+    judge_size(
+        client,
+        &answer,
+        max_bytes as usize,
+        spec.fetch_bytes_max as usize,
+    );
     if spec.sessions && version >= 7 {
         *session = Session {
             id: answer.session_id,
@@ -344,6 +360,26 @@ async fn fetch(
         asked: positions.clone(),
         is_full: !incremental,
     })
+}
+
+fn judge_size(client: &Client, answer: &FetchResponse, total_max: usize, partition_max: usize) {
+    let partitions = answer.responses.iter().flat_map(|it| &it.partitions);
+    let all = partitions.filter_map(|it| it.records.as_ref());
+    let batches = |it: &Records| {
+        Batches::new(it.clone().into_bytes())
+            .map_while(Result::ok)
+            .count()
+    };
+    let sizes = all.clone().map(Records::len);
+    let too_large = all.clone().filter(|it| it.len() > partition_max);
+    let holds = too_large.map(batches).sum::<usize>() <= 1
+        && (sizes.clone().sum::<usize>() <= total_max || all.map(batches).sum::<usize>() == 1);
+    client.history.judge("W11", holds, || {
+        let sizes: Vec<_> = sizes.collect();
+        format!(
+            "a fetch of {total_max} bytes, and {partition_max} of each partition, gets {sizes:?}"
+        )
+    });
 }
 
 /// Checks an answer. Returns whether all partitions are read to the end.
@@ -398,7 +434,7 @@ fn take(
                 read.told.insert((node, index), partition.high_watermark);
                 let bytes: Bytes = partition
                     .records
-                    .map(protocol::Records::into_bytes)
+                    .map(Records::into_bytes)
                     .unwrap_or_default();
                 let got = client.history.fetched(&Answer {
                     at: partition_of(topic.id, index),
@@ -436,7 +472,7 @@ fn take(
     !moved
 }
 
-/// An answer without any batch must not say that there is more to read, unless a log has changed meanwhile.
+/// The first partition with something to read must have a batch, unless a log has changed meanwhile.
 fn judge_progress(
     client: &Client,
     topic: &TopicFacts,
@@ -450,15 +486,13 @@ fn judge_progress(
         return;
     }
     let mut inner = client.history.lock();
-    let is_empty = partitions().all(|it| {
+    let is_calm = partitions().all(|it| {
         let at = partition_of(topic.id, it.partition_index);
         let changes = read.asked.get(&it.partition_index).map(|it| it.changes);
-        it.error_code == 0
-            && it.records.as_ref().is_none_or(protocol::Records::is_empty)
-            && changes == Some(inner.changes(at))
-            && !inner.harmed(at).any
+        it.error_code == 0 && changes == Some(inner.changes(at)) && !inner.harmed(at).any
     });
-    for it in partitions().filter(|_| is_empty) {
+    let is_empty = |it: &&PartitionData| it.records.as_ref().is_none_or(Records::is_empty);
+    for it in partitions().take_while(is_empty).filter(|_| is_calm) {
         let (index, end) = (it.partition_index, it.last_stable_offset);
         let from = asked.get(&index).copied().unwrap_or(end);
         inner.judge.check("W5", end <= from, || {

@@ -268,6 +268,7 @@ impl<E: Env> Poll<E> {
             }
         );
         let mut out = Vec::with_capacity(answers.len());
+        let mut bytes = 0;
         for answer in answers {
             let wanted = self.wanted[answer.index].clone();
             let mut data = PartitionData {
@@ -315,7 +316,15 @@ impl<E: Env> Poll<E> {
                         .await;
                 }
                 match read_with_aborted(plan, answer.aborted, &self.context.read_ahead).await {
-                    Ok((read, aborted)) => {
+                    Ok((mut read, mut aborted)) => {
+                        // The shards did not know how far a first batch in a file exceeds its limit.
+                        if bytes > 0
+                            && bytes + read.bytes > self.bytes_max
+                            && !mutant!("OWN-fetch-limit")
+                        {
+                            (read, aborted) = Default::default();
+                        }
+                        bytes += read.bytes;
                         if let Some(deposit) = answer.deposit {
                             deposit.settle(read.bytes);
                         }

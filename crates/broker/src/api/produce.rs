@@ -24,6 +24,7 @@ use types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 use super::Call;
 use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
+use crate::backpressure::send_with_credit;
 use crate::context::ByShard;
 use crate::guard::{Topic, TransactionalId, Write, needs, with_partition};
 use crate::policy;
@@ -61,6 +62,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
     let (mut accepted, mut named) = (ByShard::default(), BTreeSet::new());
     // The result of each accepted batch, and its place in the response.
     let mut waiting = Vec::new();
+    let mut without_credit = Vec::new();
     let mut is_producer = None;
     for topic_data in request.topic_data {
         let topic = allowed.and_then(|()| match call.to.version {
@@ -120,16 +122,20 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                     }
                     let (reply, result) = oneshot::channel();
                     waiting.push((partition, place, result));
-                    let produce = Produce {
+                    let mut produce = Produce {
                         partition,
                         batch,
                         writer,
                         acks: acks.expect("batches are accepted only with valid acks"),
                         timeout_ms: request.timeout_ms,
                         held: held.clone(),
+                        credit: None,
                         reply,
                     };
-                    accepted.add(context.shard_of(&partition), produce);
+                    match context.credits.try_grant(&context.env, &mut produce) {
+                        true => accepted.add(context.shard_of(&partition), produce),
+                        false => without_credit.push(produce),
+                    }
                 }
                 Err(refusal) => {
                     out.error_code = refusal.code.0;
@@ -152,14 +158,10 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
     }
     for (shard, batches) in accepted.0 {
         rare_pause(&context.env, "batches reach their shard late", 3).await;
-        match context.shards[shard].reserve().await {
-            Ok(place) => place.send(ShardMessage::Produce(batches)),
-            Err(_) => {
-                for batch in batches {
-                    batch.refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-                }
-            }
-        }
+        context.send_batches(shard, batches).await;
+    }
+    if !without_credit.is_empty() {
+        Box::pin(send_with_credit(context, without_credit)).await;
     }
     let (to, context, listener) = (call.to, context.clone(), call.peer.listener);
     let span = call.peer.span.clone();

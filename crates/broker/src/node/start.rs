@@ -18,6 +18,7 @@ use super::shards::Shards;
 use super::tasks::{Failure, Tasks};
 use super::{Node, StartError, fresh_id};
 use crate::api::fetch::forget_idle;
+use crate::backpressure::Credits;
 use crate::config::{BrokerConfig, ListenerConfig, Roles};
 use crate::context::Context;
 use crate::disk_watch::DiskWatch;
@@ -48,6 +49,8 @@ use crate::wait::{pause, within};
 /// Fetch sessions can use one eighth of the memory limit for clients, and so can reading ahead.
 const SESSIONS_PART: usize = 8;
 const READ_AHEAD_PART: usize = 8;
+/// Reading ahead gets no more on a large machine.
+const READ_AHEAD_BYTES_MAX: usize = 256 << 20;
 /// Other nodes get a quarter of that limit on top, and so many connections beyond `max.connections`.
 const NODES_PART: usize = 4;
 const NODE_CONNECTIONS: usize = 256;
@@ -199,7 +202,8 @@ impl<E: Env> Node<E> {
         let limits = &config.limits;
         let connections = limits.open_files.connections.min(Semaphore::MAX_PERMITS);
         let bytes = limits.queued_request_bytes_max;
-        let (session_bytes, ahead_bytes) = (bytes / SESSIONS_PART, bytes / READ_AHEAD_PART);
+        let session_bytes = bytes / SESSIONS_PART;
+        let ahead_bytes = (bytes / READ_AHEAD_PART).min(READ_AHEAD_BYTES_MAX);
         let registration = (!is_broker && endpoint.is_some()).then_some(incarnation_id);
         let rejections = Arc::new(Rejections::new());
         let context = Arc::new(Context {
@@ -223,6 +227,7 @@ impl<E: Env> Node<E> {
             controller,
             connection_slots: Arc::new(Semaphore::new(connections)),
             node_slots: Arc::new(Semaphore::new(NODE_CONNECTIONS)),
+            credits: Credits::new(),
             first_batches: shards.first_batches.clone(),
             fetch_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),
             memory: Memory::new(bytes - session_bytes - ahead_bytes),

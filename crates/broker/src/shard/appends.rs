@@ -14,6 +14,9 @@ use super::waiting::Request;
 use super::work::Work;
 use crate::first_batches::FirstBatches;
 
+/// How often a shard logs that its disk is too slow.
+const REPORT_MS: i64 = 60_000;
+
 impl<E: Env> Partition<E> {
     pub fn produce(&mut self, work: &mut Work<E>, produce: Produce, mut origin: Origin) {
         let (topic, index, header) = (self.id.topic_id, self.id.partition, produce.batch.header);
@@ -51,7 +54,13 @@ impl<E: Env> Partition<E> {
             origin,
             expected: None,
         };
+        let end = self.replica.log_end();
         self.step(work, input, Some((&batch.bytes, &header)));
+        if let Some(credit) = produce.credit
+            && self.replica.log_end() > end
+        {
+            self.credits.push_back((self.replica.log_end(), credit));
+        }
         if let Some(key) = first_batch
             && (self.replica.producers().producer(header.producer_id)).is_some()
             && types::mutant!("OWN-195c2")
@@ -86,6 +95,28 @@ impl<E: Env> Partition<E> {
         let token = self.requests.add(Request::Deletion(order.reply), deadline);
         let before = order.before;
         self.step(work, Input::DeleteRecords { token, before }, None);
+    }
+
+    /// Gives back the credit of the batches that are written, or never will be.
+    pub fn return_credits(&mut self) {
+        let (written, is_sound) = (self.driver.log.written_end(), self.driver.is_sound());
+        let count = (self.credits).partition_point(|(end, _)| *end <= written || !is_sound);
+        self.credits.drain(..count);
+    }
+
+    /// The log has refused a batch, because too much waits for its disk.
+    pub fn report_overload(&self, work: &mut Work<E>) {
+        let now = work.now().mono;
+        if now >= work.next_overload_report {
+            work.next_overload_report = now.after_ms(REPORT_MS);
+            tracing::warn!(
+                event = "log_overloaded",
+                topic = &*self.topic,
+                partition = self.id.partition.0,
+                waiting_bytes = self.driver.log.pending_bytes(),
+                "the disk does not keep up with a log: appends are refused"
+            );
+        }
     }
 
     /// The replica has the result of an append.

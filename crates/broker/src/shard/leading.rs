@@ -99,6 +99,8 @@ impl<E: Env> Partition<E> {
             answer.producers = self.replica.producers_for_restart(wanted.offset);
         }
         if let Some(rate) = rate {
+            // A throttled partition must not take the first place from the others.
+            answer.may_not_fit = false;
             answer.deposit = Some(throttle.charge_ahead(work.now().mono, answer.size_hint(), rate));
         }
         // A follower that is out of range starts anew there.

@@ -10,6 +10,7 @@ use super::coordinator::Question;
 use super::recovery::Tally;
 use super::sample::ReplicaSample;
 use super::transactions::WriteMarker;
+use crate::backpressure::Credit;
 use crate::memory::Held;
 use crate::transactions::{Verification, Writer};
 use metadata::{PartitionRegistration, TopicConfig};
@@ -101,6 +102,7 @@ pub(crate) struct Produce {
     pub timeout_ms: i32,
     /// The memory of the request.
     pub held: Arc<Held>,
+    pub credit: Option<Credit>,
     pub reply: Reply<Produced>,
 }
 
@@ -193,6 +195,8 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     pub has_news: bool,
     /// Whether the same question would get the same answer until the partition wakes the reader.
     pub is_settled: bool,
+    /// There are records, but the first batch may be too large for the budget.
+    pub may_not_fit: bool,
     /// The aborted transactions in the records, for `Isolation::Committed`.
     pub aborted: Option<AbortedPlan<D>>,
     pub plan: Option<ReadPlan<D>>,
@@ -264,7 +268,7 @@ pub(crate) struct DeleteRecords {
 }
 
 impl<D: env::Disk> FetchAnswer<D> {
-    /// The bytes that are to be read, at most.
+    /// The bytes that are to be read. Only a large first batch can make it more.
     pub fn size_hint(&self) -> usize {
         self.plan.as_ref().map_or(0, ReadPlan::size_hint) + size_of_val(&self.producers[..])
     }
@@ -281,6 +285,7 @@ impl<D: env::Disk> FetchAnswer<D> {
             producers: Vec::new(),
             has_news: false,
             is_settled: false,
+            may_not_fit: false,
             aborted: None,
             plan: None,
             deposit: None,

@@ -3,6 +3,7 @@
 //! Everything that happens is an input of the replica ([`Partition::step`]), which returns effects.
 //! `appends`, `reads`, `leading`, `following`, `repair` and `housekeeping` have the rest.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,7 +12,8 @@ use metadata::{PartitionRegistration, TopicConfig};
 use partition::{Acks, Condition, Cut, Effect, Gate, Input, Replica, ReplicaConfig};
 use protocol::Str;
 use records::BatchHeader;
-use types::{ErrorCode, TopicPartition};
+use storage::error::AppendError;
+use types::{ErrorCode, NextOffset, TopicPartition};
 
 use super::appends::append_error;
 use super::following::Following;
@@ -23,6 +25,7 @@ use super::timers::{Alarm, Timer};
 use super::transactions::Write;
 use super::waiting::{Fetches, Requests};
 use super::work::{Job, Work};
+use crate::backpressure::Credit;
 use crate::log_driver::{Done, LogDriver, Pace, Place};
 use crate::policy;
 
@@ -47,6 +50,8 @@ pub(crate) struct Partition<E: Env> {
     alarm: Alarm,
     pub gate: Gate<Write>,
     pub requests: Requests,
+    /// The credit of each batch that waits for its write, with the end of the batch.
+    pub credits: VecDeque<(NextOffset, Credit)>,
     pub consumers: Fetches,
     pub followers: Fetches,
     pub demand: Demand,
@@ -85,6 +90,7 @@ impl<E: Env> Partition<E> {
             alarm: Alarm::default(),
             gate: Gate::default(),
             requests: Requests::default(),
+            credits: VecDeque::new(),
             consumers: Fetches::default(),
             followers: Fetches::default(),
             demand: Demand::None,
@@ -239,12 +245,13 @@ impl<E: Env> Partition<E> {
                         true => self
                             .driver
                             .append_replicated(&work.env, batch, place, now.wall),
-                        false if is_rarely_busy(&work.env, batch.1) => {
-                            Err(storage::error::AppendError::Busy)
-                        }
+                        false if is_rarely_busy(&work.env, batch.1) => Err(AppendError::Busy),
                         false => self.driver.append(&work.env, batch, place, now.wall),
                     };
                     if let Err(error) = appended {
+                        if error == AppendError::Busy {
+                            self.report_overload(work);
+                        }
                         failed = Some((token, append_error(&error)));
                         break;
                     }
@@ -354,6 +361,7 @@ impl<E: Env> Partition<E> {
         for event in self.driver.finish(&work.env, ran_out, done) {
             self.step(work, event.into(), None);
         }
+        self.return_credits();
         if self.demand == Demand::None {
             self.driver.log.drop_cache();
         }

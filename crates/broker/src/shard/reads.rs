@@ -82,6 +82,7 @@ impl<E: Env> Partition<E> {
         FetchAnswer {
             preferred_replica: answer.error.is_none().then_some(follower),
             has_news: true,
+            may_not_fit: false,
             ..answer
         }
     }
@@ -131,6 +132,7 @@ impl<E: Env> Partition<E> {
             return answer;
         };
         if budget.bytes == 0 && !budget.min_one {
+            answer.may_not_fit = true;
             return answer;
         }
         let from = wanted.offset.max(answer.log_start);
@@ -143,6 +145,8 @@ impl<E: Env> Partition<E> {
                     let upto = plan.end_max().map_or(end, |read| read.min(end));
                     self.driver.log.aborted_between(wanted.offset, upto)
                 });
+                let is_in_file = plan.end_max().is_some();
+                answer.may_not_fit = !budget.min_one && (is_in_file || plan.is_empty());
                 answer.plan = Some(plan);
             }
             Err(error) => answer.error = read_error(&error),

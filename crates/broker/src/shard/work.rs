@@ -67,6 +67,7 @@ pub(crate) struct Work<E: Env> {
     /// Reused memory for the effects of a step.
     pub effects: Vec<partition::Effect>,
     pub recorder: Option<ShardRecorder>,
+    pub next_overload_report: Mono,
     fences: u64,
     sleep: KeptTimer,
 }
@@ -87,6 +88,7 @@ impl<E: Env> Work<E> {
             ahead: BTreeSet::new(),
             effects: Vec::new(),
             recorder: None,
+            next_overload_report: Mono::default(),
             fences: 0,
             sleep: KeptTimer::default(),
         }

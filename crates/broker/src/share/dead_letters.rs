@@ -306,6 +306,7 @@ async fn append_here<E: Env>(
     );
     let (reply, result) = oneshot::channel();
     let produce = Produce {
+        credit: None,
         partition,
         batch: records::validate(batch, &policy).map_err(|it| it.message)?,
         writer: None,

@@ -16,7 +16,7 @@ use records::{BatchBuilder, Codec};
 use types::{ErrorCode, TimestampMs};
 use world::SimEnv;
 
-use crate::site::{Heard, Site, Wire, frame, head, limits, narrow, pause};
+use crate::site::{Heard, Receiving, Sending, Site, Wire, frame, head, limits, narrow, pause};
 
 const KIB: usize = 1024;
 
@@ -87,6 +87,60 @@ fn little_room() -> Site {
     Site::with(narrow(), limits, &[])
 }
 
+/// Sends the fetch on so many connections. Returns how many answers have begun after a second, and the connections.
+async fn never_read(
+    env: &SimEnv,
+    request: &FetchRequest,
+    count: usize,
+) -> (usize, Vec<(Receiving, Sending)>) {
+    let mut greedy = Vec::new();
+    for _ in 0..count {
+        let mut wire = Wire::connect(env).await;
+        wire.send(&frame(request, 12)).await;
+        greedy.push(wire.split());
+    }
+    pause(env, 1_000).await;
+    let mut begun = 0;
+    for (receiving, _) in &mut greedy {
+        begun += usize::from(receiving.takes_within(env, 1, 10).await);
+    }
+    (begun, greedy)
+}
+
+#[test]
+pub fn a_batch_above_the_limit_of_its_fetch_counts_as_memory() {
+    let begun = little_room().client(|env| async move {
+        let topic = fill(&env).await;
+        never_read(&env, &fetch(&topic, 1), 60).await.0
+    });
+    // The memory has room for 38 batches.
+    assert!((10..=40).contains(&begun), "{begun}");
+}
+
+/// Partition 0 is empty, and shares its shard with partition 2.
+#[test]
+pub fn the_first_partition_with_records_gets_a_batch_on_any_shard() {
+    let answer = Site::new(limits(), &[]).client(|env| async move {
+        let (mut wire, topic) = (Wire::connect(&env).await, Str::from("orders"));
+        wire.create(&topic, 3).await;
+        let mut request = fetch(&topic, KIB);
+        let partitions = &mut request.topics[0].partitions;
+        for (partition, bytes) in [(1, 10 * KIB), (2, 100)] {
+            let mut record = produce(&topic, bytes);
+            record.topic_data[0].partition_data[0].index = partition;
+            wire.ask(&record, 9, 5_000).await.expect("an answer");
+            partitions.push(FetchPartition {
+                partition,
+                ..partitions[0].clone()
+            });
+        }
+        wire.ask(&request, 12, 5_000).await.expect("an answer")
+    });
+    let partitions = answer.responses[0].partitions.iter();
+    let kib = partitions.map(|it| it.records.as_ref().map_or(0, Records::len).div_ceil(KIB));
+    assert_eq!(kib.collect::<Vec<_>>(), [0, 11, 0]);
+}
+
 #[test]
 fn answers_that_nobody_takes_do_not_fill_the_memory() {
     const MIB: usize = 1 << 20;
@@ -94,18 +148,7 @@ fn answers_that_nobody_takes_do_not_fill_the_memory() {
     let (begun, small, after_s) = site.client(|env| async move {
         use env::{Clock, Env};
         let topic = fill(&env).await;
-        let mut greedy = Vec::new();
-        for _ in 0..20 {
-            let mut wire = Wire::connect(&env).await;
-            wire.send(&frame(&fetch(&topic, MIB), 12)).await;
-            let (receiving, sending) = wire.split();
-            greedy.push((receiving, sending));
-        }
-        pause(&env, 1_000).await;
-        let mut begun = 0;
-        for (receiving, _) in &mut greedy {
-            begun += usize::from(receiving.takes_within(&env, 1, 10).await);
-        }
+        let (begun, _greedy) = never_read(&env, &fetch(&topic, MIB), 20).await;
         let mut honest = Wire::connect(&env).await;
         // Whoever wants little does not wait for those.
         let other = Str::from("other");

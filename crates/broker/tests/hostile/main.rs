@@ -29,6 +29,7 @@ mod memory;
 mod mutants;
 mod open_files;
 mod opening;
+mod overload;
 mod queues;
 mod quorum;
 mod quotas;

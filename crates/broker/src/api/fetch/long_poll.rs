@@ -10,7 +10,9 @@ use env::{Clock, Disk, Either3, Env, race3};
 use futures_util::FutureExt;
 use protocol::FetchResponse;
 use tokio::sync::oneshot;
-use types::{ErrorCode, Mono, NextOffset, Offset, PartitionIndex, TopicPartition};
+use types::{
+    ErrorCode, Mono, NextOffset, Offset, PartitionIndex, TopicPartition, mutant, sometimes,
+};
 
 use crate::api::epoch_if_known;
 use crate::context::Context;
@@ -68,7 +70,14 @@ impl<E: Env> Poll<E> {
         let mut is_claim = self.is_claim;
         let (waiter, has_partitions) = self.choose_partitions(&mut kind);
         let answers = loop {
-            let answers = self.ask(&waiter, std::mem::take(&mut is_claim)).await;
+            let mut answers = self.ask(&waiter, std::mem::take(&mut is_claim), None).await;
+            if let Some(first) = passed_over(&answers) {
+                sometimes!(Uncommon: "a fetch asks again for its first partition with records");
+                for deposit in answers.into_iter().filter_map(|it| it.deposit) {
+                    deposit.settle(0);
+                }
+                answers = self.ask(&waiter, false, Some(first)).await;
+            }
             let urgent = answers
                 .iter()
                 .any(|a| !a.error.is_none() || a.diverging.is_some() || a.has_news);
@@ -88,8 +97,15 @@ impl<E: Env> Poll<E> {
         };
         drop(waiter);
         rare_pause(&self.context.env, "fetch reads late", 10).await;
-        let request_bytes = self.held.bytes();
-        self.held.grow(request_bytes + bytes(&answers)).await;
+        let mut needed = self.held.bytes() + bytes(&answers);
+        for answer in &answers {
+            if let Some(plan) = &answer.plan
+                && !mutant!("OWN-first-batch")
+            {
+                needed += plan.excess_max().await;
+            }
+        }
+        self.held.grow(needed).await;
         let held = self.held.take();
         (self.read(kind, answers).await, held)
     }
@@ -114,7 +130,13 @@ impl<E: Env> Poll<E> {
     }
 
     /// Asks every shard concerned, one after another, so that the byte limit is kept over all of them.
-    async fn ask(&self, waiter: &Arc<News>, is_claim: bool) -> Vec<FetchAnswer<E::Disk>> {
+    /// The partition with the index `first` goes before the others.
+    async fn ask(
+        &self,
+        waiter: &Arc<News>,
+        is_claim: bool,
+        first: Option<usize>,
+    ) -> Vec<FetchAnswer<E::Disk>> {
         let image = self.context.image();
         // A fetch can wait for longer than a right lasts.
         let access = self.access.renewed(&self.context);
@@ -165,6 +187,9 @@ impl<E: Env> Poll<E> {
                 }
             }
         }
+        if let Some(at) = asked.iter().position(|it| Some(it.index) == first) {
+            asked.rotate_left(at);
+        }
         let bytes_max = match self.held.account().memory().is_short() {
             true => self.bytes_max.min(BYTES_MAX_WHEN_SHORT),
             false => self.bytes_max,
@@ -200,7 +225,18 @@ impl<E: Env> Poll<E> {
     }
 }
 
-/// Bytes that are to be read, at most.
+/// The first partition with records must get a batch, however large that is (KIP-74). Returns its
+/// index if a later partition has taken that right, because its shard was asked first.
+fn passed_over<D: Disk>(answers: &[FetchAnswer<D>]) -> Option<usize> {
+    let mut with_records = answers
+        .iter()
+        .filter(|it| it.may_not_fit || it.size_hint() > 0);
+    let first = with_records.next().filter(|it| it.may_not_fit)?;
+    (with_records.any(|it| it.size_hint() > 0) && !mutant!("OWN-passed-over"))
+        .then_some(first.index)
+}
+
+/// Bytes that are to be read. Only a large first batch can make it more.
 fn bytes<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
     answers.iter().map(FetchAnswer::size_hint).sum()
 }

@@ -143,7 +143,7 @@ const ADVICE: &[Advice] = advice! {
         "Another producer with the same transactional id has started.",
         "Stop one of the two, or give it another transactional id.";
     KAFKA_STORAGE_ERROR:
-        "The broker's disk failed: a write or a sync returned an error, or the disk is full.",
+        "The broker's disk failed: a write or a sync returned an error. Or the disk is full, or too slow (log_overloaded in the log).",
         "Look at the broker's log and its disk. `ottla log verify DIR` shows which logs are damaged.";
     SECURITY_DISABLED:
         "The broker has no authorizer, so everybody who gets in may do everything.",

@@ -76,6 +76,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Repair or replace the disk, then restart the node.";
     "log_open_delayed" "Logs cannot be opened for now. The node tries again."
         "Check the free space and the limit on open files with `ottla doctor host`.";
+    "log_overloaded" "A log refuses records, because 64 MiB wait for its disk. Producers get KAFKA_STORAGE_ERROR and try again."
+        "Check whether the disk hangs. Otherwise send less, or move partitions to other disks.";
     "log_repairing" "A replica has damaged records, and copies them from the leader again."
         "Check the disk.";
     "metadata_damaged" "The node's copy of the cluster metadata is damaged. It uses an older snapshot or another voter's copy."
