@@ -26,16 +26,24 @@ class Work(NamedTuple):
     fill: str = ""
     updates: int = 0
     during: str = ""
+    quiet_partitions: int = 0
+    settings: str = ""
 
 
 DELETION = Work(f"-p 1 -c segment.bytes={4 << 20}", fill="240MiB", during="topic alter load -c retention.bytes=1")
 WORKS = {
     "nothing": Work(),
     "a segment is closed each second": Work(f"-p 1 -c segment.bytes={2 << 20}", "--rate 2000 --batch 10"),
+    "a segment of 1 GiB is closed": Work(load="--rate 16000 --batch 80", fill="920MiB"),
     "retention deletes 60 segments": DELETION,
     "the same, and four are closed each second": DELETION._replace(load="--rate 16000 --batch 80"),
     "retention checks 500 partitions": Work("-p 500", "--rate 1000 --record-size 100"),
     "100 MB of another topic are compacted": Work(updates=500_000, during="topic alter table -c cleanup.policy=compact"),
+    "the metadata of 5,000 partitions get a snapshot": Work(
+        quiet_partitions=5_000,
+        settings="-Xmetadata.log.max.record.bytes.between.snapshots=1",
+        during="topic alter load -c retention.ms=3600000",
+    ),
 }
 
 
@@ -43,9 +51,13 @@ def measure(args, program, work):
     """The latency of the load on a new node, in ms."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
-        node = Ottla("Ottla", folder, 1, args.port).start(stack, program, *SETTINGS)
+        node = Ottla("Ottla", folder, 1, args.port).start(stack, program, *SETTINGS, *work.settings.split())
         ottla = partial(node.ask, args.ottla)
         ottla(f"topic create load {work.topic}")
+        if work.quiet_partitions:
+            ottla(f"topic create quiet -p {work.quiet_partitions}")
+            # It ends when their logs are open.
+            ottla("topic offsets quiet")
         if work.fill:
             ottla(f"bench consume --topic load --once --fill {work.fill}")
         if work.updates:

@@ -7,24 +7,25 @@
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use env::{Clock, Env};
+use env::{Clock, Either, Env, race};
 use storage::LogConfig;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use types::{TopicPartition, mutant, sometimes};
+use types::{Mono, TopicPartition, mutant, sometimes};
 
 use crate::context::{Context, shard_of};
 use crate::first_batches;
 use crate::shard::Produce;
-use crate::wait::within;
 
 /// The pools are in so many lists, each with its own lock.
 const LISTS: usize = 64;
 /// Smaller batches need no credit: only hundreds of connections could fill a log with them.
 const FREE_BYTES: usize = 2 << 10;
-/// How long a request waits at most.
-const PATIENCE_MS: i64 = 5_000;
+/// How long a request waits for memory and credit.
+pub(crate) const PATIENCE_MS: i64 = 5_000;
+/// With a shorter wait, a producer could fill the log, so that it refuses the batches of others.
+const PATIENCE_MS_MIN: i64 = 1_000;
 const _: () = assert!(
-    5 * PATIENCE_MS < first_batches::KEEP_MS,
+    5 * (PATIENCE_MS + PATIENCE_MS_MIN) <= first_batches::KEEP_MS,
     "the five requests that a producer has in flight pass while its first batch is remembered"
 );
 
@@ -83,22 +84,34 @@ impl Credits {
 }
 
 /// Sends each batch to its shard as soon as it has credit. The other batches of their request must
-/// have been sent: two requests that held credit here could wait for each other.
-pub(crate) async fn send_with_credit<E: Env>(context: &Context<E>, batches: Vec<Produce>) {
+/// have been sent: two requests that held credit here could wait for each other. Their time counts
+/// from `began`.
+pub(crate) async fn send_with_credit<E: Env>(
+    context: &Context<E>,
+    batches: Vec<Produce>,
+    began: Mono,
+) {
     let (env, credits) = (&context.env, &context.credits);
-    let began = env.clock().mono();
+    let waiting_since = env.clock().mono();
     let waited_ms = || env.clock().mono().since(began).as_millis() as i64;
     for mut produce in batches {
         sometimes!(Uncommon: "a batch waits for credit");
         let timeout_ms = i64::from(produce.timeout_ms);
-        // The batch should not be appended after its client has given up.
-        let patience_ms = PATIENCE_MS.min(timeout_ms / 2);
+        // Few batches should be appended after their client has given up.
+        let mut deadline = began.after_ms((timeout_ms / 2).clamp(0, PATIENCE_MS));
+        if !mutant!("OWN-overload/b") {
+            deadline = deadline.max(waiting_since.after_ms(PATIENCE_MS_MIN));
+        }
         let bytes = credits.price(env, &produce).max(1);
         let credit = credits.pool(produce.partition).acquire_many_owned(bytes);
-        let left_ms = (patience_ms - waited_ms()).max(0);
-        produce.credit = within(env, left_ms, credit).await.and_then(Result::ok);
+        if let Either::First(credit) = race(credit, env.clock().sleep_until(deadline)).await {
+            produce.credit = credit.ok();
+        }
         produce.timeout_ms = (timeout_ms - waited_ms()).max(0) as i32;
         let shard = context.shard_of(&produce.partition);
         context.send_batches(shard, vec![produce]).await;
     }
+    context
+        .counters
+        .waited_for_credit(env.clock().mono().since(waiting_since));
 }

@@ -52,6 +52,8 @@ pub(crate) struct Context<E: Env> {
     pub share_state: StateLanes<E>,
     pub connection_slots: Arc<Semaphore>,
     pub credits: Credits,
+    /// One permit for each search by time that may run.
+    pub searches: Semaphore,
     pub first_batches: Arc<FirstBatches>,
     pub fetch_session_slots: Slots,
     /// Memory for requests and answers.

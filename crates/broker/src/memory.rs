@@ -118,6 +118,14 @@ pub(crate) struct Held {
     pooled: Option<Pooled>,
 }
 
+/// The memory that the batches of a produce request hold until each has its result.
+#[derive(Clone)]
+pub(crate) struct SharedHeld {
+    _request: Arc<Held>,
+    _growth: Option<Arc<OwnedSemaphorePermit>>,
+    _over_limit: Option<Arc<OverLimit>>,
+}
+
 /// What a request uses of the pool.
 struct Pooled {
     account: Arc<Account>,
@@ -159,6 +167,23 @@ impl Held {
     pub fn take(&mut self) -> Held {
         let empty = Held::new(&self.account);
         std::mem::replace(self, empty)
+    }
+
+    /// Returns the memory for the answer, and for the batches. Only the batches hold what the request
+    /// has got since it had `request_bytes`, because an answer can wait for its turn for minutes.
+    pub fn share(mut self, request_bytes: usize, was_over_limit: bool) -> (Arc<Held>, SharedHeld) {
+        let growth = ((self.bytes() - request_bytes) / UNIT_BYTES).min(self.units());
+        let pooled = self.pooled.as_mut().filter(|_| growth > 0);
+        let growth = pooled.and_then(|it| it.units.as_mut()?.split(growth));
+        let pooled = self.pooled.as_mut().filter(|_| !was_over_limit);
+        let over_limit = pooled.and_then(|it| it.over_limit.take());
+        let request = Arc::new(self);
+        let shared = SharedHeld {
+            _request: request.clone(),
+            _growth: growth.map(Arc::new),
+            _over_limit: over_limit.map(Arc::new),
+        };
+        (request, shared)
     }
 
     /// Bytes that are held, rounded up.
@@ -334,6 +359,23 @@ mod tests {
 
     fn grow(held: &mut Held, bytes: usize) -> Option<Grown> {
         held.grow(bytes).now_or_never()
+    }
+
+    #[test]
+    fn the_growth_of_batches_is_free_before_their_answer_leaves() {
+        let memory = Memory::new(1 << 20);
+        let mut held = Held::new(&Account::new(&memory));
+        assert!(held.try_grow(1 << 20));
+        let (answer, batches) = held.share(1 << 18, false);
+        assert_eq!(memory.pool.available_permits(), 0);
+        let mut other = Held::new(&Account::new(&memory));
+        let grown = futures_util::FutureExt::now_or_never(other.grow(1 << 20));
+        assert_eq!(grown, Some(Grown::OverLimit));
+        let (_answer, over_limit) = other.share(0, false);
+        drop((batches, over_limit));
+        assert_eq!(memory.over_limit.available_permits(), 1);
+        assert_eq!(memory.pool.available_permits() * UNIT_BYTES, 3 << 18);
+        assert_eq!(answer.bytes(), 1 << 18);
     }
 
     #[test]

@@ -2,8 +2,9 @@
 
 use std::future::poll_fn;
 use std::task::{Poll, ready};
+use std::time::Duration;
 
-use env::{Clock, Either, Env, race};
+use env::{Clock, Either, Env, Spawner, race};
 use futures_util::future::BoxFuture;
 use types::Mono;
 
@@ -13,6 +14,9 @@ use crate::memory::Account;
 const CHECK_MS: i64 = 100;
 /// The same if it does not. A later request of the connection can change that.
 const CHECK_MS_WITHOUT_POOL: i64 = 1_000;
+
+/// How long a task computes before others go first.
+const SLICE: Duration = Duration::from_millis(2);
 
 pub(crate) async fn pause<E: Env>(env: &E, ms: i64) {
     if ms > 0 {
@@ -51,6 +55,36 @@ impl KeptTimer {
                 }
             }
         })
+    }
+}
+
+/// Shares a thread with other tasks during a long computation.
+pub(crate) struct TimeSlice<'a, E> {
+    env: &'a E,
+    began: Mono,
+    /// The length of the earlier slices, without the time of other tasks between them.
+    pub used: Duration,
+}
+
+impl<'a, E: Env> TimeSlice<'a, E> {
+    pub fn new(env: &'a E) -> Self {
+        TimeSlice {
+            env,
+            began: env.clock().mono(),
+            used: Duration::ZERO,
+        }
+    }
+}
+
+impl<E: Env> storage::Yield for TimeSlice<'_, E> {
+    async fn yield_if_due(&mut self) {
+        let env = self.env;
+        let used = env.clock().mono().since(self.began);
+        if used >= SLICE || env.buggify("time slice is over") {
+            self.used += used;
+            env.spawner().yield_now().await;
+            self.began = env.clock().mono();
+        }
     }
 }
 

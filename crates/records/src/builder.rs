@@ -228,6 +228,10 @@ pub(crate) fn finish(
         let body = compress(codec, level, &bytes[HEADER_SIZE..]);
         bytes.truncate(HEADER_SIZE);
         bytes.extend_from_slice(&body);
+        // The records can be thousands of times as large as their batch.
+        if !types::mutant!("OWN-spare-capacity") {
+            bytes.shrink_to_fit();
+        }
     }
     let attributes = header.attributes.with_codec(codec);
     BatchHeader {

@@ -295,6 +295,21 @@ fn a_record_waits_for_its_header_and_for_the_delay_of_its_topic() {
 }
 
 #[test]
+fn a_read_ends_when_it_has_decompressed_enough() {
+    let q = queue_of(1, |it| it.rules.delay_ms = 100);
+    let log = [0, 1, 2, 3].map(|offset| {
+        let mut builder = BatchBuilder::new(Codec::Lz4).base_offset(Offset(offset));
+        builder.append(TimestampMs(0), None, Some(&[0; 1_000]), &[]);
+        builder.build()
+    });
+    let read = |limit| LogRead::new(Offset(0), &log, &[], &q.core.settings().rules, limit);
+    assert_eq!(
+        [500, 1_500, 9_000].map(|it| read(it).batches.len()),
+        [1, 2, 4]
+    );
+}
+
+#[test]
 fn the_back_off_doubles_up_to_its_limit() {
     let mut q = queue_of(1, |it| (it.backoff_ms, it.backoff_ms_max) = (100, 300));
     for (count, ms) in [(1, 100), (2, 300), (3, 600), (4, 900)] {

@@ -124,5 +124,5 @@ pub use reserve::{Reserve, Room};
 pub use retention::Retained;
 pub use state::FaultyRange;
 pub use sync::SyncDone;
-pub use time_lookup::{MaxTimePlan, TimePlan, TimestampOffset};
+pub use time_lookup::{MaxTimePlan, TimePlan, TimestampOffset, Yield};
 pub use transactions::AbortedPlan;

@@ -270,18 +270,24 @@ impl<D: Disk> ReadPlan<D> {
         }
     }
 
-    /// By how much the first batch can exceed [`ReadPlan::size_hint`]. This loads the index.
+    /// How much memory the read can need beyond [`ReadPlan::size_hint`], because it takes whole
+    /// intervals from a file. This loads the index.
     pub async fn excess_max(&self) -> usize {
-        let plan = match &self.kind {
-            Kind::File(plan) if plan.min_one => plan,
-            Kind::File(_) | Kind::Memory(_) => return 0,
+        let Kind::File(plan) = &self.kind else {
+            return 0;
         };
         // The read tries again, and may succeed.
         let Ok(index) = plan.index().await else {
             return READ_BYTES_MAX.min(plan.row.size as usize);
         };
-        let span = index.span(plan.from.0 - plan.row.base, 0, plan.row.size, plan.last_tag);
+        let span = plan.span(&index);
         ((span.end - span.start) as usize).saturating_sub(self.size_hint())
+    }
+
+    /// Whether the result can be larger than [`ReadPlan::size_hint`].
+    #[must_use]
+    pub fn may_exceed_hint(&self) -> bool {
+        matches!(&self.kind, Kind::File(plan) if plan.min_one)
     }
 
     /// Runs the read.
@@ -402,10 +408,45 @@ impl<D: Disk> FilePlan<D> {
     /// Reads the batches.
     pub(crate) async fn run(&self) -> Result<Checked, ReadError> {
         let index = self.index().await?;
+        if !self.min_one && self.is_first_batch_too_large(&index).await {
+            return Ok(Checked::default());
+        }
+        self.read_span(&self.span(&index)).await
+    }
+
+    fn span(&self, index: &SegmentIndex) -> Span {
         let len = self.max_bytes.saturating_add(self.interval as usize);
-        let from = self.from.0 - self.row.base;
-        let span = index.span(from, len, self.row.size, self.last_tag);
-        self.read_span(&span).await
+        index.span(
+            self.from.0 - self.row.base,
+            len,
+            self.row.size,
+            self.last_tag,
+        )
+    }
+
+    /// Whether each interval that can have the first batch is a single batch above the limit. This
+    /// reads only their headers.
+    async fn is_first_batch_too_large(&self, index: &SegmentIndex) -> bool {
+        let span = index.span(self.from.0 - self.row.base, 0, self.row.size, self.last_tag);
+        let mut start = span.start;
+        for (end, _) in span.intervals {
+            let len = (end - start) as usize;
+            if len <= self.max_bytes || self.batch_size_at(start).await != Some(len) {
+                return false;
+            }
+            start = end;
+        }
+        start > span.start
+    }
+
+    /// `None` after an error, which the full read then reports.
+    async fn batch_size_at(&self, position: u32) -> Option<usize> {
+        let (file, end) = (
+            self.open().await.ok()?,
+            position + records::HEADER_SIZE as u32,
+        );
+        let header = self.read(&file, position, end).await.ok()?;
+        Some(BatchHeader::parse(&header).ok()?.total_size())
     }
 
     /// Reads the batches in `span`.
@@ -456,7 +497,7 @@ impl<D: Disk> FilePlan<D> {
         Ok(Checked {
             start: span.start + part.start as u32,
             // Readers count only what they get, so a small part must not keep a large buffer.
-            bytes: match part.len() < bytes.len() / 2 {
+            bytes: match part.len() < bytes.len() / 4 * 3 {
                 true => Bytes::copy_from_slice(&bytes[part]),
                 false => bytes.slice(part),
             },

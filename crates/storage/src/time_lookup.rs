@@ -23,7 +23,18 @@ pub struct TimestampOffset {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Searches the first record at or after a time.
+/// Lets other tasks run between the batches of a search. To decompress them can take long.
+pub trait Yield: Send {
+    fn yield_if_due(&mut self) -> impl Future<Output = ()> + Send;
+}
+
+/// For a search that has its thread to itself.
+impl Yield for () {
+    async fn yield_if_due(&mut self) {}
+}
+
+/// Searches the first record at or after a time. It has a copy of the active segment's index, which
+/// can take megabytes.
 pub struct TimePlan<D: Disk> {
     target: TimestampMs,
     from: Offset,
@@ -187,12 +198,12 @@ impl<D: Disk> TimePlan<D> {
     ///
     /// # Errors
     /// As for [`ReadPlan::run`], except damage.
-    pub async fn run(self) -> Result<Option<TimestampOffset>, ReadError> {
+    pub async fn run(self, slice: &mut impl Yield) -> Result<Option<TimestampOffset>, ReadError> {
         let (target, from, max) = (self.target, self.from, self.max);
         let decompressed_max = self.decompressed_max;
         let mut found = None;
         let searched = self
-            .each_batch(|batch| {
+            .each_batch(slice, |batch| {
                 let first = search::first_at_or_after(batch, target, from, decompressed_max);
                 found = first
                     .map_err(|_| undecodable(batch))?
@@ -213,10 +224,10 @@ impl<D: Disk> TimePlan<D> {
         Ok(found.filter(|found| found.offset.is_before(max)))
     }
 
-    async fn run_max(self) -> Result<Option<TimestampOffset>, ReadError> {
+    async fn run_max(self, slice: &mut impl Yield) -> Result<Option<TimestampOffset>, ReadError> {
         let (from, max, decompressed_max) = (self.from, self.max, self.decompressed_max);
         let mut best: Option<TimestampOffset> = None;
-        self.each_batch(|batch| {
+        self.each_batch(slice, |batch| {
             let better = |timestamp| best.is_none_or(|best| timestamp > best.timestamp);
             if !better(batch.header().max_timestamp) {
                 return Ok(false);
@@ -236,6 +247,7 @@ impl<D: Disk> TimePlan<D> {
     /// Calls `visit` for each batch until it returns true.
     async fn each_batch(
         self,
+        slice: &mut impl Yield,
         mut visit: impl FnMut(&Batch) -> Result<bool, ReadError>,
     ) -> Result<(), ReadError> {
         for mut plan in self.files {
@@ -250,6 +262,7 @@ impl<D: Disk> TimePlan<D> {
                 let bytes = plan.run().await?.bytes;
                 let before = plan.from;
                 for batch in Batches::new(bytes).filter_map(Result::ok) {
+                    slice.yield_if_due().await;
                     if visit(&batch)? {
                         return Ok(());
                     }
@@ -262,6 +275,7 @@ impl<D: Disk> TimePlan<D> {
         }
         for bytes in self.memory {
             for batch in Batches::new(bytes).filter_map(Result::ok) {
+                slice.yield_if_due().await;
                 if visit(&batch)? {
                     return Ok(());
                 }
@@ -276,9 +290,9 @@ impl<D: Disk> MaxTimePlan<D> {
     ///
     /// # Errors
     /// As for [`ReadPlan::run`].
-    pub async fn run(self) -> Result<Option<TimestampOffset>, ReadError> {
+    pub async fn run(self, slice: &mut impl Yield) -> Result<Option<TimestampOffset>, ReadError> {
         let cut = match self.cut {
-            Some(plan) => plan.run_max().await?,
+            Some(plan) => plan.run_max(slice).await?,
             None => None,
         };
         let mut whole = None;
@@ -292,9 +306,9 @@ impl<D: Disk> MaxTimePlan<D> {
                 .map(|found| place(&batch, found));
         }
         if let Some(plan) = self.compacted.filter(|_| whole.is_none()) {
-            return plan.run_max().await;
+            return plan.run_max(slice).await;
         }
-        let all = [cut, whole, self.unfinished.run_max().await?];
+        let all = [cut, whole, self.unfinished.run_max(slice).await?];
         Ok(all
             .into_iter()
             .flatten()

@@ -176,7 +176,7 @@ fn the_largest_time_is_found_in_one_pass_whatever_a_batch_says() {
     assert!(log.delete_records_before(Offset(1)));
     flush(&mut log, true).unwrap();
     let plan = log.offset_of_max_timestamp(NextOffset(4), 1 << 20);
-    let found = now(plan.unwrap().run()).unwrap().unwrap();
+    let found = now(plan.unwrap().run(&mut ())).unwrap().unwrap();
     let found = (found.timestamp.0, found.offset, found.leader_epoch);
     assert_eq!(found, (i64::MAX, Offset(1), LeaderEpoch(0)));
 }

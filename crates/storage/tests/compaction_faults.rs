@@ -184,14 +184,19 @@ fn a_search_by_time_does_not_skip_damage() {
     let plan = model
         .log
         .offset_for_timestamp(TimestampMs(0), NextOffset(2), 1 << 20);
-    assert_eq!(now(plan.unwrap().run()).unwrap().unwrap().offset, Offset(0));
+    assert_eq!(
+        now(plan.unwrap().run(&mut ())).unwrap().unwrap().offset,
+        Offset(0)
+    );
 }
 
 #[test]
 fn the_largest_time_is_that_of_a_readable_record() {
     let latest = |model: &Model, end| {
         let plan = model.log.offset_of_max_timestamp(NextOffset(end), 1 << 20);
-        now(plan.unwrap().run()).unwrap().map(|it| it.offset.0)
+        now(plan.unwrap().run(&mut ()))
+            .unwrap()
+            .map(|it| it.offset.0)
     };
     let mut model = Model::new(small(), SETTINGS);
     (0..12).for_each(|key| model.write(1, Codec::None, &[(key, Some(10))]));

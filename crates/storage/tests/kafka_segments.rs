@@ -221,7 +221,7 @@ fn a_kafka_log_goes_on_as_ours() {
         let found = now(log
             .offset_for_timestamp(TimestampMs(1_795_246_200_001), NextOffset(123), 1 << 20)
             .unwrap()
-            .run());
+            .run(&mut ()));
         assert_eq!(found.unwrap().unwrap().offset, Offset(121));
         now(log.close()).unwrap();
         let (log, recovered) = open(topic, &disk);

@@ -307,7 +307,7 @@ impl Model {
             .log
             .offset_for_timestamp(TimestampMs(timestamp), end, 1 << 20)
             .unwrap();
-        let found = now(plan.run()).unwrap();
+        let found = now(plan.run(&mut ())).unwrap();
         let mut expected = None;
         let mut largest: Option<(i64, i64)> = None;
         for listed in &self.list {
@@ -328,7 +328,7 @@ impl Model {
         let found = found.map(|at| (at.offset.0, at.timestamp.0, at.leader_epoch.0));
         assert_eq!(found, expected, "first record at or after {timestamp}");
         let plan = self.log.offset_of_max_timestamp(end, 1 << 20).unwrap();
-        let found = now(plan.run()).unwrap();
+        let found = now(plan.run(&mut ())).unwrap();
         assert_eq!(
             found.map(|at| (at.offset.0, at.timestamp.0)),
             largest,

@@ -121,6 +121,32 @@ fn the_disk_is_asked_for_large_pieces_and_once() {
 }
 
 #[test]
+fn a_batch_that_cannot_fit_is_not_read() {
+    let disk = MemDisk::default();
+    let config = LogConfig {
+        segment_bytes: 1 << 20,
+        index_interval_bytes: 100,
+        ..config()
+    };
+    let log = written(&disk, &config, &[30_000, 30_000, 3, 30_000]);
+    let read = |from, max_bytes, min_one| {
+        let plan = log.read(Offset(from), log.log_end_offset(), max_bytes, min_one);
+        now(plan.unwrap().run()).ok().map(|read| read.bytes > 0)
+    };
+    assert_eq!(
+        read(2, 1_000, false),
+        Some(true),
+        "it shares its interval with a large one"
+    );
+    // This is in the middle of the second batch.
+    disk.unreadable(&common::ten::segment(0), Some(45_000..45_001));
+    assert_eq!(read(0, 1_000, false), Some(false));
+    assert_eq!(read(1, 1_000, false), Some(false));
+    assert_eq!(read(1, 1_000, true), None);
+    assert_eq!(read(1, 31_000, false), None);
+}
+
+#[test]
 fn only_the_first_reader_bypasses_the_page_cache() {
     let disk = MemDisk::default();
     let direct = LogConfig {

@@ -203,6 +203,24 @@ async fn read_back(
     }
 }
 
+/// The first offset at or after a time. The faults are over, so it must come.
+async fn search(
+    client: &Client,
+    cluster: &mut Cluster<SimEnv>,
+    place: &Place,
+    time: i64,
+) -> Option<i64> {
+    loop {
+        let spec = client::OffsetSpec::Timestamp(types::TimestampMs(time));
+        let (places, deadline) = (BTreeMap::from([(place.clone(), spec)]), cluster.deadline());
+        let answer = cluster.list_offsets(places, client::Isolation::ReadUncommitted, deadline);
+        if let Some(Ok(found)) = answer.await.remove(place) {
+            return found.offset.map(|offset| offset.0);
+        }
+        client.sleep_ms(150).await;
+    }
+}
+
 /// Checks answers about a log against the log, if all of it was read and nothing is appended any
 /// more.
 async fn check_lookups(
@@ -227,17 +245,11 @@ async fn check_lookups(
         let Some((_, time)) = audit.times.get(audit.times.len() * part / 4) else {
             continue;
         };
-        let asked = time + part as i64 % 2;
-        let places = BTreeMap::from([(
-            place.clone(),
-            client::OffsetSpec::Timestamp(types::TimestampMs(asked)),
-        )]);
-        let deadline = cluster.deadline();
-        let mut answer = cluster
-            .list_offsets(places, client::Isolation::ReadUncommitted, deadline)
-            .await;
-        if let Some(Ok(found)) = answer.remove(&place) {
-            times.push((asked, found.offset.map(|offset| offset.0)));
+        // A record without a timestamp has -1, for which nobody can search.
+        let asked = (time + part as i64 % 2).max(0);
+        let found = search(client, cluster, &place, asked);
+        if let Some(offset) = client.unless_damaged(at, found).await {
+            times.push((asked, offset));
         }
     }
     let ends = consume::look_at_ends(client, cluster, topic, partition).await;

@@ -144,11 +144,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
         }
         let polling = std::pin::pin!(poll.run(kind, superseded));
         let (mut response, held) = meter.timed(polling).await;
-        let partitions = response.responses.iter().flat_map(|it| &it.partitions);
-        let bytes: usize = partitions
-            .flat_map(|it| &it.records)
-            .map(Records::len)
-            .sum();
+        let bytes = record_bytes(&response);
         match is_node {
             true => context.counters.sent_to_node(bytes),
             false => context
@@ -167,6 +163,14 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
             other => other,
         }
     }))
+}
+
+fn record_bytes(response: &FetchResponse) -> usize {
+    let partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    partitions
+        .flat_map(|it| &it.records)
+        .map(Records::len)
+        .sum()
 }
 
 /// The sender, and whether it is a registered broker whose fetch offsets count as copied.

@@ -6,16 +6,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use env::Env;
 use protocol::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::{ListOffsetsRequest, ListOffsetsResponse};
-use types::{ErrorCode, PartitionIndex, TimestampMs, TopicPartition};
+use storage::{ReadError, TimestampOffset, Yield};
+use types::{ErrorCode, PartitionIndex, TimestampMs, TopicPartition, mutant};
 
-use super::ask_owners::ask_owners;
+use super::ask_owners::{Asked, ask_owners};
 use super::{Call, epoch_if_known};
 use crate::answer::Reply;
+use crate::context::Context;
 use crate::guard::{Describe, needs, with_partition};
-use storage::error::ReadError;
-use storage::time_lookup::TimestampOffset;
+use crate::shard::{
+    Isolation, OffsetAnswer, OffsetFound, OffsetQuery, OffsetSpec, ShardMessage, read_error,
+};
+use crate::wait::{TimeSlice, within};
 
-use crate::shard::{Isolation, OffsetFound, OffsetQuery, OffsetSpec, ShardMessage, read_error};
+/// How long searches wait for those of other requests. Then the client must try again.
+const PATIENCE_MS: i64 = 10_000;
 
 needs!(ListOffsetsRequest: Describe on Topic);
 
@@ -74,6 +79,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
                     spec,
                     isolation,
                     current_leader_epoch: epoch_if_known(partition.current_leader_epoch),
+                    has_waited: false,
                 });
                 places.push((response.topics.len(), out.partitions.len()));
             } else if spec.is_none() {
@@ -87,29 +93,18 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
             response.topics.push(out);
         }
     }
-    let key = |query: &OffsetQuery| (query.partition, query.index);
-    let asked = ask_owners(call.context, queries, key, ShardMessage::ListOffsets).await;
-    call.to.later(async move {
-        for (index, answer) in asked.answers(|answer| answer.index).await {
-            let (topic, partition) = places[index];
-            let out = &mut response.topics[topic].partitions[partition];
-            match answer {
-                None => out.error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER.0,
-                Some(answer) => match answer.found {
-                    OffsetFound::Error(error) => out.error_code = error.0,
-                    OffsetFound::Known {
-                        offset,
-                        timestamp,
-                        leader_epoch,
-                    } => {
-                        out.offset = offset;
-                        out.timestamp = timestamp;
-                        out.leader_epoch = leader_epoch.0;
-                    }
-                    OffsetFound::Timestamp(search) => found(out, search.run().await),
-                    OffsetFound::MaxTimestamp(search) => found(out, search.run().await),
-                },
-            }
+    let is_search = |query: &mut OffsetQuery| {
+        matches!(query.spec, OffsetSpec::At(_) | OffsetSpec::MaxTimestamp)
+            && !mutant!("OWN-searches")
+    };
+    let searches: Vec<_> = queries.extract_if(.., is_search).collect();
+    let has_searches = !searches.is_empty();
+    let (to, context) = (call.to, call.context.clone());
+    let asked = ask(&context, queries).await;
+    let answer = Box::pin(async move {
+        fill(&context.env, &mut response, &places, asked).await;
+        if has_searches {
+            run_searches(&context, &mut response, &places, searches).await;
         }
         if version < 4 {
             // These versions have no such field.
@@ -119,8 +114,87 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
                 .flat_map(|topic| &mut topic.partitions);
             partitions.for_each(|partition| partition.leader_epoch = -1);
         }
-        response
-    })
+        to.frame(&response)
+    });
+    match has_searches {
+        // A client that does not take its earlier answers must not hold a permit.
+        true => Reply::InTurn(answer),
+        false => Reply::Later(answer),
+    }
+}
+
+/// A search needs megabytes, which its shard copies. So searches are planned one by one.
+async fn run_searches<E: Env>(
+    context: &Context<E>,
+    response: &mut ListOffsetsResponse,
+    places: &[(usize, usize)],
+    searches: Vec<OffsetQuery>,
+) {
+    // A query for the end waits until acknowledged records can be read. Do that once for all.
+    let ends = searches
+        .iter()
+        .map(|it| OffsetQuery {
+            spec: OffsetSpec::Latest,
+            ..*it
+        })
+        .collect();
+    if !mutant!("OWN-searches/b") {
+        ask(context, ends).await.answers(|it| it.index).await;
+    }
+    let permit = within(&context.env, PATIENCE_MS, context.searches.acquire()).await;
+    for mut search in searches {
+        if permit.is_none() {
+            let (topic, partition) = places[search.index];
+            response.topics[topic].partitions[partition].error_code =
+                ErrorCode::KAFKA_STORAGE_ERROR.0;
+            continue;
+        }
+        search.has_waited = true;
+        let asked = ask(context, vec![search]).await;
+        fill(&context.env, response, places, asked).await;
+    }
+    if mutant!("OWN-searches/c") {
+        std::mem::forget(permit);
+    }
+}
+
+async fn ask<E: Env>(
+    context: &Context<E>,
+    queries: Vec<OffsetQuery>,
+) -> Asked<OffsetAnswer<E::Disk>, usize> {
+    let key = |query: &OffsetQuery| (query.partition, query.index);
+    ask_owners(context, queries, key, ShardMessage::ListOffsets).await
+}
+
+/// Puts the answers of the shards at their `places` in the response.
+async fn fill<E: Env>(
+    env: &E,
+    response: &mut ListOffsetsResponse,
+    places: &[(usize, usize)],
+    asked: Asked<OffsetAnswer<E::Disk>, usize>,
+) {
+    let answers = asked.answers(|answer| answer.index).await;
+    let slice = &mut TimeSlice::new(env);
+    for (index, answer) in answers {
+        let (topic, partition) = places[index];
+        let out = &mut response.topics[topic].partitions[partition];
+        let stopped = OffsetFound::Error(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        match answer.map_or(stopped, |answer| answer.found) {
+            OffsetFound::Error(error) => out.error_code = error.0,
+            OffsetFound::Known {
+                offset,
+                timestamp,
+                leader_epoch,
+            } => {
+                out.offset = offset;
+                out.timestamp = timestamp;
+                out.leader_epoch = leader_epoch.0;
+            }
+            OffsetFound::Timestamp(search) => found(out, search.run(slice).await),
+            OffsetFound::MaxTimestamp(search) => found(out, search.run(slice).await),
+        }
+    }
+    slice.yield_if_due().await;
 }
 
 fn found(

@@ -1,41 +1,42 @@
 //! Produce (key 0): append record batches.
 //!
 //! A request is taken apart by partition; each batch is judged here by what needs no partition state
-//! (`records::validate`) and then by the replica that leads the partition. Nothing is copied: the batch is
+//! ([`checks`]) and then by the replica that leads the partition. Unless it must be rewritten, the batch is
 //! a slice of the request's frame until it lands in the log's tail buffer.
 //!
 //! The module before: `dispatch`. The modules after: `records/validate`, `shard`.
 
+mod checks;
+
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use env::{Clock, Env};
-use metadata::TopicImage;
 use partition::Acks;
 use protocol::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     TopicProduceResponse,
 };
-use protocol::{ProduceRequest, ProduceResponse, Str};
+use protocol::{ProduceRequest, ProduceResponse, Records, Str};
 use security::quota;
 use tokio::sync::oneshot;
-use types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
+use types::{ErrorCode, Mono};
 
+use self::checks::{Validator, admit};
 use super::Call;
 use super::leader_hints::LeaderHints;
 use crate::answer::{Outcome, Reply};
 use crate::backpressure::send_with_credit;
-use crate::context::ByShard;
-use crate::guard::{Topic, TransactionalId, Write, needs, with_partition};
-use crate::policy;
+use crate::context::{ByShard, Context};
+use crate::guard::{Topic, TransactionalId, Write, needs};
+use crate::memory::SharedHeld;
 use crate::rejections::{Closing, Reason};
-use crate::shard::{Produce, Produced, ShardMessage};
+use crate::shard::{Produce, Produced};
 use crate::transactions::Writer;
 use crate::wait::rare_pause;
 
 needs!(ProduceRequest: Write on Topic, Write on TransactionalId);
 
-pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -> Reply {
+pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceRequest) -> Reply {
     let context = call.context;
     let image = context.image();
     let mut counted = context.counters.begin_produce(context.env.clock());
@@ -57,12 +58,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
         responses: Vec::with_capacity(request.topic_data.len()),
         ..Default::default()
     };
-    let held = Arc::new(call.held.take());
+    let began = context.env.clock().mono();
+    let mut validator = Validator::new(&context.env, began);
+    let (request_bytes, was_over_limit) = (call.held.bytes(), call.held.is_over_limit());
     let is_single = matches!(&request.topic_data[..], [it] if it.partition_data.len() == 1);
     let (mut accepted, mut named) = (ByShard::default(), BTreeSet::new());
     // The result of each accepted batch, and its place in the response.
     let mut waiting = Vec::new();
-    let mut without_credit = Vec::new();
     let mut is_producer = None;
     for topic_data in request.topic_data {
         let topic = allowed.and_then(|()| match call.to.version {
@@ -90,20 +92,19 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                 log_start_offset: -1,
                 ..Default::default()
             };
-            let judged = judge(
-                &call,
-                topic,
-                is_allowed,
-                data.index,
-                data.records,
-                acks,
-                now,
-            );
-            match judged {
+            let bytes = data.records.map(Records::into_bytes).unwrap_or_default();
+            let judged = match admit(&call, topic, is_allowed, data.index, &bytes, acks, now) {
                 // The same partition twice: the first is served, the second refused.
                 Ok((partition, _)) if !is_single && !named.insert(partition) => {
-                    out.error_code = ErrorCode::INVALID_REQUEST.0
+                    Err(ErrorCode::INVALID_REQUEST.into())
                 }
+                Ok((partition, policy)) => {
+                    let validated = validator.validate(&mut call, &bytes, &policy).await;
+                    validated.map(|batch| (partition, batch))
+                }
+                Err(refusal) => Err(refusal),
+            };
+            match judged {
                 Ok((_, batch))
                     if batch.header.attributes.is_transactional() && transactional_id.is_none() =>
                 {
@@ -122,20 +123,17 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
                     }
                     let (reply, result) = oneshot::channel();
                     waiting.push((partition, place, result));
-                    let mut produce = Produce {
+                    let produce = Produce {
                         partition,
                         batch,
                         writer,
                         acks: acks.expect("batches are accepted only with valid acks"),
                         timeout_ms: request.timeout_ms,
-                        held: held.clone(),
+                        held: None,
                         credit: None,
                         reply,
                     };
-                    match context.credits.try_grant(&context.env, &mut produce) {
-                        true => accepted.add(context.shard_of(&partition), produce),
-                        false => without_credit.push(produce),
-                    }
+                    accepted.add(context.shard_of(&partition), produce);
                 }
                 Err(refusal) => {
                     out.error_code = refusal.code.0;
@@ -156,13 +154,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
             response.responses.push(topic_response);
         }
     }
-    for (shard, batches) in accepted.0 {
-        rare_pause(&context.env, "batches reach their shard late", 3).await;
-        context.send_batches(shard, batches).await;
-    }
-    if !without_credit.is_empty() {
-        Box::pin(send_with_credit(context, without_credit)).await;
-    }
+    let (held, shared) = call.held.take().share(request_bytes, was_over_limit);
+    send(context, accepted, shared, began).await;
     let (to, context, listener) = (call.to, context.clone(), call.peer.listener);
     let span = call.peer.span.clone();
     let finish = async move {
@@ -228,76 +221,27 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ProduceRequest) -
     Reply::Later(Box::pin(finish))
 }
 
-struct Refusal {
-    code: ErrorCode,
-    message: Option<String>,
-    record_errors: Vec<(i32, String)>,
-}
-
-impl From<ErrorCode> for Refusal {
-    fn from(code: ErrorCode) -> Self {
-        Refusal {
-            code,
-            message: None,
-            record_errors: Vec::new(),
+/// Sends the batches to their shards, beginning with those that get credit at once.
+async fn send<E: Env>(
+    context: &Context<E>,
+    accepted: ByShard<Produce>,
+    held: SharedHeld,
+    began: Mono,
+) {
+    let mut without_credit = Vec::new();
+    for (shard, mut batches) in accepted.0 {
+        for batch in &mut batches {
+            batch.held = Some(held.clone());
+        }
+        let must_wait = |it: &mut Produce| !context.credits.try_grant(&context.env, it);
+        without_credit.extend(batches.extract_if(.., must_wait));
+        if !batches.is_empty() {
+            rare_pause(&context.env, "batches reach their shard late", 3).await;
+            context.send_batches(shard, batches).await;
         }
     }
-}
-
-fn judge<E: Env>(
-    call: &Call<'_, E>,
-    topic: Result<&Arc<TopicImage>, ErrorCode>,
-    is_allowed: bool,
-    index: i32,
-    batch: Option<protocol::Records>,
-    acks: Option<Acks>,
-    now: types::Wall,
-) -> Result<(TopicPartition, records::Validated), Refusal> {
-    let bytes = batch.map(protocol::Records::into_bytes).unwrap_or_default();
-    if is_allowed && let Ok(header) = records::BatchHeader::parse(&bytes) {
-        let (context, topic) = (call.context, topic.map_or(Uuid::ZERO, |topic| topic.id));
-        (context.first_batches).arrived(context.env.clock(), topic, PartitionIndex(index), &header);
-    }
-    let topic = with_partition(topic, index)?;
-    let partition = TopicPartition {
-        topic_id: topic.id,
-        partition: PartitionIndex(index),
-    };
-    if acks.is_none() {
-        return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
-    }
-    if topic.is_internal() && call.client_id.as_deref() != Some("__admin_client") {
-        return Err(Refusal {
-            code: ErrorCode::INVALID_TOPIC_EXCEPTION,
-            message: Some(format!("Cannot append to internal topic {}", topic.name)),
-            record_errors: Vec::new(),
-        });
-    }
-    let limit = call.context.config.limits.decompressed_bytes_max;
-    if call.context.logs.placement().is_full(partition) {
-        // If the queue is full, the producer's next try tells the shard.
-        let shard = &call.context.shards[call.context.shard_of(&partition)];
-        let _ = shard.try_send(ShardMessage::RefusedForRoom(partition));
-        return Err(Refusal {
-            code: ErrorCode::KAFKA_STORAGE_ERROR,
-            message: Some("The disk is nearly full".to_owned()),
-            record_errors: Vec::new(),
-        });
-    }
-    let policy = policy::produce(&topic.config, call.to.version, now, limit);
-    let validated = records::validate(bytes, &policy).map_err(refused)?;
-    Ok((partition, validated))
-}
-
-fn refused(rejection: records::Rejection) -> Refusal {
-    Refusal {
-        code: rejection.error,
-        message: Some(rejection.message),
-        record_errors: rejection
-            .record_errors
-            .into_iter()
-            .map(|error| (error.batch_index, error.message))
-            .collect(),
+    if !without_credit.is_empty() {
+        Box::pin(send_with_credit(context, without_credit, began)).await;
     }
 }
 

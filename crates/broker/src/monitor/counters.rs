@@ -26,6 +26,8 @@ pub struct Counts {
     pub listeners: Vec<ListenerCounts>,
     pub replication_bytes_out: u64,
     pub produce_latencies: Latencies,
+    /// How long produce requests have waited for credit.
+    pub backpressure: Duration,
 }
 
 /// As in Kafka, a request counts once for each of its partitions.
@@ -142,6 +144,12 @@ impl Counters {
             began: clock.mono(),
             batches: Vec::new(),
         })
+    }
+
+    pub fn waited_for_credit(&self, time: Duration) {
+        if let Some(mut counts) = self.lock() {
+            counts.backpressure += time;
+        }
     }
 
     pub fn sent_to_node(&self, bytes: usize) {

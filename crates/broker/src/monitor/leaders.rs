@@ -131,6 +131,7 @@ impl<E: Env> Leaders<E> {
             },
             isolation: Isolation::Uncommitted,
             current_leader_epoch: None,
+            has_waited: false,
         };
         let mut offsets = Vec::with_capacity(ids.len());
         for (shard, queries) in self

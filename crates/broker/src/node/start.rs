@@ -46,6 +46,9 @@ use crate::share::state::StateLanes;
 use crate::surplus::SurplusReports;
 use crate::wait::{pause, within};
 
+/// How many searches by time run at once. Each needs some megabytes.
+const SEARCHES_MAX: usize = 16;
+
 /// Fetch sessions can use one eighth of the memory limit for clients, and so can reading ahead.
 const SESSIONS_PART: usize = 8;
 const READ_AHEAD_PART: usize = 8;
@@ -228,6 +231,7 @@ impl<E: Env> Node<E> {
             connection_slots: Arc::new(Semaphore::new(connections)),
             node_slots: Arc::new(Semaphore::new(NODE_CONNECTIONS)),
             credits: Credits::new(),
+            searches: Semaphore::new(SEARCHES_MAX),
             first_batches: shards.first_batches.clone(),
             fetch_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),
             memory: Memory::new(bytes - session_bytes - ahead_bytes),

@@ -11,7 +11,7 @@ use super::recovery::Tally;
 use super::sample::ReplicaSample;
 use super::transactions::WriteMarker;
 use crate::backpressure::Credit;
-use crate::memory::Held;
+use crate::memory::SharedHeld;
 use crate::transactions::{Verification, Writer};
 use metadata::{PartitionRegistration, TopicConfig};
 use partition::{Acks, Appended, Follower};
@@ -100,8 +100,8 @@ pub(crate) struct Produce {
     pub writer: Option<Box<Writer>>,
     pub acks: Acks,
     pub timeout_ms: i32,
-    /// The memory of the request.
-    pub held: Arc<Held>,
+    /// The memory of the client's request. It is set when all batches of that are validated.
+    pub held: Option<SharedHeld>,
     pub credit: Option<Credit>,
     pub reply: Reply<Produced>,
 }
@@ -222,6 +222,8 @@ pub(crate) struct OffsetQuery {
     pub spec: OffsetSpec,
     pub isolation: Isolation,
     pub current_leader_epoch: Option<LeaderEpoch>,
+    /// Whether its request has already waited for acknowledged records to be durable.
+    pub has_waited: bool,
 }
 
 pub(crate) struct OffsetAnswer<D: env::Disk> {

@@ -46,7 +46,7 @@ use types::TopicPartition;
 
 pub(crate) use message::{
     Budget, DeleteRecords, EpochQuery, Fetch, FetchAnswer, FetchPartition, Install, Isolation,
-    OffsetFound, OffsetQuery, OffsetSpec, Produce, Produced, Reader, ShardMessage,
+    OffsetAnswer, OffsetFound, OffsetQuery, OffsetSpec, Produce, Produced, Reader, ShardMessage,
 };
 
 pub(crate) use coordinator::{Asked, Coordinates};

@@ -7,7 +7,7 @@ use storage::error::StorageError;
 use storage::log::Log;
 use storage::recovery::Recovered;
 use storage::{LogConfig, LogIdentity, Logs};
-use types::{Mono, TopicPartition, Wall, sometimes};
+use types::{Mono, TopicPartition, Wall, mutant, sometimes};
 
 use super::ShardConfig;
 use super::message::Install;
@@ -43,6 +43,9 @@ pub(crate) enum Mode {
     OrReplace,
 }
 
+/// How many logs a shard opens at once. Each needs kilobytes meanwhile, and thousands would leave
+/// holes between the allocations that stay.
+pub(super) const OPENINGS_MAX: u32 = 64;
 /// The longest pause after a log could not be opened because of a lack of descriptors or memory.
 const PAUSE_MS_MAX: i64 = 8_000;
 /// How often to log that logs cannot be opened.
@@ -145,58 +148,75 @@ pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source
         install.working_dirs,
         logs.placement(),
     );
+    let permits = match source {
+        Source::Disk(_) if env.buggify("log opens alone") => OPENINGS_MAX,
+        Source::Disk(_) if !mutant!("OWN-openings") => 1,
+        // A log that is being cut holds its directory, for which the owners of all permits could wait.
+        _ => 0,
+    };
+    let openings = work.openings.clone();
     work.jobs.push(Box::pin(async move {
-        let clock = env.clock();
         rare_pause(&env, "log opens late", 100).await;
-        if let Err(error) = logs.place(&identity, assignment).await {
+        // Thousands of logs can wait for permits. The boxes keep each small meanwhile.
+        if let Err(error) = Box::pin(logs.place(&identity, assignment)).await {
             return Job::Opened(partition, Box::new(Err(error)));
         }
-        let wall = clock.wall();
-        // Thousands of logs can wait here. The boxes keep the rare cases from making each larger.
-        let result = match source {
-            Source::Disk(Mode::Existing) => logs.open_existing(identity, settings, wall).await,
-            Source::Disk(Mode::OrCreate) => logs.open(identity, settings, wall).await,
-            Source::Cut(log, Cut::Truncate { to }, _) => {
-                Box::pin(logs.truncate(*log, to, wall)).await
-            }
-            Source::Cut(log, Cut::Restart { at }, producers) => {
-                Box::pin(logs.restart_at(*log, at, producers, wall)).await
-            }
-            Source::RolledBack(log, epochs) => Box::pin(log.resume(epochs)).await,
-            Source::Disk(Mode::OrReplace) => {
-                Box::pin(open_or_replace(&env, &logs, identity, settings, wall)).await
-            }
-        };
-        let result = result.map(|(log, found)| {
-            env.observe(env::Seen::LogOpened {
-                partition,
-                log_start: found.log_start,
-                log_end: found.log_end,
-                clean: found.clean,
-            });
-            for range in &found.faulty {
-                env.observe(env::Seen::Faulty {
-                    partition,
-                    from: range.from,
-                    to: range.to,
-                });
-            }
-            if found.torn_bytes > 0 {
-                tracing::info!(
-                    event = "torn_tail_cut",
-                    ?partition,
-                    bytes = found.torn_bytes,
-                    "a torn tail was cut off"
-                );
-            }
-            OpenLog {
-                log,
-                tally: Tally::of_log(&found),
-                recovered: recovered(env.clock().mono(), fence, found),
-            }
-        });
+        let _permits = openings.acquire_many(permits).await;
+        let result = Box::pin(open_now(&env, &logs, identity, settings, source, fence)).await;
         Job::Opened(partition, Box::new(result))
     }));
+}
+
+async fn open_now<E: Env>(
+    env: &E,
+    logs: &Logs<E::Disk>,
+    identity: LogIdentity,
+    settings: LogConfig,
+    source: Source<E>,
+    fence: Fence,
+) -> Result<OpenLog<E>, StorageError> {
+    let (partition, wall) = (identity.topic_partition(), env.clock().wall());
+    // The boxes keep the rare cases from making this future larger.
+    let result = match source {
+        Source::Disk(Mode::Existing) => logs.open_existing(identity, settings, wall).await,
+        Source::Disk(Mode::OrCreate) => logs.open(identity, settings, wall).await,
+        Source::Cut(log, Cut::Truncate { to }, _) => Box::pin(logs.truncate(*log, to, wall)).await,
+        Source::Cut(log, Cut::Restart { at }, producers) => {
+            Box::pin(logs.restart_at(*log, at, producers, wall)).await
+        }
+        Source::RolledBack(log, epochs) => Box::pin(log.resume(epochs)).await,
+        Source::Disk(Mode::OrReplace) => {
+            Box::pin(open_or_replace(env, logs, identity, settings, wall)).await
+        }
+    };
+    result.map(|(log, found)| {
+        env.observe(env::Seen::LogOpened {
+            partition,
+            log_start: found.log_start,
+            log_end: found.log_end,
+            clean: found.clean,
+        });
+        for range in &found.faulty {
+            env.observe(env::Seen::Faulty {
+                partition,
+                from: range.from,
+                to: range.to,
+            });
+        }
+        if found.torn_bytes > 0 {
+            tracing::info!(
+                event = "torn_tail_cut",
+                ?partition,
+                bytes = found.torn_bytes,
+                "a torn tail was cut off"
+            );
+        }
+        OpenLog {
+            log,
+            tally: Tally::of_log(&found),
+            recovered: recovered(env.clock().mono(), fence, found),
+        }
+    })
 }
 
 async fn open_or_replace<E: Env>(

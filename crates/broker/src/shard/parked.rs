@@ -50,7 +50,7 @@ fn read_by<D: Disk>(
             let is_start = |it: &&OffsetQuery| {
                 matches!(it.spec, OffsetSpec::Earliest | OffsetSpec::EarliestLocal)
             };
-            let read = queries.iter().filter(|it| !is_start(it));
+            let read = queries.iter().filter(|it| !is_start(it) && !it.has_waited);
             read.map(|it| it.partition).filter(is_among).collect()
         }
         ShardMessage::DeleteRecords(orders) => {

@@ -1,14 +1,14 @@
 //! Those who wait for a partition: requests for their results, and fetches for records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Mutex, MutexGuard, Weak};
 
 use partition::Acks;
 use tokio::sync::Notify;
 use types::{Mono, Offset};
 
 use super::message::{Produced, Reply};
-use crate::memory::Held;
+use crate::memory::SharedHeld;
 
 pub(crate) enum Request {
     Produce {
@@ -16,7 +16,7 @@ pub(crate) enum Request {
         reply: Reply<Produced>,
         first_batch: Option<crate::first_batches::Key>,
         /// The batch uses this memory even if its client has gone.
-        _held: Arc<Held>,
+        _held: Option<SharedHeld>,
     },
     Marker(Reply<()>),
     Deletion(Reply<Offset>),

@@ -1,17 +1,19 @@
 //! The state that all partitions of a shard share: timers, fetchers, and jobs to start.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use env::{Clock, Env};
 use futures_util::future::BoxFuture;
 use storage::Logs;
 use storage::error::StorageError;
+use tokio::sync::Semaphore;
 use types::{Mono, Now, TopicPartition};
 
 use super::ShardConfig;
 use super::compaction::Step;
 use super::coordinator::ReadLog;
-use super::open::OpenLog;
+use super::open::{OPENINGS_MAX, OpenLog};
 use super::recovery::Tally;
 use super::timers::{Timer, Timers};
 use crate::flight::ShardRecorder;
@@ -68,6 +70,8 @@ pub(crate) struct Work<E: Env> {
     pub effects: Vec<partition::Effect>,
     pub recorder: Option<ShardRecorder>,
     pub next_overload_report: Mono,
+    /// Limits the logs that are being opened.
+    pub openings: Arc<Semaphore>,
     fences: u64,
     sleep: KeptTimer,
 }
@@ -89,6 +93,7 @@ impl<E: Env> Work<E> {
             effects: Vec::new(),
             recorder: None,
             next_overload_report: Mono::default(),
+            openings: Arc::new(Semaphore::new(OPENINGS_MAX as usize)),
             fences: 0,
             sleep: KeptTimer::default(),
         }

@@ -24,7 +24,6 @@ use super::log::{Found, Log, READ_BYTES};
 use super::settings::GroupSettings;
 use crate::context::Context;
 use crate::lanes::{COMMIT_MS, NETWORK_MS};
-use crate::memory::{Account, Held};
 use crate::peers::Peers;
 use crate::shard::{Isolation, Produce, ShardMessage};
 use crate::wait::within;
@@ -312,7 +311,7 @@ async fn append_here<E: Env>(
         writer: None,
         acks: Acks::All,
         timeout_ms: COMMIT_MS as i32,
-        held: Arc::new(Held::new(&Account::new(&context.memory))),
+        held: None,
         reply,
     };
     let shard = &context.shards[context.shard_of(&partition)];

@@ -15,6 +15,7 @@ use crate::shard::{
     Budget, Fetch, FetchAnswer, FetchPartition, Isolation, News, OffsetFound, OffsetQuery,
     OffsetSpec, Reader, ShardMessage, read_error,
 };
+use crate::wait::TimeSlice;
 
 /// The size of a read, unless its first batch is larger.
 pub(super) const READ_BYTES: usize = 1 << 20;
@@ -92,12 +93,17 @@ impl<E: Env> Log<'_, E> {
 
     /// `None` if no record has such a timestamp.
     pub async fn offset_of(&self, spec: OffsetSpec) -> Result<Option<Offset>, ErrorCode> {
+        let _permit = match spec {
+            OffsetSpec::At(_) => self.context.searches.acquire().await.ok(),
+            _ => None,
+        };
         let query = OffsetQuery {
             index: 0,
             partition: self.partition,
             spec,
             isolation: self.isolation,
             current_leader_epoch: None,
+            has_waited: false,
         };
         let (reply, answers) = oneshot::channel();
         self.send(ShardMessage::ListOffsets(vec![query], reply))
@@ -105,8 +111,12 @@ impl<E: Env> Log<'_, E> {
         let found = match only(answers).await?.found {
             OffsetFound::Error(error) => return Err(error),
             OffsetFound::Known { offset, .. } => return Ok(Some(Offset(offset))),
-            OffsetFound::Timestamp(search) => search.run().await,
-            OffsetFound::MaxTimestamp(search) => search.run().await,
+            OffsetFound::Timestamp(search) => {
+                search.run(&mut TimeSlice::new(&self.context.env)).await
+            }
+            OffsetFound::MaxTimestamp(search) => {
+                search.run(&mut TimeSlice::new(&self.context.env)).await
+            }
         };
         let found = found.map_err(|error| read_error(&error))?;
         Ok(found.map(|it| it.offset))

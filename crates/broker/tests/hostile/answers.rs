@@ -5,12 +5,13 @@ use broker::Limits;
 use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::describe_producers_request::TopicRequest;
 use protocol::fetch_request::{FetchPartition, FetchTopic};
+use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::{
     ApiKey, DescribeConfigsRequest, DescribeGroupsRequest, DescribeProducersRequest,
-    DescribeTransactionsRequest, FetchRequest, FindCoordinatorRequest, OffsetFetchRequest,
-    ProduceRequest, Records, Str,
+    DescribeTransactionsRequest, FetchRequest, FindCoordinatorRequest, ListOffsetsRequest,
+    OffsetFetchRequest, ProduceRequest, Records, Str,
 };
 use records::{BatchBuilder, Codec};
 use types::{ErrorCode, TimestampMs};
@@ -115,6 +116,103 @@ pub fn a_batch_above_the_limit_of_its_fetch_counts_as_memory() {
     });
     // The memory has room for 38 batches.
     assert!((10..=40).contains(&begun), "{begun}");
+}
+
+/// Sends a request on 40 connections. Returns how many of them wait for a file that does not open.
+fn reads_begun(site: &mut Site, request: Vec<u8>) -> usize {
+    let (files, before) = (site.descriptors.clone(), site.descriptors.open());
+    files.stick(true);
+    site.client(|env| async move {
+        let mut wires = Vec::new();
+        for _ in 0..40 {
+            let mut wire = Wire::connect(&env).await;
+            wire.send(&request).await;
+            wires.push(wire);
+        }
+        pause(&env, 500).await;
+        files.open() - before
+    })
+}
+
+#[test]
+pub fn few_searches_by_time_run_at_once() {
+    let mut site = Site::new(limits(), &[]);
+    let topic = ListOffsetsTopic {
+        name: site.client(|env| async move { fill(&env).await }),
+        partitions: vec![ListOffsetsPartition::default()],
+    };
+    let request = ListOffsetsRequest {
+        topics: vec![topic],
+        ..Default::default()
+    };
+    assert_eq!(reads_begun(&mut site, frame(&request, 7)), 16);
+    for (is_stuck, error) in [
+        (true, ErrorCode::KAFKA_STORAGE_ERROR),
+        (false, ErrorCode::NONE),
+    ] {
+        site.descriptors.stick(is_stuck);
+        let request = request.clone();
+        let answer = site
+            .client(|env| async move { Wire::connect(&env).await.ask(&request, 7, 11_000).await });
+        assert_eq!(
+            answer.expect("an answer").topics[0].partitions[0].error_code,
+            error.0
+        );
+    }
+}
+
+#[test]
+pub fn searches_find_records_that_were_just_acknowledged() {
+    let answer = Site::new(limits(), &[]).client(|env| async move {
+        let (mut wire, name) = (Wire::connect(&env).await, Str::from("orders"));
+        wire.create(&name, 4).await;
+        wire.pause(1_000).await;
+        let mut record = ProduceRequest {
+            acks: 1,
+            ..produce(&name, 100)
+        };
+        let mut partitions = Vec::new();
+        // Two times, the largest time, and the end.
+        for (partition_index, timestamp) in (0..).zip([1_001, 999, -3, -1]) {
+            record.topic_data[0].partition_data[0].index = partition_index;
+            wire.ask(&record, 9, 5_000).await.expect("an answer");
+            partitions.push(ListOffsetsPartition {
+                partition_index,
+                timestamp,
+                ..Default::default()
+            });
+        }
+        let request = ListOffsetsRequest {
+            topics: vec![ListOffsetsTopic { name, partitions }],
+            ..Default::default()
+        };
+        wire.ask(&request, 7, 5_000).await.expect("an answer")
+    });
+    let offsets = answer.topics[0].partitions.iter().map(|it| it.offset);
+    assert_eq!(offsets.collect::<Vec<_>>(), [-1, 0, 0, 1]);
+}
+
+/// The index does not show that the read of partition 1 can end before its large batch.
+#[test]
+pub fn a_batch_that_is_read_and_dropped_counts_as_memory() {
+    let (mut site, topic) = (little_room(), Str::from("orders"));
+    let mut request = fetch(&topic, 6 * KIB);
+    let partitions = &mut request.topics[0].partitions;
+    partitions.push(FetchPartition {
+        partition: 1,
+        ..partitions[0].clone()
+    });
+    site.client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        wire.create(&topic, 2).await;
+        for (partition, bytes) in [(0, 100), (1, 5 * KIB), (1, 900 * KIB)] {
+            let mut record = produce(&topic, bytes);
+            record.topic_data[0].partition_data[0].index = partition;
+            wire.ask(&record, 9, 5_000).await.expect("an answer");
+        }
+    });
+    let begun = reads_begun(&mut site, frame(&request, 12));
+    assert!((4..=10).contains(&begun), "{begun}");
 }
 
 /// Partition 0 is empty, and shares its shard with partition 2.

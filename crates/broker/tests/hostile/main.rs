@@ -35,6 +35,7 @@ mod quorum;
 mod quotas;
 mod replication;
 mod revocations;
+mod rewriting;
 mod rights;
 mod sessions;
 mod slow;

@@ -13,6 +13,7 @@ use protocol::{
 use types::ErrorCode;
 
 use crate::answers::produce as produce_one;
+use crate::heap;
 use crate::open_files::{PARTITIONS, produce};
 use crate::site::{Heard, Site, Wire, frame, limits};
 
@@ -209,4 +210,18 @@ fn batches_that_wait_for_a_log_are_given_up_in_time() {
         });
         assert_eq!(end, 0, "acks={acks}");
     }
+}
+
+#[test]
+pub fn a_log_that_waits_to_be_opened_needs_little_memory() {
+    let mut site = Site::new(limits(), &[]);
+    site.descriptors.stick(true);
+    let before = heap::begin();
+    site.client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        wire.create(&Str::from("orders"), 3_000).await;
+        wire.pause(100).await;
+    });
+    let bytes = heap::peak_since(before) / 3_000;
+    assert!(bytes < 2_800, "{bytes}");
 }

@@ -71,6 +71,23 @@ pub fn a_burst_of_75_megabytes_is_stored_in_order() {
 }
 
 #[test]
+pub fn producers_without_a_timeout_wait_too() {
+    let request = ProduceRequest {
+        acks: 1,
+        timeout_ms: 0,
+        ..produce(&Str::from("orders"), LARGE)
+    };
+    let errors = stalled(700).client(|env| async move {
+        join_all([(); 70].map(|()| async {
+            let answer = Wire::connect(&env).await.ask(&request, 9, 20_000).await;
+            answer.expect("an answer").responses[0].partition_responses[0].error_code
+        }))
+        .await
+    });
+    assert_eq!(errors, [0; 70]);
+}
+
+#[test]
 fn a_log_whose_disk_hangs_refuses_batches_after_some_seconds() {
     let results = stalled(20_000).client(|env| async move {
         join_all([(); 70].map(|()| send(&env, 1, &[LARGE], 40_000))).await

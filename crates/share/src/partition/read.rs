@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use records::{Batch, BatchError, BatchHeader, Batches, RecordView};
+use records::{Batch, BatchError, BatchHeader, Batches, RecordIter, RecordView};
 use types::{Offset, Wall};
 
 use super::Rules;
@@ -53,6 +53,7 @@ pub struct AbortedTransaction {
 
 impl LogRead {
     /// `chunks` are the result of a read at `from`. `aborted` is empty for `read_uncommitted`.
+    /// The read ends with the batch at which it has decompressed `decompressed_bytes_max`.
     #[must_use]
     pub fn new(
         from: Offset,
@@ -62,20 +63,17 @@ impl LogRead {
         decompressed_bytes_max: usize,
     ) -> LogRead {
         let (mut batches, mut room, mut malformed_time) = (Vec::new(), INSPECTED_MAX, None);
+        let mut decompressed = 0;
         for batch in whole_batches(chunks) {
             let header = batch.header();
             let mut offsets = header.base_offset.0..header.next_offset().0;
             let content = if has_nothing(header, aborted) {
                 Content::Nothing
             } else if rules.need_records() {
-                let records = inspect(
-                    &batch,
-                    from,
-                    room,
-                    rules,
-                    decompressed_bytes_max,
-                    &mut malformed_time,
-                );
+                let body = batch.body(decompressed_bytes_max);
+                decompressed += body.as_ref().map_or(decompressed_bytes_max, Bytes::len);
+                let records = body
+                    .and_then(|body| inspect(header, body, from, room, rules, &mut malformed_time));
                 records.map_or(Content::Unread, Content::Records)
             } else {
                 Content::Unread
@@ -91,7 +89,7 @@ impl LogRead {
                 bytes: batch.into_bytes(),
                 content,
             });
-            if room == 0 {
+            if room == 0 || decompressed >= decompressed_bytes_max {
                 break;
             }
         }
@@ -155,16 +153,16 @@ fn has_nothing(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
         || (header.attributes.is_transactional() && aborted.iter().any(is_in))
 }
 
-/// At most `records_max` records of `batch`, from `from` on.
+/// At most `records_max` records of a batch, from `from` on.
 fn inspect(
-    batch: &Batch,
+    header: &BatchHeader,
+    body: Bytes,
     from: Offset,
     records_max: usize,
     rules: &Rules,
-    decompressed_bytes_max: usize,
     malformed_time: &mut Option<Offset>,
 ) -> Result<Vec<RecordFacts>, BatchError> {
-    let (header, records) = (batch.header(), batch.records(decompressed_bytes_max)?);
+    let records = RecordIter::new(*header, body)?;
     let mut all = Vec::new();
     for view in records.views() {
         let view = view?;

@@ -132,7 +132,7 @@ pub fn indexes_after_appends_taken_back() {
     let found = now(log
         .offset_for_timestamp(TimestampMs(3), end, 1 << 20)
         .unwrap()
-        .run());
+        .run(&mut ()));
     assert_eq!(found, Ok(None));
 }
 

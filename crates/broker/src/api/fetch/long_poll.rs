@@ -97,17 +97,15 @@ impl<E: Env> Poll<E> {
         };
         drop(waiter);
         rare_pause(&self.context.env, "fetch reads late", 10).await;
-        let mut needed = self.held.bytes() + bytes(&answers);
-        for answer in &answers {
-            if let Some(plan) = &answer.plan
-                && !mutant!("OWN-first-batch")
-            {
-                needed += plan.excess_max().await;
-            }
-        }
+        let request_bytes = self.held.bytes();
+        let needed = request_bytes + bytes(&answers) + excess_max(&answers).await;
         self.held.grow(needed).await;
-        let held = self.held.take();
-        (self.read(kind, answers).await, held)
+        let mut held = self.held.take();
+        let response = self.read(kind, answers).await;
+        // A slow client must not keep the memory of what was read and dropped.
+        let kept = request_bytes + super::record_bytes(&response);
+        held.resize(needed.min(kept)).await;
+        (response, held)
     }
 
     /// Sets the partitions to ask first. Returns where news arrive, and whether there can be any.
@@ -239,4 +237,18 @@ fn passed_over<D: Disk>(answers: &[FetchAnswer<D>]) -> Option<usize> {
 /// Bytes that are to be read. Only a large first batch can make it more.
 fn bytes<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
     answers.iter().map(FetchAnswer::size_hint).sum()
+}
+
+/// How much more memory the reads can need. The first one can keep its excess. The others run one
+/// after another, and each frees most of its excess.
+async fn excess_max<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
+    let (mut kept, mut freed) = (0, 0);
+    for plan in answers.iter().flat_map(|it| &it.plan) {
+        match plan.may_exceed_hint() {
+            true if !mutant!("OWN-first-batch") => kept += plan.excess_max().await,
+            false if !mutant!("OWN-later-batch") => freed = freed.max(plan.excess_max().await),
+            _ => {}
+        }
+    }
+    kept + freed
 }

@@ -39,6 +39,11 @@ pub(super) fn write(text: &mut Text, config: &BrokerConfig, sample: &Sample) {
         sum.as_secs_f64(),
     );
     text.counter(
+        "ottla_produce_backpressure_seconds_total",
+        "Time for which produce requests have waited because the disk was behind.",
+    )
+    .set(sample.counts.backpressure.as_secs_f64());
+    text.counter(
         "kafka_server_brokertopicmetrics_replicationbytesout_total",
         "Bytes of batches sent to other brokers.",
     )

@@ -1,0 +1,167 @@
+//! The checks of a batch that need no state of its partition.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use env::{Either, Env, race};
+use metadata::TopicImage;
+use partition::Acks;
+use records::validate::ProducePolicy;
+use records::{BatchHeader, Validated};
+use storage::Yield;
+use types::{ErrorCode, Mono, PartitionIndex, TopicPartition, Uuid, mutant};
+
+use crate::api::Call;
+use crate::backpressure::PATIENCE_MS;
+use crate::guard::with_partition;
+use crate::policy;
+use crate::shard::ShardMessage;
+use crate::wait::{TimeSlice, until};
+
+/// An answer names so many invalid records at most.
+const RECORD_ERRORS_MAX: usize = 1_000;
+
+pub(super) struct Refusal {
+    pub code: ErrorCode,
+    pub message: Option<String>,
+    pub record_errors: Vec<(i32, String)>,
+}
+
+impl Refusal {
+    fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
+        Refusal {
+            message: Some(message.into()),
+            ..code.into()
+        }
+    }
+}
+
+impl From<ErrorCode> for Refusal {
+    fn from(code: ErrorCode) -> Self {
+        Refusal {
+            code,
+            message: None,
+            record_errors: Vec::new(),
+        }
+    }
+}
+
+/// Notes that a batch has arrived, and checks that its client can append to the partition now.
+/// Returns the rules for the batch.
+pub(super) fn admit<E: Env>(
+    call: &Call<'_, E>,
+    topic: Result<&Arc<TopicImage>, ErrorCode>,
+    is_allowed: bool,
+    index: i32,
+    bytes: &[u8],
+    acks: Option<Acks>,
+    now: types::Wall,
+) -> Result<(TopicPartition, ProducePolicy), Refusal> {
+    if is_allowed && let Ok(header) = BatchHeader::parse(bytes) {
+        let (context, topic) = (call.context, topic.map_or(Uuid::ZERO, |topic| topic.id));
+        (context.first_batches).arrived(context.env.clock(), topic, PartitionIndex(index), &header);
+    }
+    let topic = with_partition(topic, index)?;
+    let partition = TopicPartition {
+        topic_id: topic.id,
+        partition: PartitionIndex(index),
+    };
+    if acks.is_none() {
+        return Err(ErrorCode::INVALID_REQUIRED_ACKS.into());
+    }
+    if topic.is_internal() && call.client_id.as_deref() != Some("__admin_client") {
+        return Err(Refusal::new(
+            ErrorCode::INVALID_TOPIC_EXCEPTION,
+            format!("Cannot append to internal topic {}", topic.name),
+        ));
+    }
+    let limit = call.context.config.limits.decompressed_bytes_max;
+    if call.context.logs.placement().is_full(partition) {
+        // If the queue is full, the producer's next try tells the shard.
+        let shard = &call.context.shards[call.context.shard_of(&partition)];
+        let _ = shard.try_send(ShardMessage::RefusedForRoom(partition));
+        return Err(Refusal::new(
+            ErrorCode::KAFKA_STORAGE_ERROR,
+            "The disk is nearly full",
+        ));
+    }
+    let policy = policy::produce(&topic.config, call.to.version, now, limit);
+    Ok((partition, policy))
+}
+
+/// Validates the batches of one request. A batch of some kilobytes can have a hundred megabytes of
+/// records, so the size of the request limits neither the memory nor the time that this takes.
+pub(super) struct Validator<'a, E> {
+    slice: TimeSlice<'a, E>,
+    /// The end of waits for memory.
+    deadline: Mono,
+    /// By how much the batches have grown in the `compression.type` of their topics.
+    growth: usize,
+    record_errors: usize,
+}
+
+impl<'a, E: Env> Validator<'a, E> {
+    pub fn new(env: &'a E, began: Mono) -> Self {
+        Validator {
+            slice: TimeSlice::new(env),
+            deadline: began.after_ms(PATIENCE_MS),
+            growth: 0,
+            record_errors: 0,
+        }
+    }
+
+    /// Adds the growth of the batch to the memory of the request, and waits for that memory.
+    pub async fn validate(
+        &mut self,
+        call: &mut Call<'_, E>,
+        bytes: &Bytes,
+        policy: &ProducePolicy,
+    ) -> Result<Validated, Refusal> {
+        let try_again = |why: &str| {
+            let message = format!("{why}. Send this batch again, in a smaller request.");
+            Err(Refusal::new(ErrorCode::KAFKA_STORAGE_ERROR, message))
+        };
+        if self.slice.used.as_millis() as i64 >= PATIENCE_MS {
+            return try_again("The earlier batches of the request took too long");
+        }
+        // One request at a time may exceed the node's memory, so it needs a limit of its own.
+        let limits = &call.context.config.limits;
+        if self.growth > limits.decompressed_bytes_max && !mutant!("OWN-growth/b") {
+            return try_again("The request grows too much in the compression.type of its topics");
+        }
+        let held = call.held.bytes();
+        let result = loop {
+            let batch = match records::validate(bytes.clone(), policy) {
+                Ok(batch) => batch,
+                Err(rejection) => break Err(self.refusal(rejection)),
+            };
+            let growth = batch.bytes.len().saturating_sub(bytes.len());
+            if growth == 0 || mutant!("OWN-growth") || call.held.try_grow(held + growth) {
+                self.growth += growth;
+                break Ok(batch);
+            }
+            // Thousands of requests can wait here, so the batch is made again afterwards.
+            drop(batch);
+            let too_late = until(&call.context.env, Some(self.deadline));
+            if let Either::Second(()) =
+                Box::pin(race(call.held.grow(held + growth), too_late)).await
+            {
+                break try_again("The memory for requests (queued.max.request.bytes) is used up");
+            }
+        };
+        self.slice.yield_if_due().await;
+        result
+    }
+
+    fn refusal(&mut self, rejection: records::Rejection) -> Refusal {
+        let errors = rejection.record_errors.iter();
+        let errors = errors.take(RECORD_ERRORS_MAX - self.record_errors);
+        self.record_errors += errors.len();
+        Refusal {
+            record_errors: errors
+                .map(|it| (it.batch_index, it.message.clone()))
+                .collect(),
+            ..Refusal::new(rejection.error, rejection.message)
+        }
+    }
+}
