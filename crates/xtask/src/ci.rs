@@ -92,6 +92,7 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
             for bug in FETCH_BUGS.split(',') {
                 simulator::must_find(root, "sim/seeds/fetch-limits.toml", bug)?;
             }
+            simulator::must_find(root, "sim/seeds/a0.toml", "OWN-searches/c")?;
             let options = "--finds 1 --seeds 500 --no-misses --threads 2";
             simulate(&format!("scoreboard {options} --only {EASY_BUGS}"))
         })?;
