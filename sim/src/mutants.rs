@@ -771,7 +771,10 @@ mod tests {
         for entry in std::fs::read_dir(root.join("crates")).unwrap() {
             let entry = entry.unwrap();
             let name = entry.file_name().into_string().unwrap();
-            read(&entry.path(), &name, &mut planted, &mut tested);
+            // CI names bugs for the simulator, not for tests of its own.
+            if name != "xtask" {
+                read(&entry.path(), &name, &mut planted, &mut tested);
+            }
         }
         let list = |places: &mut Places, name| {
             let crates = places.remove(name).unwrap_or_default();

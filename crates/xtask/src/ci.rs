@@ -37,8 +37,13 @@ const HUNTERS: &[&str] = &[
 const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,GRP-02,JRN-floor,OTT-i,REP-01,REP-06,\
     REP-15,SEC-f,SHR-02,STO-18,STO-35,TXN-01,TXN-06,TXN-42,WIR-06";
 
-/// Planted bugs that the swarm misses, and that a written scenario finds.
-const FETCH_BUGS: &str = "OWN-fetch-limit,OWN-passed-over,OWN-zero-limit";
+/// Planted bugs that the swarm finds late or never, and the kept scenario that finds each.
+const SCENARIO_BUGS: &[(&str, &str)] = &[
+    ("OWN-fetch-limit", "sim/seeds/fetch-limits.toml"),
+    ("OWN-passed-over", "sim/seeds/fetch-limits.toml"),
+    ("OWN-searches/c", "sim/seeds/a0.toml"),
+    ("OWN-zero-limit", "sim/seeds/fetch-limits.toml"),
+];
 
 /// The program that the README installs.
 const RELEASE_BUILD: &str = "build --quiet --release -p ottla-server --no-default-features";
@@ -89,10 +94,9 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         let simulate = |line: &str| simulator::run(root, &line.split(' ').collect::<Vec<_>>());
         steps.run("simulator", || simulate("gate --threads 2"))?;
         steps.run("scoreboard", || {
-            for bug in FETCH_BUGS.split(',') {
-                simulator::must_find(root, "sim/seeds/fetch-limits.toml", bug)?;
+            for (bug, scenario) in SCENARIO_BUGS {
+                simulator::must_find(root, scenario, bug)?;
             }
-            simulator::must_find(root, "sim/seeds/a0.toml", "OWN-searches/c")?;
             let options = "--finds 1 --seeds 500 --no-misses --threads 2";
             simulate(&format!("scoreboard {options} --only {EASY_BUGS}"))
         })?;
