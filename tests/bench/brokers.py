@@ -26,7 +26,7 @@ def parser_with_sides(description, against=True):
     """A parser with the options that choose the brokers and their place."""
     parser = argparse.ArgumentParser(description=description)
     add = parser.add_argument
-    add("--ottla", type=Path, default=DIST, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
+    add("--ottla", type=lambda it: Path(it).absolute(), default=DIST, help="the program, as broker and generator (default: what `cargo xtask dist` builds)")
     if against:
         add("--against", default="kafka", help="kafka (default), nothing, or another build of the program")
     add("--data", type=Path, help="a folder on the disk that you want to measure")
