@@ -1,11 +1,16 @@
 //! Memory for direct I/O.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
+use std::fmt::Debug;
 use std::ptr::NonNull;
 
 use bytes::Bytes;
 
 use crate::OpenMode;
+
+/// Memory from [`Disk::write_buffer`](crate::Disk::write_buffer). Its address and length are
+/// multiples of [`OpenMode::ALIGNMENT`], and do not change. It can contain old data.
+pub trait DiskBuffer: AsRef<[u8]> + AsMut<[u8]> + Debug + Send + Sync {}
 
 /// A zeroed buffer whose address and length are multiples of [`OpenMode::ALIGNMENT`].
 ///
@@ -74,6 +79,8 @@ mod memory {
         }
     }
 }
+
+impl DiskBuffer for AlignedBuf {}
 
 impl AlignedBuf {
     /// Converts the buffer into shared bytes at the same address.

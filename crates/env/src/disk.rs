@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use crate::DiskBuffer;
+
 /// How to read and write a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum OpenMode {
@@ -171,6 +173,12 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// As for [`File::sync`]. After an error, earlier syncs of this directory do not count any
     /// more.
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static;
+
+    /// Memory that this disk writes faster than other memory: `len` bytes, rounded up to the
+    /// alignment. `None` if it has no such memory now, or for this size.
+    fn write_buffer(&self, _len: usize) -> Option<Box<dyn DiskBuffer>> {
+        None
+    }
 
     /// The number of open files, or zero if the disk does not count them.
     fn open_files(&self) -> usize {

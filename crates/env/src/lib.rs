@@ -22,7 +22,7 @@ pub mod spawner;
 pub mod watch;
 mod with_disk;
 
-pub use buffer::AlignedBuf;
+pub use buffer::{AlignedBuf, DiskBuffer};
 pub use clock::Clock;
 pub use disk::{Allocation, Disk, DiskEntry, EntryKind, File, OpenMode, OpenOptions, SyncKind};
 pub use entropy::Entropy;

@@ -2,11 +2,12 @@
 //!
 //! New memory costs a page fault and the zeroing of a page for each 4 KiB, which is more than
 //! everything else that is done with a batch. So when the last reader of a buffer is done, any log
-//! of the node can use it again.
+//! of the node can use it again. The disk's own memory comes first, because it is written faster.
 
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use env::{AlignedBuf, OpenMode};
+use env::{AlignedBuf, Disk, DiskBuffer, OpenMode};
 
 /// The sizes of buffers are the powers of two in this range.
 const BYTES_MIN: usize = 2 * OpenMode::ALIGNMENT;
@@ -15,26 +16,42 @@ const SIZES: usize = (BYTES_MAX / BYTES_MIN).ilog2() as usize + 1;
 /// The memory of the unused buffers of one size.
 const SPARE_BYTES_MAX: usize = 8 << 20;
 
-/// The unused buffers, by size. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Buffers(Arc<Mutex<[Vec<AlignedBuf>; SIZES]>>);
+/// The source of the buffers. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Buffers(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    /// The unused buffers, by size.
+    spare: Mutex<[Vec<AlignedBuf>; SIZES]>,
+    take_from_disk: Option<Box<dyn Fn(usize) -> Option<Box<dyn DiskBuffer>> + Send + Sync>>,
+}
 
 /// A buffer that is given back when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Loan {
-    buffer: Option<AlignedBuf>,
-    home: Buffers,
+pub(crate) enum Loan {
+    OfDisk(Box<dyn DiskBuffer>),
+    Own(Option<AlignedBuf>, Buffers),
 }
 
 impl Buffers {
+    pub(crate) fn with_disk(disk: impl Disk) -> Buffers {
+        Buffers(Arc::new(Shared {
+            spare: Mutex::default(),
+            take_from_disk: Some(Box::new(move |len| disk.write_buffer(len))),
+        }))
+    }
+
     /// A buffer for `len` bytes, or the largest one. It can contain the bytes of another log.
     pub(crate) fn take(&self, len: usize) -> Loan {
         let len = len.clamp(BYTES_MIN, BYTES_MAX).next_power_of_two();
-        let used = self.spare()[size_number(len)].pop();
-        Loan {
-            buffer: Some(used.unwrap_or_else(|| AlignedBuf::zeroed(len))),
-            home: self.clone(),
+        if let Some(buffer) = self.0.take_from_disk.as_ref().and_then(|take| take(len)) {
+            assert_eq!((*buffer).as_ref().len(), len, "a disk gives what is asked");
+            return Loan::OfDisk(buffer);
         }
+        let used = self.spare()[size_number(len)].pop();
+        let buffer = used.unwrap_or_else(|| AlignedBuf::zeroed(len));
+        Loan::Own(Some(buffer), self.clone())
     }
 
     /// Frees the unused buffers.
@@ -43,7 +60,13 @@ impl Buffers {
     }
 
     fn spare(&self) -> MutexGuard<'_, [Vec<AlignedBuf>; SIZES]> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.spare.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Buffers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Buffers").finish_non_exhaustive()
     }
 }
 
@@ -61,20 +84,29 @@ impl Loan {
 
 impl AsRef<[u8]> for Loan {
     fn as_ref(&self) -> &[u8] {
-        self.buffer.as_ref().expect(THERE).as_ref()
+        match self {
+            Loan::OfDisk(buffer) => (**buffer).as_ref(),
+            Loan::Own(buffer, _) => buffer.as_ref().expect(THERE).as_ref(),
+        }
     }
 }
 
 impl AsMut<[u8]> for Loan {
     fn as_mut(&mut self) -> &mut [u8] {
-        self.buffer.as_mut().expect(THERE).as_mut()
+        match self {
+            Loan::OfDisk(buffer) => (**buffer).as_mut(),
+            Loan::Own(buffer, _) => buffer.as_mut().expect(THERE).as_mut(),
+        }
     }
 }
 
 impl Drop for Loan {
     fn drop(&mut self) {
-        let buffer = self.buffer.take().expect(THERE);
-        let spare = &mut self.home.spare()[size_number(buffer.len())];
+        let Loan::Own(buffer, home) = self else {
+            return;
+        };
+        let buffer = buffer.take().expect(THERE);
+        let spare = &mut home.spare()[size_number(buffer.len())];
         if spare.len() * buffer.len() < SPARE_BYTES_MAX {
             spare.push(buffer);
         }

@@ -66,13 +66,13 @@ impl<D: Disk> Logs<D> {
     pub fn in_dirs(disk: D, dirs: Vec<DataDir>, open_files_max: usize) -> Logs<D> {
         let journal = |dir: &DataDir| Journal::new(dir.path.clone());
         Logs {
+            buffers: Buffers::with_disk(disk.clone()),
             disk,
             journals: dirs.iter().map(journal).collect(),
             placement: Arc::new(Placement::new(dirs)),
             leases: Leases::default(),
             opens: Arc::new(Semaphore::new(OPENS_MAX)),
             budget: FileBudget::new(open_files_max),
-            buffers: Buffers::default(),
             renames: Arc::default(),
             owners: Arc::default(),
         }

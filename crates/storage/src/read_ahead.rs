@@ -27,7 +27,7 @@ use crate::index::SegmentIndex;
 use crate::read::{Checked, FilePlan};
 use crate::segment::ReadFile;
 
-/// The largest size of a piece. The buffers of `crates/env-tokio/src/disk/huge_pages.rs` are made for it.
+/// The largest size of a piece. The buffers of `crates/env-tokio/src/disk/buffers.rs` are made for it.
 pub(crate) const PIECE_BYTES_MAX: u32 = 1 << 20;
 /// How far to read ahead of a reader.
 pub(crate) const AHEAD_BYTES_MAX: usize = 4 << 20;

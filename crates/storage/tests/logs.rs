@@ -59,6 +59,18 @@ fn directories(disk: &MemDisk) -> Vec<String> {
 }
 
 #[test]
+fn a_log_writes_from_the_memory_of_its_disk_but_not_the_old_data_in_it() {
+    let (disk, logs) = node();
+    left_behind(&logs, 1);
+    assert_eq!(disk.write_buffers(), 1);
+    let dir = data().join(&directories(&disk)[0]);
+    let segment = disk.read(&dir.join("00000000000000000000.log")).unwrap();
+    let (stored, rest) = segment.split_at(batch(1, 1, 100, 0).len());
+    records::layout::verify_crc(stored).unwrap();
+    assert!(!rest.is_empty() && rest.iter().all(|byte| *byte == 0));
+}
+
+#[test]
 fn a_new_topic_waits_until_the_old_one_and_its_jobs_are_gone() {
     let (disk, logs) = node();
     let mut old = open(&logs, 1).unwrap();

@@ -1,8 +1,9 @@
-//! Buffers for reads, which are used again after their readers have dropped them.
+//! Buffers for reads and large writes, which are used again after their users have dropped them.
 //!
 //! New memory costs a page fault and the zeroing of a page for each 4 KiB. That is more than copying the data from the page
 //! cache. So returned blocks are kept by size class, up to a limit, until nobody has needed them for a while.
 
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,13 +16,22 @@ use super::huge_pages::{HugePages, Slot};
 const SMALLEST: usize = 16 << 10;
 const CLASSES: usize = 29;
 
+/// The direct reads that get huge pages. A piece that is read ahead has 1 MiB, and the rest of its last batch.
+const HUGE_READS: RangeInclusive<usize> = (512 << 10)..=(1 << 20) + (128 << 10);
+const HUGE_READ_BYTES_MAX: usize = 32 * *HUGE_READS.end();
+/// Smaller writes have too few pages to gain from huge ones.
+const HUGE_WRITE_MIN: usize = 64 << 10;
+/// Logs keep written buffers for their readers. This is the default of `ottla.log.cache.bytes`.
+const HUGE_WRITE_BYTES_MAX: usize = 128 << 20;
+
 /// Free blocks.
 #[derive(Debug)]
 pub(super) struct Buffers {
     classes: [Mutex<Kept>; CLASSES],
     kept_bytes: AtomicUsize,
     kept_bytes_max: usize,
-    huge_pages: HugePages,
+    huge_reads: HugePages,
+    huge_writes: HugePages,
 }
 
 /// Free blocks of one size.
@@ -61,7 +71,8 @@ impl Buffers {
             classes: std::array::from_fn(|_| Mutex::default()),
             kept_bytes: AtomicUsize::new(0),
             kept_bytes_max,
-            huge_pages: HugePages::default(),
+            huge_reads: HugePages::new(HUGE_READ_BYTES_MAX),
+            huge_writes: HugePages::new(HUGE_WRITE_BYTES_MAX),
         }
     }
 
@@ -74,7 +85,10 @@ impl Buffers {
                 len,
             };
         }
-        if aligned && let Some(slot) = self.huge_pages.take(len) {
+        if aligned
+            && HUGE_READS.contains(&len)
+            && let Some(slot) = self.huge_reads.take(len)
+        {
             return Block {
                 memory: Memory::Huge(slot),
                 len,
@@ -95,6 +109,11 @@ impl Buffers {
         }
     }
 
+    /// Huge pages for a write, if it is large and there is room.
+    pub(super) fn take_for_write(&self, len: usize) -> Option<Slot> {
+        (len >= HUGE_WRITE_MIN).then(|| self.huge_writes.take(len))?
+    }
+
     fn give_back(&self, block: AlignedBuf) {
         let Some(class) =
             class_for(block.len()).filter(|class| size_of_class(*class) == block.len())
@@ -111,7 +130,8 @@ impl Buffers {
 
     /// Frees the blocks that were not needed since the last call.
     pub(super) fn release_unused(&self) {
-        self.huge_pages.release_unused();
+        self.huge_reads.release_unused();
+        self.huge_writes.release_unused();
         for class in 0..CLASSES {
             let mut kept = self.lock(class);
             let unused = kept.unused;

@@ -1,36 +1,33 @@
-//! Buffers on huge pages, for the direct reads of old records.
+//! Buffers on huge pages, for large reads and writes.
 //!
-//! A device reads into one run of memory much faster than into 256 pages. The allocator asks for
-//! huge pages, too, but splits them when it gives memory back. So these buffers have a mapping of
-//! their own (docs/decisions/0064-huge-pages.md).
+//! A device moves one run of memory much faster than 256 single pages. The allocator asks for huge
+//! pages, too, but splits them when it gives memory back. So these buffers have a mapping of their
+//! own, which gives back only whole huge pages (docs/decisions/0064-huge-pages.md).
 
 #![allow(unsafe_code, reason = "the standard library cannot map memory")]
 
+use std::ops::Range;
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// A piece that is read ahead has 1 MiB, and the rest of its last batch.
-const SLOT_BYTES: usize = (1 << 20) + (128 << 10);
-const SLOTS: usize = u32::BITS as usize;
-const REGION_BYTES: usize = SLOTS * SLOT_BYTES;
+use env::OpenMode;
 
-#[derive(Debug, Default)]
-pub(super) struct HugePages(Mutex<State>);
+const HUGE_PAGE: usize = 2 << 20;
 
-#[derive(Debug, Default)]
-struct State {
-    region: Option<Arc<Region>>,
-    /// Whether a slot was taken since [`HugePages::release_unused`].
-    is_used: bool,
+/// An address range of a fixed size. Only pages with a slot, or that had one lately, take memory.
+#[derive(Debug)]
+pub(super) struct HugePages {
+    bytes: usize,
+    /// Mapped for the first buffer. `None` if the system has refused that.
+    region: OnceLock<Option<Arc<Region>>>,
 }
 
-/// A mapping. Only the pages that were used take memory.
 #[derive(Debug)]
 struct Region {
-    start: NonNull<u8>,
-    /// One bit for each [`Slot`] that exists.
-    taken: AtomicU32,
+    mapping: NonNull<u8>,
+    /// The size of the mapping, which has room to align the first page.
+    mapped_bytes: usize,
+    state: Mutex<State>,
 }
 
 // SAFETY: the memory is reached only through slots, and each slot has one owner.
@@ -38,138 +35,237 @@ unsafe impl Send for Region {}
 // SAFETY: as above.
 unsafe impl Sync for Region {}
 
+#[derive(Debug)]
+struct State {
+    /// The bytes that no slot has. The ranges are in order, not empty, and do not touch.
+    free: Vec<Range<usize>>,
+    pages: Vec<Page>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Page {
+    /// It takes no memory.
+    Absent,
+    /// A slot was taken from it since the last [`HugePages::release_unused`].
+    Used,
+    /// It takes memory, and can still have older slots.
+    Idle,
+}
+
 /// A buffer that is aligned for direct I/O. It can contain old data.
 #[derive(Debug)]
 pub(super) struct Slot {
     region: Arc<Region>,
-    number: usize,
+    bytes: Range<usize>,
 }
 
 impl HugePages {
-    /// Returns `None` if no slot is free, or if `len` does not suit one.
+    pub(super) fn new(bytes: usize) -> HugePages {
+        HugePages {
+            bytes: bytes.next_multiple_of(HUGE_PAGE),
+            region: OnceLock::new(),
+        }
+    }
+
+    /// A slot with `len` bytes, rounded up to the alignment. `None` if there is no room.
     pub(super) fn take(&self, len: usize) -> Option<Slot> {
-        if !(SLOT_BYTES / 2..=SLOT_BYTES).contains(&len) {
+        if !(1..=self.bytes).contains(&len) {
             return None;
         }
-        let mut state = self.lock();
-        state.is_used = true;
-        if state.region.is_none() {
-            state.region = Region::map().map(Arc::new);
-        }
-        let region = state.region.clone()?;
-        // Bits are set only under the lock. The lowest free slot keeps the used part small.
-        let number = region.taken.load(Ordering::Acquire).trailing_ones() as usize;
-        (number < SLOTS).then(|| {
-            region.taken.fetch_or(1 << number, Ordering::Relaxed);
-            Slot { region, number }
-        })
+        let region = self
+            .region
+            .get_or_init(|| Region::map(self.bytes))
+            .clone()?;
+        let bytes = (region.lock()).take(len.next_multiple_of(OpenMode::ALIGNMENT))?;
+        Some(Slot { region, bytes })
     }
 
-    /// Frees the memory if nobody has used it since the last call. A region with a slot stays, so
-    /// there is never more than one.
+    /// Frees the huge pages that have no slot, and got none since the last call.
     pub(super) fn release_unused(&self) {
-        let mut state = self.lock();
-        if !std::mem::take(&mut state.is_used) {
-            state.region.take_if(|it| Arc::strong_count(it) == 1);
+        if let Some(Some(region)) = self.region.get() {
+            (0..self.bytes / HUGE_PAGE).for_each(|page| region.release_if_unused(page));
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Region {
-    fn map() -> Option<Region> {
+    fn map(bytes: usize) -> Option<Arc<Region>> {
+        let len = bytes + HUGE_PAGE;
         let access = libc::PROT_READ | libc::PROT_WRITE;
         let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
         // SAFETY: the kernel chooses the address, so no other memory changes.
-        let start = unsafe { libc::mmap(std::ptr::null_mut(), REGION_BYTES, access, flags, -1, 0) };
-        if start == libc::MAP_FAILED {
+        let mapping = unsafe { libc::mmap(std::ptr::null_mut(), len, access, flags, -1, 0) };
+        if mapping == libc::MAP_FAILED {
             return None;
         }
         // SAFETY: this is the new mapping. If the kernel refuses the advice, the pages are small.
-        unsafe { libc::madvise(start, REGION_BYTES, libc::MADV_HUGEPAGE) };
-        Some(Region {
-            start: NonNull::new(start.cast())?,
-            taken: AtomicU32::new(0),
-        })
+        unsafe { libc::madvise(mapping, len, libc::MADV_HUGEPAGE) };
+        Some(Arc::new(Region {
+            mapping: NonNull::new(mapping.cast())?,
+            mapped_bytes: len,
+            state: Mutex::new(State::new(bytes)),
+        }))
+    }
+
+    /// The address of a byte. The first one is at the start of a huge page.
+    fn address(&self, at: usize) -> *mut u8 {
+        (self.mapping.as_ptr()).map_addr(|it| it.next_multiple_of(HUGE_PAGE) + at)
+    }
+
+    fn release_if_unused(&self, page: usize) {
+        let (mut state, start) = (self.lock(), page * HUGE_PAGE);
+        state.pages[page] = match state.pages[page] {
+            Page::Used => Page::Idle,
+            Page::Idle if state.is_free(start..start + HUGE_PAGE) => {
+                // SAFETY: the page is in the mapping. No slot has it, and the lock keeps it so.
+                unsafe {
+                    libc::madvise(self.address(start).cast(), HUGE_PAGE, libc::MADV_DONTNEED)
+                };
+                Page::Absent
+            }
+            unchanged => unchanged,
+        };
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Region {
     fn drop(&mut self) {
         // SAFETY: each slot keeps its region, so none is left.
-        unsafe { libc::munmap(self.start.as_ptr().cast(), REGION_BYTES) };
+        unsafe { libc::munmap(self.mapping.as_ptr().cast(), self.mapped_bytes) };
     }
 }
 
-impl Slot {
-    fn start(&self) -> *mut u8 {
-        (self.region.start.as_ptr()).wrapping_add(self.number * SLOT_BYTES)
+impl State {
+    fn new(bytes: usize) -> State {
+        State {
+            free: std::iter::once(0..bytes).collect(),
+            pages: vec![Page::Absent; bytes / HUGE_PAGE],
+        }
+    }
+
+    /// Takes the lowest bytes that are free. That keeps the used part small.
+    fn take(&mut self, len: usize) -> Option<Range<usize>> {
+        let at = self.free.iter().position(|free| free.len() >= len)?;
+        let taken = self.free[at].start..self.free[at].start + len;
+        self.free[at].start = taken.end;
+        if self.free[at].is_empty() {
+            self.free.remove(at);
+        }
+        self.pages[taken.start / HUGE_PAGE..taken.end.div_ceil(HUGE_PAGE)].fill(Page::Used);
+        Some(taken)
+    }
+
+    fn give_back(&mut self, mut bytes: Range<usize>) {
+        let at = self.free.partition_point(|free| free.end < bytes.start);
+        while let Some(neighbour) = self.free.get(at).filter(|free| free.start <= bytes.end) {
+            bytes = bytes.start.min(neighbour.start)..bytes.end.max(neighbour.end);
+            self.free.remove(at);
+        }
+        self.free.insert(at, bytes);
+    }
+
+    fn is_free(&self, bytes: Range<usize>) -> bool {
+        (self.free.iter()).any(|free| free.start <= bytes.start && bytes.end <= free.end)
     }
 }
 
 impl AsRef<[u8]> for Slot {
     fn as_ref(&self) -> &[u8] {
-        // SAFETY: the bytes are in the region, the kernel has zeroed them, and no other slot has them.
-        unsafe { std::slice::from_raw_parts(self.start(), SLOT_BYTES) }
+        let start = self.region.address(self.bytes.start);
+        // SAFETY: the bytes are in the region and initialised. No other slot has them, and a page
+        // with a slot is never freed.
+        unsafe { std::slice::from_raw_parts(start, self.bytes.len()) }
     }
 }
 
 impl AsMut<[u8]> for Slot {
     fn as_mut(&mut self) -> &mut [u8] {
+        let start = self.region.address(self.bytes.start);
         // SAFETY: as in `as_ref`.
-        unsafe { std::slice::from_raw_parts_mut(self.start(), SLOT_BYTES) }
+        unsafe { std::slice::from_raw_parts_mut(start, self.bytes.len()) }
     }
 }
 
+impl env::DiskBuffer for Slot {}
+
 impl Drop for Slot {
     fn drop(&mut self) {
-        (self.region.taken).fetch_and(!(1 << self.number), Ordering::Release);
+        self.region.lock().give_back(self.bytes.clone());
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use env::OpenMode;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::sample::Index;
 
     use super::*;
 
-    fn filled(pages: &HugePages, byte: u8) -> Slot {
-        let mut slot = pages.take(SLOT_BYTES).expect("a slot is free");
-        slot.as_mut().copy_from_slice(&vec![byte; SLOT_BYTES]);
-        slot
+    fn filled(pages: &HugePages, len: usize, byte: u8) -> Option<Slot> {
+        let mut slot = pages.take(len)?;
+        let bytes = slot.as_mut();
+        bytes.copy_from_slice(&vec![byte; bytes.len()]);
+        Some(slot)
     }
 
-    fn first_byte(pages: &HugePages) -> Option<u8> {
-        pages.take(SLOT_BYTES).map(|slot| slot.as_ref()[0])
+    fn has_only(slot: &Slot, byte: u8) -> bool {
+        slot.as_ref() == vec![byte; slot.bytes.len()]
     }
 
-    #[test]
-    fn slots_are_aligned_and_do_not_overlap() {
-        let pages = HugePages::default();
-        assert!(pages.take(SLOT_BYTES + 1).is_none() && pages.take(4096).is_none());
-        let mut slots: Vec<_> = (0..SLOTS as u8).map(|it| filled(&pages, it)).collect();
-        for (byte, slot) in (0..).zip(&slots) {
-            assert!(slot.as_ref() == vec![byte; SLOT_BYTES]);
-            assert!(slot.start().addr().is_multiple_of(OpenMode::ALIGNMENT));
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn slots_keep_their_bytes_and_all_room_comes_back(
+            steps in vec((1..HUGE_PAGE * 5 / 4, any::<Option<Index>>()), 0..40),
+        ) {
+            let (pages, mut slots) = (HugePages::new(3 * HUGE_PAGE), Vec::new());
+            for (byte, (len, dropped)) in (1..).zip(steps) {
+                if let Some(slot) = filled(&pages, len, byte) {
+                    prop_assert_eq!(slot.as_ref().len(), len.next_multiple_of(OpenMode::ALIGNMENT));
+                    prop_assert!(slot.as_ref().as_ptr().addr().is_multiple_of(OpenMode::ALIGNMENT));
+                    slots.push((slot, byte));
+                }
+                pages.release_unused();
+                if let Some(dropped) = dropped.filter(|_| !slots.is_empty()) {
+                    let (slot, byte) = slots.remove(dropped.index(slots.len()));
+                    prop_assert!(has_only(&slot, byte));
+                }
+            }
+            prop_assert!(slots.drain(..).all(|(slot, byte)| has_only(&slot, byte)));
+            prop_assert!(pages.take(3 * HUGE_PAGE).is_some());
         }
-        assert_eq!(first_byte(&pages), None);
-        slots.drain(5..9);
-        assert_eq!(first_byte(&pages), Some(5));
     }
 
     #[test]
-    fn the_memory_is_freed_only_after_a_whole_interval_without_a_user() {
-        let pages = HugePages::default();
-        let slot = filled(&pages, 7);
+    fn a_full_region_refuses_and_then_gives_its_lowest_room() {
+        let (pages, quarter) = (HugePages::new(HUGE_PAGE), HUGE_PAGE / 4);
+        assert!(pages.take(0).is_none() && pages.take(usize::MAX).is_none());
+        let mut slots: Vec<_> = (0..4).map(|it| filled(&pages, quarter, it)).collect();
+        assert!(pages.take(1).is_none());
+        let first = slots[0].as_ref().unwrap().as_ref().as_ptr();
+        assert!(first.addr().is_multiple_of(HUGE_PAGE));
+        (slots[3], slots[1]) = (None, None);
+        assert!(pages.take(quarter + 1).is_none());
+        assert!(has_only(&pages.take(quarter).unwrap(), 1));
+    }
+
+    #[test]
+    fn a_page_is_freed_after_a_whole_interval_without_a_new_slot() {
+        let pages = HugePages::new(2 * HUGE_PAGE);
+        let next_has = |byte| has_only(&pages.take(HUGE_PAGE).unwrap(), byte);
+        let kept = filled(&pages, HUGE_PAGE, 1).unwrap();
+        drop(filled(&pages, HUGE_PAGE, 2));
+        for _ in 0..2 {
+            pages.release_unused();
+            assert!(next_has(2));
+        }
         (0..2).for_each(|_| pages.release_unused());
-        drop(slot);
-        assert_eq!(first_byte(&pages), Some(7));
-        pages.release_unused();
-        assert_eq!(first_byte(&pages), Some(7));
-        (0..2).for_each(|_| pages.release_unused());
-        assert_eq!(first_byte(&pages), Some(0));
+        assert!(next_has(0) && has_only(&kept, 1));
     }
 }

@@ -5,7 +5,7 @@
 //! [`DiskOptions`] has the limits, and docs/decisions/0003-disk-threads.md has the measurements.
 //!
 //! [`file`] reads and writes, [`sync`] syncs (with group commit), [`reads`] has the threads for
-//! reads, [`buffers`] and [`huge_pages`] their memory, and [`reclaim`] frees deleted files.
+//! reads, [`buffers`] and [`huge_pages`] provide the buffers, and [`reclaim`] frees deleted files.
 
 mod buffers;
 mod file;
@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use env::{Disk, DiskEntry, EntryKind, OpenMode, OpenOptions};
+use env::{Disk, DiskBuffer, DiskEntry, EntryKind, OpenMode, OpenOptions};
 use rustix::fs::{FlockOperation, Mode, OFlags};
 
 pub use self::file::TokioFile;
@@ -116,7 +116,7 @@ impl TokioDisk {
         }
     }
 
-    /// Frees unused memory of read buffers from time to time, until the disk is dropped.
+    /// Frees unused memory of buffers from time to time, until the disk is dropped.
     pub(crate) fn release_memory(&self) -> impl Future<Output = ()> + Send + 'static {
         let buffers = Arc::downgrade(&self.shared.buffers);
         async move {
@@ -295,6 +295,10 @@ impl Disk for TokioDisk {
             let dir = rustix::fs::open(path, flags, Mode::empty())?;
             Ok(sync::fsync(&dir)?)
         })
+    }
+
+    fn write_buffer(&self, len: usize) -> Option<Box<dyn DiskBuffer>> {
+        Some(Box::new(self.shared.buffers.take_for_write(len)?))
     }
 
     fn open_files(&self) -> usize {

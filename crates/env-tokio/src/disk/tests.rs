@@ -150,6 +150,29 @@ async fn direct_files_ask_for_alignment_and_keep_it() {
 }
 
 #[tokio::test]
+async fn large_writes_get_memory_that_a_direct_file_takes() {
+    let (scratch, len) = (Scratch::new("huge"), 256 << 10);
+    let disk = TokioDisk::new(DiskOptions::default());
+    assert!(disk.write_buffer(8192).is_none());
+    let mut buffer = disk.write_buffer(len).unwrap();
+    (*buffer).as_mut().copy_from_slice(&pattern(len, 5));
+    let options = OpenOptions::CREATE_NEW.mode(OpenMode::Direct);
+    let file = match disk.open(&scratch.0.join("file"), options).await {
+        Err(error) if error.kind() == ErrorKind::Unsupported => return,
+        opened => opened.unwrap(),
+    };
+    struct Owner(Box<dyn DiskBuffer>);
+    impl AsRef<[u8]> for Owner {
+        fn as_ref(&self) -> &[u8] {
+            (*self.0).as_ref()
+        }
+    }
+    let bytes = Bytes::from_owner(Owner(buffer));
+    file.write_at(0, vec![bytes]).await.unwrap();
+    assert!(file.read_at(0, len).await.unwrap() == pattern(len, 5));
+}
+
+#[tokio::test]
 async fn where_direct_is_unknown_it_says_so() {
     let dir = Path::new("/proc/self");
     let disk = TokioDisk::new(DiskOptions::default());

@@ -8,7 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use env::{Allocation, Disk, DiskEntry, EntryKind, File, OpenMode, OpenOptions, SyncKind};
+use env::{
+    AlignedBuf, Allocation, Disk, DiskBuffer, DiskEntry, EntryKind, File, OpenMode, OpenOptions,
+    SyncKind,
+};
 use futures_util::FutureExt;
 
 pub const SECTOR: usize = 512;
@@ -52,6 +55,7 @@ pub(super) struct State {
     ops: Vec<Op>,
     calls: u64,
     direct_reads: u64,
+    write_buffers: u64,
     /// Which calls must fail.
     fail: Option<Fail>,
     capacity: Option<usize>,
@@ -131,6 +135,10 @@ impl MemDisk {
 
     pub fn direct_reads(&self) -> u64 {
         self.with(|state| state.direct_reads)
+    }
+
+    pub fn write_buffers(&self) -> u64 {
+        self.with(|state| state.write_buffers)
     }
 
     pub fn fail(&self, fail: Option<Fail>) {
@@ -441,6 +449,17 @@ impl Disk for MemDisk {
             });
             Ok(())
         })
+    }
+
+    /// Every second call is refused, so that a log has buffers of both kinds.
+    fn write_buffer(&self, len: usize) -> Option<Box<dyn DiskBuffer>> {
+        self.with(|state| state.write_buffers += 1);
+        if self.write_buffers().is_multiple_of(2) {
+            return None;
+        }
+        let mut buffer = AlignedBuf::zeroed(len);
+        buffer.as_mut().copy_from_slice(&vec![0xEE; len]);
+        Some(Box::new(buffer))
     }
 
     fn open_files(&self) -> usize {

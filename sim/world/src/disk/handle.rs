@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use env::{Allocation, Disk, DiskEntry, File, OpenMode, OpenOptions, SyncKind};
+use env::{
+    AlignedBuf, Allocation, Disk, DiskBuffer, DiskEntry, File, OpenMode, OpenOptions, SyncKind,
+};
 
 use crate::disk::calls::{Call, Reply, Request};
 use crate::disk::os_error;
@@ -320,6 +322,13 @@ async fn done(call: DiskCall) -> io::Result<()> {
 
 impl Disk for SimDisk {
     type File = SimFile;
+
+    /// Only for one size, so that logs have buffers of both kinds. The memory has old data.
+    fn write_buffer(&self, len: usize) -> Option<Box<dyn DiskBuffer>> {
+        let mut buffer = (len == 16 << 10).then(|| AlignedBuf::zeroed(len))?;
+        buffer.as_mut().fill(0xEE);
+        Some(Box::new(buffer))
+    }
 
     fn open(
         &self,
