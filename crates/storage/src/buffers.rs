@@ -18,49 +18,52 @@ const SPARE_BYTES_MAX: usize = 8 << 20;
 
 /// The source of the buffers. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Buffers(Arc<Shared>);
-
-#[derive(Default)]
-struct Shared {
-    /// The unused buffers, by size.
-    spare: Mutex<[Vec<AlignedBuf>; SIZES]>,
-    take_from_disk: Option<Box<dyn Fn(usize) -> Option<Box<dyn DiskBuffer>> + Send + Sync>>,
+pub(crate) struct Buffers {
+    spare: Spare,
+    take_from_disk: Option<Arc<dyn Fn(usize) -> Option<Box<dyn DiskBuffer>> + Send + Sync>>,
 }
+
+/// The unused buffers, by size. A loan keeps only these: a disk must not live as long as an answer,
+/// because it holds the lock of its directory.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Spare(Arc<Mutex<[Vec<AlignedBuf>; SIZES]>>);
 
 /// A buffer that is given back when it is dropped.
 #[derive(Debug)]
 pub(crate) enum Loan {
     OfDisk(Box<dyn DiskBuffer>),
-    Own(Option<AlignedBuf>, Buffers),
+    Own(Option<AlignedBuf>, Spare),
 }
 
 impl Buffers {
     pub(crate) fn with_disk(disk: impl Disk) -> Buffers {
-        Buffers(Arc::new(Shared {
-            spare: Mutex::default(),
-            take_from_disk: Some(Box::new(move |len| disk.write_buffer(len))),
-        }))
+        Buffers {
+            spare: Spare::default(),
+            take_from_disk: Some(Arc::new(move |len| disk.write_buffer(len))),
+        }
     }
 
     /// A buffer for `len` bytes, or the largest one. It can contain the bytes of another log.
     pub(crate) fn take(&self, len: usize) -> Loan {
         let len = len.clamp(BYTES_MIN, BYTES_MAX).next_power_of_two();
-        if let Some(buffer) = self.0.take_from_disk.as_ref().and_then(|take| take(len)) {
+        if let Some(buffer) = self.take_from_disk.as_ref().and_then(|take| take(len)) {
             assert_eq!((*buffer).as_ref().len(), len, "a disk gives what is asked");
             return Loan::OfDisk(buffer);
         }
-        let used = self.spare()[size_number(len)].pop();
+        let used = self.spare.lock()[size_number(len)].pop();
         let buffer = used.unwrap_or_else(|| AlignedBuf::zeroed(len));
-        Loan::Own(Some(buffer), self.clone())
+        Loan::Own(Some(buffer), self.spare.clone())
     }
 
     /// Frees the unused buffers.
     pub(crate) fn release(&self) {
-        *self.spare() = Default::default();
+        *self.spare.lock() = Default::default();
     }
+}
 
-    fn spare(&self) -> MutexGuard<'_, [Vec<AlignedBuf>; SIZES]> {
-        self.0.spare.lock().unwrap_or_else(PoisonError::into_inner)
+impl Spare {
+    fn lock(&self) -> MutexGuard<'_, [Vec<AlignedBuf>; SIZES]> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -106,7 +109,7 @@ impl Drop for Loan {
             return;
         };
         let buffer = buffer.take().expect(THERE);
-        let spare = &mut home.spare()[size_number(buffer.len())];
+        let spare = &mut home.lock()[size_number(buffer.len())];
         if spare.len() * buffer.len() < SPARE_BYTES_MAX {
             spare.push(buffer);
         }
@@ -136,6 +139,18 @@ mod tests {
         assert_eq!(buffers.take(1).as_ref()[0], 7);
         buffers.release();
         assert_eq!(buffers.take(1).as_ref()[0], 0);
+    }
+
+    #[test]
+    fn a_loan_does_not_keep_the_disk() {
+        let disk = Arc::new(|_| None);
+        let buffers = Buffers {
+            spare: Spare::default(),
+            take_from_disk: Some(disk.clone()),
+        };
+        let _loan = buffers.take(1);
+        drop(buffers);
+        assert_eq!(Arc::strong_count(&disk), 1);
     }
 
     #[test]
