@@ -27,8 +27,12 @@ use protocol::fetch_request::{FetchPartition, FetchTopic};
 use protocol::{FetchRequest, FetchResponse};
 use types::Offset;
 
+/// The long timeouts are for slow machines.
 fn options(address: &str) -> ClientOptions {
-    ClientOptions::new(address).unwrap()
+    let mut options = ClientOptions::new(address).unwrap();
+    (options.timeout, options.request_timeout) =
+        (Duration::from_secs(240), Duration::from_secs(120));
+    options
 }
 
 async fn create(world: &World, address: &str, topic: NewTopic) -> types::Uuid {

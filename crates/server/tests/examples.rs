@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 
-use common::{AtTerminal, Node, TempDir, leaves, run, shell};
+use common::{AtTerminal, Node, TempDir, leaves, run, shell, watchdog};
 
 /// Creates the cluster that the examples find.
 const CLUSTER: &str = "
@@ -218,6 +218,12 @@ fn small(command: &mut Command) {
     command.env("OTTLA_SUPER_USERS", "User:ANONYMOUS");
 }
 
+fn succeed(mut command: Command) {
+    let mut child = command.spawn().unwrap();
+    let _watchdog = watchdog(&child);
+    assert!(child.wait().unwrap().success(), "{command:?}");
+}
+
 /// With two replicas, the topic can do without any one node.
 fn three_nodes() -> Node {
     let nodes = Node::start_three();
@@ -242,8 +248,8 @@ fn try_example(example: &Example, template: &Path) -> Result<(), String> {
         }
     }
     let dir = TempDir::new();
-    let mut copy = shell(&format!("cp -r {}/. .", template.display()), dir.path());
-    assert!(copy.status().unwrap().success());
+    let copy = shell(&format!("cp -r {}/. .", template.display()), dir.path());
+    succeed(copy);
     let mut command = shell(&text, dir.path());
     let (node, _dir) = match example.needs_node || text.contains("--join") {
         true if text.starts_with("ottla cluster") => (Some(three_nodes()), Some(dir)),
@@ -279,10 +285,10 @@ fn every_example_works() {
     let template = Node::start_with(small);
     let mut create = shell(CLUSTER, template.dir.path());
     create.env("OTTLA_BOOTSTRAP", &template.bootstrap);
-    assert!(create.status().unwrap().success());
+    succeed(create);
     let (code, template) = template.stop();
     assert_eq!(code, 0);
-    assert!(shell(FILES, template.path()).status().unwrap().success());
+    succeed(shell(FILES, template.path()));
 
     let mut examples: Vec<Example> = leaves()
         .iter()
