@@ -10,7 +10,34 @@ use crate::OpenMode;
 
 /// Memory from [`Disk::write_buffer`](crate::Disk::write_buffer). Its address and length are
 /// multiples of [`OpenMode::ALIGNMENT`], and do not change. It can contain old data.
-pub trait DiskBuffer: AsRef<[u8]> + AsMut<[u8]> + Debug + Send + Sync {}
+#[derive(Debug)]
+pub struct DiskBuffer(Box<dyn Memory>);
+
+trait Memory: AsRef<[u8]> + AsMut<[u8]> + Debug + Send + Sync {}
+
+impl<T: AsRef<[u8]> + AsMut<[u8]> + Debug + Send + Sync> Memory for T {}
+
+impl DiskBuffer {
+    /// `memory` is dropped with the last reader of the buffer. So it must not keep its disk, which
+    /// holds the lock of a directory.
+    pub fn new(
+        memory: impl AsRef<[u8]> + AsMut<[u8]> + Debug + Send + Sync + 'static,
+    ) -> DiskBuffer {
+        DiskBuffer(Box::new(memory))
+    }
+}
+
+impl AsRef<[u8]> for DiskBuffer {
+    fn as_ref(&self) -> &[u8] {
+        (*self.0).as_ref()
+    }
+}
+
+impl AsMut<[u8]> for DiskBuffer {
+    fn as_mut(&mut self) -> &mut [u8] {
+        (*self.0).as_mut()
+    }
+}
 
 /// A zeroed buffer whose address and length are multiples of [`OpenMode::ALIGNMENT`].
 ///
@@ -79,8 +106,6 @@ mod memory {
         }
     }
 }
-
-impl DiskBuffer for AlignedBuf {}
 
 impl AlignedBuf {
     /// Converts the buffer into shared bytes at the same address.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use crate::DiskBuffer;
+use crate::{AlignedBuf, DiskBuffer};
 
 /// How to read and write a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -174,10 +174,9 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// more.
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static;
 
-    /// Memory that this disk writes faster than other memory: `len` bytes, rounded up to the
-    /// alignment. `None` if it has no such memory now, or for this size.
-    fn write_buffer(&self, _len: usize) -> Option<Box<dyn DiskBuffer>> {
-        None
+    /// Memory to write from. `len` is a power of two, and at least [`OpenMode::ALIGNMENT`].
+    fn write_buffer(&self, len: usize) -> DiskBuffer {
+        DiskBuffer::new(AlignedBuf::zeroed(len))
     }
 
     /// The number of open files, or zero if the disk does not count them.

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use env::Disk;
 use tokio::sync::SemaphorePermit;
 
-use crate::buffers::Buffers;
 use crate::config::LogIdentity;
 use crate::error::StorageError;
 use crate::file_budget::FileBudget;
@@ -30,7 +29,6 @@ pub(crate) struct Directory<D> {
     /// The right to use the directory. While anybody can write here, no other log gets it.
     lease: Option<Lease>,
     budget: Arc<FileBudget>,
-    buffers: Buffers,
     /// `None` for the metadata log, and for reads.
     journal: Option<Arc<Journal>>,
     is_outdated: AtomicBool,
@@ -48,7 +46,6 @@ impl<D: Disk> Directory<D> {
             seed,
             lease: None,
             budget: FileBudget::new(usize::MAX),
-            buffers: Buffers::default(),
             journal,
             is_outdated: AtomicBool::new(false),
         }
@@ -57,7 +54,7 @@ impl<D: Disk> Directory<D> {
     /// Adds the right to use the directory, and what the logs of the node share.
     pub(crate) fn owned(mut self, lease: Lease, logs: &Logs<D>) -> Directory<D> {
         self.lease = Some(lease);
-        (self.budget, self.buffers) = (logs.budget.clone(), logs.buffers.clone());
+        self.budget = logs.budget.clone();
         self.journal =
             (self.journal.and(self.path.parent())).map(|dir| logs.journal_of(dir).clone());
         self
@@ -68,7 +65,6 @@ impl<D: Disk> Directory<D> {
         let (disk, path) = (self.disk.clone(), self.path.clone());
         Directory {
             budget: self.budget.clone(),
-            buffers: self.buffers.clone(),
             journal: None,
             ..Directory::new(disk, path, self.identity.clone())
         }
@@ -91,10 +87,6 @@ impl<D: Disk> Directory<D> {
 
     pub(crate) fn budget(&self) -> &FileBudget {
         &self.budget
-    }
-
-    pub(crate) fn buffers(&self) -> &Buffers {
-        &self.buffers
     }
 
     pub(crate) fn journal(&self) -> Option<&Journal> {

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | [`log`] | the log: combines the other parts, and appends |
 //! | `segments`, `segment` | closed segments and the active one |
-//! | [`tail`], `buffers` | the end of the log in memory |
+//! | [`tail`] | the end of the log in memory |
 //! | `progress`, [`claims`] | what is written and durable, and the proof for recovery |
 //! | `jobs`, [`job`], [`sync`] | plan, run and sync disk operations |
 //! | [`upkeep`] | writes and deletes the other files, beside appends |
@@ -41,7 +41,6 @@ pub mod log;
 mod segment;
 mod segments;
 
-mod buffers;
 pub mod tail;
 
 mod damage;

@@ -262,7 +262,8 @@ impl<D: Disk> Log<D> {
         layout::set_leader_epoch(&mut head, header.leader_epoch);
         let (end, aborted) = (self.tail.mark(), aborted.map(Into::into));
         let place = self.segments.active_mut().append(header, end, now, aborted);
-        self.tail.append(&head, &batch[HEADER_SIZE..], place);
+        let buffer = |len| self.dir.disk().write_buffer(len);
+        (self.tail).append([&head, &batch[HEADER_SIZE..]], place, buffer);
         Appended {
             base_offset: header.base_offset,
             next_offset: place.mark.offset,

@@ -16,7 +16,6 @@ use partition::ProducerRow;
 use tokio::sync::{Mutex, Semaphore};
 use types::{NextOffset, Offset, TopicPartition, Uuid, mutant};
 
-use crate::buffers::Buffers;
 use crate::config::{LogConfig, LogIdentity};
 use crate::dir::remove_dir;
 use crate::directory::Directory;
@@ -41,7 +40,6 @@ pub struct Logs<D> {
     pub(crate) leases: Leases,
     opens: Arc<Semaphore>,
     pub(crate) budget: Arc<FileBudget>,
-    pub(crate) buffers: Buffers,
     /// One for each log directory.
     pub(crate) journals: Arc<[Arc<Journal>]>,
     /// Held while a directory is checked and renamed.
@@ -66,7 +64,6 @@ impl<D: Disk> Logs<D> {
     pub fn in_dirs(disk: D, dirs: Vec<DataDir>, open_files_max: usize) -> Logs<D> {
         let journal = |dir: &DataDir| Journal::new(dir.path.clone());
         Logs {
-            buffers: Buffers::with_disk(disk.clone()),
             disk,
             journals: dirs.iter().map(journal).collect(),
             placement: Arc::new(Placement::new(dirs)),
@@ -131,11 +128,6 @@ impl<D: Disk> Logs<D> {
     #[must_use]
     pub fn files_to_close(&self) -> usize {
         self.budget.surplus(self.disk.open_files())
-    }
-
-    /// Frees the buffers that no log uses now.
-    pub fn release_idle(&self) {
-        self.buffers.release();
     }
 
     /// Opens or creates the log of a partition. Waits until an earlier topic with the same name has

@@ -276,7 +276,7 @@ impl<D: Disk> Log<D> {
         let place = Place::segment_start(0, dir.seed());
         Log {
             dir_for_reads: Arc::new(dir.for_reads()),
-            tail: Tail::new(place, Bytes::new(), dir.buffers().clone()),
+            tail: Tail::new(place, Bytes::new()),
             dir,
             config,
             health: Health::Online,
@@ -477,7 +477,7 @@ impl<D: Disk> Log<D> {
 
     /// Appends continue at `place`. Everything before is durable.
     pub(crate) fn start_at(&mut self, place: Place, carry: Bytes) {
-        self.tail = Tail::new(place, carry.clone(), self.dir.buffers().clone());
+        self.tail = Tail::new(place, carry.clone());
         self.progress = Progress::new(place, carry, self.progress.last_claim() + 1);
     }
 

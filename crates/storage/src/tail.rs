@@ -11,10 +11,9 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use env::OpenMode;
+use env::{DiskBuffer, OpenMode};
 use types::{NextOffset, Offset};
 
-use crate::buffers::{self, Buffers, Loan};
 use crate::claims::Unsynced;
 use crate::index::{BuilderMark, IndexBuilder};
 use crate::state::Mark;
@@ -23,6 +22,9 @@ use crate::state::Mark;
 pub const BLOCK: u32 = OpenMode::ALIGNMENT as u32;
 /// The highest number of bytes in a job, so that its claim has room for all digests.
 pub const JOB_BYTES_MAX: usize = 8 << 20;
+/// The sizes of buffers are the powers of two in this range.
+const BUFFER_BYTES_MIN: usize = 2 * BLOCK as usize;
+const BUFFER_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug)]
 pub struct Chunk {
@@ -97,7 +99,7 @@ struct Filling {
     aligned_start: u32,
     start: u32,
     end: u32,
-    buffer: Loan,
+    buffer: DiskBuffer,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +125,6 @@ pub struct Tail {
     memory: usize,
     /// The least size of the next chunk. It follows the size of recent jobs.
     chunk_hint: usize,
-    buffers: Buffers,
 }
 
 /// The memory for each batch in the list.
@@ -132,7 +133,7 @@ const PLACED: usize = size_of::<Placed>();
 impl Tail {
     /// A log that continues at `place`. `carry` is the start of its last block.
     #[must_use]
-    pub(crate) fn new(place: Place, carry: Bytes, buffers: Buffers) -> Tail {
+    pub(crate) fn new(place: Place, carry: Bytes) -> Tail {
         assert_eq!(
             carry.len() as u32,
             place.mark.position % BLOCK,
@@ -148,7 +149,6 @@ impl Tail {
             pending_bytes: 0,
             memory: 0,
             chunk_hint: 0,
-            buffers,
         }
     }
 
@@ -178,7 +178,7 @@ impl Tail {
         let filling = self
             .filling
             .as_ref()
-            .map_or(0, |filling| filling.buffer.len());
+            .map_or(0, |filling| filling.buffer.as_ref().len());
         self.memory + filling + self.batches.len() * PLACED + self.carry.len()
     }
 
@@ -205,9 +205,15 @@ impl Tail {
         self.carry = Bytes::new();
     }
 
-    /// Appends a batch, given in two parts. `place` is the new end of the log.
-    pub fn append(&mut self, header: &[u8], rest: &[u8], place: Place) {
-        let size = header.len() + rest.len();
+    /// Appends a batch, given in two parts. `place` is the new end of the log. `buffer` gives
+    /// memory of a size.
+    pub fn append(
+        &mut self,
+        parts: [&[u8]; 2],
+        place: Place,
+        buffer: impl Fn(usize) -> DiskBuffer,
+    ) {
+        let size = parts[0].len() + parts[1].len();
         let (before, mark) = (self.place.mark, place.mark);
         assert_eq!(mark.segment, before.segment, "a batch lies in one segment");
         assert_eq!(
@@ -223,19 +229,18 @@ impl Tail {
             size: size as u32,
         });
         let mut position = before.position;
-        for part in [header, rest] {
-            let mut part = part;
+        for mut part in parts {
             while !part.is_empty() {
                 let missing = part.len();
-                let filling = self.filling(position, missing);
+                let filling = self.filling(position, missing, &buffer);
                 let at = (filling.end - filling.aligned_start) as usize;
-                let len = part.len().min(filling.buffer.len() - at);
+                let len = part.len().min(filling.buffer.as_ref().len() - at);
                 filling.buffer.as_mut()[at..at + len].copy_from_slice(&part[..len]);
                 filling.end += len as u32;
                 position += len as u32;
                 part = &part[len..];
-                if at + len == filling.buffer.len() {
-                    self.chunk_hint = (2 * (at + len)).min(buffers::BYTES_MAX);
+                if at + len == filling.buffer.as_ref().len() {
+                    self.chunk_hint = (2 * (at + len)).min(BUFFER_BYTES_MAX);
                     self.freeze();
                 }
             }
@@ -252,13 +257,21 @@ impl Tail {
     }
 
     /// The current buffer. If there is none, a new one that starts at `position`.
-    fn filling(&mut self, position: u32, missing: usize) -> &mut Filling {
+    fn filling(
+        &mut self,
+        position: u32,
+        missing: usize,
+        buffer: impl Fn(usize) -> DiskBuffer,
+    ) -> &mut Filling {
         let (carry, segment) = (&self.carry, self.place.mark.segment);
         let hint = self.chunk_hint;
         self.filling.get_or_insert_with(|| {
             let aligned_start = position - position % BLOCK;
             let carried = (position - aligned_start) as usize;
-            let mut buffer = self.buffers.take((carried + missing).max(hint));
+            let len = (carried + missing)
+                .max(hint)
+                .clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX);
+            let mut buffer = buffer(len.next_power_of_two());
             assert_eq!(
                 carried,
                 carry.len(),
@@ -281,7 +294,7 @@ impl Tail {
             return;
         };
         let used = (filling.end - filling.aligned_start) as usize;
-        if used * 4 < filling.buffer.len() {
+        if used * 4 < filling.buffer.as_ref().len() {
             self.chunk_hint /= 2;
         }
         let mut buffer = filling.buffer;
@@ -542,9 +555,9 @@ mod tests {
         let bytes = vec![fill; size];
         let (header, rest) = bytes.split_at(size.min(61));
         tail.append(
-            header,
-            rest,
+            [header, rest],
             place(at.offset.0 + 1, at.segment, at.position + size as u32),
+            |len| DiskBuffer::new(vec![0xEE; len]),
         );
     }
 
@@ -555,7 +568,7 @@ mod tests {
 
     #[test]
     fn chunks_repeat_the_last_block() {
-        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
         push(&mut tail, 1, 5000);
         let first = tail.take();
         assert_eq!(first.len(), 1);
@@ -580,7 +593,7 @@ mod tests {
 
     #[test]
     fn small_writes_share_their_buffers() {
-        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
         let mut all = Vec::new();
         for fill in 0..=255 {
             push(&mut tail, fill, 100);
@@ -597,7 +610,7 @@ mod tests {
 
     #[test]
     fn a_batch_larger_than_a_chunk() {
-        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
         push(&mut tail, 1, 100);
         push(&mut tail, 2, 3 << 20);
         push(&mut tail, 3, 100);
@@ -623,7 +636,7 @@ mod tests {
 
     #[test]
     fn eviction_and_rolling_back() {
-        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
         push(&mut tail, 1, 5000);
         let taken = tail.take().len();
         let written = tail.place();
@@ -653,7 +666,7 @@ mod tests {
 
     #[test]
     fn rolling_back_drops_the_written_part_of_a_large_batch() {
-        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
         push(&mut tail, 1, 100);
         let written = tail.place();
         push(&mut tail, 2, 3 << 20);
@@ -669,7 +682,7 @@ mod tests {
 
     #[test]
     fn reads_stay_within_a_segment() {
-        let mut tail = Tail::new(place(0, 0, 0), Bytes::new(), Buffers::default());
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
         push(&mut tail, 1, 100);
         tail.roll(place(1, 1, 0));
         push(&mut tail, 2, 100);

@@ -317,7 +317,6 @@ impl<E: Env> Shard<E> {
                             hosted.partition.clean_up(&mut self.work);
                         }
                     }
-                    self.work.logs.release_idle();
                     self.begin_checkpoints();
                     let next = now.mono.after_ms(self.work.config.retention_check_ms);
                     self.work.timers.add(next, Timer::Housekeeping);

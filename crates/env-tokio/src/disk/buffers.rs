@@ -1,4 +1,4 @@
-//! Buffers for reads and large writes, which are used again after their users have dropped them.
+//! Buffers for reads and writes, which are used again after their users have dropped them.
 //!
 //! New memory costs a page fault and the zeroing of a page for each 4 KiB. That is more than copying the data from the page
 //! cache. So returned blocks are kept by size class, up to a limit, until nobody has needed them for a while.
@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use env::AlignedBuf;
+use env::{AlignedBuf, DiskBuffer};
 
 use super::huge_pages::{HugePages, Slot};
 
-/// Blocks have 16, 20, 24, 28, 32, 40 KiB, ... 2 MiB. Smaller and larger ones come from the allocator.
-const SMALLEST: usize = 16 << 10;
-const CLASSES: usize = 29;
+/// Blocks have 8, 12, 16, 20, 24, 28, 32, 40 KiB, ... 2 MiB. Smaller and larger ones come from the allocator.
+const SMALLEST: usize = 8 << 10;
+const CLASSES: usize = 31;
 
 /// The direct reads that get huge pages. A piece that is read ahead has 1 MiB, and the rest of its last batch.
 const HUGE_READS: RangeInclusive<usize> = (512 << 10)..=(1 << 20) + (128 << 10);
@@ -79,7 +79,7 @@ impl Buffers {
     /// A block for `len` bytes, at least one.
     pub(super) fn take(self: &Arc<Self>, len: usize, aligned: bool) -> Block {
         assert!(len > 0, "a read has at least one byte");
-        if len < SMALLEST / 2 && !aligned {
+        if len < SMALLEST && !aligned {
             return Block {
                 memory: Memory::Plain(vec![0; len]),
                 len,
@@ -94,24 +94,32 @@ impl Buffers {
                 len,
             };
         }
-        let kept = class_for(len).and_then(|class| self.lock(class).take());
-        if let Some(block) = &kept {
-            self.kept_bytes.fetch_sub(block.len(), Ordering::Relaxed);
-        }
-        let block =
-            kept.unwrap_or_else(|| AlignedBuf::zeroed(class_for(len).map_or(len, size_of_class)));
         Block {
-            memory: Memory::Aligned(Loan {
-                block: Some(block),
-                home: Arc::clone(self),
-            }),
+            memory: Memory::Aligned(self.lend(len)),
             len,
         }
     }
 
-    /// Huge pages for a write, if it is large and there is room.
-    pub(super) fn take_for_write(&self, len: usize) -> Option<Slot> {
-        (len >= HUGE_WRITE_MIN).then(|| self.huge_writes.take(len))?
+    /// Huge pages, if the write is large and there is room. Otherwise a block of a class.
+    pub(super) fn take_for_write(self: &Arc<Self>, len: usize) -> DiskBuffer {
+        let huge = (len >= HUGE_WRITE_MIN).then(|| self.huge_writes.take(len));
+        match huge.flatten() {
+            Some(slot) => DiskBuffer::new(slot),
+            None => DiskBuffer::new(self.lend(len)),
+        }
+    }
+
+    fn lend(self: &Arc<Self>, len: usize) -> Loan {
+        let class = class_for(len);
+        let kept = class.and_then(|class| self.lock(class).take());
+        if let Some(block) = &kept {
+            self.kept_bytes.fetch_sub(block.len(), Ordering::Relaxed);
+        }
+        let new = || AlignedBuf::zeroed(class.map_or(len, size_of_class));
+        Loan {
+            block: Some(kept.unwrap_or_else(new)),
+            home: Arc::clone(self),
+        }
     }
 
     fn give_back(&self, block: AlignedBuf) {
@@ -158,9 +166,12 @@ impl Kept {
     }
 }
 
-/// Four sizes for each power of two.
+/// From 16 KiB on, there are four sizes for each power of two.
 fn size_of_class(class: usize) -> usize {
-    (SMALLEST / 4 * (4 + class % 4)) << (class / 4)
+    match class.checked_sub(2) {
+        None => SMALLEST + class * SMALLEST / 2,
+        Some(class) => (SMALLEST / 2 * (4 + class % 4)) << (class / 4),
+    }
 }
 
 /// The smallest class that holds `len` bytes.
@@ -174,10 +185,7 @@ impl Block {
         match &mut self.memory {
             Memory::Plain(bytes) => bytes,
             Memory::Huge(slot) => &mut slot.as_mut()[..self.len],
-            Memory::Aligned(loan) => {
-                let block = loan.block.as_mut().expect("there until it is dropped");
-                &mut block.as_mut()[..self.len]
-            }
+            Memory::Aligned(loan) => &mut loan.as_mut()[..self.len],
         }
     }
 
@@ -202,6 +210,13 @@ impl AsRef<[u8]> for Loan {
             .as_ref()
             .expect("there until it is dropped")
             .as_ref()
+    }
+}
+
+impl AsMut<[u8]> for Loan {
+    fn as_mut(&mut self) -> &mut [u8] {
+        let block = self.block.as_mut();
+        block.expect("there until it is dropped").as_mut()
     }
 }
 
@@ -236,8 +251,18 @@ mod tests {
     }
 
     #[test]
+    fn a_write_gets_the_size_that_it_asks_for_and_used_memory() {
+        let buffers = Arc::new(Buffers::new(1 << 20));
+        for len in (13..=20).map(|power| 1 << power) {
+            buffers.take_for_write(len).as_mut()[0] = 7;
+            let again = buffers.take_for_write(len);
+            assert_eq!((again.as_ref().len(), again.as_ref()[0]), (len, 7));
+        }
+    }
+
+    #[test]
     fn keeps_no_more_than_its_limit() {
-        let buffers = Arc::new(Buffers::new(100_000));
+        let buffers = Arc::new(Buffers::new(50_000));
         let blocks: Vec<_> = (0..8).map(|_| buffers.take(SMALLEST, true)).collect();
         drop(blocks);
         assert_eq!(buffers.kept_bytes.load(Ordering::Relaxed), 6 * SMALLEST);
@@ -263,16 +288,7 @@ mod tests {
     #[test]
     fn small_and_large_reads_get_what_they_ask_for() {
         let buffers = Arc::new(Buffers::new(1 << 20));
-        for len in [
-            1,
-            4095,
-            8191,
-            8192,
-            SMALLEST,
-            SMALLEST + 1,
-            2 << 20,
-            3 << 20,
-        ] {
+        for len in [1, 4095, 8191, SMALLEST, SMALLEST + 1, 2 << 20, 3 << 20] {
             for aligned in [false, true] {
                 let mut block = buffers.take(len, aligned);
                 assert_eq!(block.as_mut().len(), len);

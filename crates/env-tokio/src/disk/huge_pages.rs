@@ -190,8 +190,6 @@ impl AsMut<[u8]> for Slot {
     }
 }
 
-impl env::DiskBuffer for Slot {}
-
 impl Drop for Slot {
     fn drop(&mut self) {
         self.region.lock().give_back(self.bytes.clone());

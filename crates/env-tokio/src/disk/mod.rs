@@ -59,7 +59,7 @@ pub struct DiskOptions {
     pub syncfs_files_min: Option<usize>,
     /// After a sync of this length, large `Direct` reads run one at a time for a while.
     pub slow_sync: Duration,
-    /// How much memory to keep for the buffers of later reads.
+    /// How much memory to keep for the buffers of later reads and writes.
     pub buffers_kept_bytes_max: usize,
 }
 
@@ -297,8 +297,8 @@ impl Disk for TokioDisk {
         })
     }
 
-    fn write_buffer(&self, len: usize) -> Option<Box<dyn DiskBuffer>> {
-        Some(Box::new(self.shared.buffers.take_for_write(len)?))
+    fn write_buffer(&self, len: usize) -> DiskBuffer {
+        self.shared.buffers.take_for_write(len)
     }
 
     fn open_files(&self) -> usize {

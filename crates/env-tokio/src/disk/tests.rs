@@ -150,24 +150,24 @@ async fn direct_files_ask_for_alignment_and_keep_it() {
 }
 
 #[tokio::test]
+async fn a_buffer_does_not_keep_its_disk() {
+    let disk = TokioDisk::new(DiskOptions::default());
+    let _buffers = [8 << 10, 1 << 20].map(|len| disk.write_buffer(len));
+    assert_eq!(Arc::strong_count(&disk.shared), 1);
+}
+
+#[tokio::test]
 async fn large_writes_get_memory_that_a_direct_file_takes() {
     let (scratch, len) = (Scratch::new("huge"), 256 << 10);
     let disk = TokioDisk::new(DiskOptions::default());
-    assert!(disk.write_buffer(8192).is_none());
-    let mut buffer = disk.write_buffer(len).unwrap();
-    (*buffer).as_mut().copy_from_slice(&pattern(len, 5));
+    let mut buffer = disk.write_buffer(len);
+    buffer.as_mut().copy_from_slice(&pattern(len, 5));
     let options = OpenOptions::CREATE_NEW.mode(OpenMode::Direct);
     let file = match disk.open(&scratch.0.join("file"), options).await {
         Err(error) if error.kind() == ErrorKind::Unsupported => return,
         opened => opened.unwrap(),
     };
-    struct Owner(Box<dyn DiskBuffer>);
-    impl AsRef<[u8]> for Owner {
-        fn as_ref(&self) -> &[u8] {
-            (*self.0).as_ref()
-        }
-    }
-    let bytes = Bytes::from_owner(Owner(buffer));
+    let bytes = Bytes::from_owner(buffer);
     file.write_at(0, vec![bytes]).await.unwrap();
     assert!(file.read_at(0, len).await.unwrap() == pattern(len, 5));
 }

@@ -451,15 +451,12 @@ impl Disk for MemDisk {
         })
     }
 
-    /// Every second call is refused, so that a log has buffers of both kinds.
-    fn write_buffer(&self, len: usize) -> Option<Box<dyn DiskBuffer>> {
+    /// The memory has old data.
+    fn write_buffer(&self, len: usize) -> DiskBuffer {
         self.with(|state| state.write_buffers += 1);
-        if self.write_buffers().is_multiple_of(2) {
-            return None;
-        }
         let mut buffer = AlignedBuf::zeroed(len);
         buffer.as_mut().copy_from_slice(&vec![0xEE; len]);
-        Some(Box::new(buffer))
+        DiskBuffer::new(buffer)
     }
 
     fn open_files(&self) -> usize {

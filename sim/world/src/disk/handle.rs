@@ -323,11 +323,11 @@ async fn done(call: DiskCall) -> io::Result<()> {
 impl Disk for SimDisk {
     type File = SimFile;
 
-    /// Only for one size, so that logs have buffers of both kinds. The memory has old data.
-    fn write_buffer(&self, len: usize) -> Option<Box<dyn DiskBuffer>> {
-        let mut buffer = (len == 16 << 10).then(|| AlignedBuf::zeroed(len))?;
+    /// The memory has old data.
+    fn write_buffer(&self, len: usize) -> DiskBuffer {
+        let mut buffer = AlignedBuf::zeroed(len);
         buffer.as_mut().fill(0xEE);
-        Some(Box::new(buffer))
+        DiskBuffer::new(buffer)
     }
 
     fn open(
