@@ -361,10 +361,18 @@ fn put<const N: usize>(bytes: &mut [u8], at: usize, value: [u8; N]) {
     bytes[at..at + N].copy_from_slice(&value);
 }
 
+/// The checksum of batches and of our files.
+#[must_use]
+// With a second call of the library, the program would get 650 KB of tables for other kinds of CRC.
+#[inline(never)]
+pub fn crc32c(bytes: &[u8]) -> u32 {
+    crc_fast::crc32_iscsi(bytes)
+}
+
 /// **Panics** if `batch` is shorter than a header.
 #[must_use]
 pub fn compute_crc(batch: &[u8]) -> u32 {
-    crc_fast::crc32_iscsi(&batch[ATTRIBUTES_AT..])
+    crc32c(&batch[ATTRIBUTES_AT..])
 }
 
 /// Checks the checksum of `batch`, which must be exactly one batch.

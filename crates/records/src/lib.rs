@@ -40,6 +40,6 @@ pub use builder::BatchBuilder;
 pub use compression::{Codec, CompressionError};
 pub use control::{ControlRecord, EndTransactionMarker, TransactionResult};
 pub use iter::{Batch, Batches, Header, Record, RecordIter};
-pub use layout::{Attributes, BatchError, BatchHeader, HEADER_SIZE, TimestampType};
+pub use layout::{Attributes, BatchError, BatchHeader, HEADER_SIZE, TimestampType, crc32c};
 pub use validate::{Origin, ProducePolicy, Rejection, TargetCodec, Validated, validate};
 pub use walk::{RecordView, RecordViews};

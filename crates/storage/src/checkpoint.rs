@@ -80,7 +80,7 @@ impl<D: Disk> Log<D> {
         if since < distance.max(1) || is_closed || self.health != Health::Online {
             return false;
         }
-        let block_crc = crc_fast::crc32_iscsi(self.tail.last_block());
+        let block_crc = records::crc32c(self.tail.last_block());
         self.checkpoints = Checkpoints {
             newest: Some(end),
             waiting: Some(self.encode_checkpoint(state, block_crc)),
@@ -121,14 +121,14 @@ impl<D: Disk> Log<D> {
             out.put_u64(part.len() as u64);
             out.put_slice(&part);
         }
-        out.put_u32(crc_fast::crc32_iscsi(&out));
+        out.put_u32(records::crc32c(&out));
         out.into()
     }
 
     /// `None` if the content is damaged, or belongs to another log.
     fn decode_checkpoint(&self, bytes: &[u8]) -> Option<Checkpoint> {
         let (mut body, crc) = bytes.split_last_chunk()?;
-        if crc_fast::crc32_iscsi(body).to_be_bytes() != *crc || body.try_get_u32().ok()? != MAGIC {
+        if records::crc32c(body).to_be_bytes() != *crc || body.try_get_u32().ok()? != MAGIC {
             return None;
         }
         let block_crc = body.try_get_u32().ok()?;
@@ -176,9 +176,7 @@ impl<D: Disk> Log<D> {
             return None;
         }
         let block = source.bytes(end - u64::from(len), len as usize).await;
-        if crc_fast::crc32_iscsi(&block.ok()?) != checkpoint.block_crc
-            && !mutant!("STO-checkpoint/b")
-        {
+        if records::crc32c(&block.ok()?) != checkpoint.block_crc && !mutant!("STO-checkpoint/b") {
             return None;
         }
         let (scanned, builder) = scan_from(source, expected, checkpoint).await.ok()?;

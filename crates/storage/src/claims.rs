@@ -87,7 +87,7 @@ impl PartialSector {
         let mut whole = [0u8; SECTOR];
         let filled = end as usize % SECTOR;
         whole[..filled].copy_from_slice(&sector[..filled]);
-        let crc = crc_fast::crc32_iscsi(&whole);
+        let crc = records::crc32c(&whole);
         (filled > 0).then_some(PartialSector { end, crc })
     }
 }
@@ -246,7 +246,7 @@ impl Claim {
             out.put_u32(partial.end);
             out.put_u32(partial.crc);
         }
-        let crc = crc_fast::crc32_iscsi(&out);
+        let crc = records::crc32c(&out);
         out.put_u32(crc);
         assert_eq!(out.len(), len, "the length was computed before");
         out.put_u32(self.waypoints.len() as u32);
@@ -254,7 +254,7 @@ impl Claim {
             out.put_u32(point.position);
             out.put_u32(point.chain);
         }
-        let crc = crc_fast::crc32_iscsi(&out);
+        let crc = records::crc32c(&out);
         out.put_u32(crc);
         out.freeze()
     }
@@ -271,7 +271,7 @@ impl Claim {
             return None;
         }
         let (body, crc) = slot[..len].split_at(len - 4);
-        if crc_fast::crc32_iscsi(body).to_be_bytes() != crc || bytes.get_u32() != seed {
+        if records::crc32c(body).to_be_bytes() != crc || bytes.get_u32() != seed {
             return None;
         }
         let number = bytes.get_u64();
@@ -337,7 +337,7 @@ impl Claim {
             return SectorState::New;
         }
         let never_written = position >= self.confirmed.position && whole == [0u8; SECTOR];
-        let crc = crc_fast::crc32_iscsi(&whole);
+        let crc = records::crc32c(&whole);
         let is_earlier = |partial: &PartialSector| {
             let filled = partial.end as usize % SECTOR;
             let ends_there = mutant!("STO-01/d") && whole[filled..].iter().all(|byte| *byte == 0);
@@ -360,7 +360,7 @@ fn decode_waypoints(slot: &[u8], len: usize) -> Option<Vec<Waypoint>> {
         position: point.get_u32(),
         chain: point.get_u32(),
     });
-    rest.starts_with(&crc_fast::crc32_iscsi(body).to_be_bytes())
+    rest.starts_with(&records::crc32c(body).to_be_bytes())
         .then(|| points.collect())
 }
 

@@ -42,7 +42,7 @@ impl LogIdentity {
         text[..16].copy_from_slice(&self.cluster_id.unwrap_or(Uuid::ZERO).0);
         text[16..32].copy_from_slice(&self.topic_id.0);
         text[32..].copy_from_slice(&self.partition.0.to_be_bytes());
-        crc_fast::crc32_iscsi(&text)
+        records::crc32c(&text)
     }
 }
 

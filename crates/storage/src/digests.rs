@@ -4,7 +4,7 @@ use crate::claims::SECTOR;
 
 /// The CRC-32C of a sector, folded to 16 bits.
 pub(crate) fn digest(sector: &[u8; SECTOR]) -> u16 {
-    fold(crc_fast::crc32_iscsi(sector))
+    fold(records::crc32c(sector))
 }
 
 /// Adds the digest of each sector to `out`.

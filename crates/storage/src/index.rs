@@ -55,7 +55,7 @@ pub fn chain(chain: u32, header: &BatchHeader) -> u32 {
     text[16..20].copy_from_slice(&header.leader_epoch.0.to_be_bytes());
     text[20..24].copy_from_slice(&header.batch_length.to_be_bytes());
     text[24..].copy_from_slice(&header.crc.to_be_bytes());
-    crc_fast::crc32_iscsi(&text)
+    records::crc32c(&text)
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -246,15 +246,15 @@ impl SegmentIndex {
             TAGS_MAGIC
         });
         out.put_u32(seed);
-        out.put_u32(crc_fast::crc32_iscsi(&self.encode_offsets()));
-        out.put_u32(crc_fast::crc32_iscsi(&self.encode_times()));
+        out.put_u32(records::crc32c(&self.encode_offsets()));
+        out.put_u32(records::crc32c(&self.encode_times()));
         if has_txns {
-            out.put_u32(crc_fast::crc32_iscsi(&self.encode_txns()));
+            out.put_u32(records::crc32c(&self.encode_txns()));
         }
         for tag in &self.tags {
             out.put_u32(*tag);
         }
-        let crc = crc_fast::crc32_iscsi(&out);
+        let crc = records::crc32c(&out);
         out.put_u32(crc);
         out.freeze()
     }
@@ -285,14 +285,14 @@ impl SegmentIndex {
         let magic = body.get_u32();
         if !matches!(magic, TAGS_MAGIC | TAGS_TXNS_MAGIC)
             || body.get_u32() != seed
-            || body.get_u32() != crc_fast::crc32_iscsi(offsets)
-            || body.get_u32() != crc_fast::crc32_iscsi(times)
+            || body.get_u32() != records::crc32c(offsets)
+            || body.get_u32() != records::crc32c(times)
         {
             return None;
         }
         let mut txn_entries = Vec::new();
         if magic == TAGS_TXNS_MAGIC {
-            if body.len() < 4 || body.get_u32() != crc_fast::crc32_iscsi(txns) {
+            if body.len() < 4 || body.get_u32() != records::crc32c(txns) {
                 return None;
             }
             txn_entries = decode_txns(txns)?;
@@ -331,7 +331,7 @@ const TAGS_TXNS_MAGIC: u32 = 0x4f54_5432; // "OTT2"
 /// The content of `.tags` without its checksum, if that is correct.
 fn body_of_tags(tags: &[u8]) -> Option<&[u8]> {
     let (body, crc) = tags.split_last_chunk()?;
-    (crc_fast::crc32_iscsi(body).to_be_bytes() == *crc && body.len() >= 16).then_some(body)
+    (records::crc32c(body).to_be_bytes() == *crc && body.len() >= 16).then_some(body)
 }
 
 /// The seed with which `.tags` was written.

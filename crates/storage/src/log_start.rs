@@ -67,7 +67,7 @@ pub(crate) fn encode(start: Offset, gaps_to: NextOffset) -> Bytes {
     if gaps_to > NextOffset(0) {
         let _ = write!(body, " {gaps_to}"); // Writing to a String cannot fail.
     }
-    let crc = crc_fast::crc32_iscsi(body.as_bytes());
+    let crc = records::crc32c(body.as_bytes());
     Bytes::from(format!("{body} crc {crc:08x}\n"))
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn encode(start: Offset, gaps_to: NextOffset) -> Bytes {
 pub(crate) fn decode(bytes: &[u8]) -> Option<(Offset, NextOffset)> {
     let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
     let (body, crc) = text.rsplit_once(" crc ")?;
-    if u32::from_str_radix(crc, 16).ok()? != crc_fast::crc32_iscsi(body.as_bytes()) {
+    if u32::from_str_radix(crc, 16).ok()? != records::crc32c(body.as_bytes()) {
         return None;
     }
     let body = body.strip_prefix(MAGIC)?.strip_prefix(' ')?;

@@ -28,7 +28,7 @@ pub fn encode(producers: &[ProducerRow]) -> Bytes {
         out.put_i32(entry.coordinator_epoch);
         out.put_i64(entry.current_txn_first_offset.map_or(-1, |first| first.0));
     }
-    let crc = crc_fast::crc32_iscsi(&out[HEAD..]);
+    let crc = records::crc32c(&out[HEAD..]);
     out[2..HEAD].copy_from_slice(&crc.to_be_bytes());
     out.freeze()
 }
@@ -40,7 +40,7 @@ pub fn decode(bytes: &[u8]) -> Option<Vec<ProducerRow>> {
         return None;
     }
     let (mut head, mut body) = bytes.split_at(HEAD);
-    if head.get_i16() != VERSION || head.get_u32() != crc_fast::crc32_iscsi(body) {
+    if head.get_i16() != VERSION || head.get_u32() != records::crc32c(body) {
         return None;
     }
     let count = usize::try_from(body.get_i32()).ok()?;

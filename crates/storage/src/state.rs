@@ -186,7 +186,7 @@ impl StateFile {
         for point in &self.waypoints {
             let _ = writeln!(out, "open chain {} {:08x}", point.position, point.chain);
         }
-        let crc = crc_fast::crc32_iscsi(out.as_bytes());
+        let crc = records::crc32c(out.as_bytes());
         let _ = writeln!(out, "crc {crc:08x}");
         out
     }
@@ -203,7 +203,7 @@ impl StateFile {
         let stored = stored
             .and_then(|hex| u32::from_str_radix(hex, 16).ok())
             .ok_or("no checksum")?;
-        if stored != crc_fast::crc32_iscsi(body.as_bytes()) {
+        if stored != records::crc32c(body.as_bytes()) {
             return Err("checksum mismatch".to_owned());
         }
         let mut lines = body.lines();
@@ -376,10 +376,7 @@ impl CleanMarker {
             self.unstable,
             self.claims
         );
-        format!(
-            "{body} crc {:08x}\n",
-            crc_fast::crc32_iscsi(body.as_bytes())
-        )
+        format!("{body} crc {:08x}\n", records::crc32c(body.as_bytes()))
     }
 
     /// Returns `None` if the content is damaged. Then the log counts as not closed cleanly.
@@ -387,7 +384,7 @@ impl CleanMarker {
     pub fn decode(bytes: &[u8]) -> Option<CleanMarker> {
         let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
         let (body, crc) = text.rsplit_once(" crc ")?;
-        if u32::from_str_radix(crc, 16).ok()? != crc_fast::crc32_iscsi(body.as_bytes()) {
+        if u32::from_str_radix(crc, 16).ok()? != records::crc32c(body.as_bytes()) {
             return None;
         }
         let mut words = body.strip_prefix("ottla-clean 3 end ")?.split(' ');

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use crc_fast::{CrcAlgorithm, Digest};
 use env::{Disk, File, OpenOptions, SyncKind};
+use flate2::Crc;
 
 use super::{CompactionError, Pace};
 use crate::directory::Directory;
@@ -32,7 +32,7 @@ pub(crate) struct Output<D: Disk> {
     /// The size of the new content so far.
     size: u64,
     /// Of the skipped bytes. The pass has checked them, but their copy is read again.
-    skipped: Digest,
+    skipped: Crc,
     unsynced: u64,
     written: u64,
 }
@@ -44,7 +44,7 @@ impl<D: Disk> Output<D> {
             base,
             file: None,
             size: 0,
-            skipped: Digest::new(CrcAlgorithm::Crc32Iscsi),
+            skipped: Crc::new(),
             unsynced: 0,
             written: 0,
         }
@@ -89,7 +89,7 @@ impl<D: Disk> Output<D> {
             0 => Source::<D>::new(None, 0),
             _ => Source::new(Some(disk.open(&path, OpenOptions::READ).await?), end),
         };
-        let mut copied = Digest::new(CrcAlgorithm::Crc32Iscsi);
+        let mut copied = Crc::new();
         while self.size < end {
             let bytes = source.bytes(self.size, piece_bytes).await?;
             if bytes.is_empty() {
@@ -98,7 +98,7 @@ impl<D: Disk> Output<D> {
             copied.update(&bytes);
             self.write(vec![bytes], pace).await?;
         }
-        if copied.finalize() != self.skipped.finalize() {
+        if copied.sum() != self.skipped.sum() {
             return Err(io::Error::other("two reads of a segment gave different bytes").into());
         }
         Ok(())

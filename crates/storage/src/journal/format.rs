@@ -100,7 +100,7 @@ impl Group {
         out.put_u32(self.stride);
         out.put_u32(entries.len() as u32);
         out.put_slice(entries);
-        let crc = crc_fast::crc32_iscsi(&out);
+        let crc = records::crc32c(&out);
         out.put_u32(crc);
         out.resize(len, 0);
         out.into()
@@ -116,7 +116,7 @@ impl Group {
         };
         let end = HEADER + header.get_u32() as usize;
         let (body, rest) = bytes.split_at_checked(end)?;
-        rest.starts_with(&crc_fast::crc32_iscsi(body).to_be_bytes())
+        rest.starts_with(&records::crc32c(body).to_be_bytes())
             .then(|| (group, bytes.slice(HEADER..end)))
     }
 }
