@@ -626,6 +626,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a log whose sync has failed settles with the next sync"),
     bug("JRN-floor", "storage", &["R2", "R13", "L6", "V1"], "storage",
         "recovery replays entries of the journal from before a truncation"),
+    bug("JRN-large", "storage", &["V1"], "storage",
+        "a busy log settles only with all others, and all syncs wait for its megabytes"),
     bug("JRN-new-log", "storage", &["R2", "R13", "L6", "V1"], "storage",
         "a new log gets the entries of a deleted one with the same topic id"),
     bug("JRN-reuse", "storage", &["R2", "L6", "V1", "R20"], "storage",

@@ -23,12 +23,16 @@ def kept(mib):
     return f"-c retention.bytes={mib << 20} -c segment.bytes={mib << 18}"
 
 
-# The measured loads. All have acks=all.
-LOADS = {
-    "100 MB/s, 2 consumers": f"e2e --rate 100000 -p 4 --consumers 2 --in-flight 100 {kept(256)}",
-    "1,000 small records/s, 200 partitions": f"e2e --rate 1000 --record-size 100 -p 200 --in-flight 100 {kept(4)}",
-    "50 transactions/s": f"txn --rate 50 --producers 4 {kept(4)}",
-}
+def measured_loads(share):
+    """The commands by name, at a share of their full rates. All have acks=all."""
+    large, small, txns = (max(1, round(share * rate)) for rate in (100_000, 1_000, 50))
+    return {
+        f"{large // 1000} MB/s, 2 consumers": f"e2e --rate {large} -p 4 --consumers 2 --in-flight 100 {kept(256)}",
+        f"{small:,} small records/s, 200 partitions": f"e2e --rate {small} --record-size 100 -p 200 --in-flight 100 {kept(4)}",
+        f"{txns} transactions/s": f"txn --rate {txns} --producers 4 {kept(4)}",
+    }
+
+
 OLD_BYTES = "512MiB"
 PAUSE_SECONDS = 10
 PROBE_PAUSE_SECONDS = 0.01
@@ -39,6 +43,7 @@ def options():
     parser = parser_with_sides(__doc__, against=False)
     add = parser.add_argument
     add("--minutes", type=float, default=60, help="(default: 60)")
+    add("--share", type=float, default=1, help="of the rates of the measured loads (default: 1)")
     add("--chart", type=Path, default="soak.svg", metavar="FILE", help="(default: soak.svg)")
     add("--save", type=Path, metavar="FILE", help="keep the results of the loads there, as JSON")
     return parser.parse_args()
@@ -80,7 +85,7 @@ def soak(args, node, stack):
     # Without direct I/O, this fails now and not after the hour.
     next(appends := synced_appends(node.folder, 4096))
     threads = stack.enter_context(ThreadPoolExecutor(1))
-    loads = {name: start(load) for name, load in LOADS.items()}
+    loads = {name: start(load) for name, load in measured_loads(args.share).items()}
 
     def is_over():
         return any(process.poll() is not None for process, _ in loads.values())

@@ -93,6 +93,11 @@ fn crashes_while_the_journal_refuses() {
 }
 
 #[test]
+fn a_busy_log_settles_before_the_others() {
+    journal::a_busy_log_settles_before_the_others();
+}
+
+#[test]
 fn a_log_that_is_set_aside_gets_its_records_first() {
     let (node, _log, story) = unsettled();
     let mut node = Node::start(node.lose_power());

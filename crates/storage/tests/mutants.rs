@@ -43,6 +43,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ),
     ("JRN-failed", journal::a_failed_sync_is_not_forgotten),
     ("JRN-floor", journal::truncated_batches_do_not_come_back),
+    ("JRN-large", journal::a_busy_log_settles_before_the_others),
     (
         "JRN-new-log",
         journal::a_new_log_does_not_get_the_batches_of_a_deleted_one,

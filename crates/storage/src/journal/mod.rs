@@ -70,6 +70,8 @@ pub(crate) struct Journal {
     state: Mutex<State>,
     /// Notified when the writer has something to do.
     wake: Notify,
+    /// Notified when a log has become [`State::is_large`].
+    has_large_log: Notify,
 }
 
 #[derive(Default)]
@@ -85,12 +87,21 @@ struct State {
     is_disk_full: bool,
 }
 
+impl State {
+    /// Whether a log with so many bytes of entries settles before the others.
+    fn is_large(&self, bytes: usize) -> bool {
+        self.group_bytes_max > 0 && bytes > self.group_bytes_max / 2
+    }
+}
+
 /// A log with records that are durable only in the journal.
 struct Unsettled {
     sync_files: SyncFiles,
     /// Held while the files are synced. It stays `true` if that is cancelled, and nobody learns the result.
     turn: Arc<tokio::sync::Mutex<bool>>,
     failed: Option<io::ErrorKind>,
+    /// The size of its entries since it last began to settle.
+    bytes: usize,
 }
 
 impl std::fmt::Debug for Journal {
@@ -107,6 +118,7 @@ impl Journal {
             old_files: OnceCell::new(),
             state: Mutex::default(),
             wake: Notify::new(),
+            has_large_log: Notify::new(),
         })
     }
 
@@ -137,11 +149,16 @@ impl Journal {
                     sync_files: sync_files.clone(),
                     turn: Arc::default(),
                     failed: None,
+                    bytes: 0,
                 });
             unsettled.sync_files = sync_files;
-            let is_sound = unsettled.failed.is_none();
+            unsettled.bytes += entry.len(&batches);
+            let (is_sound, bytes) = (unsettled.failed.is_none(), unsettled.bytes);
             let fits = state.group.len() + entry.len(&batches) <= state.group_bytes_max;
             (is_sound && fits).then(|| {
+                if state.is_large(bytes) {
+                    self.has_large_log.notify_one();
+                }
                 entry.encode(&batches, &mut state.group);
                 let (waiter, written) = oneshot::channel();
                 state.waiters.push(waiter);
@@ -161,7 +178,10 @@ impl Journal {
 
     /// Makes the files of a log durable, so that it does not need its entries any more.
     pub(crate) async fn settle(&self, partition: TopicPartition) -> Result<(), Failure> {
-        let turn = (self.lock().unsettled.get(&partition)).map(|it| it.turn.clone());
+        let turn = self.lock().unsettled.get_mut(&partition).map(|it| {
+            it.bytes = 0;
+            it.turn.clone()
+        });
         let Some(turn) = turn else { return Ok(()) };
         let mut is_syncing = turn.lock().await;
         if *is_syncing {
@@ -190,6 +210,13 @@ impl Journal {
             }
         }
         synced
+    }
+
+    /// The log with the most bytes of entries, if it is large.
+    fn largest_log(&self) -> Option<TopicPartition> {
+        let state = self.lock();
+        let (log, it) = state.unsettled.iter().max_by_key(|(_, it)| it.bytes)?;
+        state.is_large(it.bytes).then_some(*log)
     }
 
     /// Closes the files of the log in the directory `name`, and drops its old entries.

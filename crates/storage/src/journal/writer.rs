@@ -31,6 +31,8 @@ const SETTLE_MS: i64 = 30_000;
 /// So many logs settle at once if it is urgent. Otherwise they settle one by one, because the syncs
 /// of the journal wait behind theirs.
 const SETTLING_MAX: usize = 32;
+/// After one slow sync, a longer pause would let a busy log gather megabytes.
+const SETTLE_PAUSE_MS_MAX: i64 = 10;
 /// How long to wait after a failure.
 const RETRY_MS: i64 = 5_000;
 const RING_BYTES_MIN: u64 = 8 * BLOCK as u64;
@@ -88,7 +90,8 @@ impl<D: Disk> Logs<D> {
 impl<D: Disk, C: Clock> Writer<D, C> {
     /// Runs until `stop` completes. Then all logs settle, and the file is deleted.
     pub async fn run(self, stop: impl Future<Output = ()>) {
-        race(self.write_until(stop), self.keep_settling()).await;
+        let settling = future::join(self.keep_settling(), self.keep_settling_large_logs());
+        race(self.write_until(stop), settling).await;
     }
 
     async fn write_until(&self, stop: impl Future<Output = ()>) {
@@ -228,6 +231,24 @@ impl<D: Disk, C: Clock> Writer<D, C> {
                 sometimes!(Rare: "a log of the journal cannot settle");
                 self.pause(RETRY_MS).await;
             }
+        }
+    }
+
+    /// All other syncs wait while the disk writes what a log has gathered. So a busy log settles in
+    /// small parts, and the others get the disk for as long in between. A log that fails here is
+    /// tried again with all others.
+    async fn keep_settling_large_logs(&self) {
+        loop {
+            let Some(log) = self.journal.largest_log().filter(|_| !mutant!("JRN-large")) else {
+                self.journal.has_large_log.notified().await;
+                continue;
+            };
+            sometimes!(Uncommon: "a busy log settles before the others");
+            let began = self.clock.mono();
+            let _ = self.journal.settle(log).await;
+            let took = self.clock.mono().since(began);
+            self.pause(SETTLE_PAUSE_MS_MAX.min(took.as_millis() as i64))
+                .await;
         }
     }
 

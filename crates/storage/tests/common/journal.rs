@@ -1,8 +1,9 @@
 //! Checks of the journal. `journal.rs` runs them as they are, and `mutants.rs` with planted bugs.
 
-use std::future::{Future, pending};
+use std::future::{Future, poll_fn};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::task::Poll;
 
 use env::{Clock, Disk, EntryKind, Wall};
 use futures_util::FutureExt;
@@ -12,7 +13,8 @@ use types::{Mono, NextOffset, Offset, PartitionIndex, Uuid};
 
 use super::enumerator::{Story, each_crash, empty, judge};
 use super::{
-    Crash, Fail, Log, MemDisk, append, batch, config, flush, identity, now, open, read_all, storage,
+    Crash, Fail, Log, MemDisk, Op, append, batch, config, flush, identity, now, open, read_all,
+    storage,
 };
 
 pub const BLOCK: usize = 4096;
@@ -21,7 +23,7 @@ const JOURNAL_BYTES: u64 = 16 * BLOCK as u64;
 /// The distance between the two copies of a group.
 pub const STRIDE: usize = 11 * BLOCK;
 
-/// Its timers never fire, so logs settle only when the ring is half full.
+/// Its time stands still, so no log settles because of its age.
 #[derive(Clone)]
 struct Stopped;
 
@@ -34,8 +36,11 @@ impl Clock for Stopped {
         Wall(0)
     }
 
-    fn sleep_until(&self, _: Mono) -> impl Future<Output = ()> + Send + 'static {
-        pending()
+    fn sleep_until(&self, at: Mono) -> impl Future<Output = ()> + Send + 'static {
+        poll_fn(move |_| match at {
+            Mono(0) => Poll::Ready(()),
+            _ => Poll::Pending,
+        })
     }
 }
 
@@ -188,6 +193,35 @@ pub fn crashes_while_the_ring_turns() {
     node.stop();
     let judge = |disk: &MemDisk, ops| judge(disk, &settings(), &story, ops);
     each_crash("ring", &disk, from, judge).unwrap();
+}
+
+/// In this journal, a log is large above 16 KiB. All entries take less than half of the ring.
+pub fn a_busy_log_settles_before_the_others() {
+    let (mut node, mut story) = (Node::start_with(empty(), 256 << 10), Story::default());
+    let config = LogConfig {
+        segment_bytes: 1 << 20,
+        ..settings()
+    };
+    let mut busy = node.open(0, &mut story);
+    busy.set_config(config.clone());
+    let mut quiet = node.open(1, &mut Story::default());
+    node.commit(&mut quiet, 100, &mut Story::default());
+    let from = node.disk.op_count();
+    let syncs = [(); 6].map(|()| {
+        let before = node.disk.op_count();
+        node.commit(&mut busy, 6_000, &mut story);
+        let ops = &node.disk.ops()[before..];
+        ops.iter()
+            .filter(|op| matches!(op, Op::Sync { .. }))
+            .count()
+    });
+    assert_eq!(
+        syncs,
+        [1, 1, 3, 1, 1, 3],
+        "the journal, and twice a segment with its claims"
+    );
+    let judge = |disk: &MemDisk, ops| judge(disk, &config, &story, ops);
+    each_crash("busy", &node.disk, from, judge).unwrap();
 }
 
 /// The entry is too large for a group.
