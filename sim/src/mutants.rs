@@ -312,6 +312,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a last known eligible replica does not notice that its directory is gone"),
     bug("OWN-3d1b2f", "storage", &["L6"], "storage",
         "a log without its state believes the claim of a segment that compaction has replaced"),
+    bug("OWN-150f", "storage", &["A0"], "",
+        "a log that starts anew keeps its old records if the disk misplaces log-state"),
     bug("OWN-435", "broker", &["R8", "K8"], "",
         "damage hides the epoch of a snapshot, and the metadata log after it is dropped"),
     bug("OWN-43d", "controller", &["V5", "R21"], "controller",

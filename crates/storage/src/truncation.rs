@@ -13,6 +13,9 @@
 //! recovery, so no other code has to take them back. The price: the segment with the new end is
 //! read twice.
 
+use std::io;
+use std::path::Path;
+
 use bytes::Bytes;
 use env::{Disk, Wall};
 use partition::ProducerRow;
@@ -26,6 +29,15 @@ use crate::producer_snapshot;
 use crate::proof::{Waypoint, Waypoints};
 use crate::recovery::{Listing, Recovered};
 use crate::state::{Mark, SegmentRow, StateFile, Truncation};
+
+/// If the disk misplaces the new `log-state`, recovery reads the whole log, and finds the old
+/// records. So the result of a truncation is checked, and it is tried so often.
+const TRIES: usize = 3;
+
+fn not_stored(dir: &Path) -> StorageError {
+    let why = "a truncation has no effect, so the disk does not store what it is given: replace it";
+    StorageError::io(dir)(io::Error::other(why))
+}
 
 impl<D: Disk> Log<D> {
     /// Removes all batches with records at or after `to`, also damaged ones. The log ends before
@@ -46,18 +58,33 @@ impl<D: Disk> Log<D> {
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let dir = self.dir.clone();
         let _turn = dir.turn().await;
-        let log = self.match_files(now).await?;
-        let (end, waypoints) = log.find_end(to.min(log.log_end_offset())).await?;
-        let start = log.log_start_offset();
+        let mut log = self.match_files(now).await?;
+        for _ in 0..TRIES {
+            let found;
+            (log, found) = log.truncate_once(to, now).await?;
+            if log.log_end_offset() <= to {
+                return Ok((log, found));
+            }
+        }
+        Err(not_stored(dir.path()))
+    }
+
+    async fn truncate_once(
+        self,
+        to: NextOffset,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
+        let (end, waypoints) = self.find_end(to.min(self.log_end_offset())).await?;
+        let start = self.log_start_offset();
         let state = if end.offset < start.end_before() {
             sometimes!(Rare: "a truncation ends before the log start");
-            log.state_after_restart(start.min(to.position()), Vec::new())
+            self.state_after_restart(start.min(to.position()), Vec::new())
         } else {
             sometimes!(Common: "a truncation reaches into a closed segment"
-                if end.segment < log.segments.active().base());
-            log.state_after_truncation(end, waypoints)
+                if end.segment < self.segments.active().base());
+            self.state_after_truncation(end, waypoints)
         };
-        log.reopen_with(&state, now).await
+        self.reopen_with(&state, now).await
     }
 
     /// Removes all records. The empty log starts at `start`, which can be any offset. It knows only the
@@ -79,8 +106,19 @@ impl<D: Disk> Log<D> {
         let _turn = dir.turn().await;
         self.dir_for_reads.outdate();
         producers.retain(|row| row.last_offset < start);
-        let state = self.state_after_restart(start, producers);
-        self.reopen_with(&state, now).await
+        let mut log = self;
+        for _ in 0..TRIES {
+            let state = log.state_after_restart(start, producers.clone());
+            let found;
+            (log, found) = log.reopen_with(&state, now).await?;
+            let is_empty =
+                log.log_start_offset() == start && log.log_end_offset() == start.end_before();
+            if is_empty || mutant!("OWN-150f") {
+                return Ok((log, found));
+            }
+            sometimes!(Rare: "the disk loses the state of a log that starts anew");
+        }
+        Err(not_stored(dir.path()))
     }
 
     /// Ends all reads. Returns a log whose state in memory is the durable state of its files.

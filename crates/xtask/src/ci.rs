@@ -39,6 +39,7 @@ const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,GRP-02,JRN-floor,OTT
 
 /// Planted bugs that the swarm finds late or never, and the kept scenario that finds each.
 const SCENARIO_BUGS: &[(&str, &str)] = &[
+    ("OWN-150f", "sim/seeds/150f.toml"),
     ("OWN-fetch-limit", "sim/seeds/fetch-limits.toml"),
     ("OWN-passed-over", "sim/seeds/fetch-limits.toml"),
     ("OWN-searches/c", "sim/seeds/a0.toml"),
