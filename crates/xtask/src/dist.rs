@@ -19,7 +19,6 @@ use crate::USAGE;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PROGRAM_BYTES_LIMIT: u64 = 25_000_000;
-const GUIDED_BYTES_MORE: u64 = 3_000_000;
 /// Modes that do not depend on the builder's umask.
 const READABLE: &str = "u=rwX,go=rX,a-s";
 
@@ -30,9 +29,7 @@ pub(crate) fn run(root: &Path, options: &[&str]) -> Result<()> {
     );
     let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
     let (mut name, mut binary, mut out) = (None, None, None);
-    let (flags, options): (Vec<&str>, Vec<&str>) =
-        options.iter().partition(|it| **it == "--guided");
-    let is_guided = !flags.is_empty();
+    let (flags, options): (Vec<&str>, Vec<&str>) = options.iter().partition(|it| **it == "--plain");
     for option in options.chunks(2) {
         match option {
             ["--arch", given] if binary.is_none() => name = Some(*given),
@@ -46,25 +43,21 @@ pub(crate) fn run(root: &Path, options: &[&str]) -> Result<()> {
         None => Architecture::named(name.unwrap_or(std::env::consts::ARCH))?,
     };
     architecture.check_tools()?;
-    ensure!(
-        !is_guided || (binary.is_none() && architecture.is_native()),
-        "--guided builds the program and runs loads on it: leave out --binary and --arch"
-    );
     let out = out.unwrap_or(target.join("packages").join(architecture.name));
     let stage = Stage::new(root, &out, architecture)?;
     if let Some(binary) = binary {
         stage.strip(&binary)?;
     } else {
-        let profile = is_guided
-            .then(|| training::record(root, &target, architecture))
-            .transpose()?;
-        let flag = profile.map(|it| format!("-Cprofile-use={}", it.display()));
-        let bytes = stage.strip(&architecture.build(root, &target, flag.as_deref())?)?;
+        // The loads of the training are too slow in an emulator.
+        let program = match flags.is_empty() && architecture.is_native() {
+            true => training::build(root, &target, architecture)?,
+            false => architecture.build(root, &target, &[], &[])?,
+        };
+        let bytes = stage.strip(&program)?;
         println!("The stripped program has {bytes} bytes.");
-        let limit = PROGRAM_BYTES_LIMIT + if is_guided { GUIDED_BYTES_MORE } else { 0 };
         ensure!(
-            bytes < limit,
-            "the program must have less than {limit} bytes: see docs/decisions/0044-packages.md"
+            bytes < PROGRAM_BYTES_LIMIT,
+            "the program must have less than {PROGRAM_BYTES_LIMIT} bytes: see docs/decisions/0044-packages.md"
         );
     }
     install(&stage, root)?;

@@ -32,9 +32,10 @@ usage: cargo xtask COMMAND
   ci from STEP          go on after a failure, from the step of this name
   hunt [--for 10m]      build the simulator and run `ottla sim hunt`, which looks for new failures
   bench [--save]        count the instructions of the micro-benchmarks; --save makes them the baseline
-  dist [--arch amd64|arm64 | --binary FILE | --guided] [--out DIR]
+  dist [--arch amd64|arm64 | --binary FILE | --plain] [--out DIR]
                         static program: archive, Debian package, image and chart, in target/packages;
-                        --guided builds it twice, with a profile: it is faster and 2 MB larger
+                        --plain takes half the time, but no profile guides the compiler, so the program is
+                        slower; a build for another architecture is always plain
   fix                   format, regenerate, fix what lints can fix
   codegen [--check]     crates/protocol/src/generated from crates/protocol/schemas
   conformance ...       record Kafka's answers, compare others with them (tests/conformance/README.md)

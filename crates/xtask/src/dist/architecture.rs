@@ -99,12 +99,13 @@ impl Architecture {
     }
 
     /// Builds the program with the profile `dist` and without the simulator, and returns its path.
-    /// `profile_flag` makes the compiler record a profile, or use one.
+    /// The compiler gets `flags` for all crates, and `own_flags` only for that of the program.
     pub(super) fn build(
         self,
         root: &Path,
         target_dir: &Path,
-        profile_flag: Option<&str>,
+        flags: &[&str],
+        own_flags: &[&str],
     ) -> Result<PathBuf> {
         for name in ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"] {
             ensure!(
@@ -115,11 +116,7 @@ impl Architecture {
         let target = self.target();
         let prefix = format!("CARGO_TARGET_{}", target.to_uppercase().replace('-', "_"));
         // A list, because a path can have spaces.
-        let flags = Vec::from_iter(
-            ["-Ctarget-feature=+crt-static"]
-                .into_iter()
-                .chain(profile_flag),
-        );
+        let flags = [&["-Ctarget-feature=+crt-static"], flags].concat();
         let mut cargo = crate::as_from_a_shell(env!("CARGO"));
         // With `--target`, the flags do not reach procedural macros, which cannot be static.
         cargo
@@ -135,12 +132,9 @@ impl Architecture {
             .args(["--bin", "ottla", "--target", &target])
             // This saves half a megabyte, and needs glibc 2.36.
             .args(["--", "-Clink-arg=-Wl,-z,pack-relative-relocs"])
+            .args(own_flags)
             .env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"))
             .current_dir(root);
-        if profile_flag.is_some() {
-            // The profile decides which functions are compiled for size. Otherwise all would be.
-            cargo.arg("-Cllvm-args=-force-remove-attribute=optsize");
-        }
         if self.cpu == "x86_64" && self.is_native() {
             // Equal functions are stored once. Only this build links with lld, which can do that.
             cargo.arg("-Clink-arg=-Wl,--icf=all");
