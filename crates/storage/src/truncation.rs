@@ -31,7 +31,7 @@ use crate::recovery::{Listing, Recovered};
 use crate::state::{Mark, SegmentRow, StateFile, Truncation};
 
 /// If the disk misplaces the new `log-state`, recovery reads the whole log, and finds the old
-/// records. So the result of a truncation is checked, and it is tried so often.
+/// records. So the result of a truncation is checked. This is the number of tries.
 const TRIES: usize = 3;
 
 fn not_stored(dir: &Path) -> StorageError {

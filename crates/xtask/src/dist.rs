@@ -30,10 +30,11 @@ pub(crate) fn run(root: &Path, options: &[&str]) -> Result<()> {
     let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
     let (mut name, mut binary, mut out) = (None, None, None);
     let (flags, options): (Vec<&str>, Vec<&str>) = options.iter().partition(|it| **it == "--plain");
+    let is_plain = !flags.is_empty();
     for option in options.chunks(2) {
         match option {
             ["--arch", given] if binary.is_none() => name = Some(*given),
-            ["--binary", file] if name.is_none() => binary = Some(absolute(file)?),
+            ["--binary", file] if name.is_none() && !is_plain => binary = Some(absolute(file)?),
             ["--out", dir] => out = Some(absolute(dir)?),
             _ => bail!("{USAGE}"),
         }
@@ -49,7 +50,7 @@ pub(crate) fn run(root: &Path, options: &[&str]) -> Result<()> {
         stage.strip(&binary)?;
     } else {
         // The loads of the training are too slow in an emulator.
-        let program = match flags.is_empty() && architecture.is_native() {
+        let program = match !is_plain && architecture.is_native() {
             true => training::build(root, &target, architecture)?,
             false => architecture.build(root, &target, &[], &[])?,
         };
