@@ -14,7 +14,6 @@
 //! read twice.
 
 use std::io;
-use std::path::Path;
 
 use bytes::Bytes;
 use env::{Disk, Wall};
@@ -34,9 +33,13 @@ use crate::state::{Mark, SegmentRow, StateFile, Truncation};
 /// records. So the result of a truncation is checked. This is the number of tries.
 const TRIES: usize = 3;
 
-fn not_stored(dir: &Path) -> StorageError {
-    let why = "a truncation has no effect, so the disk does not store what it is given: replace it";
-    StorageError::io(dir)(io::Error::other(why))
+/// What a truncation removes.
+enum Cut {
+    To(NextOffset),
+    All {
+        start: Offset,
+        producers: Vec<ProducerRow>,
+    },
 }
 
 impl<D: Disk> Log<D> {
@@ -58,33 +61,8 @@ impl<D: Disk> Log<D> {
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let dir = self.dir.clone();
         let _turn = dir.turn().await;
-        let mut log = self.match_files(now).await?;
-        for _ in 0..TRIES {
-            let found;
-            (log, found) = log.truncate_once(to, now).await?;
-            if log.log_end_offset() <= to {
-                return Ok((log, found));
-            }
-        }
-        Err(not_stored(dir.path()))
-    }
-
-    async fn truncate_once(
-        self,
-        to: NextOffset,
-        now: Wall,
-    ) -> Result<(Log<D>, Recovered), StorageError> {
-        let (end, waypoints) = self.find_end(to.min(self.log_end_offset())).await?;
-        let start = self.log_start_offset();
-        let state = if end.offset < start.end_before() {
-            sometimes!(Rare: "a truncation ends before the log start");
-            self.state_after_restart(start.min(to.position()), Vec::new())
-        } else {
-            sometimes!(Common: "a truncation reaches into a closed segment"
-                if end.segment < self.segments.active().base());
-            self.state_after_truncation(end, waypoints)
-        };
-        self.reopen_with(&state, now).await
+        let log = self.match_files(now).await?;
+        log.cut_until_stored(&Cut::To(to), now).await
     }
 
     /// Removes all records. The empty log starts at `start`, which can be any offset. It knows only the
@@ -106,19 +84,52 @@ impl<D: Disk> Log<D> {
         let _turn = dir.turn().await;
         self.dir_for_reads.outdate();
         producers.retain(|row| row.last_offset < start);
-        let mut log = self;
+        self.cut_until_stored(&Cut::All { start, producers }, now)
+            .await
+    }
+
+    async fn cut_until_stored(
+        mut self,
+        cut: &Cut,
+        now: Wall,
+    ) -> Result<(Log<D>, Recovered), StorageError> {
         for _ in 0..TRIES {
-            let state = log.state_after_restart(start, producers.clone());
+            let state = self.state_after(cut).await?;
             let found;
-            (log, found) = log.reopen_with(&state, now).await?;
-            let is_empty =
-                log.log_start_offset() == start && log.log_end_offset() == start.end_before();
-            if is_empty || mutant!("OWN-150f") {
-                return Ok((log, found));
+            (self, found) = self.reopen_with(&state, now).await?;
+            let end = self.log_end_offset();
+            let is_stored = match *cut {
+                Cut::To(to) => end <= to,
+                Cut::All { start, .. } => {
+                    self.log_start_offset() == start && end == start.end_before()
+                }
+            };
+            if is_stored || mutant!("OWN-150f") {
+                return Ok((self, found));
             }
-            sometimes!(Rare: "the disk loses the state of a log that starts anew");
+            sometimes!(Rare: "the disk loses the state of a truncation");
         }
-        Err(not_stored(dir.path()))
+        let why =
+            "a truncation has no effect, so the disk does not store what it is given: replace it";
+        Err(StorageError::io(self.dir())(io::Error::other(why)))
+    }
+
+    async fn state_after(&self, cut: &Cut) -> Result<StateFile, StorageError> {
+        let to = match cut {
+            Cut::To(to) => *to,
+            Cut::All { start, producers } => {
+                return Ok(self.state_after_restart(*start, producers.clone()));
+            }
+        };
+        let (end, waypoints) = self.find_end(to.min(self.log_end_offset())).await?;
+        let start = self.log_start_offset();
+        if end.offset < start.end_before() {
+            sometimes!(Rare: "a truncation ends before the log start");
+            return Ok(self.state_after_restart(start.min(to.position()), Vec::new()));
+        }
+        sometimes!(Common: "a truncation reaches into a closed segment"
+            if end.segment < self.segments.active().base());
+        Ok(self.state_after_truncation(end, waypoints))
     }
 
     /// Ends all reads. Returns a log whose state in memory is the durable state of its files.

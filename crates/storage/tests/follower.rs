@@ -49,6 +49,20 @@ proptest! {
 }
 
 #[test]
+fn a_lost_truncation_is_repeated() {
+    follower::a_lost_truncation_is_repeated();
+}
+
+#[test]
+fn a_truncation_fails_if_the_disk_stores_nothing() {
+    let mut follower = Follower::new(OpenMode::Buffered, &[FETCH; 5]);
+    follower.disk.lose_writes(u32::MAX);
+    let truncated = common::now(follower.log.take().truncate(NextOffset(8)));
+    let error = truncated.err().unwrap().to_string();
+    assert!(error.contains("a truncation has no effect"), "{error}");
+}
+
+#[test]
 fn crashes_while_truncating() {
     follower::crashes_while_truncating();
 }

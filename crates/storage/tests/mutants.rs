@@ -55,6 +55,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ),
     ("JRN-settle/b", upkeep::crashes_while_records_are_committed),
     ("JRN-skip", journal::entries_are_outdated_without_the_claims),
+    ("OWN-150f", follower::a_lost_truncation_is_repeated),
     (
         "OWN-19df9",
         owners::a_log_in_a_failed_directory_gets_no_second_copy,

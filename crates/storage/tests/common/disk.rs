@@ -58,6 +58,7 @@ pub(super) struct State {
     write_buffers: u64,
     /// Which calls must fail.
     fail: Option<Fail>,
+    lost_writes: u32,
     capacity: Option<usize>,
     /// The content of each file at its last sync.
     synced: BTreeMap<usize, Vec<u8>>,
@@ -143,6 +144,11 @@ impl MemDisk {
 
     pub fn fail(&self, fail: Option<Fail>) {
         self.with(|state| state.fail = fail);
+    }
+
+    /// So many of the next writes succeed without an effect.
+    pub fn lose_writes(&self, count: u32) {
+        self.with(|state| state.lost_writes = count);
     }
 
     /// Limits the total size of all files.
@@ -546,6 +552,10 @@ impl File for MemFile {
         let result = self.disk.with(|state| {
             writable?;
             aligned?;
+            if state.lost_writes > 0 {
+                state.lost_writes -= 1;
+                return Ok(());
+            }
             let partial = |state: &mut State, error| {
                 if state.fail.is_some_and(|fail| fail.partial) {
                     // A disk writes whole sectors.

@@ -296,3 +296,13 @@ pub fn records_after_a_truncation_are_dirty() {
         Offset(15)
     );
 }
+
+/// The disk loses the new `log-state`, so recovery finds all old records again.
+pub fn a_lost_truncation_is_repeated() {
+    for step in [Step::Truncate(8), Step::RestartAt(50)] {
+        let mut follower = Follower::new(OpenMode::Buffered, &[FETCH; 5]);
+        follower.disk.lose_writes(1);
+        follower.run(step);
+        follower.check();
+    }
+}
