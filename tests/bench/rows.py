@@ -66,6 +66,8 @@ class Row(NamedTuple):
 
 ONE_BY_ONE = "produce --batch 1 --in-flight 1"
 LIGHT = "produce --batch 1 --connections 10 --rate 500 --in-flight 100"
+# Records with keys: each partition gets small batches.
+SPREAD = "produce -p 100"
 # More than the producers have in flight.
 LARGE_WRITES = Writes(threads=2, size=4 << 20, requests=64)
 ALL_IN_ONE_WRITE = Writes(threads=1, size=72 << 10, requests=64)
@@ -80,6 +82,10 @@ ROWS = [
     Row("produce-all-32", DEFAULT, BULK, "produce --connections 32"),
     Row("produce-unsynced-1k", UNSYNCED, BULK, "produce"),
     Row("produce-synced-1k", SYNCED, BULK, "produce"),
+    Row("spread-16k", DEFAULT, BULK, f"{SPREAD} --batch 15 --in-flight 64"),
+    Row("spread-16k-few", DEFAULT, BULK, f"{SPREAD} --batch 15"),
+    Row("spread-16k-many", DEFAULT, BULK, f"{SPREAD} --batch 15 --in-flight 50 --connections 16"),
+    Row("spread-4k", DEFAULT, BULK, f"{SPREAD} --batch 4 --in-flight 64"),
     Row("fetch-1k", READ, BULK, "consume -p 1 --fill 256MiB", floor="wcs"),
     Row("read-back-1k", READ, BULK, "consume --fill 4GB --once", floor="wcs"),
     Row("small-10x5", WRITTEN, SMALL, "produce --record-size 100 --batch 1 --connections 10", floor="wcd"),

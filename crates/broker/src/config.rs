@@ -112,7 +112,7 @@ impl Default for Limits {
             auto_create_partitions_max: 10_000,
             decompressed_bytes_max: 128 * 1024 * 1024,
             disk_reserve_bytes: 64 * 1024 * 1024,
-            journal_bytes: 32 * 1024 * 1024,
+            journal_bytes: 128 * 1024 * 1024,
             segment_bytes_max: u32::MAX,
         }
     }

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use env::{Disk, Env, OpenMode, Wall};
 use env_tokio::{Runtime, RuntimeOptions};
 use futures_util::future;
-use ottla_storage::{Log, LogConfig, LogIdentity};
+use ottla_storage::{Goal, Log, LogConfig, LogIdentity};
 use partition::LogState;
 use records::{BatchBuilder, BatchHeader, Codec};
 use types::{LeaderEpoch, PartitionIndex, TimestampMs, Uuid};
@@ -89,7 +89,7 @@ fn append<D: Disk>(log: &mut Log<D>, (bytes, header): &(Bytes, BatchHeader)) {
 }
 
 async fn job<D: Disk>(log: &mut Log<D>, sync: bool) {
-    if let Some(job) = log.start_job(sync) {
+    if let Some(job) = log.start_job(if sync { Goal::Sync } else { Goal::Write }) {
         let outcome = log.finish_job(job.await);
         assert_eq!(outcome.error, None);
     }

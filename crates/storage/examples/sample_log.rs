@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use env::{Env, OpenMode, Wall};
 use env_tokio::{Runtime, RuntimeOptions};
-use ottla_storage::{Log, LogConfig, LogIdentity, batch_meta};
+use ottla_storage::{Goal, Log, LogConfig, LogIdentity, batch_meta};
 use partition::LogState;
 use records::{BatchBuilder, BatchHeader, Codec};
 use types::{
@@ -77,7 +77,7 @@ fn main() {
             log.append(&bytes, &header, base, epoch, None, Wall(0))
                 .expect("room");
             if i % 7 == 0
-                && let Some(job) = log.start_job(i % 2 == 0)
+                && let Some(job) = log.start_job(if i % 2 == 0 { Goal::Sync } else { Goal::Write })
             {
                 let done = job.await;
                 assert_eq!(log.finish_job(done).error, None);

@@ -3,13 +3,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use bytes::Bytes;
 use env::Disk;
 use tokio::sync::SemaphorePermit;
+use types::mutant;
 
 use crate::config::LogIdentity;
+use crate::deferred::Deferred;
 use crate::error::StorageError;
 use crate::file_budget::FileBudget;
 use crate::files;
@@ -20,8 +22,7 @@ use crate::logs::Logs;
 use crate::names;
 
 /// Used by the log and its running jobs. Reads have their own.
-#[derive(Debug)]
-pub(crate) struct Directory<D> {
+pub(crate) struct Directory<D: Disk> {
     disk: D,
     path: PathBuf,
     identity: LogIdentity,
@@ -31,6 +32,9 @@ pub(crate) struct Directory<D> {
     budget: Arc<FileBudget>,
     /// `None` for the metadata log, and for reads.
     journal: Option<Arc<Journal>>,
+    deferred: Arc<Deferred<D>>,
+    /// The last segment that was, or may have been, written with direct I/O.
+    direct_upto: AtomicI64,
     is_outdated: AtomicBool,
 }
 
@@ -47,6 +51,8 @@ impl<D: Disk> Directory<D> {
             lease: None,
             budget: FileBudget::new(usize::MAX),
             journal,
+            deferred: Deferred::new(),
+            direct_upto: AtomicI64::new(-1),
             is_outdated: AtomicBool::new(false),
         }
     }
@@ -66,6 +72,7 @@ impl<D: Disk> Directory<D> {
         Directory {
             budget: self.budget.clone(),
             journal: None,
+            deferred: self.deferred.clone(),
             ..Directory::new(disk, path, self.identity.clone())
         }
     }
@@ -89,17 +96,39 @@ impl<D: Disk> Directory<D> {
         &self.budget
     }
 
-    pub(crate) fn journal(&self) -> Option<&Journal> {
-        self.journal.as_deref()
+    pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {
+        self.journal.as_ref()
     }
 
-    /// Syncs what is durable only in the journal. This must precede a new `log-state`, and each
-    /// change of the active segment other than a write of batches.
+    pub(crate) fn deferred(&self) -> &Arc<Deferred<D>> {
+        &self.deferred
+    }
+
+    /// All segments up to this one count as written with direct I/O.
+    pub(crate) fn assume_direct(&self, segment: i64) {
+        self.direct_upto.fetch_max(segment, Ordering::Relaxed);
+    }
+
+    /// Whether the page cache probably has the segment. Data from direct I/O is not in it.
+    pub(crate) fn is_cached(&self, segment: i64) -> bool {
+        segment > self.direct_upto.load(Ordering::Relaxed)
+    }
+
+    /// Writes what was deferred. This must precede each other write to the active segment.
+    pub(crate) async fn write_deferred(&self) -> Result<(), Failure> {
+        self.deferred.write(Some(self)).await
+    }
+
+    /// Writes what was deferred, and syncs what is durable only in the journal. This must precede a
+    /// new `log-state`, and each change of the active segment other than a write of batches.
     pub(crate) async fn settle(&self) -> Result<(), Failure> {
-        match &self.journal {
-            Some(journal) => Box::pin(journal.settle(self.identity.topic_partition())).await,
-            None => Ok(()),
+        let Some(journal) = &self.journal else {
+            return Ok(());
+        };
+        if !mutant!("DEF-sync") {
+            self.write_deferred().await?;
         }
+        Box::pin(journal.settle(self.identity.topic_partition())).await
     }
 
     /// For a log that no longer needs its entries in the journal.

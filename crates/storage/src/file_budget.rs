@@ -38,6 +38,11 @@ impl FileBudget {
         self.turns.acquire().await.expect("it is never closed")
     }
 
+    /// A turn, if one is free now.
+    pub(crate) fn try_turn(&self) -> Option<SemaphorePermit<'_>> {
+        self.turns.try_acquire().ok()
+    }
+
     /// Allows a log to keep the files of its jobs open, until the permit is dropped.
     pub(crate) fn keep_writer(&self) -> Option<OwnedSemaphorePermit> {
         self.writers.clone().try_acquire_owned().ok()

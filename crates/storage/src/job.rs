@@ -77,6 +77,8 @@ pub(crate) struct Plan<D: Disk> {
     /// The rest of a failed write must be cut off after this mark.
     pub(crate) cut: Option<Mark>,
     pub(crate) steps: Vec<Step>,
+    /// If the writes are [deferred](crate::deferred): the size from which they use direct I/O.
+    pub(crate) defer: Option<usize>,
     /// The end of the written part before this job.
     pub(crate) start: Place,
     /// The end of the durable part before this job.
@@ -106,6 +108,8 @@ pub struct JobDone<D: Disk> {
     pub(crate) clean_marker_removed: bool,
     pub(crate) cut_done: bool,
     pub(crate) chunks: usize,
+    /// Whether they are [deferred](crate::deferred).
+    pub(crate) is_deferred: bool,
     pub(crate) seals: usize,
     /// The end of the written records.
     pub(crate) written: Place,
@@ -131,7 +135,7 @@ impl<D: Disk> JobDone<D> {
 /// The state of a log after a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobOutcome {
-    /// The end of the written records. They may not be durable.
+    /// The end of the records that survive the end of the process. They may not be durable.
     pub written: NextOffset,
     /// The end of the durable records.
     pub durable: NextOffset,
@@ -258,6 +262,7 @@ pub(crate) async fn run<D: Disk>(plan: Box<Plan<D>>) -> JobDone<D> {
         clean_marker_removed: false,
         cut_done: false,
         chunks: 0,
+        is_deferred: plan.defer.is_some(),
         seals: 0,
         written: plan.start,
         durable: None,
@@ -300,7 +305,10 @@ async fn execute<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), F
     }
     for step in &plan.steps {
         match step {
-            Step::Write(chunks) => write(plan, done, chunks).await?,
+            Step::Write(chunks) => match plan.defer {
+                Some(direct_bytes_min) => defer(plan, done, chunks, direct_bytes_min).await?,
+                None => write(plan, done, chunks).await?,
+            },
             Step::Seal(seal) => Box::pin(close_segment(plan, done, seal)).await?,
         }
     }
@@ -478,6 +486,9 @@ async fn write<D: Disk>(
     let Some(segment) = chunks.first().map(|chunk| chunk.segment) else {
         return Ok(());
     };
+    if !types::mutant!("DEF-order") {
+        plan.dir.write_deferred().await?;
+    }
     writer(plan, done, segment).await?;
     let mut rest = chunks;
     while let Some(first) = rest.first() {
@@ -506,6 +517,31 @@ async fn write<D: Disk>(
         done.chunks += count;
         done.written = run[count - 1].place;
         rest = others;
+    }
+    Ok(())
+}
+
+/// Allocates the space for the chunks, so that a full disk refuses them now and not later.
+async fn defer<D: Disk>(
+    plan: &Plan<D>,
+    done: &mut JobDone<D>,
+    chunks: &[Chunk],
+    direct_bytes_min: usize,
+) -> Result<(), Failure> {
+    let (Some(last), Some(journal)) = (chunks.last(), plan.dir.journal()) else {
+        unreachable!("a step has chunks, and only a log with a journal defers");
+    };
+    let writer = done.writer.as_mut().expect("the job only writes");
+    reserve(plan, writer, u64::from(last.end.next_multiple_of(BLOCK))).await?;
+    if !writer.can_allocate {
+        return write(plan, done, chunks).await;
+    }
+    (plan.dir.deferred()).add(journal, writer, direct_bytes_min, chunks);
+    done.chunks += chunks.len();
+    done.written = last.place;
+    if journal.deferred_memory().is_used_up() {
+        types::sometimes!(Uncommon: "deferred writes have too much memory");
+        plan.dir.write_deferred().await?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use bytes::Bytes;
-use env::Disk;
+use env::{Disk, OpenMode};
 use types::{NextOffset, mutant, sometimes};
 
 use crate::checkpoint::Checkpoints;
@@ -15,22 +15,34 @@ use crate::state::Mark;
 use crate::tail::{Chunk, JOB_BYTES_MAX, Place};
 use crate::write_sizes;
 
+/// What the owner of a log needs from a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// The batches are ready for [`Log::start_sync`]. Nobody waits for less than that sync, so the
+    /// job may defer its write.
+    Prepare,
+    /// The batches survive the end of the process.
+    Write,
+    /// The batches survive a power loss.
+    Sync,
+}
+
 impl<D: Disk> Log<D> {
     /// The next job checks the free space again.
     pub fn look_for_room(&mut self) {
         self.housekeeping.look_for_room();
     }
 
-    /// Starts a job that writes everything that is waiting. With `sync`, it also syncs. Returns
-    /// `None` if there is nothing to do, or if the job must wait for the running sync or upkeep.
+    /// Starts a job for everything that is waiting. Returns `None` if there is nothing to do, or if
+    /// the job must wait for the running sync or upkeep.
     ///
     /// # Panics
     /// If a job is running.
     pub fn start_job(
         &mut self,
-        sync: bool,
+        goal: Goal,
     ) -> Option<impl Future<Output = JobDone<D>> + Send + 'static + use<D>> {
-        let plan = self.plan_job(sync)?;
+        let plan = self.plan_job(goal)?;
         // Any other job opens no file, so it need not wait for the jobs of other logs.
         let dir = plan.is_alone.then(|| self.dir.clone());
         Some(async move {
@@ -44,7 +56,7 @@ impl<D: Disk> Log<D> {
 
     /// Runs jobs until all appends are durable, or the log refuses writes. The caller has a turn.
     pub(crate) async fn flush(&mut self) -> Result<(), StorageError> {
-        while let Some(plan) = self.plan_job(true) {
+        while let Some(plan) = self.plan_job(Goal::Sync) {
             let error = match self.finish_job(job::run(plan).await).error {
                 None => continue,
                 Some(JobError::Full(shortage)) => shortage.as_io_error(),
@@ -56,7 +68,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Plans the next job, which then counts as running.
-    pub(crate) fn plan_job(&mut self, sync: bool) -> Option<Box<Plan<D>>> {
+    pub(crate) fn plan_job(&mut self, goal: Goal) -> Option<Box<Plan<D>>> {
         assert!(!self.running.has_job(), "one job of a log at a time");
         let alone = self.works_alone();
         let beside_upkeep = self.running.has_upkeep() && !(alone && mutant!("STO-upkeep"));
@@ -77,7 +89,7 @@ impl<D: Disk> Log<D> {
         }
         let is_beside = beside_sync || beside_upkeep;
         let must_sync = self.starts_after_durable_end() || self.progress.unsynced().is_full();
-        let sync = (sync || must_sync) && !is_beside;
+        let sync = (goal == Goal::Sync || must_sync) && !is_beside;
         let opens_files = self.tail.has_pending() && !is_beside;
         let close_files = opens_files && !self.write_files.may_stay_open(self.dir.budget());
         // An error of a write is reported to the handle that wrote, so sync before closing it.
@@ -106,6 +118,8 @@ impl<D: Disk> Log<D> {
             .then(|| self.progress.claim(confirmed, target.mark, &chunks));
         sometimes!(Common: "a log writes during its upkeep" if beside_upkeep);
         self.running.start_job(alone);
+        let defers = goal == Goal::Prepare && !alone && self.may_defer(target.mark);
+        sometimes!(Common: "a log defers a write" if defers);
         let bytes = self.counted_size(chunks.iter().map(Chunk::len).sum());
         let write_files = &mut self.write_files;
         Some(Box::new(Plan {
@@ -127,7 +141,20 @@ impl<D: Disk> Log<D> {
             probe,
             close_files,
             steps,
+            defer: defers.then_some(match self.config.mode {
+                // Such a write opens the file, so it must be larger than others.
+                OpenMode::Direct => self.config.direct_bytes_min.saturating_mul(2),
+                OpenMode::Buffered => usize::MAX,
+            }),
         }))
+    }
+
+    /// Whether the journal will probably take the batches up to `end`, and is busy enough.
+    fn may_defer(&self, end: Mark) -> bool {
+        let from = self.running.sync().unwrap_or(self.progress.durable());
+        (self.dir.journal()).is_some_and(|journal| journal.is_busy())
+            && self.write_files.writer().is_some_and(|it| it.can_allocate)
+            && self.fits_journal(from, end, true)
     }
 
     /// Whether the next job does more than write to the open file. Such a job cannot run together
@@ -194,6 +221,9 @@ impl<D: Disk> Log<D> {
     pub fn finish_job(&mut self, done: JobDone<D>) -> JobOutcome {
         let worked_alone = self.running.finish_job();
         self.housekeeping.finish(&done, worked_alone);
+        if let Some(writer) = (done.writer.as_ref()).filter(|it| it.mode == OpenMode::Direct) {
+            self.dir.assume_direct(writer.segment);
+        }
         self.write_files.set_writer(done.writer);
         if worked_alone {
             self.write_files.set_claims(done.claims_file);
@@ -209,6 +239,9 @@ impl<D: Disk> Log<D> {
             };
             let carry = carry.expect("what was just written is in memory");
             self.progress.set_written(done.written, carry);
+            if !done.is_deferred || mutant!("DEF-written") {
+                self.progress.reached_file();
+            }
         }
         let chunks = self.tail.waiting().take(done.chunks);
         self.progress.note_written(chunks);
@@ -251,7 +284,7 @@ impl<D: Disk> Log<D> {
         error: Option<JobError>,
     ) -> JobOutcome {
         JobOutcome {
-            written: self.written_end(),
+            written: self.progress.outlives_process(),
             durable: self.durable_end(),
             log_start: self.start.offset(),
             rolled_back,

@@ -13,6 +13,7 @@
 //! | `jobs`, [`job`], [`sync`] | plan, run and sync disk operations |
 //! | [`upkeep`] | writes and deletes the other files, beside appends |
 //! | [`journal`] | one sync for the small writes of many logs |
+//! | `deferred` | writes to a segment that wait until more have come |
 //! | `housekeeping`, `snapshots`, `write_files`, `running` | other tasks of jobs, their open files, and which are running |
 //! | `write_sizes` | whether a log writes enough for direct I/O |
 //! | `damage`, `log_start`, `directory` | damaged records, the start of the log, its directory |
@@ -44,6 +45,7 @@ mod segments;
 pub mod tail;
 
 mod damage;
+mod deferred;
 mod directory;
 mod log_start;
 mod progress;
@@ -113,6 +115,7 @@ pub mod error;
 pub use config::{LogConfig, LogIdentity};
 pub use error::{AppendError, ReadError, StorageError};
 pub use job::{JobDone, JobError, JobOutcome};
+pub use jobs::Goal;
 pub use log::{Appended, Health, Log};
 pub use log_dir::PartitionDir;
 pub use logs::Logs;

@@ -118,7 +118,7 @@ impl<D: Disk> Log<D> {
         self.tail.mark().offset
     }
 
-    /// The end of the records that are written to files.
+    /// The end of the records that jobs have written or deferred.
     #[must_use]
     pub fn written_end(&self) -> NextOffset {
         self.progress.written().mark.offset

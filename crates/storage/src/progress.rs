@@ -1,11 +1,12 @@
 //! How much of a log is written and how much is durable, and the data for the next claim.
 //!
-//! Invariant: *durable* <= *written* <= log end. Both only advance while the log is open.
+//! Invariant: *durable* <= *written* <= log end. Both only advance while the log is open. A
+//! [deferred](crate::deferred) write counts as written, except in [`Progress::outlives_process`].
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use types::mutant;
+use types::{NextOffset, mutant};
 
 use crate::claims::{Claim, Unsynced};
 use crate::proof::{Waypoint, Waypoints};
@@ -16,6 +17,8 @@ pub(crate) struct Progress {
     written: Place,
     /// The start of the last block, up to `written`.
     written_carry: Bytes,
+    /// The end of the last write that was not deferred.
+    in_file: NextOffset,
     durable: Mark,
     next_claim: u64,
     /// What was written since the durable mark.
@@ -32,6 +35,7 @@ impl Progress {
         Progress {
             written: place,
             written_carry: carry,
+            in_file: place.mark.offset,
             durable: place.mark,
             next_claim,
             unsynced,
@@ -58,6 +62,16 @@ impl Progress {
     /// The start of the last block, up to [`Progress::written`].
     pub(crate) fn written_carry(&self) -> &Bytes {
         &self.written_carry
+    }
+
+    /// The end of the records that survive `kill -9`.
+    pub(crate) fn outlives_process(&self) -> NextOffset {
+        self.in_file.max(self.durable.offset)
+    }
+
+    /// The file has everything that counts as written.
+    pub(crate) fn reached_file(&mut self) {
+        self.in_file = self.written.mark.offset;
     }
 
     /// The end of the data that survives a power loss.

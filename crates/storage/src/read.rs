@@ -7,7 +7,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use env::{Disk, File, OpenMode, OpenOptions};
+use env::{Disk, OpenMode, OpenOptions};
 use records::BatchHeader;
 use types::{NextOffset, Offset, mutant};
 
@@ -190,7 +190,10 @@ impl<D: Disk> Log<D> {
         FilePlan {
             before: self.before(number),
             dir: self.dir_for_reads.clone(),
-            mode: self.write_files.read_mode(row.base, &self.config),
+            mode: match self.dir.is_cached(row.base) {
+                true => OpenMode::Buffered,
+                false => self.config.mode,
+            },
             interval: self.config.index_interval_bytes,
             row,
             total,
@@ -209,12 +212,12 @@ impl<D: Disk> Log<D> {
 
     /// It is unknown how segments were written before this start. Large ones were probably written
     /// with direct I/O.
-    pub(crate) fn guess_io_mode(&mut self) {
+    pub(crate) fn guess_io_mode(&self) {
         let active = self.segments.active().base();
         if self.tail.mark().position >= PIECE_BYTES_MAX {
-            self.write_files.assume_direct(active);
+            self.dir.assume_direct(active);
         } else if let Some(last) = self.segments.rows().last() {
-            self.write_files.assume_direct(last.base);
+            self.dir.assume_direct(last.base);
         }
     }
 
@@ -478,7 +481,8 @@ impl<D: Disk> FilePlan<D> {
         let block = OpenMode::ALIGNMENT as u32;
         let (start, skip) = (from - from % block, (from % block) as usize);
         let len = to.saturating_sub(start).next_multiple_of(block) as usize;
-        let bytes = file.read_at(u64::from(start), len).await;
+        let deferred = self.dir.deferred();
+        let bytes = deferred.read(file, self.row.base, start, len).await;
         let bytes = bytes.map_err(|error| self.io(&error))?;
         let end = (to.saturating_sub(start) as usize).min(bytes.len());
         Ok(bytes.slice(skip.min(end)..end))

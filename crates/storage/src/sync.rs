@@ -21,8 +21,8 @@ use futures_util::future::BoxFuture;
 use types::mutant;
 
 use crate::claims::{Claim, DIGESTS_MAX, SECTOR};
-use crate::job::{Failure, JobOutcome, Syncing, is_full, sync_both, write_claim};
-use crate::journal::{AWAITED_ENTRY_BYTES_MAX, ENTRY_BYTES_MAX, Entry, SyncFiles};
+use crate::job::{Failure, JobOutcome, Syncing, is_full};
+use crate::journal::{AWAITED_ENTRY_BYTES_MAX, ENTRY_BYTES_MAX, Entry, OpenFiles};
 use crate::log::{Health, Log};
 use crate::state::Mark;
 use crate::tail::JOB_BYTES_MAX;
@@ -56,7 +56,7 @@ impl<D: Disk> SyncDone<D> {
 
 impl<D: Disk> Log<D> {
     /// Syncs everything that is written now. Returns `None` if it is already durable, or if a job
-    /// must run first. [`Log::start_job`] with `sync` does both. `is_awaited` says whether a client
+    /// must run first. A job with [`crate::Goal::Sync`] does both. `is_awaited` says whether a client
     /// waits for the sync.
     pub fn start_sync(&mut self, is_awaited: bool) -> Option<BoxFuture<'static, SyncDone<D>>> {
         let (written, durable) = (self.progress.written().mark, self.progress.durable());
@@ -70,11 +70,7 @@ impl<D: Disk> Log<D> {
             return None;
         }
         let data = Some(writer.file.clone());
-        let is_small = self.fits_journal(durable, written, is_awaited);
-        let sync = match is_small
-            .then(|| self.sync_by_journal(durable, written))
-            .flatten()
-        {
+        let sync = match self.sync_by_journal(durable, written, is_awaited) {
             Some(sync) => sync,
             None => Box::pin(sync_files(
                 written,
@@ -101,7 +97,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Whether the batches between the marks are few enough for an entry.
-    fn fits_journal(&self, from: Mark, to: Mark, is_awaited: bool) -> bool {
+    pub(crate) fn fits_journal(&self, from: Mark, to: Mark, is_awaited: bool) -> bool {
         let most = match is_awaited && !self.write_files.has_large_writes() {
             true => AWAITED_ENTRY_BYTES_MAX,
             false => ENTRY_BYTES_MAX,
@@ -109,31 +105,46 @@ impl<D: Disk> Log<D> {
         from.segment == to.segment && (1..=most).contains(&(to.position - from.position))
     }
 
-    /// Gives the batches between the marks to the journal, if they are in memory.
-    fn sync_by_journal(&self, from: Mark, to: Mark) -> Option<BoxFuture<'static, SyncDone<D>>> {
-        let len = self.progress.unsynced_bytes();
-        if self.housekeeping.is_dir_changed() || !self.dir.journal()?.is_open() {
+    /// The batches between the marks, if they are few and in memory.
+    fn batches_for_entry(&self, from: Mark, to: Mark, is_awaited: bool) -> Option<Vec<Bytes>> {
+        let batches = (self.fits_journal(from, to, is_awaited))
+            .then(|| self.tail.bytes(to.segment, from.position, to.position))?;
+        let len = batches.iter().map(Bytes::len).sum::<usize>();
+        (len == self.progress.unsynced_bytes() as usize).then_some(batches)
+    }
+
+    /// Gives the batches between the marks to the journal. If they do not suit it, but it has earlier
+    /// ones, the log settles with them.
+    fn sync_by_journal(
+        &self,
+        from: Mark,
+        to: Mark,
+        is_awaited: bool,
+    ) -> Option<BoxFuture<'static, SyncDone<D>>> {
+        let (journal, partition) = (self.dir.journal()?, self.identity().topic_partition());
+        if self.housekeeping.is_dir_changed() || !journal.is_open() {
             return None;
         }
-        let batches = self.tail.bytes(to.segment, from.position, to.position);
-        if batches.iter().map(Bytes::len).sum::<usize>() != len as usize {
+        let batches = self.batches_for_entry(from, to, is_awaited);
+        if batches.is_none() && !journal.is_unsettled(partition) {
             return None;
         }
-        let files = self.write_files.share()?;
+        let (data, claims, _permit) = self.write_files.share()?;
         // The log can settle before its entry is durable, so the claim does not confirm `to`.
         let claim = match mutant!("JRN-claim") {
             true => Claim::confirming(self.progress.last_claim() + 1, to, Vec::new()),
             false => self.progress.claim(from, to, &[]),
         };
         let (dir, number) = (self.dir.clone(), claim.number);
-        let (claims_file, seed) = (Some(files.1.clone()), dir.seed());
-        let settle: SyncFiles = Arc::new(move || {
-            let ((data, claims, permit), claim) = (files.clone(), claim.clone());
-            Box::pin(async move {
-                let _permit = permit;
-                write_claim(&claims, &claim, seed).await?;
-                sync_both(data, claims).await
-            })
+        let claims_file = Some(claims.clone());
+        let files = Arc::new(OpenFiles {
+            data,
+            claims,
+            _permit,
+            claim,
+            seed: dir.seed(),
+            deferred: dir.deferred().clone(),
+            dir: Arc::downgrade(&dir),
         });
         Some(Box::pin(async move {
             let (identity, name) = (dir.identity(), dir.path().file_name().unwrap_or_default());
@@ -144,13 +155,16 @@ impl<D: Disk> Log<D> {
                 end: to,
             };
             let journal = dir.journal().expect("it is open");
-            let committed = journal.commit(identity.topic_partition(), entry, batches, settle);
+            let synced = match batches {
+                Some(batches) => journal.commit(partition, entry, batches, files).await,
+                None => journal.settle_with(partition, files).await,
+            };
             SyncDone {
                 mark: to,
                 claim: Some(number),
                 claims_file,
                 dir_dirty: false,
-                failure: committed.await.err(),
+                failure: synced.err(),
             }
         }))
     }

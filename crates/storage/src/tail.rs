@@ -65,7 +65,7 @@ impl Chunk {
         (self.end - self.start) as usize
     }
 
-    fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         self.buffer.len()
     }
 }

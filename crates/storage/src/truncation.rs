@@ -141,6 +141,7 @@ impl<D: Disk> Log<D> {
             return Ok(self.reopen(now).await?.0);
         }
         self.flush().await?;
+        self.dir.settle().await.map_err(|it| it.at(self.dir()))?;
         Ok(self)
     }
 

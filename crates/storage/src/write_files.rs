@@ -17,8 +17,6 @@ pub(crate) struct WriteFiles<D: Disk> {
     /// Allows the two files to stay open.
     permit: Option<Arc<OwnedSemaphorePermit>>,
     sizes: Sizes,
-    /// The last segment that was, or may have been, written with direct I/O.
-    direct_upto: i64,
 }
 
 impl<D: Disk> WriteFiles<D> {
@@ -28,7 +26,6 @@ impl<D: Disk> WriteFiles<D> {
             claims: None,
             permit: None,
             sizes: Sizes::default(),
-            direct_upto: -1,
         }
     }
 
@@ -57,26 +54,7 @@ impl<D: Disk> WriteFiles<D> {
     }
 
     pub(crate) fn set_writer(&mut self, writer: Option<Writer<D>>) {
-        if let Some(writer) = &writer
-            && writer.mode == OpenMode::Direct
-        {
-            self.assume_direct(writer.segment);
-        }
         self.writer = writer;
-    }
-
-    /// All segments up to this one count as written with direct I/O.
-    pub(crate) fn assume_direct(&mut self, segment: i64) {
-        self.direct_upto = self.direct_upto.max(segment);
-    }
-
-    /// The I/O mode for reading a segment. Data from direct I/O is not in the page cache.
-    pub(crate) fn read_mode(&self, segment: i64, config: &LogConfig) -> OpenMode {
-        if segment <= self.direct_upto {
-            config.mode
-        } else {
-            OpenMode::Buffered
-        }
     }
 
     pub(crate) fn set_claims(&mut self, claims: Option<D::File>) {

@@ -13,7 +13,8 @@ use common::{
 use env::{Disk, File, OpenMode, OpenOptions, Wall};
 use ottla_storage::tools::{RepairOptions, repair};
 use ottla_storage::{
-    AppendError, FaultyRange, Health, JobError, LogConfig, LogIdentity, ReadError, StorageError,
+    AppendError, FaultyRange, Goal, Health, JobError, LogConfig, LogIdentity, ReadError,
+    StorageError,
 };
 use records::BatchHeader;
 use records::layout::LEADER_EPOCH_AT;
@@ -66,7 +67,7 @@ fn workload(disk: &MemDisk, config: &LogConfig, told: &mut Told) -> Result<(), S
         if i % 3 == 1 {
             continue;
         }
-        while let Some(job) = log.start_job(i % 2 == 0) {
+        while let Some(job) = log.start_job(if i % 2 == 0 { Goal::Sync } else { Goal::Write }) {
             let done = now(job);
             let outcome = log.finish_job(done);
             assert!(outcome.durable >= told.durable, "what is durable stays");
@@ -132,7 +133,7 @@ fn fenced(log: &mut Log<MemDisk>) {
     let base = log.log_end_offset().position();
     let refused = log.append(&bytes, &header, base, LeaderEpoch(9), Wall(0));
     assert_eq!(refused, Err(AppendError::Offline));
-    assert!(log.start_job(true).is_none());
+    assert!(log.start_job(Goal::Sync).is_none());
     let start = log.log_start_offset();
     assert!(matches!(
         log.read(start, NextOffset(99), 1, true),

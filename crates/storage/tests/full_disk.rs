@@ -11,7 +11,7 @@ use common::{
 };
 use env::{Disk, Wall};
 use ottla_storage::reserve::FILE;
-use ottla_storage::{AppendError, Health, JobError, LogConfig, Reserve};
+use ottla_storage::{AppendError, Goal, Health, JobError, LogConfig, Reserve};
 use records::BatchHeader;
 use types::{LeaderEpoch, Offset};
 
@@ -129,7 +129,7 @@ fn a_batch_that_is_half_written_when_room_ends_is_as_if_it_never_was() {
     for i in 0..16 {
         written.push(append(&mut log, &batch(i, 1, 700_000, 100), 0).2);
     }
-    let job = log.start_job(false).expect("there is much to write");
+    let job = log.start_job(Goal::Write).expect("there is much to write");
     let outcome = log.finish_job(now(job));
     assert_eq!(outcome.error, None);
     let kept = log.written_end();

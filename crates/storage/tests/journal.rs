@@ -6,15 +6,20 @@ mod common;
 
 use std::cell::Cell;
 
-use common::enumerator::{Story, each_crash, empty};
+use common::enumerator::{Story, each_crash, empty, judge};
 use common::journal::{self, BLOCK, Node, STRIDE, assert_complete, journals, unsettled};
-use common::{Fail, NO_ANSWER, Op, now};
+use common::{Fail, MemDisk, NO_ANSWER, Op, now};
 use env::{Disk, Wall};
 use futures_util::FutureExt;
 use ottla_storage::placement::DataDir;
 use ottla_storage::tools::verify;
-use ottla_storage::{LogConfig, Logs, StorageError, names};
+use ottla_storage::{Goal, LogConfig, Logs, StorageError, names};
 use types::{NextOffset, Uuid};
+
+fn syncs_since(node: &Node, from: usize) -> usize {
+    let ops = &node.disk.ops()[from..];
+    (ops.iter().filter(|op| matches!(op, Op::Sync { .. }))).count()
+}
 
 #[test]
 fn one_sync_serves_many_logs() {
@@ -29,13 +34,7 @@ fn one_sync_serves_many_logs() {
             .iter()
             .all(|it| it.durable == NextOffset(2))
     );
-    let ops = &node.disk.ops()[before..];
-    assert_eq!(
-        ops.iter()
-            .filter(|op| matches!(op, Op::Sync { .. }))
-            .count(),
-        1
-    );
+    assert_eq!(syncs_since(&node, before), 1);
 
     let mut node = Node::start(node.lose_power());
     for partition in 0..20 {
@@ -71,15 +70,54 @@ fn many_small_batches_use_the_journal_if_somebody_waits() {
             now(sync)
         });
         let end = log.finish_sync(done).durable;
-        let ops = &node.disk.ops()[before..];
-        let syncs = ops.iter().filter(|op| matches!(op, Op::Sync { .. }));
-        assert_eq!(syncs.count() == 1, is_awaited);
+        assert_eq!(syncs_since(&node, before) == 1, is_awaited);
         log.drop_cache();
         assert_eq!(log.cached_bytes(), 0);
         let node = Node::start(node.lose_power());
         assert_eq!(node.try_open(0).unwrap().log_end_offset(), end);
         assert_eq!(end, NextOffset(52));
     }
+}
+
+#[test]
+fn entries_that_do_not_fit_wait_for_the_next_group() {
+    let (mut node, story) = (Node::start_with(empty(), 256 << 10), &mut Story::default());
+    let mut logs: Vec<_> = (0..8).map(|it| node.open(it, story)).collect();
+    for log in &mut logs {
+        node.write(log, 5_000, story);
+    }
+    let before = node.disk.op_count();
+    node.sync(&mut logs);
+    assert_eq!(syncs_since(&node, before), 2, "a group has 32 KiB");
+    let node = Node::start(node.lose_power());
+    for partition in 0..8 {
+        let log = node.try_open(partition).unwrap();
+        assert_eq!(log.log_end_offset(), NextOffset(2));
+    }
+}
+
+#[test]
+fn a_sync_that_is_too_large_for_the_journal_also_settles_the_log() {
+    let (mut node, mut log, mut story) = unsettled();
+    let config = LogConfig {
+        segment_bytes: 1 << 20,
+        ..journal::settings()
+    };
+    log.set_config(config.clone());
+    node.write(&mut log, 140_000, &mut story);
+    let from = node.disk.op_count();
+    node.make_durable(&mut log, &mut story);
+    assert_eq!(syncs_since(&node, from), 2, "the segment and its claims");
+    let disk = node.disk.clone();
+    node.stop();
+    assert!(journals(&disk).is_empty());
+    let judge = |disk: &MemDisk, ops| judge(disk, &config, &story, ops);
+    each_crash("too large", &disk, from, judge).unwrap();
+}
+
+#[test]
+fn zeros_for_later_groups_replace_no_earlier_one() {
+    journal::zeros_for_later_groups_replace_no_earlier_one();
 }
 
 #[test]
@@ -177,7 +215,7 @@ fn a_cancelled_sync_counts_as_a_failed_one() {
         partial: false,
         only: Some("sync"),
     }));
-    assert!(log.start_job(true).unwrap().now_or_never().is_none());
+    assert!(log.start_job(Goal::Sync).unwrap().now_or_never().is_none());
     node.disk.fail(None);
     drop(log);
     let disk = node.disk.clone();

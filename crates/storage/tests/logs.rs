@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use common::{MemDisk, batch, config, now};
 use env::{Disk, Wall};
 use futures_util::FutureExt;
-use ottla_storage::{Log, LogIdentity, Logs, StorageError};
+use ottla_storage::{Goal, Log, LogIdentity, Logs, StorageError};
 use records::BatchHeader;
 use types::{LeaderEpoch, NextOffset, Uuid};
 
@@ -49,7 +49,7 @@ fn append(log: &mut Log<MemDisk>) {
 fn left_behind(logs: &Logs<MemDisk>, topic: u8) {
     let mut log = open(logs, topic).unwrap();
     append(&mut log);
-    let job = log.start_job(true).unwrap();
+    let job = log.start_job(Goal::Sync).unwrap();
     assert_eq!(log.finish_job(now(job)).error, None);
 }
 
@@ -75,7 +75,7 @@ fn a_new_topic_waits_until_the_old_one_and_its_jobs_are_gone() {
     let (disk, logs) = node();
     let mut old = open(&logs, 1).unwrap();
     append(&mut old);
-    let job = old.start_job(true).unwrap();
+    let job = old.start_job(Goal::Sync).unwrap();
     let mut new = Box::pin(logs.open(identity(2), config(), Wall(0)));
     assert!(new.as_mut().now_or_never().is_none());
     now(logs.delete(old)).unwrap();
@@ -155,7 +155,10 @@ fn many_logs_that_are_used_at_once_keep_the_limit_of_open_files() {
     };
     let mut all: Vec<_> = (0..50).map(open).collect();
     all.iter_mut().for_each(append);
-    let jobs: Vec<_> = all.iter_mut().map(|log| log.start_job(false)).collect();
+    let jobs: Vec<_> = all
+        .iter_mut()
+        .map(|log| log.start_job(Goal::Write))
+        .collect();
     for (log, job) in all.iter_mut().zip(jobs) {
         assert_eq!(log.finish_job(now(job.unwrap())).error, None);
         let read = log.read(types::Offset(0), NextOffset(1), 1, true).unwrap();

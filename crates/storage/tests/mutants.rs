@@ -16,7 +16,7 @@ mod mutants {
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use common::{checkpoints, follower, journal, metadata_log, upkeep};
+use common::{checkpoints, deferred, follower, journal, metadata_log, upkeep};
 use mutants::{compaction, crashes, damage, failures, offsets, owners};
 
 type Check = fn();
@@ -36,6 +36,28 @@ const MUTANTS: &[(&str, Check)] = &[
     ("CMP-18", compaction::what_was_deleted_is_not_replaced),
     ("CMP-19", compaction::compacted_histories),
     ("CMP-20", crashes::crashes_while_deleting),
+    (
+        "DEF-order",
+        deferred::what_is_reported_as_written_survives_a_kill,
+    ),
+    ("DEF-read", deferred::readers_get_deferred_batches),
+    ("DEF-settle", deferred::crashes_while_writes_are_deferred),
+    (
+        "DEF-stale",
+        deferred::a_batch_of_a_dropped_log_does_not_replace_a_later_one,
+    ),
+    (
+        "DEF-sync",
+        deferred::a_sync_of_the_files_includes_deferred_batches,
+    ),
+    (
+        "DEF-turn",
+        deferred::a_slow_write_does_not_replace_a_later_one,
+    ),
+    (
+        "DEF-written",
+        deferred::what_is_reported_as_written_survives_a_kill,
+    ),
     ("JRN-claim", journal::crashes_while_the_journal_refuses),
     (
         "JRN-copy",
@@ -55,6 +77,10 @@ const MUTANTS: &[(&str, Check)] = &[
     ),
     ("JRN-settle/b", upkeep::crashes_while_records_are_committed),
     ("JRN-skip", journal::entries_are_outdated_without_the_claims),
+    (
+        "JRN-zeros",
+        journal::zeros_for_later_groups_replace_no_earlier_one,
+    ),
     ("OWN-150f", follower::a_lost_truncation_is_repeated),
     (
         "OWN-19df9",

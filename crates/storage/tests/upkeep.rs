@@ -11,6 +11,7 @@ use common::enumerator::each_crash;
 use common::upkeep::{self, Busy};
 use common::{MemDisk, append, batch, config, create, dir, flush, now, open};
 use env::Wall;
+use ottla_storage::Goal;
 use ottla_storage::log::Health;
 use records::Codec;
 use types::{NextOffset, Offset};
@@ -102,7 +103,7 @@ fn deletion_keeps_up_if_each_job_closes_segments() {
         }
         let end = log.durable_end().position();
         log.delete_records_before(end);
-        let job = log.start_job(true).unwrap();
+        let job = log.start_job(Goal::Sync).unwrap();
         assert_eq!(log.finish_job(now(job)).error, None);
     }
     assert!(segment_files(&disk) <= 7);

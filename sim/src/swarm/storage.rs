@@ -46,8 +46,8 @@ pub(super) fn add_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             plan(Fault::MisplacedStart);
         }
     } else if world.damage && scenario.cluster.journal_bytes > 0 {
-        // Only after a power loss does the journal have the only copy of a record.
-        plan(PowerLoss { down_ms }.into());
+        // Only after a crash does the journal have the only copy of a record.
+        plan(crash(down_ms));
         plan(
             DamagedFile {
                 ending: JOURNAL_PREFIX.to_owned(),
@@ -58,6 +58,14 @@ pub(super) fn add_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         );
     } else if scenario.cluster.nodes.len() == 1 && scenario.seed.is_multiple_of(17) {
         plan(LostSectors { down_ms }.into());
+    }
+}
+
+/// Mostly a power loss. A kill keeps the page cache, but takes the deferred writes.
+fn crash(down_ms: u64) -> Fault {
+    match down_ms % 4 {
+        0 => Kill { down_ms }.into(),
+        _ => PowerLoss { down_ms }.into(),
     }
 }
 
@@ -115,7 +123,7 @@ fn ambush_a_write(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         .into(),
         (Cue::Sync(_), 3..7) => LostSectors { down_ms }.into(),
         (Cue::Append, 0..6) => NoSpace { calls: 1 }.into(),
-        _ => PowerLoss { down_ms }.into(),
+        _ => crash(down_ms),
     };
     let skip = rng.below(if cue == Cue::LogStart { 1 } else { 4 }) as u32;
     let at_ms = rng.below(scenario.storm_ms);

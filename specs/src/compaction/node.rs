@@ -5,7 +5,7 @@ use env::{OpenMode, Wall};
 use partition::LogState;
 use records::{Batch, BatchHeader, Batches};
 use storage::compaction::{CompactionConfig, CompactionOrder, Pace, Pass, Replacement};
-use storage::{Log, LogConfig, LogIdentity, Recovered, StorageError, batch_meta};
+use storage::{Goal, Log, LogConfig, LogIdentity, Recovered, StorageError, batch_meta};
 use types::{LeaderEpoch, Mono, NextOffset, Offset, PartitionIndex, Uuid};
 
 use super::disk::{MemDisk, now};
@@ -88,7 +88,7 @@ impl Node {
     }
 
     fn flush(&mut self) {
-        while let Some(job) = self.log.start_job(true) {
+        while let Some(job) = self.log.start_job(Goal::Sync) {
             assert_eq!(self.log.finish_job(now(job)).error, None, "{NO_FAULTS}");
         }
     }

@@ -25,6 +25,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use partition::{AbortedTransaction, Fence};
 use records::BatchHeader;
+use storage::Goal;
 use storage::error::AppendError;
 use storage::job::{JobDone, JobError};
 use storage::log::{Appended, Health, Log};
@@ -222,7 +223,12 @@ impl<E: Env> LogDriver<E> {
         if self.writing.is_none() && !is_write_held {
             // A job that runs alone also does the sync.
             let sync = self.syncing.is_none() && self.is_sync_due() && self.log.works_alone();
-            if let Some(job) = self.log.start_job(sync) {
+            let goal = match pace {
+                _ if sync => Goal::Sync,
+                Pace::AtOnce => Goal::Write,
+                Pace::Gathered => Goal::Prepare,
+            };
+            if let Some(job) = self.log.start_job(goal) {
                 (self.writing, self.is_used) = (Some(self.fence), true);
                 match sync {
                     true => self.gathering.sync_started(),

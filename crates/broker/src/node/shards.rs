@@ -95,7 +95,7 @@ impl<E: Env> Shards<E> {
             first_batches: shard_config.first_batches,
             flight_recorder,
             tasks,
-            journals: start_journals(env, logs, config.limits.journal_bytes),
+            journals: start_journals(env, logs, config.limits.journal_bytes, config.open_mode),
         }
     }
 
@@ -132,11 +132,13 @@ fn start_journals<E: Env>(
     env: &E,
     logs: &Logs<E::Disk>,
     bytes: u64,
+    mode: env::OpenMode,
 ) -> Vec<(oneshot::Sender<()>, <E::Spawner as Spawner>::Task)> {
     let mut random = env.entropy().stream("journals", 0);
     let dirs = logs.placement().dirs().iter().enumerate();
     let start = |(index, _)| {
-        let writer = logs.journal_writer(index, env.clock().clone(), fresh_id(&mut random), bytes);
+        let id = fresh_id(&mut random);
+        let writer = logs.journal_writer(index, env.clock().clone(), id, bytes, mode);
         let (keep_running, stop) = oneshot::channel();
         let run = Box::pin(writer.run(async { drop(stop.await) }));
         (keep_running, env.spawner().spawn("journal", run))

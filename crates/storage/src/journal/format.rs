@@ -8,6 +8,7 @@
 //! a file, and could otherwise forge a group.
 
 use bytes::{Buf, BufMut, Bytes};
+use env::DiskBuffer;
 use types::{NextOffset, Uuid};
 
 use crate::state::Mark;
@@ -30,11 +31,9 @@ pub(crate) struct Entry<Name> {
 }
 
 impl Entry<&str> {
-    pub(super) fn len(&self, batches: &[Bytes]) -> usize {
-        ENTRY_HEADER + self.name.len() + batches.iter().map(Bytes::len).sum::<usize>()
-    }
-
-    pub(super) fn encode(&self, batches: &[Bytes], out: &mut Vec<u8>) {
+    /// The bytes before the batches.
+    pub(super) fn header(&self, batch_bytes: usize) -> Vec<u8> {
+        let mut out = Vec::with_capacity(ENTRY_HEADER + self.name.len());
         out.put_u16(self.name.len() as u16);
         out.put_slice(&self.topic_id.0);
         out.put_u64(self.claim);
@@ -42,11 +41,9 @@ impl Entry<&str> {
         out.put_i64(self.end.segment);
         out.put_u32(self.end.position);
         out.put_u32(self.end.chain);
-        out.put_u32(batches.iter().map(Bytes::len).sum::<usize>() as u32);
+        out.put_u32(batch_bytes as u32);
         out.put_slice(self.name.as_bytes());
-        for part in batches {
-            out.put_slice(part);
-        }
+        out
     }
 }
 
@@ -91,19 +88,27 @@ impl Group {
         (HEADER + entries + CRC).next_multiple_of(BLOCK as usize) as u64
     }
 
-    pub(super) fn encode(&self, id: Uuid, entries: &[u8]) -> Bytes {
-        let len = Group::len(entries.len()) as usize;
-        let mut out = Vec::with_capacity(len);
+    /// `entries` are the parts of all entries. `buffer` gives memory of a size.
+    pub(super) fn encode<'a>(
+        &self,
+        id: Uuid,
+        entries: impl Iterator<Item = &'a [u8]> + Clone,
+        buffer: impl FnOnce(usize) -> DiskBuffer,
+    ) -> Bytes {
+        let entry_bytes = entries.clone().map(<[u8]>::len).sum();
+        let len = Group::len(entry_bytes) as usize;
+        let mut buffer = buffer(len.next_power_of_two());
+        let (body, rest) = buffer.as_mut()[..len].split_at_mut(HEADER + entry_bytes);
+        let mut out = &mut *body;
         out.put_slice(&id.0);
         out.put_u64(self.position);
         out.put_u64(self.settled);
         out.put_u32(self.stride);
-        out.put_u32(entries.len() as u32);
-        out.put_slice(entries);
-        let crc = records::crc32c(&out);
-        out.put_u32(crc);
-        out.resize(len, 0);
-        out.into()
+        out.put_u32(entry_bytes as u32);
+        entries.for_each(|part| out.put_slice(part));
+        rest.fill(0);
+        rest[..CRC].copy_from_slice(&records::crc32c(body).to_be_bytes());
+        Bytes::from_owner(buffer).slice(..len)
     }
 
     /// The group at the start of `bytes`, with its entries, if it is complete.

@@ -1,8 +1,9 @@
 //! The journal of a log directory: one sync makes the small writes of many logs durable.
 //!
-//! A log writes its batches to its segment as always. If they are few, it then gives a copy to the
-//! journal instead of syncing the segment and a claim. These two files are synced later: the log
-//! *settles*. After a power loss, recovery writes the copies to the segment again ([`replay`]).
+//! A log with few batches to sync gives a copy to the journal, instead of syncing its segment and a
+//! claim. These two files are synced later: the log *settles*. After a crash, recovery writes the
+//! copies to the segment again ([`replay`]). While the journal is busy, even the write to the segment
+//! is [deferred](crate::deferred).
 //!
 //! # Why this is safe
 //! * An entry has the number of a claim. `log-state` outdates all claims up to its floor, and so
@@ -15,22 +16,27 @@
 //!   a file at the same time, and a failure is kept until the node stops. The entries stay, too.
 //! * No claim proves an entry yet, so each is written twice ([`format`]).
 
+mod files;
 mod format;
+mod memory;
 mod replay;
+mod settling;
 mod writer;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use env::Wall;
-use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, OnceCell, oneshot};
 use types::{TopicPartition, mutant, sometimes};
 
+use self::files::LogFiles;
+pub(crate) use self::files::OpenFiles;
 pub(crate) use self::format::Entry;
+use self::memory::Memory;
 pub use self::writer::Writer;
 use crate::job::Failure;
 
@@ -59,9 +65,6 @@ fn follows(floor: u64, claim: u64) -> bool {
     (1..1 << 31).contains(&claim.saturating_sub(floor))
 }
 
-/// Writes the newest claim of a log, and syncs it with the segment.
-pub(crate) type SyncFiles = Arc<dyn Fn() -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>;
-
 /// What the logs of a directory share with its [`Writer`].
 pub(crate) struct Journal {
     dir: PathBuf,
@@ -72,31 +75,76 @@ pub(crate) struct Journal {
     wake: Notify,
     /// Notified when a log has become [`State::is_large`].
     has_large_log: Notify,
+    deferred_memory: Memory,
 }
 
 #[derive(Default)]
 struct State {
-    /// The size of the next group at most. Zero while the journal takes no entries.
-    group_bytes_max: usize,
-    /// The entries of the next group, and who waits for them.
-    group: Vec<u8>,
-    waiters: Vec<oneshot::Sender<()>>,
+    /// `None` while the journal takes no entries.
+    limits: Option<Limits>,
+    /// The entries of the next groups.
+    queue: VecDeque<Queued>,
+    /// The bytes of the entries in this second, and in the one before.
+    recent_bytes: [usize; 2],
     unsettled: BTreeMap<TopicPartition, Unsettled>,
     /// The entries of the old files that no recovery has used yet, by the directory of their log.
     old_entries: BTreeMap<String, Vec<(Entry<String>, Bytes)>>,
     is_disk_full: bool,
 }
 
+/// Sizes that follow from the size of the journal.
+#[derive(Clone, Copy)]
+struct Limits {
+    /// The entries of a group have at most so many bytes.
+    group_bytes: usize,
+    /// A log with more bytes of entries settles before the others.
+    log_bytes: usize,
+    /// With more bytes of entries in a second, logs defer their writes.
+    busy_bytes: usize,
+}
+
+/// An entry that waits for its group.
+struct Queued {
+    header: Vec<u8>,
+    batches: Vec<Bytes>,
+    len: usize,
+    /// Without an answer, the log syncs its own files.
+    durable: oneshot::Sender<()>,
+}
+
 impl State {
-    /// Whether a log with so many bytes of entries settles before the others.
     fn is_large(&self, bytes: usize) -> bool {
-        self.group_bytes_max > 0 && bytes > self.group_bytes_max / 2
+        self.limits.is_some_and(|limits| bytes > limits.log_bytes)
+    }
+
+    /// The log settles with these files from now on.
+    fn note(&mut self, partition: TopicPartition, files: Arc<dyn LogFiles>) -> &mut Unsettled {
+        let new = || Unsettled {
+            files: files.clone(),
+            turn: Arc::default(),
+            failed: None,
+            bytes: 0,
+        };
+        let unsettled = self.unsettled.entry(partition).or_insert_with(new);
+        unsettled.files = files;
+        unsettled
+    }
+
+    /// The oldest entries, as many as fit into a group.
+    fn take_group(&mut self, mut room: usize) -> Vec<Queued> {
+        let fitting = self.queue.iter().take_while(|entry| {
+            let left = room.checked_sub(entry.len);
+            left.inspect(|left| room = *left).is_some()
+        });
+        let count = fitting.count();
+        sometimes!(Uncommon: "an entry waits for a later group" if count < self.queue.len());
+        self.queue.drain(..count).collect()
     }
 }
 
 /// A log with records that are durable only in the journal.
 struct Unsettled {
-    sync_files: SyncFiles,
+    files: Arc<dyn LogFiles>,
     /// Held while the files are synced. It stays `true` if that is cancelled, and nobody learns the result.
     turn: Arc<tokio::sync::Mutex<bool>>,
     failed: Option<io::ErrorKind>,
@@ -119,6 +167,7 @@ impl Journal {
             state: Mutex::default(),
             wake: Notify::new(),
             has_large_log: Notify::new(),
+            deferred_memory: Memory::default(),
         })
     }
 
@@ -128,44 +177,53 @@ impl Journal {
 
     /// Whether an entry would probably be taken.
     pub(crate) fn is_open(&self) -> bool {
-        self.lock().group_bytes_max > 0
+        self.lock().limits.is_some()
     }
 
-    /// Makes the batches of `entry` durable. They are written to their segment already, and all
+    /// Whether logs should [defer](crate::deferred) their writes.
+    pub(crate) fn is_busy(&self) -> bool {
+        let state = self.lock();
+        let is_much = |limits: Limits| state.recent_bytes.iter().any(|it| *it > limits.busy_bytes);
+        state.limits.is_some_and(is_much)
+    }
+
+    pub(crate) fn deferred_memory(&self) -> &Memory {
+        &self.deferred_memory
+    }
+
+    /// Makes the batches of `entry` durable. They are written or deferred already, and all
     /// earlier ones are durable. If the journal cannot do it, the log settles.
     pub(crate) async fn commit(
         &self,
         partition: TopicPartition,
         entry: Entry<&str>,
         batches: Vec<Bytes>,
-        sync_files: SyncFiles,
+        files: Arc<dyn LogFiles>,
     ) -> Result<(), Failure> {
+        let batch_bytes = batches.iter().map(Bytes::len).sum();
+        let header = entry.header(batch_bytes);
+        let len = header.len() + batch_bytes;
         let written = {
             let mut state = self.lock();
-            let unsettled = state
-                .unsettled
-                .entry(partition)
-                .or_insert_with(|| Unsettled {
-                    sync_files: sync_files.clone(),
-                    turn: Arc::default(),
-                    failed: None,
-                    bytes: 0,
-                });
-            unsettled.sync_files = sync_files;
-            unsettled.bytes += entry.len(&batches);
+            state.recent_bytes[0] = state.recent_bytes[0].saturating_add(len);
+            let unsettled = state.note(partition, files);
+            unsettled.bytes += len;
             let (is_sound, bytes) = (unsettled.failed.is_none(), unsettled.bytes);
-            let fits = state.group.len() + entry.len(&batches) <= state.group_bytes_max;
+            let fits = state.limits.is_some_and(|it| len <= it.group_bytes);
             (is_sound && fits).then(|| {
                 if state.is_large(bytes) {
                     self.has_large_log.notify_one();
                 }
-                entry.encode(&batches, &mut state.group);
-                let (waiter, written) = oneshot::channel();
-                state.waiters.push(waiter);
+                let (durable, written) = oneshot::channel();
+                state.queue.push_back(Queued {
+                    header,
+                    batches,
+                    len,
+                    durable,
+                });
                 written
             })
         };
-        drop(batches);
         self.wake.notify_one();
         if let Some(written) = written
             && written.await.is_ok()
@@ -173,6 +231,21 @@ impl Journal {
             return Ok(());
         }
         sometimes!(Uncommon: "the journal refuses an entry");
+        self.settle(partition).await
+    }
+
+    pub(crate) fn is_unsettled(&self, partition: TopicPartition) -> bool {
+        self.lock().unsettled.contains_key(&partition)
+    }
+
+    /// Settles with the claim of `files`, so that the same sync serves batches without an entry.
+    pub(crate) async fn settle_with(
+        &self,
+        partition: TopicPartition,
+        files: Arc<dyn LogFiles>,
+    ) -> Result<(), Failure> {
+        sometimes!(Uncommon: "a log settles with a sync that is too large for the journal");
+        self.lock().note(partition, files);
         self.settle(partition).await
     }
 
@@ -189,20 +262,20 @@ impl Journal {
         }
         // The log can have settled meanwhile, and have new entries.
         let is_same = |it: &Unsettled| Arc::ptr_eq(&it.turn, &turn);
-        let sync_files = match self.lock().unsettled.get(&partition) {
+        let files = match self.lock().unsettled.get(&partition) {
             Some(it) if is_same(it) => match it.failed {
                 Some(kind) if !mutant!("JRN-failed") => return Err(Failure::of_earlier_sync(kind)),
-                _ => it.sync_files.clone(),
+                _ => it.files.clone(),
             },
             _ => return Ok(()),
         };
         *is_syncing = true;
-        let synced = sync_files().await;
+        let synced = files.sync().await;
         *is_syncing = false;
         let mut state = self.lock();
         if let Some(unsettled) = state.unsettled.get_mut(&partition).filter(|it| is_same(it)) {
             match &synced {
-                Ok(()) if Arc::ptr_eq(&unsettled.sync_files, &sync_files) => {
+                Ok(()) if Arc::ptr_eq(&unsettled.files, &files) => {
                     state.unsettled.remove(&partition);
                 }
                 Err(failure) if failure.fence => unsettled.failed = Some(failure.error.kind()),
@@ -210,6 +283,17 @@ impl Journal {
             }
         }
         synced
+    }
+
+    /// Begins the next second. Returns the files of the logs that may have deferred writes, or `None` if
+    /// the journal has been idle.
+    fn next_second(&self) -> Option<Vec<Arc<dyn LogFiles>>> {
+        let mut state = self.lock();
+        let [last, before] = state.recent_bytes;
+        state.recent_bytes = [0, last];
+        let logs = state.unsettled.values();
+        let logs = logs.take_while(|_| !self.deferred_memory.is_empty());
+        (last > 0 || before > 0).then(|| logs.map(|it| it.files.clone()).collect())
     }
 
     /// The log with the most bytes of entries, if it is large.
@@ -234,7 +318,7 @@ impl Journal {
     /// The logs that wait sync their own files, and so do later ones.
     fn refuse_entries(&self) {
         let mut state = self.lock();
-        (state.group_bytes_max, state.group, state.waiters) = Default::default();
+        (state.limits, state.queue) = Default::default();
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

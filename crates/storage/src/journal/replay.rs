@@ -233,9 +233,10 @@ struct Content {
 impl Content {
     async fn read<D: Disk>(disk: &D, path: &Path) -> io::Result<Content> {
         let file = disk.open(path, OpenOptions::READ).await?;
-        let (mut bytes, mut unreadable) = (Vec::new(), BTreeSet::new());
         // After an error, the piece is read block by block.
         let (len, mut careful_to) = (file.len().await?, 0);
+        let (mut bytes, mut unreadable) = (Vec::new(), BTreeSet::new());
+        bytes.try_reserve_exact(len as usize)?;
         while (bytes.len() as u64) < len {
             let at = bytes.len();
             let piece = if at < careful_to {

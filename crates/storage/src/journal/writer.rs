@@ -1,4 +1,4 @@
-//! Writes the groups of a journal, and lets its logs settle.
+//! Writes the groups of a journal. [`super::settling`] frees their space.
 //!
 //! Invariant: *recorded* <= *settled* <= *head* <= *recorded* + the size of a ring. Recovery needs
 //! all groups from the `settled` of the newest group on. So space is free only when a later group
@@ -9,56 +9,65 @@
 
 use std::future::Future;
 use std::io;
+use std::iter;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use env::{Clock, Disk, Either, File, OpenOptions, SyncKind, race};
-use futures_util::future::{self, join_all};
+use bytes::Bytes;
+use env::{Clock, Disk, Either, File, OpenMode, OpenOptions, SyncKind, race};
+use futures_util::future;
 use tokio::sync::Notify;
 use types::{Uuid, mutant, sometimes};
 
-use super::Journal;
 use super::format::{Group, file_name};
+use super::{Journal, Limits, Queued};
 use crate::error::StorageError;
 use crate::files;
 use crate::logs::Logs;
 use crate::tail::BLOCK;
 
-/// Logs settle after this time, or when half of the ring is in use.
-const SETTLE_MS: i64 = 30_000;
-/// So many logs settle at once if it is urgent. Otherwise they settle one by one, because the syncs
-/// of the journal wait behind theirs.
-const SETTLING_MAX: usize = 32;
-/// After one slow sync, a longer pause would let a busy log gather megabytes.
-const SETTLE_PAUSE_MS_MAX: i64 = 10;
 /// How long to wait after a failure.
-const RETRY_MS: i64 = 5_000;
+pub(super) const RETRY_MS: i64 = 5_000;
 const RING_BYTES_MIN: u64 = 8 * BLOCK as u64;
-const GROUP_BYTES_MAX: u64 = 1 << 20;
+/// With its header, a group then fits into a huge page.
+const GROUP_BYTES_MAX: u64 = (2 << 20) - BLOCK as u64;
+/// A smaller group goes to the page cache, because that needs no other thread.
+const DIRECT_GROUP_BYTES_MIN: u64 = 64 << 10;
+/// A small group that reaches new blocks is followed by so many zeros at most.
+const ZEROS_MAX: u64 = 512 << 10;
+/// A log with more bytes of entries settles before the others.
+const LOG_BYTES_MAX: u64 = 512 << 10;
 
 pub struct Writer<D: Disk, C> {
-    journal: Arc<Journal>,
+    pub(super) journal: Arc<Journal>,
     disk: D,
-    clock: C,
+    pub(super) clock: C,
     id: Uuid,
+    mode: OpenMode,
     /// Zero if the journal is off.
     ring_bytes: u64,
     /// The position of the next group.
-    head: AtomicU64,
+    pub(super) head: AtomicU64,
     /// The logs of all groups before this position have settled.
-    settled: AtomicU64,
-    /// Notified after each group, and when half of the ring is in use.
-    is_used: Notify,
-    is_half_full: Notify,
+    pub(super) settled: AtomicU64,
+    /// Both are notified after each group, for different tasks.
+    pub(super) is_used: Notify,
+    pub(super) is_active: Notify,
+    pub(super) is_half_full: Notify,
 }
 
 /// The open file.
 struct Rings<D: Disk> {
     file: D::File,
+    /// The same file for large groups, if it can have direct I/O.
+    direct: Option<D::File>,
     /// The `settled` of the newest durable group.
     recorded: u64,
+    /// The positions whose blocks have never been written.
+    unwritten: Range<u64>,
     /// It takes no more groups, and is deleted when all logs have settled.
     is_retired: bool,
 }
@@ -66,14 +75,22 @@ struct Rings<D: Disk> {
 impl<D: Disk> Logs<D> {
     /// The writer for the journal of the log directory with the index `dir`. `id` must be random.
     /// The file grows to about `bytes`. With zero, the writer only deletes the files of earlier
-    /// processes.
-    pub fn journal_writer<C>(&self, dir: usize, clock: C, id: Uuid, bytes: u64) -> Writer<D, C> {
+    /// processes. `mode` is for large writes.
+    pub fn journal_writer<C>(
+        &self,
+        dir: usize,
+        clock: C,
+        id: Uuid,
+        bytes: u64,
+        mode: OpenMode,
+    ) -> Writer<D, C> {
         let ring_bytes = (bytes / 2).next_multiple_of(u64::from(BLOCK));
         Writer {
             journal: self.journals[dir].clone(),
             disk: self.disk.clone(),
             clock,
             id,
+            mode,
             ring_bytes: if bytes == 0 {
                 0
             } else {
@@ -82,6 +99,7 @@ impl<D: Disk> Logs<D> {
             head: AtomicU64::new(0),
             settled: AtomicU64::new(0),
             is_used: Notify::new(),
+            is_active: Notify::new(),
             is_half_full: Notify::new(),
         }
     }
@@ -90,8 +108,8 @@ impl<D: Disk> Logs<D> {
 impl<D: Disk, C: Clock> Writer<D, C> {
     /// Runs until `stop` completes. Then all logs settle, and the file is deleted.
     pub async fn run(self, stop: impl Future<Output = ()>) {
-        let settling = future::join(self.keep_settling(), self.keep_settling_large_logs());
-        race(self.write_until(stop), settling).await;
+        (self.journal.deferred_memory).set_limit(self.ring_bytes as usize / 2);
+        race(self.write_until(stop), self.look_after_logs()).await;
     }
 
     async fn write_until(&self, stop: impl Future<Output = ()>) {
@@ -114,26 +132,27 @@ impl<D: Disk, C: Clock> Writer<D, C> {
 
     /// Writes the entries that wait. Returns whether the journal takes more.
     async fn serve(&self, rings: &mut Option<Rings<D>>) -> bool {
-        let (entries, waiters) = {
+        let entries = {
             let mut state = self.journal.lock();
             let is_retired = rings.as_ref().is_some_and(|it| it.is_retired);
             let is_loaded = self.journal.old_files.get().is_some_and(Result::is_ok);
             if is_retired || state.is_disk_full || !is_loaded {
                 return false;
             }
-            state.group_bytes_max = self.group_bytes_max() as usize;
-            if state.waiters.is_empty() {
-                return true;
+            state.limits = self.limits();
+            let entries = state.take_group(self.group_bytes_max() as usize);
+            if !state.queue.is_empty() {
+                self.journal.wake.notify_one();
             }
-            let room = Vec::with_capacity(state.group.len());
-            let entries = std::mem::replace(&mut state.group, room);
-            (entries, std::mem::take(&mut state.waiters))
+            entries
         };
+        if entries.is_empty() {
+            return true;
+        }
         match self.append(rings, &entries).await {
             Ok(is_durable) => {
-                // A waiter without an answer syncs its own files.
-                for waiter in waiters.into_iter().filter(|_| is_durable) {
-                    let _ = waiter.send(());
+                for entry in entries.into_iter().filter(|_| is_durable) {
+                    let _ = entry.durable.send(());
                 }
                 true
             }
@@ -149,14 +168,26 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     async fn append(
         &self,
         rings: &mut Option<Rings<D>>,
-        entries: &[u8],
+        entries: &[Queued],
     ) -> Result<bool, StorageError> {
         let failed = |error| StorageError::io(&self.path())(error);
         if rings.is_none() {
             let file = self.disk.open(&self.path(), OpenOptions::CREATE).await;
+            let file = file.map_err(failed)?;
+            let direct = match self.mode {
+                OpenMode::Direct => self
+                    .disk
+                    .open(&self.path(), files::WRITE.mode(self.mode))
+                    .await
+                    .ok(),
+                OpenMode::Buffered => None,
+            };
+            let head = self.head.load(Ordering::SeqCst);
             *rings = Some(Rings {
-                file: file.map_err(failed)?,
+                file,
+                direct,
                 recorded: self.settled.load(Ordering::SeqCst),
+                unwritten: head..head + self.ring_bytes,
                 is_retired: false,
             });
             let synced = self.disk.sync_dir(&self.journal.dir).await;
@@ -164,7 +195,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         }
         let rings = rings.as_mut().expect("opened above");
         // One block stays free for an empty group, which records that more space is free.
-        let needed = Group::len(entries.len()) + Group::len(0);
+        let needed = Group::len(entries.iter().map(|it| it.len).sum()) + Group::len(0);
         let fits =
             |recorded| self.head.load(Ordering::SeqCst) + needed <= recorded + self.ring_bytes;
         if !fits(rings.recorded) && rings.recorded < self.settled.load(Ordering::SeqCst) {
@@ -178,7 +209,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         Ok(true)
     }
 
-    async fn write(&self, rings: &mut Rings<D>, entries: &[u8]) -> io::Result<()> {
+    async fn write(&self, rings: &mut Rings<D>, entries: &[Queued]) -> io::Result<()> {
         // A group is not split, so it can reach beyond the end of its ring.
         let stride = self.ring_bytes + Group::len(self.group_bytes_max() as usize);
         let group = Group {
@@ -186,26 +217,57 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             settled: self.settled.load(Ordering::SeqCst),
             stride: u32::try_from(stride).expect("the setting has a limit"),
         };
-        let (bytes, at) = (
-            group.encode(self.id, entries),
+        let parts = entries.iter().flat_map(|entry| {
+            iter::once(&entry.header[..]).chain(entry.batches.iter().map(|it| &it[..]))
+        });
+        let bytes = group.encode(self.id, parts, |len| self.disk.write_buffer(len));
+        let (at, head) = (
             group.position % self.ring_bytes,
+            group.position + bytes.len() as u64,
         );
-        let head = group.position + bytes.len() as u64;
-        if !mutant!("JRN-copy") {
-            rings
-                .file
-                .write_at(stride + at, vec![bytes.clone()])
-                .await?;
+        let is_large = bytes.len() as u64 >= DIRECT_GROUP_BYTES_MIN.min(self.group_bytes_max());
+        let mut buffers = vec![bytes];
+        if !is_large {
+            buffers.extend(self.zeros_after(rings, group.position..head));
         }
-        rings.file.write_at(at, vec![bytes]).await?;
-        rings.file.sync(SyncKind::Data).await?;
+        let direct = rings.direct.as_ref().filter(|_| is_large);
+        sometimes!(Uncommon: "the journal bypasses the page cache" if direct.is_some());
+        let file = direct.unwrap_or(&rings.file);
+        let copy = async {
+            match mutant!("JRN-copy") {
+                true => Ok(()),
+                false => file.write_at(stride + at, buffers.clone()).await,
+            }
+        };
+        let (copy, first) = future::join(copy, file.write_at(at, buffers.clone())).await;
+        copy.and(first)?;
+        file.sync(SyncKind::Data).await?;
         rings.recorded = group.settled;
         self.head.store(head, Ordering::SeqCst);
         self.is_used.notify_one();
+        self.is_active.notify_one();
         if self.is_half_used() {
             self.is_half_full.notify_one();
         }
         Ok(())
+    }
+
+    /// A sync of new blocks must also write metadata of the file system. With zeros after this group,
+    /// the next ones find written blocks.
+    fn zeros_after(&self, rings: &mut Rings<D>, group: Range<u64>) -> Option<Bytes> {
+        if group.end <= rings.unwritten.start {
+            return None;
+        }
+        let step = (self.ring_bytes / 64)
+            .min(ZEROS_MAX)
+            .next_multiple_of(u64::from(BLOCK));
+        let end_of_ring = (group.start + 1).next_multiple_of(self.ring_bytes);
+        let mut end = (group.end + step).min(end_of_ring);
+        if !mutant!("JRN-zeros") {
+            end = end.min(rings.unwritten.end);
+        }
+        rings.unwritten.start = end;
+        (end > group.end).then(|| vec![0; (end - group.end) as usize].into())
     }
 
     /// Takes no more entries, and deletes the file if no log needs it.
@@ -218,77 +280,37 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         }
     }
 
-    async fn keep_settling(&self) {
-        loop {
-            self.is_used.notified().await;
-            let half_full = async {
-                while !self.is_half_used() {
-                    self.is_half_full.notified().await;
-                }
-            };
-            race(half_full, self.pause(SETTLE_MS)).await;
-            while !self.settle_all().await {
-                sometimes!(Rare: "a log of the journal cannot settle");
-                self.pause(RETRY_MS).await;
-            }
-        }
-    }
-
-    /// All other syncs wait while the disk writes what a log has gathered. So a busy log settles in
-    /// small parts, and the others get the disk for as long in between. A log that fails here is
-    /// tried again with all others.
-    async fn keep_settling_large_logs(&self) {
-        loop {
-            let Some(log) = self.journal.largest_log().filter(|_| !mutant!("JRN-large")) else {
-                self.journal.has_large_log.notified().await;
-                continue;
-            };
-            sometimes!(Uncommon: "a busy log settles before the others");
-            let began = self.clock.mono();
-            let _ = self.journal.settle(log).await;
-            let took = self.clock.mono().since(began);
-            self.pause(SETTLE_PAUSE_MS_MAX.min(took.as_millis() as i64))
-                .await;
-        }
-    }
-
-    /// Returns whether all logs of the groups so far have settled. A log that has failed learns it
-    /// with its next sync.
-    async fn settle_all(&self) -> bool {
-        let head = self.head.load(Ordering::SeqCst);
-        let mut logs: Vec<_> = self.journal.lock().unsettled.keys().copied().collect();
-        if !logs.is_empty() && mutant!("JRN-reuse") {
-            logs.clear();
-        }
-        let mut is_settled = true;
-        let mut rest = &logs[..];
-        while !rest.is_empty() {
-            let is_urgent = !self.journal.is_open() || self.used() >= self.ring_bytes / 4 * 3;
-            let count = if is_urgent { SETTLING_MAX } else { 1 };
-            let (some, others) = rest.split_at(count.min(rest.len()));
-            rest = others;
-            let results = join_all(some.iter().map(|log| self.journal.settle(*log))).await;
-            is_settled &= results.iter().all(Result::is_ok);
-        }
-        if is_settled {
-            self.settled.fetch_max(head, Ordering::SeqCst);
-        }
-        is_settled
-    }
-
-    fn is_half_used(&self) -> bool {
+    pub(super) fn is_half_used(&self) -> bool {
         self.used() >= self.ring_bytes / 2
+    }
+
+    /// The space that new groups can be sure of. Zero if the journal takes none.
+    pub(super) fn free_bytes(&self) -> u64 {
+        let last_group = Group::len(self.group_bytes_max() as usize) + Group::len(0);
+        match self.journal.is_open() {
+            true => self.ring_bytes.saturating_sub(self.used() + last_group),
+            false => 0,
+        }
     }
 
     fn used(&self) -> u64 {
         self.head.load(Ordering::SeqCst) - self.settled.load(Ordering::SeqCst)
     }
 
+    /// `None` if the journal is off.
+    fn limits(&self) -> Option<Limits> {
+        (self.ring_bytes > 0).then(|| Limits {
+            group_bytes: self.group_bytes_max() as usize,
+            log_bytes: (self.ring_bytes / 16).min(LOG_BYTES_MAX) as usize,
+            busy_bytes: (self.ring_bytes / 64) as usize,
+        })
+    }
+
     fn group_bytes_max(&self) -> u64 {
         (self.ring_bytes / 4).min(GROUP_BYTES_MAX)
     }
 
-    async fn pause(&self, ms: i64) {
+    pub(super) async fn pause(&self, ms: i64) {
         self.clock.sleep_until(self.clock.mono().after_ms(ms)).await;
     }
 

@@ -185,7 +185,7 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
 /// Offsets that a segment lacks, with the index of their finding.
 type Holes = Vec<(usize, Range<i64>)>;
 
-/// After a power loss, the last segment can lack records that are durable in the journal. That is no damage.
+/// After a crash, the last segment can lack records that are durable in the journal. That is no damage.
 async fn look_in_journal<D: Disk>(
     disk: &D,
     dir: &Path,

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use env::{
     AlignedBuf, Allocation, Disk, DiskBuffer, DiskEntry, EntryKind, File, OpenMode, OpenOptions,
-    SyncKind,
+    SyncKind, watch,
 };
 use futures_util::FutureExt;
 
@@ -58,6 +58,7 @@ pub(super) struct State {
     write_buffers: u64,
     /// Which calls must fail.
     fail: Option<Fail>,
+    held_write: Option<watch::Receiver<()>>,
     lost_writes: u32,
     capacity: Option<usize>,
     /// The content of each file at its last sync.
@@ -149,6 +150,13 @@ impl MemDisk {
     /// So many of the next writes succeed without an effect.
     pub fn lose_writes(&self, count: u32) {
         self.with(|state| state.lost_writes = count);
+    }
+
+    /// The next write waits until the result is dropped.
+    pub fn hold_next_write(&self) -> watch::Sender<()> {
+        let (release, held) = watch::channel(());
+        self.with(|state| state.held_write = Some(held));
+        release
     }
 
     /// Limits the total size of all files.
@@ -510,35 +518,8 @@ impl MemFile {
         }
         Ok(())
     }
-}
 
-impl File for MemFile {
-    fn read_at(
-        &self,
-        offset: u64,
-        len: usize,
-    ) -> impl Future<Output = io::Result<Bytes>> + Send + 'static {
-        self.disk.call("read", |state| {
-            self.check_aligned(offset, len)?;
-            state.direct_reads += u64::from(self.mode == OpenMode::Direct);
-            let file = &state.files[self.ino];
-            let from = (offset as usize).min(file.len());
-            let to = (from + len).min(file.len());
-            let hit = |(ino, bytes): &(usize, Range<usize>)| {
-                *ino == self.ino && from < bytes.end && bytes.start < to
-            };
-            if state.unreadable.as_ref().is_some_and(hit) {
-                return Err(io::Error::other("a bad block"));
-            }
-            Ok(Bytes::copy_from_slice(&file[from..to]))
-        })
-    }
-
-    fn write_at(
-        &self,
-        offset: u64,
-        buffers: Vec<Bytes>,
-    ) -> impl Future<Output = io::Result<()>> + Send + 'static {
+    fn write_now(&self, offset: u64, buffers: &[Bytes]) -> io::Result<()> {
         let mut at = offset;
         let aligned = buffers.iter().try_for_each(|buffer| {
             let address = buffer.as_ptr() as usize;
@@ -549,7 +530,7 @@ impl File for MemFile {
         });
         let data = buffers.concat();
         let writable = self.check_writable();
-        let result = self.disk.with(|state| {
+        self.disk.with(|state| {
             writable?;
             aligned?;
             if state.lost_writes > 0 {
@@ -580,8 +561,43 @@ impl File for MemFile {
                 data: data.clone(),
             });
             Ok(())
-        });
-        ready(result)
+        })
+    }
+}
+
+impl File for MemFile {
+    fn read_at(
+        &self,
+        offset: u64,
+        len: usize,
+    ) -> impl Future<Output = io::Result<Bytes>> + Send + 'static {
+        self.disk.call("read", |state| {
+            self.check_aligned(offset, len)?;
+            state.direct_reads += u64::from(self.mode == OpenMode::Direct);
+            let file = &state.files[self.ino];
+            let from = (offset as usize).min(file.len());
+            let to = (from + len).min(file.len());
+            let hit = |(ino, bytes): &(usize, Range<usize>)| {
+                *ino == self.ino && from < bytes.end && bytes.start < to
+            };
+            if state.unreadable.as_ref().is_some_and(hit) {
+                return Err(io::Error::other("a bad block"));
+            }
+            Ok(Bytes::copy_from_slice(&file[from..to]))
+        })
+    }
+
+    fn write_at(
+        &self,
+        offset: u64,
+        buffers: Vec<Bytes>,
+    ) -> impl Future<Output = io::Result<()>> + Send + 'static {
+        let Some(mut held) = self.disk.with(|state| state.held_write.take()) else {
+            return ready(self.write_now(offset, &buffers)).left_future();
+        };
+        let file = self.clone();
+        let released = async move { held.changed().map(drop).await };
+        (released.map(move |()| file.write_now(offset, &buffers))).right_future()
     }
 
     fn sync(&self, _kind: SyncKind) -> impl Future<Output = io::Result<()>> + Send + 'static {

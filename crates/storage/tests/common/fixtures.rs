@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use env::{OpenMode, Wall};
 use records::{BatchBuilder, BatchHeader, Codec};
-use storage::{JobOutcome, LogConfig, LogIdentity};
+use storage::{Goal, JobOutcome, LogConfig, LogIdentity};
 use types::{LeaderEpoch, NextOffset, Offset, PartitionIndex, TimestampMs, Uuid};
 
 use super::{Log, MemDisk, now, storage};
@@ -76,7 +76,7 @@ pub fn stored(bytes: &Bytes, base: Offset, epoch: i32) -> Vec<u8> {
 pub fn flush(log: &mut Log<MemDisk>, sync: bool) -> Option<JobOutcome> {
     let mut last = None;
     let mut jobs = 0;
-    while let Some(job) = log.start_job(sync) {
+    while let Some(job) = log.start_job(if sync { Goal::Sync } else { Goal::Write }) {
         jobs += 1;
         assert!(jobs < 10_000, "the log never comes to rest");
         let done = now(job);

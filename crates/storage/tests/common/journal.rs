@@ -3,9 +3,11 @@
 use std::future::{Future, poll_fn};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::task::Poll;
 
-use env::{Clock, Disk, EntryKind, Wall};
+use env::{Clock, Disk, EntryKind, OpenMode, Wall};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use storage::{JobOutcome, LogConfig, LogIdentity, Logs, StorageError};
@@ -22,14 +24,21 @@ pub const BLOCK: usize = 4096;
 const JOURNAL_BYTES: u64 = 16 * BLOCK as u64;
 /// The distance between the two copies of a group.
 pub const STRIDE: usize = 11 * BLOCK;
+const FAILED_SYNCS: Fail = Fail {
+    from: 0,
+    count: u64::MAX,
+    kind: ErrorKind::StorageFull,
+    partial: false,
+    only: Some("sync"),
+};
 
-/// Its time stands still, so no log settles because of its age.
-#[derive(Clone)]
-struct Stopped;
+/// Its time stands still until a test moves it, so no log settles because of its age.
+#[derive(Clone, Default)]
+struct Stopped(Arc<AtomicI64>);
 
 impl Clock for Stopped {
     fn mono(&self) -> Mono {
-        Mono(0)
+        Mono(0).after_ms(self.0.load(Ordering::Relaxed))
     }
 
     fn wall(&self) -> Wall {
@@ -37,9 +46,10 @@ impl Clock for Stopped {
     }
 
     fn sleep_until(&self, at: Mono) -> impl Future<Output = ()> + Send + 'static {
-        poll_fn(move |_| match at {
-            Mono(0) => Poll::Ready(()),
-            _ => Poll::Pending,
+        let clock = self.clone();
+        poll_fn(move |_| match at <= clock.mono() {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
         })
     }
 }
@@ -48,6 +58,7 @@ impl Clock for Stopped {
 pub struct Node {
     pub disk: MemDisk,
     pub logs: Logs<MemDisk>,
+    clock: Stopped,
     writer: BoxFuture<'static, ()>,
     stop: env::watch::Sender<()>,
     batches: u64,
@@ -62,13 +73,15 @@ impl Node {
         let logs = Logs::new(disk.clone(), "/data".into(), 1000);
         let id = Uuid(u128::from(disk.calls()).to_be_bytes());
         let (stop, mut stopped) = env::watch::channel(());
-        let writer = logs.journal_writer(0, Stopped, id, journal_bytes);
+        let clock = Stopped::default();
+        let writer = logs.journal_writer(0, clock.clone(), id, journal_bytes, OpenMode::Direct);
         let writer = writer
             .run(async move { stopped.changed().map(drop).await })
             .boxed();
         let mut node = Node {
             disk,
             logs,
+            clock,
             writer,
             stop,
             batches: 0,
@@ -81,6 +94,11 @@ impl Node {
         for _ in 0..4 {
             assert!((&mut self.writer).now_or_never().is_none());
         }
+    }
+
+    pub fn pass_ms(&mut self, ms: i64) {
+        self.clock.0.fetch_add(ms, Ordering::Relaxed);
+        self.run_writer();
     }
 
     pub fn stop(self) {
@@ -108,9 +126,13 @@ impl Node {
         log
     }
 
-    pub fn write(&mut self, log: &mut Log<MemDisk>, size: usize, story: &mut Story) {
+    pub fn append(&mut self, log: &mut Log<MemDisk>, size: usize, story: &mut Story) {
         self.batches += 1;
         (story.appended).push(append(log, &batch(self.batches, 1, size, 100), 0));
+    }
+
+    pub fn write(&mut self, log: &mut Log<MemDisk>, size: usize, story: &mut Story) {
+        self.append(log, size, story);
         assert_eq!(flush(log, false).unwrap().error, None);
     }
 
@@ -128,6 +150,10 @@ impl Node {
     /// Writes and syncs one batch.
     pub fn commit(&mut self, log: &mut Log<MemDisk>, size: usize, story: &mut Story) {
         self.write(log, size, story);
+        self.make_durable(log, story);
+    }
+
+    pub fn make_durable(&mut self, log: &mut Log<MemDisk>, story: &mut Story) {
         let outcome = self.sync(std::slice::from_mut(log)).remove(0);
         assert_eq!(
             (outcome.error, outcome.durable),
@@ -197,7 +223,7 @@ pub fn crashes_while_the_ring_turns() {
 
 /// In this journal, a log is large above 16 KiB. All entries take less than half of the ring.
 pub fn a_busy_log_settles_before_the_others() {
-    let (mut node, mut story) = (Node::start_with(empty(), 256 << 10), Story::default());
+    let (mut node, mut story) = (Node::start_with(empty(), 512 << 10), Story::default());
     let config = LogConfig {
         segment_bytes: 1 << 20,
         ..settings()
@@ -296,13 +322,7 @@ pub fn a_failed_sync_is_not_forgotten() {
     let (mut node, mut log, mut story) = unsettled();
     node.write(&mut log, 100, &mut story);
     node.disk.drop_on_failed_sync(true);
-    node.disk.fail(Some(Fail {
-        from: 0,
-        count: u64::MAX,
-        kind: ErrorKind::StorageFull,
-        partial: false,
-        only: Some("sync"),
-    }));
+    node.disk.fail(Some(FAILED_SYNCS));
     assert!(flush(&mut log, true).unwrap().error.is_some());
     node.disk.fail(None);
     drop(log);
@@ -323,4 +343,35 @@ pub fn each_block_of_the_journal_can_be_damaged() {
         disk.unreadable(&journals(&disk)[0], Some(at..at + 512));
         assert_complete(&disk, &story);
     }
+}
+
+/// The second file begins in the middle of its rings, and its zeros must end at its first group.
+pub fn zeros_for_later_groups_replace_no_earlier_one() {
+    let (mut node, mut story) = (Node::start_with(empty(), 1 << 20), Story::default());
+    let mut log = node.open(0, &mut story);
+    log.set_config(LogConfig::default());
+    node.commit(&mut log, 100, &mut story);
+    let len = |node: &Node| node.disk.read(&journals(&node.disk)[0]).unwrap().len();
+    let first_len = len(&node);
+    node.commit(&mut log, 100, &mut story);
+    assert_eq!(
+        len(&node),
+        first_len,
+        "the second group finds written blocks"
+    );
+    for is_full in [true, false] {
+        node.logs.set_full(0, is_full);
+        node.pass_ms(5_000);
+    }
+    // A log that cannot settle needs the first group, while the other one fills the ring.
+    let mut failed = node.open(1, &mut Story::default());
+    node.commit(&mut failed, 100, &mut Story::default());
+    node.write(&mut failed, 100, &mut Story::default());
+    node.disk.fail(Some(FAILED_SYNCS));
+    assert!(flush(&mut failed, true).unwrap().error.is_some());
+    node.disk.fail(None);
+    for _ in 0..130 {
+        node.commit(&mut log, 100, &mut story);
+    }
+    assert_complete(&node.lose_power(), &story);
 }

@@ -9,6 +9,7 @@ mod log;
 
 pub mod checkpoints;
 pub mod compaction;
+pub mod deferred;
 pub mod enumerator;
 pub mod follower;
 pub mod journal;

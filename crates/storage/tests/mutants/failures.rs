@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use bytes::Bytes;
 use env::Wall;
-use ottla_storage::{AppendError, Health, JobError, LogConfig, Reserve};
+use ottla_storage::{AppendError, Goal, Health, JobError, LogConfig, Reserve};
 use records::{BatchBuilder, BatchHeader, Codec};
 use types::{LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
@@ -30,7 +30,7 @@ pub fn a_failed_sync_is_not_tried_again() {
     let (_, mut log, error) = failing_sync();
     assert!(matches!(error, JobError::Failed { .. }));
     assert_eq!(log.health(), Health::Offline);
-    assert!(log.start_job(true).is_none());
+    assert!(log.start_job(Goal::Sync).is_none());
     assert_eq!(log.durable_end(), NextOffset(5));
 }
 

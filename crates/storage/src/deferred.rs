@@ -1,0 +1,226 @@
+//! Writes to the active segment that wait in memory, so that many become one.
+//!
+//! While the [`crate::journal`] is busy, it makes small batches durable before their segment has
+//! them. The segment gets them after about a second, in one write that can bypass the page cache.
+//!
+//! # Why this is safe
+//! * A deferred write is like a write to the page cache that a power loss has taken, and recovery
+//!   already repairs that. But `kill -9` takes it, too. So it is reported as written only when it is
+//!   durable ([`crate::progress`]).
+//! * Deferred blocks are written before any other change of the segment, and before each sync of it.
+//!   One such write runs at a time, so an older last block never replaces a newer one.
+//! * A block stays here until it is in the file, and readers take it from here.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use env::{Disk, File, OpenMode};
+use types::{mutant, sometimes};
+
+use crate::directory::Directory;
+use crate::job::{Failure, Writer, step};
+use crate::journal::Journal;
+use crate::tail::Chunk;
+use crate::{files, names};
+
+/// The deferred writes of one log.
+pub(crate) struct Deferred<D: Disk> {
+    waiting: Mutex<Option<Box<Waiting<D>>>>,
+    /// Held during a write.
+    turn: tokio::sync::Mutex<()>,
+}
+
+struct Waiting<D: Disk> {
+    writer: Writer<D>,
+    /// Writes of this size use direct I/O.
+    direct_bytes_min: usize,
+    /// They follow each other in the file.
+    pieces: VecDeque<Piece>,
+    /// The number of pieces that were ever added.
+    added: u64,
+    /// It counts the memory of all logs.
+    journal: Arc<Journal>,
+}
+
+/// Whole blocks of the file.
+#[derive(Clone)]
+struct Piece {
+    number: u64,
+    start: u32,
+    blocks: Bytes,
+    /// The size of the buffer that `blocks` keeps.
+    memory: usize,
+}
+
+impl Piece {
+    fn end(&self) -> u32 {
+        self.start + self.blocks.len() as u32
+    }
+}
+
+impl<D: Disk> Deferred<D> {
+    pub(crate) fn new() -> Arc<Deferred<D>> {
+        Arc::new(Deferred {
+            waiting: Mutex::new(None),
+            turn: tokio::sync::Mutex::new(()),
+        })
+    }
+
+    /// Adds the next chunks of the segment. Their space must be allocated.
+    pub(crate) fn add(
+        &self,
+        journal: &Arc<Journal>,
+        writer: &Writer<D>,
+        direct_bytes_min: usize,
+        chunks: &[Chunk],
+    ) {
+        let mut waiting = self.lock();
+        let waiting = waiting.get_or_insert_with(|| {
+            Box::new(Waiting {
+                writer: writer.clone(),
+                direct_bytes_min,
+                pieces: VecDeque::new(),
+                added: 0,
+                journal: journal.clone(),
+            })
+        });
+        assert_eq!(
+            waiting.writer.segment, writer.segment,
+            "a segment is written before it is closed"
+        );
+        for chunk in chunks {
+            waiting.add(chunk);
+        }
+    }
+
+    /// Writes all blocks to the file. After an error, they still wait.
+    ///
+    /// Direct I/O opens the file by its name. So it needs `dir`, which keeps a new log from getting
+    /// that name meanwhile.
+    pub(crate) async fn write(&self, dir: Option<&Directory<D>>) -> Result<(), Failure> {
+        if self.lock().is_none() {
+            return Ok(());
+        }
+        Box::pin(self.write_in_turn(dir))
+            .await
+            .map_err(step("writing batches"))
+    }
+
+    async fn write_in_turn(&self, dir: Option<&Directory<D>>) -> io::Result<()> {
+        let _turn = match mutant!("DEF-turn") {
+            true => None,
+            false => Some(self.turn.lock().await),
+        };
+        let Some((writer, is_large, start, blocks, added)) = self.lock().as_deref().map(|it| {
+            let start = it.pieces[0].start;
+            let blocks = Vec::from_iter(it.pieces.iter().map(|piece| piece.blocks.clone()));
+            let is_large = blocks.iter().map(Bytes::len).sum::<usize>() >= it.direct_bytes_min;
+            (it.writer.clone(), is_large, start, blocks, it.added)
+        }) else {
+            return Ok(());
+        };
+        let dir = dir.filter(|_| is_large && writer.mode == OpenMode::Buffered);
+        // The log's own handle is slower, but it needs no descriptor and always works.
+        let (mut file, permit) = (writer.file, dir.and_then(|it| it.budget().try_turn()));
+        if let (Some(dir), Some(_)) = (dir, &permit) {
+            let path = dir.segment_file(writer.segment, names::LOG);
+            let options = files::WRITE.mode(OpenMode::Direct);
+            if let Ok(direct) = dir.disk().open(&path, options).await {
+                sometimes!(Uncommon: "deferred writes bypass the page cache");
+                dir.assume_direct(writer.segment);
+                file = direct;
+            }
+        }
+        file.write_at(u64::from(start), blocks).await?;
+        let mut waiting = self.lock();
+        waiting.take_if(|it| {
+            it.forget_before(added);
+            sometimes!(Uncommon: "a log defers a write while it writes earlier ones"
+                if !it.pieces.is_empty());
+            it.pieces.is_empty()
+        });
+        Ok(())
+    }
+
+    /// Reads `len` bytes at `start` from the file of `segment`, with the blocks that it still lacks.
+    pub(crate) async fn read(
+        &self,
+        file: &D::File,
+        segment: i64,
+        start: u32,
+        len: usize,
+    ) -> io::Result<Bytes> {
+        // A piece can leave while the file is read, so it is taken first.
+        let missing = self.pieces_in(segment, start, len);
+        let read = file.read_at(u64::from(start), len).await?;
+        if missing.is_empty() || mutant!("DEF-read") {
+            return Ok(read);
+        }
+        sometimes!(Uncommon: "a read gets deferred blocks");
+        // The space of all pieces is allocated, so the file is long enough for them.
+        let mut bytes = read.to_vec();
+        for piece in missing {
+            let from = piece.start.max(start);
+            let blocks = &piece.blocks[(from - piece.start) as usize..];
+            let place = bytes.get_mut((from - start) as usize..).unwrap_or_default();
+            let len = place.len().min(blocks.len());
+            place[..len].copy_from_slice(&blocks[..len]);
+        }
+        Ok(bytes.into())
+    }
+
+    fn pieces_in(&self, segment: i64, start: u32, len: usize) -> Vec<Piece> {
+        let waiting = self.lock();
+        let Some(waiting) = waiting.as_ref().filter(|it| it.writer.segment == segment) else {
+            return Vec::new();
+        };
+        let pieces = waiting.pieces.iter();
+        pieces
+            .take_while(|piece| (piece.start as usize) < start as usize + len)
+            .filter(|piece| piece.end() > start)
+            .cloned()
+            .collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Box<Waiting<D>>>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<D: Disk> Waiting<D> {
+    fn add(&mut self, chunk: &Chunk) {
+        // A chunk repeats the last block of the one before, unless that was full.
+        if let Some(last) = self.pieces.back_mut() {
+            assert!(
+                (last.start..=last.end()).contains(&chunk.aligned_start),
+                "chunks follow each other"
+            );
+            (last.blocks).truncate((chunk.aligned_start - last.start) as usize);
+        }
+        if let Some(repeated) = self.pieces.pop_back_if(|last| last.blocks.is_empty()) {
+            self.journal.deferred_memory().remove(repeated.memory);
+        }
+        self.journal.deferred_memory().add(chunk.memory());
+        self.pieces.push_back(Piece {
+            number: self.added,
+            start: chunk.aligned_start,
+            blocks: chunk.blocks(),
+            memory: chunk.memory(),
+        });
+        self.added += 1;
+    }
+
+    fn forget_before(&mut self, number: u64) {
+        while let Some(piece) = self.pieces.pop_front_if(|it| it.number < number) {
+            self.journal.deferred_memory().remove(piece.memory);
+        }
+    }
+}
+
+impl<D: Disk> Drop for Waiting<D> {
+    fn drop(&mut self) {
+        self.forget_before(u64::MAX);
+    }
+}

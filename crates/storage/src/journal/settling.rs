@@ -1,0 +1,139 @@
+//! Decides when the logs of a journal write their segments, and when they settle.
+
+use std::sync::atomic::Ordering;
+
+use env::{Clock, Disk, race};
+use futures_util::future::{join_all, join3};
+use types::{mutant, sometimes};
+
+use super::writer::{RETRY_MS, Writer};
+
+/// Logs settle after this time, or when half of the ring is in use.
+const SETTLE_MS: i64 = 30_000;
+/// At most so many logs settle at once.
+const SETTLING_MAX: usize = 32;
+/// After one slow sync, a longer pause would let a busy log gather megabytes.
+const SETTLE_PAUSE_MS_MAX: i64 = 10;
+/// A segment gets its deferred writes after this time, unless it has settled before.
+const DEFER_MS: i64 = 1_000;
+
+impl<D: Disk, C: Clock> Writer<D, C> {
+    /// Never ends.
+    pub(super) async fn look_after_logs(&self) {
+        join3(
+            self.keep_settling(),
+            self.keep_settling_large_logs(),
+            self.keep_writing_segments(),
+        )
+        .await;
+    }
+
+    async fn keep_settling(&self) {
+        loop {
+            self.is_used.notified().await;
+            let half_full = async {
+                while !self.is_half_used() {
+                    self.is_half_full.notified().await;
+                }
+            };
+            race(half_full, self.pause(SETTLE_MS)).await;
+            while !self.settle_all().await {
+                sometimes!(Rare: "a log of the journal cannot settle");
+                self.pause(RETRY_MS).await;
+            }
+        }
+    }
+
+    /// All other syncs wait while the disk writes what a log has gathered. So a busy log settles in
+    /// small parts, and the others get the disk for as long in between. A log that fails here is
+    /// tried again with all others.
+    async fn keep_settling_large_logs(&self) {
+        loop {
+            let Some(log) = self.journal.largest_log().filter(|_| !mutant!("JRN-large")) else {
+                self.journal.has_large_log.notified().await;
+                continue;
+            };
+            sometimes!(Uncommon: "a busy log settles before the others");
+            let began = self.clock.mono();
+            let _ = self.journal.settle(log).await;
+            let took = self.clock.mono().since(began);
+            self.pause(SETTLE_PAUSE_MS_MAX.min(took.as_millis() as i64))
+                .await;
+        }
+    }
+
+    /// Gives the segments their deferred writes. A log learns of an error when it settles.
+    async fn keep_writing_segments(&self) {
+        loop {
+            self.is_active.notified().await;
+            loop {
+                self.pause(DEFER_MS).await;
+                let Some(logs) = self.journal.next_second() else {
+                    break;
+                };
+                for log in logs {
+                    let _ = log.write().await;
+                }
+            }
+        }
+    }
+
+    /// Returns whether all logs of the groups so far have settled. A log that has failed learns it
+    /// with its next sync.
+    pub(super) async fn settle_all(&self) -> bool {
+        let head = self.head.load(Ordering::SeqCst);
+        let mut logs: Vec<_> = self.journal.lock().unsettled.keys().copied().collect();
+        if !logs.is_empty() && mutant!("JRN-reuse") {
+            logs.clear();
+        }
+        let mut is_settled = true;
+        let mut rest = &logs[..];
+        while !rest.is_empty() {
+            let taken = self.head.load(Ordering::SeqCst) - head;
+            let count = logs_due(logs.len(), rest.len(), taken, self.free_bytes());
+            let (some, others) = rest.split_at(count.min(rest.len()));
+            rest = others;
+            let results = join_all(some.iter().map(|log| self.journal.settle(*log))).await;
+            is_settled &= results.iter().all(Result::is_ok);
+        }
+        if is_settled {
+            self.settled.fetch_max(head, Ordering::SeqCst);
+        }
+        is_settled
+    }
+}
+
+/// How many logs settle next, in a round that has `left` of `all` to do. Since it began, new groups
+/// have `taken` bytes of the ring, and `free` bytes remain. The journal's syncs wait behind those of
+/// the logs. So these are only as many as needed to end the round with a quarter of that space left.
+fn logs_due(all: usize, left: usize, taken: u64, free: u64) -> usize {
+    if free == 0 {
+        return SETTLING_MAX;
+    }
+    let due = (all as u64 * taken * 4 / (3 * (taken + free))) as usize;
+    due.saturating_sub(all - left).clamp(1, SETTLING_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logs_settle_as_fast_as_the_ring_fills() {
+        for (left, taken, free, expected) in [
+            (100, 0, 400, 1),
+            (100, 30, 370, 10),
+            (94, 30, 370, 4),
+            (50, 30, 370, 1),
+            (10, 300, 100, 10),
+            (100, 300, 100, SETTLING_MAX),
+            (100, 0, 0, SETTLING_MAX),
+        ] {
+            assert_eq!(
+                logs_due(100, left, taken, free),
+                expected,
+                "{left}, {taken}"
+            );
+        }
+    }
+}
