@@ -151,10 +151,9 @@ impl<D: Disk> Log<D> {
 
     /// Whether the journal will probably take the batches up to `end`, and is busy enough.
     fn may_defer(&self, end: Mark) -> bool {
-        let from = self.running.sync().unwrap_or(self.progress.durable());
-        (self.dir.journal()).is_some_and(|journal| journal.is_busy())
-            && self.write_files.writer().is_some_and(|it| it.can_allocate)
-            && self.fits_journal(from, end, true)
+        self.write_files.writer().is_some_and(|it| it.can_allocate)
+            && self.fits_journal(self.start_of_next_sync(), end, true)
+            && self.dir.journal().is_some_and(|journal| journal.is_busy())
     }
 
     /// Whether the next job does more than write to the open file. Such a job cannot run together

@@ -90,10 +90,14 @@ impl<D: Disk> Log<D> {
     /// Drops written batches from memory, except those that the next sync may give to the journal.
     pub fn drop_cache(&mut self) {
         let written = self.progress.written().mark;
-        let from = self.running.sync().unwrap_or(self.progress.durable());
+        let from = self.start_of_next_sync();
         let may_be_needed = self.fits_journal(from, written, true);
         self.tail
             .evict_before(if may_be_needed { from } else { written });
+    }
+
+    pub(crate) fn start_of_next_sync(&self) -> Mark {
+        self.running.sync().unwrap_or(self.progress.durable())
     }
 
     /// Whether the batches between the marks are few enough for an entry.
