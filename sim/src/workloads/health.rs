@@ -94,11 +94,14 @@ pub async fn until_replicated(client: &Client) {
 
 async fn check(client: &Client, admin: &mut Admin<SimEnv>) -> Result<(), String> {
     let brokers = client.scenario.surviving_brokers();
-    for topic in admin
-        .list_topics()
-        .await
-        .map_err(|error| error.to_string())?
-    {
+    let topics = admin.list_topics().await;
+    let topics = topics.map_err(|error| error.to_string())?;
+    // A broker with old metadata can lack a topic, and with it a partition that needs an operator.
+    let is_missing = |it: &TopicFacts| topics.iter().all(|topic| topic.id != it.id);
+    if let Some(missing) = client.history.topics().into_iter().find(is_missing) {
+        return Err(format!("{} is not listed", missing.name));
+    }
+    for topic in topics {
         for (index, partition) in &topic.partitions {
             if partition.leader < 0
                 && client
