@@ -125,6 +125,10 @@ fn each_workload_cleans_up_and_can_be_drawn() {
         let mut slower = report.clone();
         slower["label"] = "<slow>".into();
         slower["settings"]["partitions"] = "99".into();
+        // Twice as many requests are no gain if they have other batches.
+        slower["settings"]["batch"] = "9999".into();
+        let requests = &mut slower["series"][0]["requests_per_second"];
+        *requests = (requests.as_f64().unwrap() * 2.0).into();
         let p99 = &mut slower["series"][0]["latency_ms"]["p99"];
         *p99 = (p99.as_f64().unwrap() * 2.0).into();
         let (a, b, page) = (file("a.json"), file("b.json"), file("page.html"));
@@ -182,7 +186,7 @@ fn kafkas_words_are_understood_and_a_few_samples_get_a_warning() {
         "produce --acks -1 --throughput 1 --batch 100",
     );
     let warnings = report["warnings"].to_string();
-    assert!(warnings.contains("too few samples"), "{warnings}");
+    assert!(warnings.contains("too few for a p99"), "{warnings}");
 }
 
 #[test]

@@ -46,7 +46,7 @@ rows! {
         b: f64,
         /// b divided by a.
         ratio: f64,
-        /// The label of the better run, or the name of its file. Null if they differ by less than 5 %, or if one has failed.
+        /// The label of the better run, or the name of its file. Null if they differ by less than 5 %, or cannot be compared.
         better: Option<String>,
     }
 
@@ -130,19 +130,22 @@ pub(super) fn differences(a: &Report, b: &Report) -> Vec<Difference> {
     let of_b = b.figures();
     // A failed run lacks its slowest requests.
     let are_complete = a.error.is_none() && b.error.is_none();
+    // A run with smaller batches has more requests, and has not done more.
+    let has_same_batches = a.settings.get("batch") == b.settings.get("batch");
     let pairs = a.figures().into_iter().filter_map(|figure| {
         let mut others = of_b.iter();
         let other = others.find(|it| (&it.subject, it.name) == (&figure.subject, figure.name))?;
         let ratio = other.value / figure.value;
         let is_b_better = (ratio > 1.0) == figure.is_more_better;
         let better = name(if is_b_better { b } else { a });
+        let is_fair = are_complete && (has_same_batches || !figure.name.contains("request"));
         Some(Difference {
             subject: figure.subject,
             figure: figure.name.to_owned(),
             a: figure.value,
             b: other.value,
             ratio,
-            better: (are_complete && ratio.max(1.0 / ratio) >= NOISE).then(|| better.to_owned()),
+            better: (is_fair && ratio.max(1.0 / ratio) >= NOISE).then(|| better.to_owned()),
         })
     });
     pairs.collect()

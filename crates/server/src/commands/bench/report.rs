@@ -278,12 +278,14 @@ impl Report {
         for series in &self.series {
             if series.requests < 100 {
                 let (name, count) = (&series.name, series.requests);
-                doubts.push(format!("{name} has too few samples for a p99: {count}"));
+                doubts.push(format!(
+                    "{name} has only {count} samples, too few for a p99"
+                ));
             }
             if series.missed > 1 + series.requests / 100 {
                 doubts.push(format!(
                     "the rate was not reached: {} of {} requests were never sent, so the latency grows with --duration; \
-                     a larger --batch, or more requests at a time, can help",
+                     a larger --batch, --in-flight or --connections can help",
                     series.missed,
                     series.missed + series.requests
                 ));

@@ -81,10 +81,10 @@ pub(super) struct Consume {
     /// Connections that fetch. They divide the partitions; if there are too few, several read the same.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = value_parser!(u32).range(1..=CONNECTIONS_MAX))]
     connections: u32,
-    /// How much to produce first [default: 256MiB].
+    /// How much to produce first [default: 256MiB; with --topic: nothing].
     #[arg(long, value_name = "SIZE", value_parser = size)]
     fill: Option<u64>,
-    /// Read each record once, from the start. With a large --fill, this measures reads from the disk.
+    /// Each connection reads its partitions once, from the start. With a large --fill, this measures reads from the disk.
     #[arg(long, conflicts_with_all = ["duration", "warm_up"])]
     once: bool,
     #[command(flatten)]
@@ -216,7 +216,7 @@ pub(super) struct Mixed {
     /// Connections that read the records of --fill again and again, as fast as possible. 0 for none.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = value_parser!(u32).range(0..=CONNECTIONS_MAX))]
     catch_up: u32,
-    /// How much to produce first [default: 256MiB].
+    /// How much to produce first [default: 256MiB; with --topic: nothing].
     #[arg(long, value_name = "SIZE", value_parser = size)]
     fill: Option<u64>,
     #[command(flatten)]
