@@ -51,6 +51,11 @@ impl Memory {
         })
     }
 
+    /// What is free beyond half of the pool.
+    pub fn spare_bytes(&self) -> usize {
+        (self.pool.available_permits()).saturating_sub(self.units / 2) * UNIT_BYTES
+    }
+
     /// Whether a request or an answer waits for the pool.
     pub fn is_short(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
@@ -217,6 +222,12 @@ impl Held {
         let pool = self.account.memory().pool.clone();
         let units = pool.try_acquire_many_owned(missing);
         units.map(|units| self.pooled().add(units)).is_ok()
+    }
+
+    /// As [`Held::try_grow`], but only if half of the pool stays free.
+    pub fn try_grow_modestly(&mut self, bytes: usize) -> bool {
+        let missing = self.missing_units(bytes) as usize * UNIT_BYTES;
+        missing <= self.account.memory().spare_bytes() && self.try_grow(bytes)
     }
 
     /// Grows to `bytes` in all; waits if the pool is used up. Never shrinks.

@@ -42,6 +42,7 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("OWN-150f", "sim/seeds/150f.toml"),
     ("OWN-fetch-limit", "sim/seeds/fetch-limits.toml"),
     ("OWN-passed-over", "sim/seeds/fetch-limits.toml"),
+    ("OWN-passed-over/b", "sim/seeds/46.toml"),
     ("OWN-searches/c", "sim/seeds/a0.toml"),
     ("OWN-zero-limit", "sim/seeds/fetch-limits.toml"),
 ];

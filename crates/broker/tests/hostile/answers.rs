@@ -266,6 +266,24 @@ fn answers_that_nobody_takes_do_not_fill_the_memory() {
     assert!(site.refused("slow_reader") > 0);
 }
 
+#[test]
+pub fn large_answers_that_nobody_takes_leave_room_for_producers() {
+    let limits = Limits {
+        queued_request_bytes_max: 32 << 20,
+        ..limits()
+    };
+    let took = Site::with(narrow(), limits, &[]).client(|env| async move {
+        use env::{Clock, Env};
+        let topic = fill(&env).await;
+        let (_, _greedy) = never_read(&env, &fetch(&topic, 4 << 20), 12).await;
+        let (mut honest, request) = (Wire::connect(&env).await, produce(&topic, 500 * KIB));
+        let start = env.clock().mono();
+        honest.ask(&request, 9, 60_000).await.expect("an answer");
+        env.clock().mono().since(start)
+    });
+    assert!(took.as_millis() < 500, "{took:?}");
+}
+
 /// More than there is room for, and all of it is taken: one after the other is served.
 #[test]
 fn answers_larger_than_the_memory_for_them_go_alone() {

@@ -33,6 +33,7 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-founded-again", founding::a_broker_does_not_follow_a_second_founding),
     ("OWN-empty-follower", replication::an_empty_follower_does_not_delete_what_came_after_an_unclean_election),
     ("OWN-first-batch", crate::answers::a_batch_above_the_limit_of_its_fetch_counts_as_memory),
+    ("OWN-unread", crate::answers::large_answers_that_nobody_takes_leave_room_for_producers),
     ("OWN-passed-over", crate::answers::the_first_partition_with_records_gets_a_batch_on_any_shard),
     ("OWN-first-bytes", crate::memory::a_request_that_exceeds_the_limit_with_its_first_bytes_must_hurry_too),
     ("OWN-full-leader", replication::a_leader_with_a_full_disk_makes_way),

@@ -23,7 +23,8 @@ use crate::monitor::Recording;
 use crate::shard::{Budget, Fetch, FetchAnswer, FetchPartition, News, Reader, ShardMessage};
 use crate::wait::{rare_pause, waited_enough};
 
-/// Most bytes that are read for a fetch while memory is short. Slow clients can take so much in time.
+/// Most bytes that are read for a fetch while half of the memory is in use. So answers that nobody
+/// takes leave room for others, and slow clients can take so much in time.
 const BYTES_MAX_WHEN_SHORT: usize = 1024 * 1024;
 
 /// A fetch that may wait.
@@ -69,15 +70,10 @@ impl<E: Env> Poll<E> {
         rare_pause(&self.context.env, "fetch reaches its shards late", 10).await;
         let mut is_claim = self.is_claim;
         let (waiter, has_partitions) = self.choose_partitions(&mut kind);
-        let answers = loop {
-            let mut answers = self.ask(&waiter, std::mem::take(&mut is_claim), None).await;
-            if let Some(first) = passed_over(&answers) {
-                sometimes!(Uncommon: "a fetch asks again for its first partition with records");
-                for deposit in answers.into_iter().filter_map(|it| it.deposit) {
-                    deposit.settle(0);
-                }
-                answers = self.ask(&waiter, false, Some(first)).await;
-            }
+        let mut answers = loop {
+            let answers = self
+                .ask_in_order(&waiter, std::mem::take(&mut is_claim))
+                .await;
             let urgent = answers
                 .iter()
                 .any(|a| !a.error.is_none() || a.diverging.is_some() || a.has_news);
@@ -90,14 +86,27 @@ impl<E: Env> Poll<E> {
                 // The last look is what the client gets, however little.
                 break answers;
             }
+            give_up(answers);
             if let Some(session) = kind.session() {
                 let woken = session.woken(&self.wanted);
                 self.wanted.extend(woken);
             }
         };
+        let request_bytes = self.held.bytes();
+        // Other fetches can take the spare memory while this one asks again.
+        for spare in [self.held.account().memory().spare_bytes(), 0] {
+            if bytes(&answers) <= BYTES_MAX_WHEN_SHORT
+                || self.held.try_grow_modestly(request_bytes + bytes(&answers))
+                || mutant!("OWN-unread")
+            {
+                break;
+            }
+            give_up(answers);
+            self.bytes_max = self.bytes_max.min(spare.max(BYTES_MAX_WHEN_SHORT));
+            answers = self.ask_in_order(&waiter, false).await;
+        }
         drop(waiter);
         rare_pause(&self.context.env, "fetch reads late", 10).await;
-        let request_bytes = self.held.bytes();
         let needed = request_bytes + bytes(&answers) + excess_max(&answers).await;
         self.held.grow(needed).await;
         let mut held = self.held.take();
@@ -125,6 +134,23 @@ impl<E: Env> Poll<E> {
         };
         self.wanted = session.take_awake(view, self.context.env.clock().mono());
         (session.news.clone(), !session.is_empty())
+    }
+
+    /// Asks until the first partition with records has a batch. Meanwhile, an earlier one can get records.
+    async fn ask_in_order(&self, waiter: &Arc<News>, is_claim: bool) -> Vec<FetchAnswer<E::Disk>> {
+        let mut answers = self.ask(waiter, is_claim, None).await;
+        let mut before = usize::MAX;
+        while let Some(first) = passed_over(&answers).filter(|first| *first < before) {
+            sometimes!(Uncommon: "a fetch asks again for its first partition with records");
+            give_up(answers);
+            answers = self.ask(waiter, false, Some(first)).await;
+            before = if mutant!("OWN-passed-over/b") {
+                0
+            } else {
+                first
+            };
+        }
+        answers
     }
 
     /// Asks every shard concerned, one after another, so that the byte limit is kept over all of them.
@@ -188,12 +214,8 @@ impl<E: Env> Poll<E> {
         if let Some(at) = asked.iter().position(|it| Some(it.index) == first) {
             asked.rotate_left(at);
         }
-        let bytes_max = match self.held.account().memory().is_short() {
-            true => self.bytes_max.min(BYTES_MAX_WHEN_SHORT),
-            false => self.bytes_max,
-        };
         let mut budget = Budget {
-            bytes: bytes_max,
+            bytes: self.bytes_max,
             min_one: true,
         };
         for (shard, partitions) in self.context.by_shard(asked, |p| p.partition) {
@@ -232,6 +254,13 @@ fn passed_over<D: Disk>(answers: &[FetchAnswer<D>]) -> Option<usize> {
     let first = with_records.next().filter(|it| it.may_not_fit)?;
     (with_records.any(|it| it.size_hint() > 0) && !mutant!("OWN-passed-over"))
         .then_some(first.index)
+}
+
+/// Nothing of these answers is read, so no throttle counts it.
+fn give_up<D: Disk>(answers: Vec<FetchAnswer<D>>) {
+    for deposit in answers.into_iter().filter_map(|it| it.deposit) {
+        deposit.settle(0);
+    }
 }
 
 /// Bytes that are to be read. Only a large first batch can make it more.
