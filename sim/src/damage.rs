@@ -178,6 +178,11 @@ impl Damage {
         }
     }
 
+    /// Logs may refuse to open from now on. One that opens must still have its records.
+    pub fn note_lost_journal(&mut self) {
+        self.whole.any = true;
+    }
+
     /// A power loss has left garbage that recovery cannot tell from damage.
     pub fn note_garbage(&mut self, topic: &str, partition: i32) {
         self.log_in(&format!("{topic}-{partition}"))

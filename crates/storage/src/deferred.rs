@@ -21,15 +21,15 @@ use types::{mutant, sometimes};
 
 use crate::directory::Directory;
 use crate::job::{Failure, Writer, step};
-use crate::journal::Journal;
+use crate::journal::Memory;
 use crate::tail::Chunk;
 use crate::{files, names};
 
 /// The deferred writes of one log.
 pub(crate) struct Deferred<D: Disk> {
     waiting: Mutex<Option<Box<Waiting<D>>>>,
-    /// Held during a write.
-    turn: tokio::sync::Mutex<()>,
+    /// Held during a write. It stays `true` if that is cancelled, because the write can still land.
+    turn: tokio::sync::Mutex<bool>,
 }
 
 struct Waiting<D: Disk> {
@@ -41,7 +41,7 @@ struct Waiting<D: Disk> {
     /// The number of pieces that were ever added.
     added: u64,
     /// It counts the memory of all logs.
-    journal: Arc<Journal>,
+    memory: Arc<Memory>,
 }
 
 /// Whole blocks of the file.
@@ -64,14 +64,14 @@ impl<D: Disk> Deferred<D> {
     pub(crate) fn new() -> Arc<Deferred<D>> {
         Arc::new(Deferred {
             waiting: Mutex::new(None),
-            turn: tokio::sync::Mutex::new(()),
+            turn: tokio::sync::Mutex::new(false),
         })
     }
 
     /// Adds the next chunks of the segment. Their space must be allocated.
     pub(crate) fn add(
         &self,
-        journal: &Arc<Journal>,
+        memory: &Arc<Memory>,
         writer: &Writer<D>,
         direct_bytes_min: usize,
         chunks: &[Chunk],
@@ -83,7 +83,7 @@ impl<D: Disk> Deferred<D> {
                 direct_bytes_min,
                 pieces: VecDeque::new(),
                 added: 0,
-                journal: journal.clone(),
+                memory: memory.clone(),
             })
         });
         assert_eq!(
@@ -109,10 +109,19 @@ impl<D: Disk> Deferred<D> {
     }
 
     async fn write_in_turn(&self, dir: Option<&Directory<D>>) -> io::Result<()> {
-        let _turn = match mutant!("DEF-turn") {
-            true => None,
-            false => Some(self.turn.lock().await),
-        };
+        if mutant!("DEF-turn") {
+            return self.write_waiting(dir).await;
+        }
+        let mut is_writing = self.turn.lock().await;
+        if std::mem::replace(&mut *is_writing, true) && !mutant!("DEF-cancel") {
+            return Err(io::Error::other("an earlier write was cancelled"));
+        }
+        let written = self.write_waiting(dir).await;
+        *is_writing = false;
+        written
+    }
+
+    async fn write_waiting(&self, dir: Option<&Directory<D>>) -> io::Result<()> {
         let Some((writer, is_large, start, blocks, added)) = self.lock().as_deref().map(|it| {
             let start = it.pieces[0].start;
             let blocks = Vec::from_iter(it.pieces.iter().map(|piece| piece.blocks.clone()));
@@ -200,9 +209,9 @@ impl<D: Disk> Waiting<D> {
             (last.blocks).truncate((chunk.aligned_start - last.start) as usize);
         }
         if let Some(repeated) = self.pieces.pop_back_if(|last| last.blocks.is_empty()) {
-            self.journal.deferred_memory().remove(repeated.memory);
+            self.memory.remove(repeated.memory);
         }
-        self.journal.deferred_memory().add(chunk.memory());
+        self.memory.add(chunk.memory());
         self.pieces.push_back(Piece {
             number: self.added,
             start: chunk.aligned_start,
@@ -214,7 +223,7 @@ impl<D: Disk> Waiting<D> {
 
     fn forget_before(&mut self, number: u64) {
         while let Some(piece) = self.pieces.pop_front_if(|it| it.number < number) {
-            self.journal.deferred_memory().remove(piece.memory);
+            self.memory.remove(piece.memory);
         }
     }
 }

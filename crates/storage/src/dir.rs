@@ -22,6 +22,7 @@ pub struct LogDir {
     path: PathBuf,
     cluster_id: ClusterId,
     directory_id: Uuid,
+    is_new: bool,
 }
 
 impl LogDir {
@@ -71,6 +72,12 @@ impl LogDir {
     #[must_use]
     pub fn directory_id(&self) -> Uuid {
         self.directory_id
+    }
+
+    /// Whether [`LogDir::open`] has formatted it.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.is_new
     }
 
     /// Reads the cluster of a directory, if it has one, without a lock.
@@ -143,6 +150,7 @@ impl LogDir {
             path: path.to_path_buf(),
             cluster_id: found_cluster,
             directory_id,
+            is_new: false,
         })
     }
 
@@ -182,6 +190,7 @@ impl LogDir {
             path: path.to_path_buf(),
             cluster_id,
             directory_id: fresh_directory,
+            is_new: true,
         })
     }
 

@@ -187,9 +187,10 @@ impl Shortage {
 }
 
 impl Failure {
-    /// The error does not keep `kind`: a full disk would look as if it stayed full.
-    pub(crate) fn of_earlier_sync(kind: io::ErrorKind) -> Failure {
-        let text = format!("an earlier sync has failed ({kind}): restart the node");
+    /// An earlier failure ends this step, too. Its kind is not kept: a full disk would look as if it
+    /// stayed full.
+    pub(crate) fn after(cause: &str) -> Failure {
+        let text = format!("{cause}; restart the node");
         Failure {
             fence: true,
             error: io::Error::other(text),
@@ -262,7 +263,7 @@ pub(crate) async fn run<D: Disk>(plan: Box<Plan<D>>) -> JobDone<D> {
         clean_marker_removed: false,
         cut_done: false,
         chunks: 0,
-        is_deferred: plan.defer.is_some(),
+        is_deferred: false,
         seals: 0,
         written: plan.start,
         durable: None,
@@ -536,10 +537,12 @@ async fn defer<D: Disk>(
     if !writer.can_allocate {
         return write(plan, done, chunks).await;
     }
-    (plan.dir.deferred()).add(journal, writer, direct_bytes_min, chunks);
+    let memory = journal.deferred_memory();
+    (plan.dir.deferred()).add(memory, writer, direct_bytes_min, chunks);
+    done.is_deferred = true;
     done.chunks += chunks.len();
     done.written = last.place;
-    if journal.deferred_memory().is_used_up() {
+    if memory.is_used_up() {
         types::sometimes!(Uncommon: "deferred writes have too much memory");
         plan.dir.write_deferred().await?;
     }

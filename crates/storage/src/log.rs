@@ -4,8 +4,8 @@
 //! does no I/O. Jobs ([`Log::start_job`], [`Log::finish_job`]) advance the other two. `partition`
 //! decides what is appended and when it is acknowledged.
 //!
-//! One task owns the log. Reads and jobs get a copy of the data that they need and run elsewhere,
-//! so there are no locks.
+//! One task owns the log. Reads and jobs get a copy of the data that they need and run elsewhere.
+//! They share only the [deferred](crate::deferred) writes with it.
 
 use std::path::Path;
 use std::sync::Arc;

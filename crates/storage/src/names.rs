@@ -34,6 +34,8 @@ pub const CLEAN: &str = "clean-shutdown";
 
 /// A journal, followed by its id. It is in the log directory, beside the logs.
 pub const JOURNAL_PREFIX: &str = "journal.";
+/// An empty file, which says that the journal with the same id has had a durable group.
+pub const JOURNAL_MARKER_PREFIX: &str = "needs-journal.";
 
 /// The suffix of a file that is being written.
 pub const TEMPORARY: &str = "tmp";

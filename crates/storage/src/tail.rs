@@ -22,8 +22,9 @@ use crate::state::Mark;
 pub const BLOCK: u32 = OpenMode::ALIGNMENT as u32;
 /// The highest number of bytes in a job, so that its claim has room for all digests.
 pub const JOB_BYTES_MAX: usize = 8 << 20;
-/// The sizes of buffers are the powers of two in this range.
+/// The sizes of buffers. From [`ROUNDED_BYTES_MIN`] on, they are powers of two.
 const BUFFER_BYTES_MIN: usize = 2 * BLOCK as usize;
+const ROUNDED_BYTES_MIN: usize = 64 << 10;
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug)]
@@ -271,7 +272,10 @@ impl Tail {
             let len = (carried + missing)
                 .max(hint)
                 .clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX);
-            let mut buffer = buffer(len.next_power_of_two());
+            let mut buffer = buffer(match len < ROUNDED_BYTES_MIN {
+                true => len.next_multiple_of(BLOCK as usize),
+                false => len.next_power_of_two(),
+            });
             assert_eq!(
                 carried,
                 carry.len(),
@@ -294,7 +298,7 @@ impl Tail {
             return;
         };
         let used = (filling.end - filling.aligned_start) as usize;
-        if used * 4 < filling.buffer.as_ref().len() {
+        if used * 2 < filling.buffer.as_ref().len() {
             self.chunk_hint /= 2;
         }
         let mut buffer = filling.buffer;

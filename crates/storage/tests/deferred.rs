@@ -128,13 +128,13 @@ fn nothing_is_deferred_beyond_the_end_of_a_file_that_cannot_be_allocated() {
 }
 
 #[test]
-fn batches_wait_on_after_a_failed_write() {
+fn batches_wait_on_after_a_write_without_room() {
     let mut busy = Busy::start();
     busy.commit(5_000);
     busy.node.disk.fail(Some(Fail {
         from: 0,
         count: u64::MAX,
-        kind: ErrorKind::Other,
+        kind: ErrorKind::StorageFull,
         partial: true,
         only: Some("write"),
     }));
@@ -143,6 +143,16 @@ fn batches_wait_on_after_a_failed_write() {
     busy.assert_readable();
     busy.node.pass_ms(1_000);
     assert_eq!(busy.batches_in_file(), 2);
+}
+
+#[test]
+fn a_log_learns_that_its_segment_cannot_be_written() {
+    deferred::a_log_learns_that_its_segment_cannot_be_written();
+}
+
+#[test]
+fn nothing_follows_a_cancelled_write() {
+    deferred::nothing_follows_a_cancelled_write();
 }
 
 #[test]

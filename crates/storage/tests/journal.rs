@@ -110,7 +110,8 @@ fn a_sync_that_is_too_large_for_the_journal_also_settles_the_log() {
     assert_eq!(syncs_since(&node, from), 2, "the segment and its claims");
     let disk = node.disk.clone();
     node.stop();
-    assert!(journals(&disk).is_empty());
+    let left = disk.names("/data".as_ref());
+    assert!(!left.iter().any(|it| it.contains("journal")), "{left:?}");
     let judge = |disk: &MemDisk, ops| judge(disk, &config, &story, ops);
     each_crash("too large", &disk, from, judge).unwrap();
 }
@@ -267,6 +268,44 @@ fn no_log_opens_if_both_copies_of_a_group_are_damaged() {
         .replace(common::identity(), common::config(), Wall(0));
     assert!(now(replaced).is_err() && !disk.names(&common::dir()).is_empty());
     assert_eq!(journals(&disk).len(), 1);
+}
+
+/// The newest group has the blocks 1 and 2. Its first copy lacks the second block, and its second copy the first.
+#[test]
+fn no_log_opens_if_each_copy_of_the_newest_group_has_another_bad_block() {
+    let (mut node, story) = (Node::start(empty()), &mut Story::default());
+    let mut log = node.open(0, story);
+    node.commit(&mut log, 300, story);
+    node.commit(&mut log, 5_000, story);
+    let disk = node.lose_power();
+    disk.unreadable(&journals(&disk)[0], Some(2 * BLOCK..STRIDE + 2 * BLOCK));
+    let opened = Node::start(disk).try_open(0);
+    assert!(matches!(opened, Err(StorageError::Damaged { .. })));
+}
+
+#[test]
+fn no_log_opens_without_the_whole_journal() {
+    journal::no_log_opens_without_the_whole_journal();
+}
+
+#[test]
+fn crashes_while_the_journal_comes_and_goes() {
+    journal::crashes_while_the_journal_comes_and_goes();
+}
+
+#[test]
+fn a_log_that_does_not_open_keeps_only_its_own_journal() {
+    let (node, _log, story) = unsettled();
+    let mut node = Node::start(node.lose_power());
+    let first = journals(&node.disk);
+    let mut other = node.open(1, &mut Story::default());
+    node.commit(&mut other, 100, &mut Story::default());
+    assert_eq!(journals(&node.disk).len(), 2);
+    let mut node = Node::start(node.disk.copy());
+    assert_eq!(node.try_open(1).unwrap().log_end_offset(), NextOffset(2));
+    node.run_writer();
+    assert_eq!(journals(&node.disk), first);
+    assert_complete(&node.disk.copy(), &story);
 }
 
 #[test]

@@ -36,12 +36,17 @@ const MUTANTS: &[(&str, Check)] = &[
     ("CMP-18", compaction::what_was_deleted_is_not_replaced),
     ("CMP-19", compaction::compacted_histories),
     ("CMP-20", crashes::crashes_while_deleting),
+    ("DEF-cancel", deferred::nothing_follows_a_cancelled_write),
     (
         "DEF-order",
         deferred::what_is_reported_as_written_survives_a_kill,
     ),
     ("DEF-read", deferred::readers_get_deferred_batches),
     ("DEF-settle", deferred::crashes_while_writes_are_deferred),
+    (
+        "DEF-silent",
+        deferred::a_log_learns_that_its_segment_cannot_be_written,
+    ),
     (
         "DEF-stale",
         deferred::a_batch_of_a_dropped_log_does_not_replace_a_later_one,
@@ -67,6 +72,10 @@ const MUTANTS: &[(&str, Check)] = &[
     ("JRN-floor", journal::truncated_batches_do_not_come_back),
     ("JRN-large", journal::a_busy_log_settles_before_the_others),
     (
+        "JRN-marker",
+        journal::no_log_opens_without_the_whole_journal,
+    ),
+    (
         "JRN-new-log",
         journal::a_new_log_does_not_get_the_batches_of_a_deleted_one,
     ),
@@ -77,6 +86,10 @@ const MUTANTS: &[(&str, Check)] = &[
     ),
     ("JRN-settle/b", upkeep::crashes_while_records_are_committed),
     ("JRN-skip", journal::entries_are_outdated_without_the_claims),
+    (
+        "JRN-unmark",
+        journal::crashes_while_the_journal_comes_and_goes,
+    ),
     (
         "JRN-zeros",
         journal::zeros_for_later_groups_replace_no_earlier_one,

@@ -436,6 +436,11 @@ impl History {
         inner.damage.follow(log);
     }
 
+    /// The journal of the only node has vanished.
+    pub fn lost_journal(&self) {
+        self.lock().damage.note_lost_journal();
+    }
+
     /// The node's disk can fail, until a process starts after the last fault.
     pub fn disk_may_fail(&self, node: BrokerId) {
         self.disk_may_be_full(node);

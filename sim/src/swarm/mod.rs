@@ -313,6 +313,7 @@ mod tests {
         names.extend([
             "damaged-epoch",
             "damaged-replay",
+            "lose-journal",
             "lost-names",
             "misplaced-state",
         ]);

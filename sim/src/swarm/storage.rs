@@ -61,7 +61,8 @@ pub(super) fn add_faults(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }
 }
 
-/// Mostly a power loss. A kill keeps the page cache, but takes the deferred writes.
+/// Mostly a power loss. A kill keeps the page cache, but takes the deferred writes. `down_ms` is random,
+/// so it serves as the coin.
 fn crash(down_ms: u64) -> Fault {
     match down_ms % 4 {
         0 => Kill { down_ms }.into(),

@@ -54,7 +54,13 @@ pub(crate) async fn open<E: Env>(
         let fresh_ids = [fresh_id(&mut random); 2];
         let id = match LogDir::open(disk, path.clone(), config.node_id, cluster_id, fresh_ids).await
         {
-            Ok(dir) => Some(dir.directory_id()),
+            Ok(dir) => {
+                if dir.is_new() && !first.is_new() {
+                    tracing::warn!(event = "log_dir_formatted", dir = %path.display(),
+                        "a log directory was empty or missing, and is used as a new disk: if a disk with logs belongs here, stop the node and mount it");
+                }
+                Some(dir.directory_id())
+            }
             Err(error @ StorageError::ForeignDisk { .. }) => return Err(error),
             Err(error) => {
                 report_failure(&error);

@@ -225,8 +225,8 @@ impl<E: Env> LogDriver<E> {
             let sync = self.syncing.is_none() && self.is_sync_due() && self.log.works_alone();
             let goal = match pace {
                 _ if sync => Goal::Sync,
-                Pace::AtOnce => Goal::Write,
-                Pace::Gathered => Goal::Prepare,
+                Pace::AtOnce if !types::mutant!("DEF-written") => Goal::Write,
+                Pace::AtOnce | Pace::Gathered => Goal::Prepare,
             };
             if let Some(job) = self.log.start_job(goal) {
                 (self.writing, self.is_used) = (Some(self.fence), true);

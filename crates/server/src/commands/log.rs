@@ -11,7 +11,7 @@ use env_tokio::TokioEnv;
 use storage::LogConfig;
 use storage::log_dir::{parse_dir_name, partitions};
 use storage::names::{self, parse_segment_file};
-use storage::tools::verify::{Severity, Verified};
+use storage::tools::verify::{Severity, Verified, verify_journals};
 use storage::tools::{Action, DumpOptions, RepairOptions, Row as DumpRow, dump, repair, verify};
 
 use crate::confirm::Consent;
@@ -409,12 +409,22 @@ fn entry(file: &str, row: &DumpRow) -> DumpEntry {
     }
 }
 
+/// The journal of a log is in its data directory. A link can lead into that directory, or out of it.
+fn as_the_node_names_it(dir: &Path) -> io::Result<PathBuf> {
+    let given = std::path::absolute(dir)?;
+    match given.with_file_name(META).exists() {
+        true => Ok(given),
+        false => given.canonicalize(),
+    }
+}
+
 /// The directories of logs. A data directory stands for all logs in it.
 async fn logs(env: &TokioEnv, dirs: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let mut logs = Vec::new();
     for dir in dirs {
-        let dir = std::path::absolute(dir).with_context(|| dir.display().to_string())?;
-        if !metadata(&dir)?.is_dir() {
+        let is_dir = metadata(dir)?.is_dir();
+        let dir = as_the_node_names_it(dir).with_context(|| dir.display().to_string())?;
+        if !is_dir {
             let text = format!("{} is not a directory", dir.display());
             return Err(Failure::usage(text)
                 .next("write a data directory or the directory of a log (data/TOPIC-0); `ottla log dump` prints files")
@@ -512,7 +522,8 @@ async fn verify_all(env: &TokioEnv, args: &Verify, output: Output) -> Result<Exi
         .iter()
         .flat_map(|row| &row.findings)
         .any(|finding| finding.severity == "note");
-    let is_running = has_notes && is_running(env, &dirs).await;
+    let stopped = unused_data_dirs(env, &dirs).await;
+    let is_running = has_notes && stopped.len() < data_dirs(&dirs).len();
     if is_running {
         text.push_str(
             "the node is running, so its logs are still open: a note about that is normal\n",
@@ -546,6 +557,9 @@ async fn verify_all(env: &TokioEnv, args: &Verify, output: Output) -> Result<Exi
         ));
     }
     output::list_as(output, &rows, &text)?;
+    for data_dir in stopped {
+        verify_journals(env.disk(), data_dir).await?;
+    }
     let unsound = rows.iter().filter(|row| !row.sound).count();
     if unsound > 0 {
         tell!(
@@ -649,18 +663,17 @@ async fn has_journal(env: &TokioEnv, logs: &[PathBuf]) -> bool {
     false
 }
 
-/// Whether a node uses the data directory of one of these logs.
-async fn is_running(env: &TokioEnv, logs: &[PathBuf]) -> bool {
+/// The data directories of these logs that no node uses.
+async fn unused_data_dirs<'a>(env: &TokioEnv, logs: &'a [PathBuf]) -> Vec<&'a Path> {
+    let mut unused = Vec::new();
     for data_dir in data_dirs(logs) {
         // A node has made the file. A directory without it must stay unchanged.
-        if data_dir.join(LOCK).exists()
-            && let Err(error) = env.disk().lock_dir(data_dir).await
-            && error.kind() == io::ErrorKind::WouldBlock
-        {
-            return true;
-        }
+        let is_used = data_dir.join(LOCK).exists()
+            && (env.disk().lock_dir(data_dir).await)
+                .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+        unused.extend((!is_used).then_some(data_dir));
     }
-    false
+    unused
 }
 
 /// Locks a data directory, so that no broker starts on it.
@@ -685,5 +698,29 @@ fn action(action: &Action) -> String {
         Action::Rebuild(file) => format!("rebuild {file}"),
         Action::Recover => "recover".to_owned(),
         Action::Reread => "read all records again".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_does_not_part_a_log_from_its_journal() {
+        let temporary = std::env::temp_dir().canonicalize().unwrap();
+        let root = temporary.join(format!("ottla-links-{}", std::process::id()));
+        let at = |path| root.join(path);
+        for dir in ["data/near-0", "other/far-0"] {
+            std::fs::create_dir_all(at(dir)).unwrap();
+        }
+        std::fs::write(at("data").join(META), "").unwrap();
+        for (real, link, named) in [
+            ("data/near-0", "other/near-0", "data/near-0"),
+            ("other/far-0", "data/far-0", "data/far-0"),
+        ] {
+            std::os::unix::fs::symlink(at(real), at(link)).unwrap();
+            assert_eq!(as_the_node_names_it(&at(link)).unwrap(), at(named));
+        }
+        std::fs::remove_dir_all(&root).unwrap();
     }
 }

@@ -126,16 +126,12 @@ impl Group {
     }
 }
 
-/// The name of the journal with this id.
-pub(super) fn file_name(id: Uuid) -> String {
-    format!(
-        "{}{:032x}",
-        crate::names::JOURNAL_PREFIX,
-        u128::from_be_bytes(id.0)
-    )
+/// The name of the journal with this id, or of its marker.
+pub(super) fn file_name(prefix: &str, id: Uuid) -> String {
+    format!("{prefix}{:032x}", u128::from_be_bytes(id.0))
 }
 
-pub(super) fn id_of(file_name: &str) -> Option<Uuid> {
-    let digits = file_name.strip_prefix(crate::names::JOURNAL_PREFIX)?;
+pub(super) fn id_of(prefix: &str, file_name: &str) -> Option<Uuid> {
+    let digits = file_name.strip_prefix(prefix)?;
     Some(Uuid(u128::from_str_radix(digits, 16).ok()?.to_be_bytes()))
 }

@@ -15,6 +15,8 @@
 //! * Only one sync of a file learns that the disk has lost data. So a log and the journal never sync
 //!   a file at the same time, and a failure is kept until the node stops. The entries stay, too.
 //! * No claim proves an entry yet, so each is written twice ([`format`]).
+//! * No log knows that it has entries. So a *marker* exists from before the first answer until all
+//!   logs have settled. With it, a journal that is missing, empty or too short counts as damaged.
 
 mod files;
 mod format;
@@ -23,22 +25,24 @@ mod replay;
 mod settling;
 mod writer;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use env::Wall;
+use env::{Disk, Wall};
 use tokio::sync::{Notify, OnceCell, oneshot};
-use types::{TopicPartition, mutant, sometimes};
+use types::{TopicPartition, Uuid, mutant, sometimes};
 
 use self::files::LogFiles;
 pub(crate) use self::files::OpenFiles;
 pub(crate) use self::format::Entry;
-use self::memory::Memory;
+use self::format::file_name;
+pub(crate) use self::memory::Memory;
 pub use self::writer::Writer;
 use crate::job::Failure;
+use crate::names::{JOURNAL_MARKER_PREFIX, JOURNAL_PREFIX};
 
 /// Larger writes are not worth two more copies.
 pub(crate) const ENTRY_BYTES_MAX: u32 = 32 << 10;
@@ -68,14 +72,14 @@ fn follows(floor: u64, claim: u64) -> bool {
 /// What the logs of a directory share with its [`Writer`].
 pub(crate) struct Journal {
     dir: PathBuf,
-    /// The files that earlier processes have left, or the one that is damaged.
-    old_files: OnceCell<Result<Vec<PathBuf>, PathBuf>>,
+    /// Set when the files of earlier processes are read. An error names the one that is damaged.
+    loaded: OnceCell<Result<(), PathBuf>>,
     state: Mutex<State>,
     /// Notified when the writer has something to do.
     wake: Notify,
     /// Notified when a log has become [`State::is_large`].
     has_large_log: Notify,
-    deferred_memory: Memory,
+    deferred_memory: Arc<Memory>,
 }
 
 #[derive(Default)]
@@ -87,6 +91,8 @@ struct State {
     /// The bytes of the entries in this second, and in the one before.
     recent_bytes: [usize; 2],
     unsettled: BTreeMap<TopicPartition, Unsettled>,
+    /// The files of earlier processes, with the directories of the logs that have entries there.
+    old_files: BTreeMap<Uuid, BTreeSet<String>>,
     /// The entries of the old files that no recovery has used yet, by the directory of their log.
     old_entries: BTreeMap<String, Vec<(Entry<String>, Bytes)>>,
     is_disk_full: bool,
@@ -147,7 +153,8 @@ struct Unsettled {
     files: Arc<dyn LogFiles>,
     /// Held while the files are synced. It stays `true` if that is cancelled, and nobody learns the result.
     turn: Arc<tokio::sync::Mutex<bool>>,
-    failed: Option<io::ErrorKind>,
+    /// Why it could not settle.
+    failed: Option<String>,
     /// The size of its entries since it last began to settle.
     bytes: usize,
 }
@@ -163,11 +170,11 @@ impl Journal {
     pub(crate) fn new(dir: PathBuf) -> Arc<Journal> {
         Arc::new(Journal {
             dir,
-            old_files: OnceCell::new(),
+            loaded: OnceCell::new(),
             state: Mutex::default(),
             wake: Notify::new(),
             has_large_log: Notify::new(),
-            deferred_memory: Memory::default(),
+            deferred_memory: Arc::default(),
         })
     }
 
@@ -187,7 +194,7 @@ impl Journal {
         state.limits.is_some_and(is_much)
     }
 
-    pub(crate) fn deferred_memory(&self) -> &Memory {
+    pub(crate) fn deferred_memory(&self) -> &Arc<Memory> {
         &self.deferred_memory
     }
 
@@ -258,13 +265,13 @@ impl Journal {
         let Some(turn) = turn else { return Ok(()) };
         let mut is_syncing = turn.lock().await;
         if *is_syncing {
-            return Err(Failure::of_earlier_sync(io::ErrorKind::Interrupted));
+            return Err(Failure::after("a sync was cancelled"));
         }
         // The log can have settled meanwhile, and have new entries.
         let is_same = |it: &Unsettled| Arc::ptr_eq(&it.turn, &turn);
         let files = match self.lock().unsettled.get(&partition) {
-            Some(it) if is_same(it) => match it.failed {
-                Some(kind) if !mutant!("JRN-failed") => return Err(Failure::of_earlier_sync(kind)),
+            Some(it) if is_same(it) => match &it.failed {
+                Some(cause) if !mutant!("JRN-failed") => return Err(Failure::after(cause)),
                 _ => it.files.clone(),
             },
             _ => return Ok(()),
@@ -278,22 +285,27 @@ impl Journal {
                 Ok(()) if Arc::ptr_eq(&unsettled.files, &files) => {
                     state.unsettled.remove(&partition);
                 }
-                Err(failure) if failure.fence => unsettled.failed = Some(failure.error.kind()),
+                Err(failure) if failure.fence => {
+                    let cause = format!("{} has failed: {}", failure.what, failure.error);
+                    tracing::error!(event = "journal_blocked", dir = %self.dir.display(), ?partition, cause,
+                        "a log cannot take its records from the journal: repair the disk, then restart the node");
+                    unsettled.failed = Some(cause);
+                }
                 Ok(()) | Err(_) => {}
             }
         }
         synced
     }
 
-    /// Begins the next second. Returns the files of the logs that may have deferred writes, or `None` if
-    /// the journal has been idle.
-    fn next_second(&self) -> Option<Vec<Arc<dyn LogFiles>>> {
+    /// Begins the next second. Returns the logs that may have deferred writes, or `None` if the journal
+    /// has been idle.
+    fn next_second(&self) -> Option<Vec<(TopicPartition, Arc<dyn LogFiles>)>> {
         let mut state = self.lock();
         let [last, before] = state.recent_bytes;
         state.recent_bytes = [0, last];
-        let logs = state.unsettled.values();
+        let logs = state.unsettled.iter().filter(|(_, it)| it.failed.is_none());
         let logs = logs.take_while(|_| !self.deferred_memory.is_empty());
-        (last > 0 || before > 0).then(|| logs.map(|it| it.files.clone()).collect())
+        (last > 0 || before > 0).then(|| logs.map(|(log, it)| (*log, it.files.clone())).collect())
     }
 
     /// The log with the most bytes of entries, if it is large.
@@ -319,6 +331,23 @@ impl Journal {
     fn refuse_entries(&self) {
         let mut state = self.lock();
         (state.limits, state.queue) = Default::default();
+    }
+
+    fn path(&self, id: Uuid) -> PathBuf {
+        self.dir.join(file_name(JOURNAL_PREFIX, id))
+    }
+
+    fn marker(&self, id: Uuid) -> PathBuf {
+        self.dir.join(file_name(JOURNAL_MARKER_PREFIX, id))
+    }
+
+    /// Deletes a file that no log needs any more.
+    async fn delete<D: Disk>(&self, disk: &D, id: Uuid) -> io::Result<()> {
+        crate::files::remove(disk, &self.marker(id)).await?;
+        if !mutant!("JRN-unmark") {
+            disk.sync_dir(&self.dir).await?;
+        }
+        crate::files::remove(disk, &self.path(id)).await
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

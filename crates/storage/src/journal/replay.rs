@@ -1,6 +1,6 @@
 //! Reads the journals that earlier processes have left, and gives each log its entries back.
 //!
-//! The entries wait in memory until their log is opened. The files are deleted when all are used.
+//! The entries wait in memory until their log is opened. A file is deleted when all its entries are used.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,6 +13,7 @@ use records::BatchHeader;
 use types::{Uuid, mutant, sometimes};
 
 use super::format::{Group, id_of};
+use super::writer::GROUP_BYTES_MAX;
 use super::{Entry, Journal, follows};
 use crate::claims::{Claim, Claims};
 use crate::error::StorageError;
@@ -20,6 +21,7 @@ use crate::job::is_starved;
 use crate::log::Log;
 use crate::log_dir::{read_state, set_aside};
 use crate::logs::Logs;
+use crate::names::{JOURNAL_MARKER_PREFIX, JOURNAL_PREFIX};
 use crate::proof::{Waypoint, Waypoints};
 use crate::state::{Mark, StateFile};
 use crate::tail::BLOCK;
@@ -170,59 +172,71 @@ impl Journal {
     /// Returns whether the files of earlier processes are gone.
     pub(super) async fn delete_old_files<D: Disk>(&self, disk: &D) -> bool {
         // If they cannot be read, no log opens, and each tells why.
-        let Ok(paths) = self.load(disk).await else {
+        if self.load(disk).await.is_err() {
             return false;
-        };
-        let mut are_gone = self.lock().old_entries.is_empty();
-        for path in paths {
-            are_gone = are_gone && files::remove(disk, path).await.is_ok();
         }
-        are_gone
+        let used: Vec<_> = {
+            let state = self.lock();
+            let is_used =
+                |logs: &BTreeSet<_>| !state.old_entries.keys().any(|it| logs.contains(it));
+            let files = state.old_files.iter().filter(|(_, logs)| is_used(logs));
+            files.map(|(id, _)| *id).collect()
+        };
+        for id in used {
+            if self.delete(disk, id).await.is_ok() {
+                self.lock().old_files.remove(&id);
+            }
+        }
+        self.lock().old_files.is_empty()
     }
 
-    /// Reads the files of earlier processes, once. Returns their paths.
-    pub(crate) async fn load<D: Disk>(&self, disk: &D) -> Result<&Vec<PathBuf>, StorageError> {
+    /// Reads the files of earlier processes, once.
+    pub(crate) async fn load<D: Disk>(&self, disk: &D) -> Result<(), StorageError> {
         let load = || Box::pin(self.read_all(disk));
-        let loaded = self.old_files.get_or_try_init(load).await?.as_ref();
-        loaded.map_err(|path| StorageError::damaged(path, DAMAGED))
+        match self.loaded.get_or_try_init(load).await? {
+            Ok(()) => Ok(()),
+            Err(path) => Err(StorageError::damaged(path, DAMAGED)),
+        }
     }
 
-    async fn read_all<D: Disk>(
-        &self,
-        disk: &D,
-    ) -> Result<Result<Vec<PathBuf>, PathBuf>, StorageError> {
+    async fn read_all<D: Disk>(&self, disk: &D) -> Result<Result<(), PathBuf>, StorageError> {
         let listing = match disk.list(&self.dir).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             listing => listing.map_err(StorageError::io(&self.dir))?,
         };
-        let (mut paths, mut by_log) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        for file in &listing {
-            let Some(id) = id_of(&file.name) else {
-                continue;
-            };
-            let path = self.dir.join(&file.name);
+        let names: BTreeSet<_> = listing.iter().map(|it| &it.name).collect();
+        let ids = |prefix| BTreeSet::from_iter(names.iter().filter_map(|it| id_of(prefix, it)));
+        let (journals, marked) = (ids(JOURNAL_PREFIX), ids(JOURNAL_MARKER_PREFIX));
+        if let Some(missing) = marked.difference(&journals).next() {
+            return Ok(Err(self.path(*missing)));
+        }
+        let (mut files, mut by_log) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        for id in journals {
+            let path = self.path(id);
             let content = Content::read(disk, &path).await;
-            let Some(entries) = content.map_err(StorageError::io(&path))?.entries(id) else {
+            let content = content.map_err(StorageError::io(&path))?;
+            let Some(entries) = content.entries(id, marked.contains(&id)) else {
                 return Ok(Err(path));
             };
+            let logs: &mut BTreeSet<_> = files.entry(id).or_default();
             for (entry, batches) in entries {
+                logs.insert(entry.name.clone());
                 let of_log = by_log.entry(entry.name.clone()).or_default();
                 of_log.push((entry, batches));
             }
-            paths.push(path);
         }
-        let names: BTreeSet<_> = listing.iter().map(|it| &it.name).collect();
         by_log.retain(|name, entries| {
             entries.sort_by_key(|(entry, _)| entry.claim);
             names.contains(name)
         });
-        self.lock().old_entries = by_log;
-        Ok(Ok(paths))
+        let mut state = self.lock();
+        (state.old_files, state.old_entries) = (files, by_log);
+        Ok(Ok(()))
     }
 }
 
-const DAMAGED: &str = "both copies of a part of the journal are damaged, so any log in this directory \
-    may lack its newest records: see \"A damaged journal\" in docs/operating/disks.md";
+const DAMAGED: &str = "the journal is missing, or both copies of a part of it are damaged, so any log \
+    in this directory may lack its newest records: see \"A damaged journal\" in docs/operating/disks.md";
 
 /// The bytes of a file, with zeros in the place of blocks that cannot be read.
 struct Content {
@@ -260,16 +274,22 @@ impl Content {
     }
 
     /// The entries that logs may need. `None` if some are missing.
-    fn entries(&self, id: Uuid) -> Option<Vec<(Entry<String>, Bytes)>> {
+    fn entries(&self, id: Uuid, has_marker: bool) -> Option<Vec<(Entry<String>, Bytes)>> {
         let blocks = (0..self.bytes.len()).step_by(BLOCK as usize);
         let groups = blocks.filter_map(|at| Group::decode(id, &self.bytes.slice(at..)));
         let groups: BTreeMap<_, _> = groups.map(|it| (it.0.position, it)).collect();
         let Some((_, (newest, _))) = groups.last_key_value() else {
-            return (self.unreadable.len() < 2).then(Vec::new);
+            return (!has_marker && self.unreadable.len() < 2).then(Vec::new);
         };
-        // A still newer group could be there.
-        let copy_of = |at: &u64| at + u64::from(newest.stride);
-        if (self.unreadable.iter()).any(|at| self.unreadable.contains(&copy_of(at))) {
+        if has_marker && self.bytes.len() < newest.stride as usize {
+            return None;
+        }
+        // Both copies of a still newer group could be there, each with another bad block.
+        let stride = u64::from(newest.stride);
+        let reach = Group::len(GROUP_BYTES_MAX as usize).min(stride / 2);
+        let near_copy = |at: &u64| at + stride - reach..at + stride + reach;
+        if (self.unreadable.iter()).any(|at| self.unreadable.range(near_copy(at)).next().is_some())
+        {
             return None;
         }
         let (mut position, mut entries) = (newest.settled, Vec::new());

@@ -62,7 +62,8 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         }
     }
 
-    /// Gives the segments their deferred writes. A log learns of an error when it settles.
+    /// Gives the segments their deferred writes. After an error of the disk, the log settles. If that
+    /// fails too, so does its next sync.
     async fn keep_writing_segments(&self) {
         loop {
             self.is_active.notified().await;
@@ -71,8 +72,10 @@ impl<D: Disk, C: Clock> Writer<D, C> {
                 let Some(logs) = self.journal.next_second() else {
                     break;
                 };
-                for log in logs {
-                    let _ = log.write().await;
+                for (log, files) in logs {
+                    if files.write().await.is_err_and(|it| it.fence) && !mutant!("DEF-silent") {
+                        let _ = self.journal.settle(log).await;
+                    }
                 }
             }
         }

@@ -22,7 +22,7 @@ use futures_util::future;
 use tokio::sync::Notify;
 use types::{Uuid, mutant, sometimes};
 
-use super::format::{Group, file_name};
+use super::format::Group;
 use super::{Journal, Limits, Queued};
 use crate::error::StorageError;
 use crate::files;
@@ -32,8 +32,8 @@ use crate::tail::BLOCK;
 /// How long to wait after a failure.
 pub(super) const RETRY_MS: i64 = 5_000;
 const RING_BYTES_MIN: u64 = 8 * BLOCK as u64;
-/// With its header, a group then fits into a huge page.
-const GROUP_BYTES_MAX: u64 = (2 << 20) - BLOCK as u64;
+/// With its header, a group then fits into a buffer of 2 MiB.
+pub(super) const GROUP_BYTES_MAX: u64 = (2 << 20) - BLOCK as u64;
 /// A smaller group goes to the page cache, because that needs no other thread.
 const DIRECT_GROUP_BYTES_MIN: u64 = 64 << 10;
 /// A small group that reaches new blocks is followed by so many zeros at most.
@@ -68,6 +68,7 @@ struct Rings<D: Disk> {
     recorded: u64,
     /// The positions whose blocks have never been written.
     unwritten: Range<u64>,
+    has_marker: bool,
     /// It takes no more groups, and is deleted when all logs have settled.
     is_retired: bool,
 }
@@ -135,7 +136,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         let entries = {
             let mut state = self.journal.lock();
             let is_retired = rings.as_ref().is_some_and(|it| it.is_retired);
-            let is_loaded = self.journal.old_files.get().is_some_and(Result::is_ok);
+            let is_loaded = self.journal.loaded.get().is_some_and(Result::is_ok);
             if is_retired || state.is_disk_full || !is_loaded {
                 return false;
             }
@@ -172,24 +173,9 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     ) -> Result<bool, StorageError> {
         let failed = |error| StorageError::io(&self.path())(error);
         if rings.is_none() {
-            let file = self.disk.open(&self.path(), OpenOptions::CREATE).await;
-            let file = file.map_err(failed)?;
-            let direct = match self.mode {
-                OpenMode::Direct => self
-                    .disk
-                    .open(&self.path(), files::WRITE.mode(self.mode))
-                    .await
-                    .ok(),
-                OpenMode::Buffered => None,
-            };
-            let head = self.head.load(Ordering::SeqCst);
-            *rings = Some(Rings {
-                file,
-                direct,
-                recorded: self.settled.load(Ordering::SeqCst),
-                unwritten: head..head + self.ring_bytes,
-                is_retired: false,
-            });
+            let created = rings.insert(self.create().await.map_err(failed)?);
+            // Recovery takes a shorter file for one that was cut.
+            created.file.set_len(self.stride()).await.map_err(failed)?;
             let synced = self.disk.sync_dir(&self.journal.dir).await;
             synced.map_err(failed)?;
         }
@@ -206,12 +192,39 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             return Ok(false);
         }
         self.write(rings, entries).await.map_err(failed)?;
+        if !rings.has_marker && !mutant!("JRN-marker") {
+            self.create_marker().await.map_err(failed)?;
+            rings.has_marker = true;
+        }
         Ok(true)
     }
 
+    async fn create(&self) -> io::Result<Rings<D>> {
+        let path = self.path();
+        let file = self.disk.open(&path, OpenOptions::CREATE).await?;
+        let direct = match self.mode {
+            OpenMode::Direct => (self.disk.open(&path, files::WRITE.mode(self.mode)).await).ok(),
+            OpenMode::Buffered => None,
+        };
+        let head = self.head.load(Ordering::SeqCst);
+        Ok(Rings {
+            file,
+            direct,
+            recorded: self.settled.load(Ordering::SeqCst),
+            unwritten: head..head + self.ring_bytes,
+            has_marker: false,
+            is_retired: false,
+        })
+    }
+
+    async fn create_marker(&self) -> io::Result<()> {
+        let path = self.journal.marker(self.id);
+        self.disk.open(&path, OpenOptions::CREATE).await?;
+        self.disk.sync_dir(&self.journal.dir).await
+    }
+
     async fn write(&self, rings: &mut Rings<D>, entries: &[Queued]) -> io::Result<()> {
-        // A group is not split, so it can reach beyond the end of its ring.
-        let stride = self.ring_bytes + Group::len(self.group_bytes_max() as usize);
+        let stride = self.stride();
         let group = Group {
             position: self.head.load(Ordering::SeqCst),
             settled: self.settled.load(Ordering::SeqCst),
@@ -275,7 +288,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         self.journal.refuse_entries();
         let Some(open) = rings else { return };
         open.is_retired = true;
-        if self.settle_all().await && files::remove(&self.disk, &self.path()).await.is_ok() {
+        if self.settle_all().await && self.journal.delete(&self.disk, self.id).await.is_ok() {
             *rings = None;
         }
     }
@@ -306,6 +319,11 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         })
     }
 
+    /// A group is not split, so it can reach beyond the end of its ring.
+    fn stride(&self) -> u64 {
+        self.ring_bytes + Group::len(self.group_bytes_max() as usize)
+    }
+
     fn group_bytes_max(&self) -> u64 {
         (self.ring_bytes / 4).min(GROUP_BYTES_MAX)
     }
@@ -315,7 +333,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     }
 
     fn path(&self) -> PathBuf {
-        self.journal.dir.join(file_name(self.id))
+        self.journal.path(self.id)
     }
 }
 

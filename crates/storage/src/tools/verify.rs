@@ -182,6 +182,14 @@ pub async fn verify<D: Disk>(disk: &D, dir: &Path) -> Result<Verified, StorageEr
     Ok(out)
 }
 
+/// Checks the journals that a stopped node has left in its log directory.
+///
+/// # Errors
+/// One is missing or damaged, or the disk fails.
+pub async fn verify_journals<D: Disk>(disk: &D, log_dir: &Path) -> Result<(), StorageError> {
+    Journal::new(log_dir.into()).load(disk).await
+}
+
 /// Offsets that a segment lacks, with the index of their finding.
 type Holes = Vec<(usize, Range<i64>)>;
 

@@ -1,5 +1,7 @@
 //! Checks of deferred writes. `deferred.rs` runs them as they are, and `mutants.rs` with planted bugs.
 
+use std::io::ErrorKind;
+
 use env::OpenMode;
 use futures_util::FutureExt;
 use storage::{Goal, JobOutcome, LogConfig};
@@ -7,7 +9,7 @@ use types::NextOffset;
 
 use super::enumerator::{Story, each_crash, empty, judge};
 use super::journal::{Node, assert_complete};
-use super::{Log, MemDisk, config, flush, now, read_all, storage};
+use super::{Fail, Log, MemDisk, config, flush, now, read_all, storage};
 
 /// This journal is busy above 8 KiB a second. A log is large above 32 KiB.
 const JOURNAL_BYTES: u64 = 1 << 20;
@@ -148,6 +150,38 @@ pub fn a_slow_write_does_not_replace_a_later_one() {
     let outcome = busy.log.finish_job(early.unwrap_or_else(|| now(job)));
     assert_eq!(outcome.written, NextOffset(4));
     assert_eq!(busy.batches_in_file(), 4);
+}
+
+pub fn a_log_learns_that_its_segment_cannot_be_written() {
+    let mut busy = Busy::start();
+    busy.commit(5_000);
+    busy.node.disk.fail(Some(Fail {
+        from: 0,
+        count: u64::MAX,
+        kind: ErrorKind::Other,
+        partial: true,
+        only: Some("write"),
+    }));
+    busy.node.pass_ms(1_000);
+    busy.node.disk.fail(None);
+    busy.assert_readable();
+    busy.prepare(100);
+    let outcome = busy.node.sync(std::slice::from_mut(&mut busy.log));
+    assert!(outcome[0].error.is_some());
+    assert_complete(&busy.node.disk.copy(), &busy.story);
+}
+
+/// The cancelled write can still land, and replace the last block. So the journal must stay.
+pub fn nothing_follows_a_cancelled_write() {
+    let mut busy = Busy::start();
+    busy.commit(100);
+    let _held = busy.node.disk.hold_next_write();
+    busy.node.append(&mut busy.log, 100, &mut busy.story);
+    let job = busy.log.start_job(Goal::Write).unwrap();
+    assert!(job.now_or_never().is_none());
+    let disk = busy.node.disk.clone();
+    busy.node.stop();
+    assert_eq!(super::journal::journals(&disk).len(), 1);
 }
 
 /// The journal has listed the logs to write, and waits for the disk. Meanwhile, a later one on

@@ -345,6 +345,40 @@ pub fn each_block_of_the_journal_can_be_damaged() {
     }
 }
 
+pub fn no_log_opens_without_the_whole_journal() {
+    let (node, _log, _) = unsettled();
+    let harms: [fn(&MemDisk, &Path); 4] = [
+        |disk, path| disk.remove(path),
+        |disk, path| disk.damage(path, Vec::clear),
+        |disk, path| disk.damage(path, |bytes| bytes.fill(0)),
+        |disk, path| disk.damage(path, |bytes| bytes.truncate(BLOCK)),
+    ];
+    for harm in harms {
+        let disk = node.lose_power();
+        harm(&disk, &journals(&disk)[0]);
+        assert!(
+            now(storage::tools::verify::verify_journals(
+                &disk,
+                Path::new("/data")
+            ))
+            .is_err()
+        );
+        let opened = Node::start(disk).try_open(0);
+        assert!(matches!(opened, Err(StorageError::Damaged { .. })));
+    }
+}
+
+/// No crash leaves a marker without its journal.
+pub fn crashes_while_the_journal_comes_and_goes() {
+    let (mut node, mut story) = (Node::start(empty()), Story::default());
+    let mut log = node.open(0, &mut story);
+    let (disk, from) = (node.disk.clone(), node.disk.op_count());
+    node.commit(&mut log, 300, &mut story);
+    node.stop();
+    let check = |disk: &MemDisk, at| judge(disk, &settings(), &story, at).map(drop);
+    each_crash("marker", &disk, from, check).unwrap();
+}
+
 /// The second file begins in the middle of its rings, and its zeros must end at its first group.
 pub fn zeros_for_later_groups_replace_no_earlier_one() {
     let (mut node, mut story) = (Node::start_with(empty(), 1 << 20), Story::default());

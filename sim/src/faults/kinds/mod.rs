@@ -21,6 +21,7 @@ mod isolate;
 mod kill;
 mod kill_client;
 mod latent_sector;
+mod lose_journal;
 mod lose_log;
 mod lose_node;
 mod lost_names;
@@ -69,6 +70,7 @@ pub use self::isolate::Isolate;
 pub use self::kill::Kill;
 pub use self::kill_client::KillClient;
 pub use self::latent_sector::LatentSector;
+pub use self::lose_journal::LoseJournal;
 pub use self::lose_log::LoseLog;
 pub use self::lose_node::LoseNode;
 pub use self::lost_names::LostNames;
@@ -137,6 +139,7 @@ faults! {
     MuteUntilReplaced,
     HoldBack(HoldBack),
     RollingRestart(RollingRestart),
+    LoseJournal(LoseJournal),
     LoseLog(LoseLog),
     ReplaceDisk(ReplaceDisk),
     LoseNode,

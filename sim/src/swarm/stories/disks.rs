@@ -9,7 +9,7 @@ use crate::cluster::has_full_disk;
 use crate::faults::ambush::{Cue, FileKind};
 use crate::faults::kinds::{
     AfterSync, CleanRestart, DamagedEnd, DamagedEpoch, DamagedFile, DamagedReplay, DiskFullForGood,
-    FailSync, Isolate, Kill, LostNames, LostSectors, NoSpaceIn, PowerLoss, SlowDisk,
+    FailSync, Isolate, Kill, LoseJournal, LostNames, LostSectors, NoSpaceIn, PowerLoss, SlowDisk,
 };
 use crate::faults::{Direction, Fault, Planned, Target};
 use crate::scenario::{Consumer, Ending, Operation, Operator, Producer, Role, Scenario, Sending};
@@ -44,6 +44,20 @@ pub(super) const STORIES: &[Story] = &[
         nodes: 1,
         suits: is_plain,
         tell: overflow_the_journal,
+    },
+    Story {
+        name: "deferred-writes",
+        about: "many logs defer their writes, beside a producer with acks=1, and the node is killed",
+        nodes: 1,
+        suits: |it| is_plain(it) && it.producers.len() > 1,
+        tell: kill_while_writes_wait,
+    },
+    Story {
+        name: "lost-journal",
+        about: "a busy node is killed, and its journal vanishes",
+        nodes: 1,
+        suits: |it| is_plain(it) && it.producers.len() > 1,
+        tell: lose_the_journal,
     },
     Story {
         name: "many-records",
@@ -241,6 +255,44 @@ fn overflow_the_journal(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         let (at_ms, cue) = (rng.below(2_500), (Cue::Sync(FileKind::Segment), 1));
         (scenario.faults).push(ambush(at_ms, cue, 0, FailSync { after }.into()));
     }
+}
+
+/// Records with keys go to eight logs, fast enough to make the journal busy.
+fn keep_the_journal_busy(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 8, 2_000);
+    let cluster = &mut scenario.cluster;
+    (cluster.journal_bytes, cluster.segment_bytes_max) = (256 << 10, 200_000);
+    cluster.direct = true;
+    scenario.producers.truncate(2);
+    for (producer, sending) in (scenario.producers.iter_mut()).zip([Sending::All, Sending::Leader])
+    {
+        (producer.sending, producer.keyed, producer.codec) = (sending, true, 0);
+        (producer.records, producer.pause_ms_max, producer.linger_ms) = (200, 20, 0);
+        producer.value_bytes_max = rng.between(300, 1_500);
+    }
+}
+
+/// No power is lost, so what was acknowledged with `acks=1` must stay, too.
+fn kill_while_writes_wait(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    keep_the_journal_busy(rng, scenario);
+    (scenario.world.disk_slow, scenario.world.quick_disk) = (rng.coin(), false);
+    scenario.ending = Ending::Kill;
+    if rng.coin() {
+        // Bursts have more entries than fit into a group, and some are too large for the journal.
+        let producer = &mut scenario.producers[0];
+        (producer.value_bytes_max, producer.linger_ms) = (rng.between(8_000, 20_000), 50);
+    }
+    for _ in 0..2 {
+        let (at_ms, down_ms) = (rng.between(500, 1_900), rng.magnitude(1, 50));
+        plan(scenario, at_ms, Target::All, Kill { down_ms }.into());
+    }
+}
+
+fn lose_the_journal(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    keep_the_journal_busy(rng, scenario);
+    (scenario.world.damage, scenario.drain_ms) = (true, 8_000);
+    let (at_ms, down_ms) = (rng.between(300, 1_000), rng.magnitude(1, 50));
+    plan(scenario, at_ms, Target::All, LoseJournal { down_ms }.into());
 }
 
 /// Offsets and positions in the indexes need more than 16 bits.

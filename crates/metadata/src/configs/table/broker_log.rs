@@ -10,7 +10,7 @@ keys! {
     "ottla.disk.reserve.bytes" Long "67108864" [AtLeast(0)] Medium ReadOnly
         "Disk space that Ottla reserves in the file disk-reserve. When the disk is full, it refuses new records and uses this space for everything else." Implemented;
     "ottla.disk.journal.bytes" Long "134217728" [Between(0, 1073741824)] Medium ReadOnly
-        "The size of the journal in each log directory, with which one sync makes the small writes of many partitions durable. 0 switches it off." Implemented;
+        "The size of the journal in each log directory, with which one sync makes the small writes of many partitions durable. A busy journal also uses up to a quarter of this in memory. 0 switches it off." Implemented;
     "ottla.log.cache.bytes" Long "134217728" [AtLeast(0)] Medium ReadOnly
         "Memory for the newest batches of all logs, from which followers and consumers read without the disk. One log uses at most 4 MiB of it." Implemented;
     "ottla.disk.direct" Boolean "true" [Any] Medium ReadOnly

@@ -64,6 +64,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Please report it, with this line and the archive of `ottla doctor bundle`.";
     "internal_topic_missing" "The topic for groups or transactions cannot be created, so these do not work yet."
         "Start all brokers, or lower offsets.topic.replication.factor and transaction.state.log.replication.factor.";
+    "journal_blocked" "A log cannot take its records from the journal. It takes no more, and soon the other logs of its directory are slower. Nothing is lost."
+        "Repair the disk, then restart the node. Do not delete the journal.";
     "journal_paused" "The node cannot write its journal. Each log syncs its own files, which is slower and loses nothing."
         "Check the free space and the health of the disk. The node tries again by itself.";
     "keys_reload_failed" "New certificates or keys cannot be read. The old ones stay in use."
@@ -74,6 +76,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Check the disk. With other replicas in sync, the node copies the records. Else see `ottla log repair --help`.";
     "log_dir_failed" "A data directory has failed, and its replicas are offline."
         "Repair or replace the disk, then restart the node.";
+    "log_dir_formatted" "A directory of log.dirs was empty or missing. The node uses it as a new disk."
+        "If a disk with logs should be mounted there, stop the node and mount it.";
     "log_open_delayed" "Logs cannot be opened for now. The node tries again."
         "Check the free space and the limit on open files with `ottla doctor host`.";
     "log_overloaded" "A log refuses records, because 64 MiB wait for its disk. Producers get KAFKA_STORAGE_ERROR and try again."
