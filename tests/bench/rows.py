@@ -97,6 +97,7 @@ ROWS = [
     Row("light-synced", SYNCED, STEADY, LIGHT),
     Row("e2e-1k", DEFAULT, STEADY, "e2e --rate 1000 --in-flight 100"),
     *(Row(f"latency-{percent}", DEFAULT, TAIL, "e2e --in-flight 100", percent / 100) for percent in (10, 50, 90)),
+    Row("latency-10-unsynced", UNSYNCED, TAIL, "e2e --in-flight 100", 0.1),
     Row("partitions-10", DEFAULT, LARGE, "produce -p 10"),
     Row("partitions-10k", DEFAULT, LARGE, "produce -p 10000"),
     Row("consumers-1k", DEFAULT, STEADY, "e2e -p 1 --consumers 1000 --rate 20"),
