@@ -10,6 +10,7 @@
 //!
 //! While somebody waits for the pool, a connection that uses the pool *blocks others* ([`Account::blocks_others`]). If its
 //! client takes answers slowly, the connection is closed. If its fetch waits for records, the fetch is answered at once.
+//! A large fetch takes memory only while half of the pool stays free ([`Held::try_grow_modestly`]).
 //!
 //! The modules before: `connection`, `dispatch`, `api/fetch`.
 

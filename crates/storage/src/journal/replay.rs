@@ -1,6 +1,6 @@
 //! Reads the journals that earlier processes have left, and gives each log its entries back.
 //!
-//! The entries wait in memory until their log is opened. A file is deleted when all its entries are used.
+//! The entries wait in memory until their log is opened. A file is deleted when no log needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -175,14 +175,14 @@ impl Journal {
         if self.load(disk).await.is_err() {
             return false;
         }
-        let used: Vec<_> = {
+        let unneeded: Vec<_> = {
             let state = self.lock();
-            let is_used =
-                |logs: &BTreeSet<_>| !state.old_entries.keys().any(|it| logs.contains(it));
-            let files = state.old_files.iter().filter(|(_, logs)| is_used(logs));
+            let is_needed =
+                |logs: &BTreeSet<_>| state.old_entries.keys().any(|it| logs.contains(it));
+            let files = state.old_files.iter().filter(|(_, logs)| !is_needed(logs));
             files.map(|(id, _)| *id).collect()
         };
-        for id in used {
+        for id in unneeded {
             if self.delete(disk, id).await.is_ok() {
                 self.lock().old_files.remove(&id);
             }
