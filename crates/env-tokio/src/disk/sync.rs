@@ -15,8 +15,9 @@
 //!   `syncfs` is not used there any more: each file then hears of its own loss from its own descriptor.
 //!   Counter-example otherwise: the write-back of X fails; `syncfs` for A and B reports it and they die;
 //!   the next `syncfs`, for X, says all is well.
-//! * `syncfs` ends with a flush of the device's cache on ext4 (`ext4_sync_fs`). Other file systems are
-//!   served file by file.
+//! * On ext4, `syncfs` flushes the device's cache (`ext4_sync_fs`). But if the file system has no journal,
+//!   it writes inodes after that flush. So an `fsync` follows, which always flushes there. Other file
+//!   systems are served file by file.
 
 use std::collections::VecDeque;
 use std::io;
@@ -54,6 +55,8 @@ struct SyncFs {
     /// Open as long as the volume, so that it hears of every failure since.
     fd: OwnedFd,
     files_min: usize,
+    /// Whether the file system is known to have a journal.
+    has_journal: bool,
     /// False after the first failure on this volume.
     trusted: AtomicBool,
 }
@@ -75,7 +78,8 @@ impl Volume {
                 let fd = rustix::fs::open(dir, flags, Mode::empty())?;
                 let is_ext = rustix::fs::fstatfs(&fd)
                     .is_ok_and(|stat| u64::try_from(stat.f_type) == Ok(EXT_MAGIC));
-                is_ext.then_some(SyncFs {
+                is_ext.then(|| SyncFs {
+                    has_journal: journal_task(&fd).is_some_and(|task| is_running(&task)),
                     fd,
                     files_min: files_min.max(2),
                     trusted: AtomicBool::new(true),
@@ -150,7 +154,10 @@ impl Volume {
                 (file, waiters)
             })
             .collect();
-        let result = retry(|| rustix::fs::syncfs(&syncfs.fd));
+        let mut result = retry(|| rustix::fs::syncfs(&syncfs.fd));
+        if !syncfs.has_journal {
+            result = result.and_then(|()| fsync(&syncfs.fd));
+        }
         for (file, waiters) in batch {
             let result = if file.is_dead() {
                 Err(Errno::IO)
@@ -244,6 +251,19 @@ fn reports_failures() -> bool {
     name.release().to_str().is_ok_and(is_5_8_or_later)
 }
 
+/// What Linux says about the thread that writes the journal of this ext4.
+fn journal_task(fd: impl AsFd) -> Option<String> {
+    let device = rustix::fs::fstat(fd).ok()?.st_dev;
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let device = std::fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+    let name = device.file_name()?.to_str()?;
+    std::fs::read_to_string(format!("/sys/fs/ext4/{name}/journal_task")).ok()
+}
+
+fn is_running(task: &str) -> bool {
+    task.trim().parse::<u32>().is_ok()
+}
+
 fn is_5_8_or_later(release: &str) -> bool {
     let mut numbers = release
         .split(|c: char| !c.is_ascii_digit())
@@ -255,6 +275,14 @@ fn is_5_8_or_later(release: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_journal_has_a_task() {
+        assert_eq!(
+            ["312\n", "<none>\n", ""].map(is_running),
+            [true, false, false]
+        );
+    }
 
     #[test]
     fn knows_kernels() {
