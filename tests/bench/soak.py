@@ -34,6 +34,7 @@ def measured_loads(share):
 
 
 OLD_BYTES = "512MiB"
+WARM_UP_SECONDS = 10
 PAUSE_SECONDS = 10
 PROBE_PAUSE_SECONDS = 0.01
 STALL_MS = 50
@@ -63,19 +64,22 @@ def background(ottla):
 
 
 def probe(appends, is_over):
-    """Syncs a small file beside the node. Returns the milliseconds of the syncs, by second. They include any wait for a core."""
+    """Syncs a small file beside the node. Returns the milliseconds of the syncs, by second of the loads. They include any wait for a core."""
+    time.sleep(WARM_UP_SECONDS)
     start, seconds = time.monotonic(), {}
     while not is_over():
         began = time.monotonic()
         time.sleep(PROBE_PAUSE_SECONDS)
         next(appends)
-        seconds.setdefault(int(began - start) + 1, []).append((time.monotonic() - began - PROBE_PAUSE_SECONDS) * 1e3)
+        ended = time.monotonic()
+        # The loads count a record when it arrives, too.
+        seconds.setdefault(int(ended - start) + 1, []).append((ended - began - PROBE_PAUSE_SECONDS) * 1e3)
     return seconds
 
 
 def soak(args, node, stack):
     def start(load):
-        words = f"bench {load} -d {args.minutes * 60:.0f}s --pid {node.pids[0]} --output json"
+        words = f"bench {load} -d {args.minutes * 60:.0f}s --warm-up {WARM_UP_SECONDS}s --pid {node.pids[0]} --output json"
         output = stack.enter_context(tempfile.TemporaryFile())
         process = stack.enter_context(subprocess.Popen(node.command(args.ottla, words), env=plain_environment(), stdout=output))
         stack.callback(process.kill)
@@ -106,13 +110,25 @@ def soak(args, node, stack):
     return results, syncs.result()
 
 
+def own_stalls(timeline, syncs):
+    """Counts the points whose slowest record took STALL_MS longer than the probe's slowest sync near that time."""
+    count, before = 0, 0
+    for point in timeline:
+        near = range(before, round(point["second"]) + 2)
+        count += (point["max_ms"] or 0) > STALL_MS + max(max(syncs.get(second, [0])) for second in near)
+        before = round(point["second"])
+    return count
+
+
 def report(results, syncs, path):
-    print(f"| ms | p50 | p99 | p99.9 | max | seconds with over {STALL_MS} ms | never sent |\n|---|--:|--:|--:|--:|--:|--:|")
+    heads = ["p50", "p99", "p99.9", "max", f"seconds with over {STALL_MS} ms", f"seconds with {STALL_MS} ms more than the other program", "never sent"]
+    print("| " + " | ".join(["ms", *heads]) + " |\n|---" + "|--:" * len(heads) + "|")
     panels = []
     for name, run in results.items():
         series = next(it for it in run["series"] if it["name"] != "produce")
         figures = [f"{series['latency_ms'][key]:.1f}" for key in ("p50", "p99", "p999", "max")]
         figures.append(str(sum((it["max_ms"] or 0) > STALL_MS for it in series["timeline"])))
+        figures.append(str(own_stalls(series["timeline"], syncs)))
         print("| " + " | ".join([name, *figures, str(sum(it["missed"] for it in run["series"]))]) + " |")
         lines = {key: [(it["second"], it[f"{key}_ms"]) for it in series["timeline"] if it["p50_ms"]] for key in ("max", "p99", "p50")}
         panels.append(Panel(f"{name}: latency, ms", lines, is_logarithmic=True))
