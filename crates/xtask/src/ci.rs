@@ -34,8 +34,8 @@ const HUNTERS: &[&str] = &[
 ];
 
 /// Planted bugs that few seeds find. If the swarm misses one, a fault or a check has gone silent.
-const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,DEF-written,GRP-02,\
-    JRN-floor,JRN-marker,OTT-i,REP-01,REP-06,REP-15,SEC-f,SHR-02,STO-18,STO-35,\
+const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,DEF-written,\
+    FET-unsynced,GRP-02,JRN-floor,JRN-marker,OTT-i,REP-01,REP-06,REP-15,SEC-f,SHR-02,STO-18,STO-35,\
     TXN-01,TXN-06,TXN-42,WIR-06";
 
 /// Planted bugs that the swarm finds late or never, and the kept scenario that finds each.

@@ -36,6 +36,7 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("CTL-12", TwoVersions("no node writes a record that its own version does not know")),
     ("DEF-cancel", NoInput("a simulated process ends at once, with all its writes")),
     ("DEF-silent", Harmless("the journal keeps the records, and the log learns of the error when it settles")),
+    ("FET-in-turn", Harmless("it costs time only")),
     ("GRP-03", Unmasked("the runtime gives a loading coordinator no ticks")),
     ("GRP-04", Unmasked("a log gets records of another leader only as a follower, and a follower drops its state. Without that check, the find can be that of GRP-18")),
     ("GRP-18", Unmasked("the next leader epoch drops the state")),

@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::peers::Peers;
 use crate::shard::{
     Budget, Fetch, FetchPartition, Isolation, OffsetFound, OffsetQuery, OffsetSpec, Reader,
-    ShardMessage,
+    ShardMessage, Unsynced,
 };
 use crate::wait::within;
 
@@ -194,6 +194,7 @@ impl<E: Env> Leaders<E> {
                     rack: Str::new(),
                 },
                 is_claim: false,
+                unsynced: Unsynced::Wait,
                 budget: Budget {
                     bytes: 1,
                     min_one: true,

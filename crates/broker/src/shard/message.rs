@@ -157,12 +157,24 @@ pub(crate) struct Fetch<D: env::Disk> {
     pub reader: Reader,
     /// Whether the offsets say how far a follower is. False if the request has waited and looks again.
     pub is_claim: bool,
+    pub unsynced: Unsynced,
     pub budget: Budget,
     pub partitions: Vec<FetchPartition>,
     /// Notified when one of the partitions has new records. Weak, because the fetch may be answered
     /// before.
     pub waiter: Weak<super::News>,
     pub reply: oneshot::Sender<Vec<FetchAnswer<D>>>,
+}
+
+/// What a consumer's fetch does about acknowledged records that are not durable yet.
+pub(crate) enum Unsynced {
+    /// The answer waits for them.
+    Wait,
+    /// The answer comes at once. If there are such records, a message follows when their wait is over.
+    /// Otherwise the sender is dropped.
+    Report(oneshot::Sender<()>),
+    /// The fetch has waited for them before, or is that of a follower.
+    Ignore,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -47,6 +47,7 @@ use types::TopicPartition;
 pub(crate) use message::{
     Budget, DeleteRecords, EpochQuery, Fetch, FetchAnswer, FetchPartition, Install, Isolation,
     OffsetAnswer, OffsetFound, OffsetQuery, OffsetSpec, Produce, Produced, Reader, ShardMessage,
+    Unsynced,
 };
 
 pub(crate) use coordinator::{Asked, Coordinates};

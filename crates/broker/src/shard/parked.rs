@@ -8,9 +8,10 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use env::{Disk, Env};
+use tokio::sync::oneshot;
 use types::{Mono, NextOffset, TopicPartition};
 
-use super::message::{OffsetQuery, OffsetSpec, ShardMessage};
+use super::message::{OffsetQuery, OffsetSpec, ShardMessage, Unsynced};
 use super::timers::Timer;
 use super::{Shard, Slot};
 
@@ -21,10 +22,16 @@ pub(crate) struct Parked<D: Disk> {
 }
 
 struct Reader<D: Disk> {
-    message: ShardMessage<D>,
+    then: Then<D>,
     /// These offsets must be durable first.
     ends: Vec<(TopicPartition, NextOffset)>,
     deadline: Mono,
+}
+
+enum Then<D: Disk> {
+    Serve(ShardMessage<D>),
+    /// The fetch had an answer already, and asks again.
+    Report(oneshot::Sender<()>),
 }
 
 impl<D: Disk> Default for Parked<D> {
@@ -42,7 +49,7 @@ fn read_by<D: Disk>(
 ) -> Vec<TopicPartition> {
     let is_among = |partition: &TopicPartition| among.contains(partition);
     match message {
-        ShardMessage::Fetch(fetch) if matches!(fetch.reader, super::Reader::Consumer { .. }) => {
+        ShardMessage::Fetch(fetch) if !matches!(fetch.unsynced, Unsynced::Ignore) => {
             let read = fetch.partitions.iter().map(|it| it.partition);
             read.filter(is_among).collect()
         }
@@ -62,7 +69,8 @@ fn read_by<D: Disk>(
 }
 
 impl<E: Env> Shard<E> {
-    /// Returns the message if it can be answered now. Otherwise keeps it.
+    /// Returns the message if it can be answered now. Otherwise keeps it. Of a fetch that wants a
+    /// report, it keeps only that.
     pub(super) fn park(&mut self, message: ShardMessage<E::Disk>) -> Option<ShardMessage<E::Disk>> {
         if self.work.ahead.is_empty() {
             return Some(message);
@@ -87,14 +95,27 @@ impl<E: Env> Shard<E> {
         if ends.is_empty() {
             return Some(message);
         }
+        let (then, to_serve) = match message {
+            ShardMessage::Fetch(mut fetch) => {
+                match std::mem::replace(&mut fetch.unsynced, Unsynced::Ignore) {
+                    Unsynced::Report(report) => {
+                        (Then::Report(report), Some(ShardMessage::Fetch(fetch)))
+                    }
+                    Unsynced::Wait | Unsynced::Ignore => {
+                        (Then::Serve(ShardMessage::Fetch(fetch)), None)
+                    }
+                }
+            }
+            message => (Then::Serve(message), None),
+        };
         let deadline = self.work.now().mono.after_ms(PATIENCE_MS);
         self.work.timers.add(deadline, Timer::Parked);
         self.parked.waiting.push_back(Reader {
-            message,
+            then,
             ends,
             deadline,
         });
-        None
+        to_serve
     }
 
     /// Answers the readers whose records are durable, or who have waited too long.
@@ -110,7 +131,10 @@ impl<E: Env> Shard<E> {
                         && hosted.partition.replica.durable_end() < *end)
             });
             if reader.ends.is_empty() || reader.deadline <= now {
-                self.serve(reader.message);
+                match reader.then {
+                    Then::Serve(message) => self.serve(message),
+                    Then::Report(report) => drop(report.send(())),
+                }
             } else {
                 self.parked.waiting.push_back(reader);
             }

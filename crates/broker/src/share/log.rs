@@ -13,7 +13,7 @@ use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, mutant};
 use crate::context::Context;
 use crate::shard::{
     Budget, Fetch, FetchAnswer, FetchPartition, Isolation, News, OffsetFound, OffsetQuery,
-    OffsetSpec, Reader, ShardMessage, read_error,
+    OffsetSpec, Reader, ShardMessage, Unsynced, read_error,
 };
 use crate::wait::TimeSlice;
 
@@ -135,6 +135,7 @@ impl<E: Env> Log<'_, E> {
                 rack: Str::new(),
             },
             is_claim: false,
+            unsynced: Unsynced::Wait,
             budget: Budget {
                 bytes,
                 min_one: bytes > 0,

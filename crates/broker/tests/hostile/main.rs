@@ -11,6 +11,7 @@ mod nodes;
 mod secured;
 mod site;
 
+mod acknowledged;
 mod answers;
 mod attacks;
 mod auto_create;

@@ -20,7 +20,9 @@ use crate::fetch_session::{Kind, View, Wanted};
 use crate::guard::{Access, ClusterAction, Read, Topic, with_partition};
 use crate::memory::Held;
 use crate::monitor::Recording;
-use crate::shard::{Budget, Fetch, FetchAnswer, FetchPartition, News, Reader, ShardMessage};
+use crate::shard::{
+    Budget, Fetch, FetchAnswer, FetchPartition, News, Reader, ShardMessage, Unsynced,
+};
 use crate::wait::{rare_pause, waited_enough};
 
 /// Most bytes that are read for a fetch while half of the memory is in use. So answers that nobody
@@ -46,6 +48,15 @@ pub(super) struct Poll<E: Env> {
     pub(super) span: Option<Recording>,
 }
 
+/// Why a fetch asks its shards.
+enum Question<'a> {
+    /// It has just come. Each shard adds where it will report the sync of acknowledged records.
+    First(&'a mut Vec<oneshot::Receiver<()>>),
+    Again,
+    /// The partition with this index goes before the others.
+    BeginningWith(usize),
+}
+
 impl<E: Env> Poll<E> {
     /// Memory that a fetch needs for each of its partitions: for the request, for the question to the shard, and for the
     /// answer.
@@ -68,30 +79,28 @@ impl<E: Env> Poll<E> {
             }
         });
         rare_pause(&self.context.env, "fetch reaches its shards late", 10).await;
-        let mut is_claim = self.is_claim;
         let (waiter, has_partitions) = self.choose_partitions(&mut kind);
-        let mut answers = loop {
-            let answers = self
-                .ask_in_order(&waiter, std::mem::take(&mut is_claim))
-                .await;
+        let mut answers = self.ask_first(&waiter).await;
+        loop {
             let urgent = answers
                 .iter()
                 .any(|a| !a.error.is_none() || a.diverging.is_some() || a.has_news);
             if !self.may_wait || !has_partitions || urgent || bytes(&answers) >= self.bytes_min {
-                break answers;
+                break;
             }
             let enough = waited_enough(&self.context.env, self.held.account(), self.deadline);
             let woken = race3(waiter.arrived.notified(), &mut superseded, enough).await;
             if !matches!(woken, Either3::First(())) {
                 // The last look is what the client gets, however little.
-                break answers;
+                break;
             }
             give_up(answers);
             if let Some(session) = kind.session() {
                 let woken = session.woken(&self.wanted);
                 self.wanted.extend(woken);
             }
-        };
+            answers = self.ask_again(&waiter).await;
+        }
         let request_bytes = self.held.bytes();
         // Other fetches can take the spare memory while this one asks again.
         for spare in [self.held.account().memory().spare_bytes(), 0] {
@@ -103,7 +112,7 @@ impl<E: Env> Poll<E> {
             }
             give_up(answers);
             self.bytes_max = self.bytes_max.min(spare.max(BYTES_MAX_WHEN_SHORT));
-            answers = self.ask_in_order(&waiter, false).await;
+            answers = self.ask_again(&waiter).await;
         }
         drop(waiter);
         rare_pause(&self.context.env, "fetch reads late", 10).await;
@@ -136,14 +145,40 @@ impl<E: Env> Poll<E> {
         (session.news.clone(), !session.is_empty())
     }
 
+    /// A consumer must see the records that were acknowledged before its request. If some are not
+    /// durable yet, it waits for all shards at the same time, and only once.
+    async fn ask_first(&self, waiter: &Arc<News>) -> Vec<FetchAnswer<E::Disk>> {
+        let mut reports = Vec::new();
+        let answers = self.ask(waiter, Question::First(&mut reports)).await;
+        let mut has_waited = false;
+        for report in reports.into_iter().filter(|_| !mutant!("FET-unsynced")) {
+            has_waited |= report.await.is_ok();
+        }
+        if !has_waited {
+            return self.put_in_order(waiter, answers).await;
+        }
+        sometimes!(Common: "a fetch waits for the sync of acknowledged records");
+        give_up(answers);
+        self.ask_again(waiter).await
+    }
+
+    async fn ask_again(&self, waiter: &Arc<News>) -> Vec<FetchAnswer<E::Disk>> {
+        let answers = self.ask(waiter, Question::Again).await;
+        self.put_in_order(waiter, answers).await
+    }
+
     /// Asks until the first partition with records has a batch. Meanwhile, an earlier one can get records.
-    async fn ask_in_order(&self, waiter: &Arc<News>, is_claim: bool) -> Vec<FetchAnswer<E::Disk>> {
-        let mut answers = self.ask(waiter, is_claim, None).await;
+    async fn put_in_order(
+        &self,
+        waiter: &Arc<News>,
+        mut answers: Vec<FetchAnswer<E::Disk>>,
+    ) -> Vec<FetchAnswer<E::Disk>> {
         let mut before = usize::MAX;
         while let Some(first) = passed_over(&answers).filter(|first| *first < before) {
             sometimes!(Uncommon: "a fetch asks again for its first partition with records");
             give_up(answers);
-            answers = self.ask(waiter, false, Some(first)).await;
+            rare_pause(&self.context.env, "fetch asks again late", 10).await;
+            answers = self.ask(waiter, Question::BeginningWith(first)).await;
             before = if mutant!("OWN-passed-over/b") {
                 0
             } else {
@@ -154,12 +189,10 @@ impl<E: Env> Poll<E> {
     }
 
     /// Asks every shard concerned, one after another, so that the byte limit is kept over all of them.
-    /// The partition with the index `first` goes before the others.
     async fn ask(
         &self,
         waiter: &Arc<News>,
-        is_claim: bool,
-        first: Option<usize>,
+        mut question: Question<'_>,
     ) -> Vec<FetchAnswer<E::Disk>> {
         let image = self.context.image();
         // A fetch can wait for longer than a right lasts.
@@ -211,7 +244,9 @@ impl<E: Env> Poll<E> {
                 }
             }
         }
-        if let Some(at) = asked.iter().position(|it| Some(it.index) == first) {
+        if let Question::BeginningWith(first) = question
+            && let Some(at) = asked.iter().position(|it| it.index == first)
+        {
             asked.rotate_left(at);
         }
         let mut budget = Budget {
@@ -221,9 +256,19 @@ impl<E: Env> Poll<E> {
         for (shard, partitions) in self.context.by_shard(asked, |p| p.partition) {
             let (reply, answer) = oneshot::channel();
             let indices: Vec<usize> = partitions.iter().map(|p| p.index).collect();
+            let unsynced = match (&self.reader, &mut question) {
+                (Reader::Consumer { .. }, _) if mutant!("FET-in-turn") => Unsynced::Wait,
+                (Reader::Consumer { .. }, Question::First(reports)) => {
+                    let (report, reported) = oneshot::channel();
+                    reports.push(reported);
+                    Unsynced::Report(report)
+                }
+                _ => Unsynced::Ignore,
+            };
             let message = ShardMessage::Fetch(Fetch {
                 reader: self.reader.clone(),
-                is_claim,
+                is_claim: self.is_claim && matches!(question, Question::First(_)),
+                unsynced,
                 budget,
                 partitions,
                 waiter: Arc::downgrade(waiter),

@@ -1,0 +1,102 @@
+//! Fetches beside a producer with `acks=1`, whose records are acknowledged before they are durable.
+
+use env::{Clock, Env, race};
+use protocol::fetch_request::FetchPartition;
+use protocol::{FetchRequest, ProduceRequest, Str};
+use world::Profile;
+
+use crate::answers::{fetch, produce};
+use crate::site::{Site, Wire, limits};
+
+const TOPIC: &str = "orders";
+
+/// The topic has one partition in each of two shards. A sync takes about 10 ms.
+fn site() -> Site {
+    let mut profile = Profile::calm();
+    profile.disk.sync_ns = 10_000_000;
+    let mut site = Site::with(profile, limits(), &[]);
+    site.client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        wire.create(&TOPIC.into(), 2).await;
+        write_both(&mut wire, -1).await;
+    });
+    site
+}
+
+async fn write_both(wire: &mut Wire, acks: i16) {
+    let mut request = ProduceRequest {
+        acks,
+        ..produce(&Str::from(TOPIC), 10)
+    };
+    let partitions = &mut request.topic_data[0].partition_data;
+    partitions.push(partitions[0].clone());
+    partitions[1].index = 1;
+    let answer = wire.ask(&request, 9, 5_000).await.unwrap();
+    let partitions = &answer.responses[0].partition_responses;
+    assert!(partitions.iter().all(|it| it.error_code == 0));
+}
+
+fn fetch_of(partitions: i32) -> FetchRequest {
+    let mut request = fetch(&TOPIC.into(), 1_000);
+    let first = request.topics[0].partitions[0].clone();
+    let each = (0..partitions).map(|partition| FetchPartition {
+        partition,
+        ..first.clone()
+    });
+    request.topics[0].partitions = each.collect();
+    request
+}
+
+#[test]
+pub fn a_fetch_sees_what_all_shards_have_acknowledged() {
+    site().client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        for end in 2..20 {
+            write_both(&mut wire, 1).await;
+            let answer = wire.ask(&fetch_of(2), 12, 5_000).await.unwrap();
+            let ends = answer.responses[0].partitions.iter();
+            assert_eq!(Vec::from_iter(ends.map(|it| it.high_watermark)), [end; 2]);
+        }
+    });
+}
+
+/// The milliseconds of a hundred fetches, while records are acknowledged all the time.
+fn time_of_fetches(request: FetchRequest) -> u128 {
+    site().client(|env| async move {
+        let (mut producer, mut consumer) = (Wire::connect(&env).await, Wire::connect(&env).await);
+        let began = env.clock().mono();
+        let producing = async {
+            loop {
+                write_both(&mut producer, 1).await;
+                producer.pause(1).await;
+            }
+        };
+        let fetching = async {
+            for _ in 0..100 {
+                let answer = consumer.ask(&request, 12, 5_000).await.unwrap();
+                let partitions = &answer.responses[0].partitions;
+                assert!(partitions.iter().all(|it| it.error_code == 0));
+            }
+        };
+        race(producing, fetching).await;
+        env.clock().mono().since(began).as_millis()
+    })
+}
+
+#[test]
+pub fn a_fetch_waits_for_all_shards_at_the_same_time() {
+    let [one, two] = [1, 2].map(fetch_of).map(time_of_fetches);
+    assert!(one > 1_000, "each fetch waits for a sync: {one} ms");
+    assert!(2 * two < 3 * one, "one shard: {one} ms, two: {two} ms");
+}
+
+#[test]
+pub fn a_fetch_that_is_woken_waits_for_no_further_sync() {
+    let never_enough = FetchRequest {
+        max_wait_ms: 100,
+        min_bytes: i32::MAX,
+        ..fetch_of(2)
+    };
+    let ms = time_of_fetches(never_enough);
+    assert!((10_000..10_300).contains(&ms), "{ms} ms");
+}
