@@ -55,7 +55,7 @@ struct SyncFs {
     /// Open as long as the volume, so that it hears of every failure since.
     fd: OwnedFd,
     files_min: usize,
-    /// Whether the file system is known to have a journal.
+    /// Whether ext4 is known to have a journal of its own. This is not the journal of the logs.
     has_journal: bool,
     /// False after the first failure on this volume.
     trusted: AtomicBool,
@@ -79,7 +79,7 @@ impl Volume {
                 let is_ext = rustix::fs::fstatfs(&fd)
                     .is_ok_and(|stat| u64::try_from(stat.f_type) == Ok(EXT_MAGIC));
                 is_ext.then(|| SyncFs {
-                    has_journal: journal_task(&fd).is_some_and(|task| is_running(&task)),
+                    has_journal: journal_task(&fd).is_some_and(|task| is_process_id(&task)),
                     fd,
                     files_min: files_min.max(2),
                     trusted: AtomicBool::new(true),
@@ -251,7 +251,7 @@ fn reports_failures() -> bool {
     name.release().to_str().is_ok_and(is_5_8_or_later)
 }
 
-/// What Linux says about the thread that writes the journal of this ext4.
+/// What Linux says about the thread that writes the journal of this ext4: its id, or `<none>`.
 fn journal_task(fd: impl AsFd) -> Option<String> {
     let device = rustix::fs::fstat(fd).ok()?.st_dev;
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
@@ -260,7 +260,7 @@ fn journal_task(fd: impl AsFd) -> Option<String> {
     std::fs::read_to_string(format!("/sys/fs/ext4/{name}/journal_task")).ok()
 }
 
-fn is_running(task: &str) -> bool {
+fn is_process_id(task: &str) -> bool {
     task.trim().parse::<u32>().is_ok()
 }
 
@@ -279,7 +279,7 @@ mod tests {
     #[test]
     fn a_journal_has_a_task() {
         assert_eq!(
-            ["312\n", "<none>\n", ""].map(is_running),
+            ["312\n", "<none>\n", ""].map(is_process_id),
             [true, false, false]
         );
     }
