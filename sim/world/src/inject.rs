@@ -158,6 +158,13 @@ impl World {
         });
     }
 
+    /// For a while, a call of a node's disk ends late with this chance. The other calls pass it.
+    pub fn delay_disk_calls(&mut self, node: NodeId, ppm: u32, for_ns: u64) {
+        self.disk(node, "late-calls", (ppm.into(), for_ns), |disk, now| {
+            disk.faults.slow_disk.delay(now.saturating_add(for_ns), ppm);
+        });
+    }
+
     /// Flips a random bit on a node's disk. Returns `None` if the disk must not be damaged.
     pub fn rot_a_bit(&mut self, node: NodeId) -> Option<Harm> {
         self.disk(node, "bit-rot", (0, 0), |disk, _| {

@@ -26,6 +26,7 @@ pub const STRIKES: &[&str] = &[
     "net-split",
     "net-stalled",
     // Errors and delays of the disk.
+    "disk-call-late",
     "disk-full",
     "disk-no-space",
     "disk-read-error",

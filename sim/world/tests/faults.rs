@@ -327,6 +327,27 @@ fn slow_and_stalled_disks_take_their_time() {
 }
 
 #[test]
+fn other_calls_pass_a_late_one() {
+    let (mut world, node) = new_world(0, Damage::None);
+    world.delay_disk_calls(node, 100_000, 4_000_000_000);
+    let (done, ended) = std::sync::mpsc::channel();
+    for _ in 0..100 {
+        let (env, done) = (world.env(node), done.clone());
+        world.spawn(node, "opener", async move {
+            open(&env).await;
+            done.send(()).expect("the test counts");
+        });
+    }
+    let mut ended_within = |time| {
+        world.run_for(time).expect("a clean run");
+        ended.try_iter().count()
+    };
+    let prompt = ended_within(Duration::from_millis(50));
+    assert!((60..98).contains(&prompt), "{prompt} of 100");
+    assert_eq!(prompt + ended_within(Duration::from_secs(5)), 100);
+}
+
+#[test]
 fn damage_is_done_only_where_it_is_allowed() {
     let (mut world, node) = new_world(0, Damage::None);
     run(&mut world, node, |env| ones(env, 8192));

@@ -20,6 +20,7 @@ mod io_errors;
 mod isolate;
 mod kill;
 mod kill_client;
+mod late_calls;
 mod latent_sector;
 mod lose_journal;
 mod lose_log;
@@ -69,6 +70,7 @@ pub use self::io_errors::IoErrors;
 pub use self::isolate::Isolate;
 pub use self::kill::Kill;
 pub use self::kill_client::KillClient;
+pub use self::late_calls::LateCalls;
 pub use self::latent_sector::LatentSector;
 pub use self::lose_journal::LoseJournal;
 pub use self::lose_log::LoseLog;
@@ -124,6 +126,7 @@ faults! {
     DiskFullForGood(DiskFullForGood),
     SlowDisk(SlowDisk),
     StallDisk(StallDisk),
+    LateCalls(LateCalls),
     Misdirect,
     StaleReads,
     MisplacedBlock(MisplacedBlock),

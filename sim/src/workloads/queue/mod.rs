@@ -204,6 +204,7 @@ fn is_prompt(scenario: &Scenario) -> bool {
             | Fault::KillClient(_)
             | Fault::SlowDisk(_)
             | Fault::StallDisk(_)
+            | Fault::LateCalls(_)
             | Fault::CutLink(_) => false,
             _ => true,
         }

@@ -1,4 +1,4 @@
-//! Disks that are sometimes slow, stop for seconds, or are slow for minutes.
+//! Disks that are sometimes slow, stop for seconds, are slow for minutes, or end single calls late.
 
 use crate::disk::calls::Kind;
 use crate::profile::DiskProfile;
@@ -10,6 +10,8 @@ pub(crate) struct SlowDisk {
     slow_until: u64,
     slow_factor: u64,
     stalled_until: u64,
+    late_until: u64,
+    late_ppm: u32,
     on: bool,
 }
 
@@ -20,6 +22,8 @@ impl SlowDisk {
             slow_until: 0,
             slow_factor: 1,
             stalled_until: 0,
+            late_until: 0,
+            late_ppm: 0,
             on: true,
         }
     }
@@ -34,8 +38,14 @@ impl SlowDisk {
         self.stalled_until = self.stalled_until.max(until);
     }
 
+    /// With this chance, a call waits until a random time before `until`.
+    pub(crate) fn delay(&mut self, until: u64, ppm: u32) {
+        (self.late_until, self.late_ppm) = (until, ppm);
+    }
+
     pub(crate) fn heal(&mut self) {
-        (self.slow_until, self.stalled_until, self.on) = (0, 0, false);
+        (self.slow_until, self.stalled_until, self.late_until) = (0, 0, 0);
+        self.on = false;
     }
 
     /// Whether a call takes no time.
@@ -46,7 +56,8 @@ impl SlowDisk {
             Kind::Write => self.profile.at_once_ppm / 4 * 3,
             Kind::Read | Kind::Meta => self.profile.at_once_ppm,
         };
-        ppm > 0 && now >= self.slow_until.max(self.stalled_until) && rng.chance(ppm)
+        let normal_from = self.slow_until.max(self.stalled_until).max(self.late_until);
+        ppm > 0 && now >= normal_from && rng.chance(ppm)
     }
 
     /// How long a call takes.
@@ -75,6 +86,10 @@ impl SlowDisk {
         if now < self.slow_until {
             cost = cost.saturating_mul(self.slow_factor);
             strikes.hit("disk-slow");
+        }
+        if now < self.late_until && rng.chance(self.late_ppm) {
+            cost = cost.saturating_add(rng.below(self.late_until - now));
+            strikes.hit("disk-call-late");
         }
         if now < self.stalled_until {
             strikes.hit("disk-stalled");
