@@ -120,8 +120,15 @@ def own_stalls(timeline, syncs):
     return count
 
 
+def point_name(timeline):
+    """A point of a timeline covers a second, except in runs below 20 seconds or above an hour."""
+    step = round(timeline[-1]["second"] / len(timeline), 1)
+    return "seconds" if step == 1 else f"periods of {step:g} s"
+
+
 def report(results, syncs, path):
-    heads = ["p50", "p99", "p99.9", "max", f"seconds with over {STALL_MS} ms", f"seconds with {STALL_MS} ms more than the other program", "never sent"]
+    points = point_name(next(iter(results.values()))["series"][0]["timeline"])
+    heads = ["p50", "p99", "p99.9", "max", f"{points} with over {STALL_MS} ms", f"{points} with {STALL_MS} ms more than the other program", "never sent"]
     print("| " + " | ".join(["ms", *heads]) + " |\n|---" + "|--:" * len(heads) + "|")
     panels = []
     for name, run in results.items():

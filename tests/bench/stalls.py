@@ -37,6 +37,7 @@ WORKS = {
     "a segment of 1 GiB is closed": Work(load="--rate 16000 --batch 80", fill="920MiB"),
     "retention deletes 60 segments": DELETION,
     "the same, and four are closed each second": DELETION._replace(load="--rate 16000 --batch 80"),
+    "retention deletes a segment in each of 100 partitions": DELETION._replace(topic=f"-p 100 -c segment.bytes={1 << 20}", fill="150MiB"),
     "retention checks 500 partitions": Work("-p 500", "--rate 1000 --record-size 100"),
     "100 MB of another topic are compacted": Work(updates=500_000, during="topic alter table -c cleanup.policy=compact"),
     "the metadata of 5,000 partitions get a snapshot": Work(
@@ -48,20 +49,21 @@ WORKS = {
 
 
 def measure(args, program, work):
-    """The latency of the load on a new node, in ms."""
+    """The latency of the load on new nodes, in ms."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
-        node = Ottla("Ottla", folder, 1, args.port).start(stack, program, *SETTINGS, *work.settings.split())
+        node = Ottla("Ottla", folder, args.nodes, args.port).start(stack, program, *SETTINGS, *work.settings.split())
         ottla = partial(node.ask, args.ottla)
-        ottla(f"topic create load {work.topic}")
+        create = f"topic create -r {args.nodes}"
+        ottla(f"{create} load {work.topic}")
         if work.quiet_partitions:
-            ottla(f"topic create quiet -p {work.quiet_partitions}")
+            ottla(f"{create} quiet -p {work.quiet_partitions}")
             # It ends when their logs are open.
             ottla("topic offsets quiet")
         if work.fill:
             ottla(f"bench consume --topic load --once --fill {work.fill}")
         if work.updates:
-            ottla(f"topic create table -p 1 -c segment.bytes={16 << 20}")
+            ottla(f"{create} table -p 1 -c segment.bytes={16 << 20}")
             ottla("produce table --format", "%k %v\n", input="".join(f"{it % 50_000} {it:0200}\n" for it in range(work.updates)))
         wait_for_the_disk(folder)
         words = f"bench produce --topic load {work.load} --in-flight 100 --warm-up {WARM_UP_SECONDS}s -d 6s --output json"
@@ -76,12 +78,17 @@ def main():
     parser = parser_with_sides(__doc__, against=False)
     parser.add_argument("--against", type=Path, help="another build of the program")
     parser.add_argument("--turns", type=int, default=3, help="(default: 3)")
+    parser.add_argument("--nodes", type=int, default=1, help="each has a replica of all partitions (default: 1)")
+    parser.add_argument("--only", default="", metavar="WORDS", help="the kinds of work whose names have these words")
     args = parser.parse_args()
+    works = {name: work for name, work in WORKS.items() if args.only in name}
+    if not works:
+        raise SystemExit("--only matches none of these:\n" + "\n".join(WORKS))
     if not args.ottla.exists():
         raise SystemExit(f"{args.ottla} is missing: cargo xtask dist")
     programs = [it for it in (args.ottla, args.against) if it]
     print("| ms, each turn | program | p99 | slowest |\n|---|---|--:|--:|")
-    for name, work in WORKS.items():
+    for name, work in works.items():
         turns = [[measure(args, program, work) for program in programs] for _ in range(args.turns)]
         for program, runs in zip(programs, zip(*turns)):
             cells = [", ".join(f"{run[key]:.0f}" for run in runs) for key in ("p99", "max")]
