@@ -14,7 +14,7 @@
 //!   volume's own descriptor, and says not whose. So after the first failure of any kind on a volume
 //!   `syncfs` is not used there any more: each file then hears of its own loss from its own descriptor.
 //!   Counter-example otherwise: the write-back of X fails; `syncfs` for A and B reports it and they die;
-//!   the next `syncfs`, for X, says all is well.
+//!   the next `syncfs`, for X, says all is well. For the same reason, only one `syncfs` runs at a time.
 //! * On ext4, `syncfs` flushes the device's cache (`ext4_sync_fs`). But if the file system has no journal,
 //!   it writes inodes after that flush. So an `fsync` follows, which always flushes there. Other file
 //!   systems are served file by file.
@@ -59,6 +59,16 @@ struct SyncFs {
     has_journal: bool,
     /// False after the first failure on this volume.
     trusted: AtomicBool,
+    /// Held from before a call until its failure is noted in `trusted`.
+    turn: Mutex<()>,
+}
+
+impl SyncFs {
+    /// `None` if another call runs, or if the result could not be trusted.
+    fn begin(&self) -> Option<(&SyncFs, MutexGuard<'_, ()>)> {
+        let turn = self.turn.try_lock().ok()?;
+        self.trusted.load(Ordering::Acquire).then_some((self, turn))
+    }
 }
 
 /// Those who wait for a sync of one file.
@@ -83,6 +93,7 @@ impl Volume {
                     fd,
                     files_min: files_min.max(2),
                     trusted: AtomicBool::new(true),
+                    turn: Mutex::default(),
                 })
             }
             _ => None,
@@ -117,10 +128,8 @@ impl Volume {
     fn serve(self: &Arc<Self>) {
         let began = Instant::now();
         let mut waiting = self.lock();
-        let syncfs = self.syncfs.as_ref().filter(|syncfs| {
-            waiting.len() >= syncfs.files_min && syncfs.trusted.load(Ordering::Acquire)
-        });
-        if let Some(syncfs) = syncfs {
+        let syncfs = (self.syncfs.as_ref()).filter(|it| waiting.len() >= it.files_min);
+        if let Some((syncfs, _turn)) = syncfs.and_then(SyncFs::begin) {
             let files = std::mem::take(&mut *waiting);
             drop(waiting);
             self.serve_all(syncfs, files);
@@ -275,6 +284,23 @@ fn is_5_8_or_later(release: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_syncfs_begins_beside_another_or_after_a_failure() {
+        let syncfs = SyncFs {
+            fd: std::fs::File::open("/").unwrap().into(),
+            files_min: 2,
+            has_journal: true,
+            trusted: AtomicBool::new(true),
+            turn: Mutex::default(),
+        };
+        let first = syncfs.begin();
+        assert!(first.is_some() && syncfs.begin().is_none());
+        drop(first);
+        assert!(syncfs.begin().is_some());
+        syncfs.trusted.store(false, Ordering::Release);
+        assert!(syncfs.begin().is_none());
+    }
 
     #[test]
     fn a_journal_has_a_task() {
