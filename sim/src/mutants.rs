@@ -676,6 +676,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a checkpoint is written before its batches are durable"),
     bug("STO-checkpoint/b", "storage", &["L6", "V1"], "storage",
         "recovery trusts the block of a checkpoint, which later writes can damage"),
+    bug("STO-late-rename", "storage", &["L6", "V1", "V5"], "storage",
+        "the deletion of a closed log renames the directory of a new topic with that name"),
     bug("STO-upkeep", "storage", &["A0", "R2", "L6", "V1", "L9"], "storage",
         "a job that must run alone runs beside upkeep"),
     bug("STO-upkeep/b", "storage", &["L6", "V1", "L9"], "storage",

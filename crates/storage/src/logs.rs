@@ -42,8 +42,11 @@ pub struct Logs<D> {
     pub(crate) budget: Arc<FileBudget>,
     /// One for each log directory.
     pub(crate) journals: Arc<[Arc<Journal>]>,
-    /// Held while a directory is checked and renamed.
-    renames: Arc<Mutex<()>>,
+    /// A name is held while its directory is opened, created, or checked and renamed. A lease would
+    /// not do for a deletion, because a new topic with that name keeps its lease.
+    changes: Leases,
+    /// Logs that are not open are deleted one at a time.
+    deletions: Arc<Mutex<()>>,
     /// The topic that has each directory name now.
     owners: Arc<RwLock<BTreeMap<String, Uuid>>>,
 }
@@ -70,7 +73,8 @@ impl<D: Disk> Logs<D> {
             leases: Leases::default(),
             opens: Arc::new(Semaphore::new(OPENS_MAX)),
             budget: FileBudget::new(open_files_max),
-            renames: Arc::default(),
+            changes: Leases::default(),
+            deletions: Arc::default(),
             owners: Arc::default(),
         }
     }
@@ -153,6 +157,7 @@ impl<D: Disk> Logs<D> {
         config: LogConfig,
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
+        let _change = self.changes.take(dir.identity().dir_name()).await;
         let _turn = dir.turn().await;
         if dir.exists().await? {
             match Log::open_in(dir.clone(), config.clone(), now).await {
@@ -184,12 +189,12 @@ impl<D: Disk> Logs<D> {
         now: Wall,
     ) -> Result<(Log<D>, Recovered), StorageError> {
         let dir = self.lease(identity).await?;
+        let _change = self.changes.take(dir.identity().dir_name()).await;
         let _turn = dir.turn().await;
         if let Some(journal) = dir.journal() {
             // If the journal cannot be read, the log itself may be sound.
             journal.load(&self.disk).await?;
         }
-        let renaming = self.renames.lock().await;
         if dir.exists().await? {
             let parent = self.placement.path_for(dir.identity().topic_partition())?;
             self.delete_stray(parent, dir.identity()).await?;
@@ -202,7 +207,6 @@ impl<D: Disk> Logs<D> {
             tracing::warn!(event = "leftover_log", from = %dir.path().display(), to = %to.display(),
                 "the log cannot be opened and was renamed: delete it when the replica is in sync again");
         }
-        drop(renaming);
         create(dir.clone(), config, now).await
     }
 
@@ -280,11 +284,6 @@ impl<D: Disk> Logs<D> {
         dir: &Directory<D>,
         found: Uuid,
     ) -> Result<(), StorageError> {
-        let _renaming = self.renames.lock().await;
-        if !dir.exists().await? {
-            // It was deleted meanwhile.
-            return Ok(());
-        }
         // A misdirected write can give a log the `log-state` of another.
         let named = read_metadata(&self.disk, dir.path()).await?;
         let is_ours = named == Some(dir.identity().topic_id) && !mutant!("OWN-34e74");
@@ -323,7 +322,11 @@ impl<D: Disk> Logs<D> {
     /// The disk fails.
     pub async fn delete_closed(&self, identity: &LogIdentity) -> Result<(), StorageError> {
         let (name, id) = (identity.dir_name(), identity.topic_id);
-        let _renaming = self.renames.lock().await;
+        let _deletion = self.deletions.lock().await;
+        let _change = match mutant!("STO-late-rename") {
+            true => None,
+            false => Some(self.changes.take(name.clone()).await),
+        };
         self.placement.remove(identity.topic_partition());
         for dir in self.placement.dirs() {
             if !dir.is_online() {

@@ -176,6 +176,10 @@ const MUTANTS: &[(&str, Check)] = &[
         "STO-checkpoint/b",
         checkpoints::damage_in_the_block_of_a_checkpoint,
     ),
+    (
+        "STO-late-rename",
+        owners::a_slow_deletion_does_not_hit_a_new_topic_of_that_name,
+    ),
     ("STO-upkeep", upkeep::no_segment_is_closed_meanwhile),
     (
         "STO-upkeep/b",

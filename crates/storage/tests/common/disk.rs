@@ -59,6 +59,7 @@ pub(super) struct State {
     /// Which calls must fail.
     fail: Option<Fail>,
     held_write: Option<watch::Receiver<()>>,
+    held_rename: Option<watch::Receiver<()>>,
     lost_writes: u32,
     capacity: Option<usize>,
     /// The content of each file at its last sync.
@@ -122,6 +123,44 @@ impl MemDisk {
         }))
     }
 
+    fn rename_now(&self, from: &Path, to: &Path) -> Ready<io::Result<()>> {
+        self.call("rename", |state| {
+            if let Some(ino) = state.entries.remove(from) {
+                state.entries.insert(to.to_path_buf(), ino);
+            } else if state.dirs.iter().any(|dir| dir == from) {
+                let moved = |path: &PathBuf| to.join(path.strip_prefix(from).unwrap());
+                for dir in &mut state.dirs {
+                    if dir.starts_with(from) {
+                        *dir = if dir == from {
+                            to.to_path_buf()
+                        } else {
+                            moved(dir)
+                        };
+                    }
+                }
+                let old = std::mem::take(&mut state.entries);
+                let rename = |(path, ino): (PathBuf, usize)| {
+                    (
+                        if path.starts_with(from) {
+                            moved(&path)
+                        } else {
+                            path
+                        },
+                        ino,
+                    )
+                };
+                state.entries = old.into_iter().map(rename).collect();
+            } else {
+                return Err(io::ErrorKind::NotFound.into());
+            }
+            state.record(Op::Rename {
+                from: from.to_path_buf(),
+                to: to.to_path_buf(),
+            });
+            Ok(())
+        })
+    }
+
     /// All operations so far.
     pub fn ops(&self) -> Vec<Op> {
         self.with(|state| state.ops.clone())
@@ -156,6 +195,13 @@ impl MemDisk {
     pub fn hold_next_write(&self) -> watch::Sender<()> {
         let (release, held) = watch::channel(());
         self.with(|state| state.held_write = Some(held));
+        release
+    }
+
+    /// The next rename waits until the result is dropped.
+    pub fn hold_next_rename(&self) -> watch::Sender<()> {
+        let (release, held) = watch::channel(());
+        self.with(|state| state.held_rename = Some(held));
         release
     }
 
@@ -344,41 +390,12 @@ impl Disk for MemDisk {
         from: &Path,
         to: &Path,
     ) -> impl Future<Output = io::Result<()>> + Send + 'static {
-        self.call("rename", |state| {
-            if let Some(ino) = state.entries.remove(from) {
-                state.entries.insert(to.to_path_buf(), ino);
-            } else if state.dirs.iter().any(|dir| dir == from) {
-                let moved = |path: &PathBuf| to.join(path.strip_prefix(from).unwrap());
-                for dir in &mut state.dirs {
-                    if dir.starts_with(from) {
-                        *dir = if dir == from {
-                            to.to_path_buf()
-                        } else {
-                            moved(dir)
-                        };
-                    }
-                }
-                let old = std::mem::take(&mut state.entries);
-                let rename = |(path, ino): (PathBuf, usize)| {
-                    (
-                        if path.starts_with(from) {
-                            moved(&path)
-                        } else {
-                            path
-                        },
-                        ino,
-                    )
-                };
-                state.entries = old.into_iter().map(rename).collect();
-            } else {
-                return Err(io::ErrorKind::NotFound.into());
-            }
-            state.record(Op::Rename {
-                from: from.to_path_buf(),
-                to: to.to_path_buf(),
-            });
-            Ok(())
-        })
+        let Some(mut held) = self.with(|state| state.held_rename.take()) else {
+            return self.rename_now(from, to).left_future();
+        };
+        let (disk, from, to) = (self.clone(), from.to_owned(), to.to_owned());
+        let released = async move { held.changed().map(drop).await };
+        (released.then(move |()| disk.rename_now(&from, &to))).right_future()
     }
 
     fn remove_file(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send + 'static {

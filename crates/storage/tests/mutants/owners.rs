@@ -70,6 +70,26 @@ pub fn a_log_with_the_state_of_another_stays() {
     assert!(now(logs.open(identity(), large(), Wall(0))).is_err());
 }
 
+pub fn a_slow_deletion_does_not_hit_a_new_topic_of_that_name() {
+    let (disk, _) = five();
+    let logs = Logs::new(disk.clone(), "/data".into(), 1000);
+    let (old, slow) = (identity(), disk.hold_next_rename());
+    let mut deletion = Box::pin(logs.delete_closed(&old));
+    assert!(deletion.as_mut().now_or_never().is_none());
+    // A move to another log directory ends.
+    now(disk.rename(&dir(), "/moved".as_ref())).unwrap();
+    let new = LogIdentity {
+        topic_id: Uuid([9; 16]),
+        ..identity()
+    };
+    let mut opening = Box::pin(logs.open(new, config(), Wall(0)));
+    let early = opening.as_mut().now_or_never();
+    drop(slow);
+    let _ = now(deletion);
+    let _log = early.unwrap_or_else(|| now(opening)).unwrap();
+    assert!(disk.read(&dir().join("partition.metadata")).is_some());
+}
+
 pub fn a_half_created_log_is_deleted() {
     let disk = MemDisk::default();
     now(disk.create_dir_all(&dir())).unwrap();
