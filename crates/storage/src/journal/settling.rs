@@ -3,7 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use env::{Clock, Disk, race};
-use futures_util::future::{join_all, join3};
+use futures_util::future::{FutureExt, join_all};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use types::{mutant, sometimes};
 
 use super::writer::{RETRY_MS, Writer};
@@ -20,12 +21,13 @@ const DEFER_MS: i64 = 1_000;
 impl<D: Disk, C: Clock> Writer<D, C> {
     /// Never ends.
     pub(super) async fn look_after_logs(&self) {
-        join3(
-            self.keep_settling(),
-            self.keep_settling_large_logs(),
-            self.keep_writing_segments(),
-        )
-        .await;
+        // The writer shares the task. In this set, its wake-ups poll none of them.
+        let duties = FuturesUnordered::from_iter([
+            self.keep_settling().boxed(),
+            self.keep_settling_large_logs().boxed(),
+            self.keep_writing_segments().boxed(),
+        ]);
+        duties.collect().await
     }
 
     async fn keep_settling(&self) {

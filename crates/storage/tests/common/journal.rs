@@ -1,13 +1,10 @@
 //! Checks of the journal. `journal.rs` runs them as they are, and `mutants.rs` with planted bugs.
 
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::task::Poll;
 
-use env::{Clock, Disk, EntryKind, OpenMode, Wall};
+use env::{Clock, Disk, EntryKind, OpenMode, Wall, watch};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use storage::{JobOutcome, LogConfig, LogIdentity, Logs, StorageError};
@@ -33,12 +30,12 @@ const FAILED_SYNCS: Fail = Fail {
 };
 
 /// Its time stands still until a test moves it, so no log settles because of its age.
-#[derive(Clone, Default)]
-struct Stopped(Arc<AtomicI64>);
+#[derive(Clone)]
+struct Stopped(watch::Receiver<Mono>);
 
 impl Clock for Stopped {
     fn mono(&self) -> Mono {
-        Mono(0).after_ms(self.0.load(Ordering::Relaxed))
+        *self.0.borrow()
     }
 
     fn wall(&self) -> Wall {
@@ -46,11 +43,8 @@ impl Clock for Stopped {
     }
 
     fn sleep_until(&self, at: Mono) -> impl Future<Output = ()> + Send + 'static {
-        let clock = self.clone();
-        poll_fn(move |_| match at <= clock.mono() {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
-        })
+        let mut time = self.0.clone();
+        async move { time.wait_for(|now| at <= *now).map(drop).await }
     }
 }
 
@@ -58,9 +52,9 @@ impl Clock for Stopped {
 pub struct Node {
     pub disk: MemDisk,
     pub logs: Logs<MemDisk>,
-    clock: Stopped,
+    time: watch::Sender<Mono>,
     writer: BoxFuture<'static, ()>,
-    stop: env::watch::Sender<()>,
+    stop: watch::Sender<()>,
     batches: u64,
 }
 
@@ -72,16 +66,16 @@ impl Node {
     pub fn start_with(disk: MemDisk, journal_bytes: u64) -> Node {
         let logs = Logs::new(disk.clone(), "/data".into(), 1000);
         let id = Uuid(u128::from(disk.calls()).to_be_bytes());
-        let (stop, mut stopped) = env::watch::channel(());
-        let clock = Stopped::default();
-        let writer = logs.journal_writer(0, clock.clone(), id, journal_bytes, OpenMode::Direct);
+        let (stop, mut stopped) = watch::channel(());
+        let (time, clock) = watch::channel(Mono(0));
+        let writer = logs.journal_writer(0, Stopped(clock), id, journal_bytes, OpenMode::Direct);
         let writer = writer
             .run(async move { stopped.changed().map(drop).await })
             .boxed();
         let mut node = Node {
             disk,
             logs,
-            clock,
+            time,
             writer,
             stop,
             batches: 0,
@@ -97,7 +91,8 @@ impl Node {
     }
 
     pub fn pass_ms(&mut self, ms: i64) {
-        self.clock.0.fetch_add(ms, Ordering::Relaxed);
+        let later = self.time.borrow().after_ms(ms);
+        self.time.send_replace(later);
         self.run_writer();
     }
 
