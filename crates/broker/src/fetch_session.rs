@@ -41,6 +41,8 @@ pub(crate) struct Wanted {
     /// The log start and the high watermark of a follower.
     pub log_start: i64,
     pub high_watermark: i64,
+    /// The log start in the last answer of the session, or -1.
+    pub told_log_start: i64,
 }
 
 /// A partition's identity within a session: by id or by name, whichever the client speaks.
@@ -296,7 +298,11 @@ impl Session {
         if let Some(cached) = self.partitions.get_mut(&number) {
             wanted.topic = cached.wanted.topic.clone();
             if wanted.current_leader_epoch != cached.wanted.current_leader_epoch {
-                cached.high_watermark = -1;
+                (cached.high_watermark, cached.log_start) = (-1, -1);
+            }
+            if wanted.log_start != cached.wanted.log_start {
+                // A follower drops an answer that meets a new start of its log.
+                cached.log_start = -1;
             }
             if types::mutant!("REP-13") {
                 wanted.current_leader_epoch = -1;
@@ -377,7 +383,11 @@ impl Session {
             .flat_map(|it| self.partitions.get(it))
             .collect();
         found.sort_unstable_by_key(|cached| cached.turn);
-        found.into_iter().map(|it| it.wanted.clone()).collect()
+        let wanted = |cached: &Cached| Wanted {
+            told_log_start: cached.log_start,
+            ..cached.wanted.clone()
+        };
+        found.into_iter().map(wanted).collect()
     }
 
     /// Whether a partition's answer belongs into an incremental response, and remembers it.
@@ -395,7 +405,7 @@ impl Session {
         cached.log_start = answered.log_start;
         if !answered.error.is_none() || answered.redirects {
             // So that the first good answer after the error is sent, whatever it says.
-            cached.high_watermark = -1;
+            (cached.high_watermark, cached.log_start) = (-1, -1);
             must = true;
         }
         if answered.has_records {
@@ -425,6 +435,7 @@ mod tests {
             last_fetched_epoch: -1,
             log_start: -1,
             high_watermark: i64::MAX,
+            told_log_start: -1,
         }
     }
 

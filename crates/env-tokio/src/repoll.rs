@@ -4,7 +4,8 @@
 //! half, and `FuturesUnordered` asks for another poll. Tokio takes that for a yield. It queues the
 //! task and wakes an idle thread, which costs more than a small request.
 //!
-//! Real yields still work, because tokio delivers their wake-up after the poll.
+//! Tokio delivers the wake-up of a real yield after the poll. So a yield lets other tasks run,
+//! unless the task was also woken in that poll (docs/decisions/0072-needless-waits.md).
 
 use std::future::{Future, poll_fn};
 use std::sync::Arc;

@@ -79,7 +79,10 @@ impl Replica {
     #[must_use]
     pub fn fetch_position(&self) -> Option<FetchPosition> {
         let is_held = self.held_end() == self.log_end || mutant!("OTT-i");
-        let is_ready = self.is_follower() && is_held && self.log_start >= self.log_start_asked;
+        // Producers must not wait while the start moves. A new leader can demand a cut, so it does.
+        let may_move = self.agreed.is_some() && !mutant!("OWN-moving-start");
+        let has_start = self.log_start >= self.log_start_asked || may_move;
+        let is_ready = self.is_follower() && is_held && has_start;
         let skips_check = mutant!("REP-12") || (self.agreed.is_some() && mutant!("REP-06"));
         is_ready.then(|| FetchPosition {
             leader_epoch: self.leader_epoch,
@@ -87,6 +90,12 @@ impl Replica {
             log_end: self.log_end,
             last_epoch: self.last_epoch().filter(|_| !skips_check),
         })
+    }
+
+    /// Whether this follower has all that was committed when its leader last answered.
+    #[must_use]
+    pub fn has_committed(&self) -> bool {
+        (self.agreed).is_some_and(|leader| leader.high_watermark <= self.log_end)
     }
 
     pub(crate) fn last_epoch(&self) -> Option<LeaderEpoch> {

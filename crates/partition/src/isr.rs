@@ -140,6 +140,17 @@ impl Replica {
             && !mutant!("OWN-empty-follower")
     }
 
+    /// Whether the high watermark waits for a follower that is not in the ISR yet.
+    #[must_use]
+    pub fn is_about_to_join(&self, id: BrokerId) -> bool {
+        let is_close = self
+            .in_sync
+            .followers
+            .get(&id)
+            .is_some_and(|it| it.is_close);
+        (is_close || self.in_sync.joining == Some(id)) && !mutant!("OWN-throttle/c")
+    }
+
     /// The followers in the ISR from which a consumer can read at `offset` (KIP-392).
     pub fn followers_with(&self, offset: Offset) -> impl Iterator<Item = BrokerId> {
         let has_it = move |it: &Progress| (it.log_start..=it.log_end.position()).contains(&offset);

@@ -119,7 +119,7 @@ pub use jobs::Goal;
 pub use log::{Appended, Health, Log};
 pub use log_dir::PartitionDir;
 pub use logs::Logs;
-pub use read::{ReadPlan, ReadResult};
+pub use read::{ReadPlan, ReadResult, Rest};
 pub use read_ahead::ReadAhead;
 pub use recovery::Recovered;
 pub use reserve::{Reserve, Room};

@@ -30,6 +30,17 @@ const READ_BYTES_MAX: usize = 8 << 20;
 
 pub struct ReadPlan<D: Disk> {
     kind: Kind<D>,
+    size_hint: usize,
+    rest: Option<Rest>,
+}
+
+/// Why a read leaves batches that its reader may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rest {
+    /// They do not fit into so many bytes.
+    BeyondLimit(usize),
+    /// A read ends at the end of a segment, or of what its file has.
+    Elsewhere,
 }
 
 enum Kind<D: Disk> {
@@ -131,23 +142,30 @@ impl<D: Disk> Log<D> {
         let max = if mutant!("STO-18") { end } else { max.min(end) };
         let max = self.damage.readable_to(from, max)?;
         if !from.is_before(max) {
-            return Ok(ReadPlan::memory(Vec::new()));
+            return Ok(ReadPlan::memory(Vec::new(), None));
         }
-        if let Some(chunks) = self.tail.read(from, max, max_bytes, min_one) {
-            return Ok(ReadPlan::memory(chunks));
+        if let Some((chunks, rest)) = self.tail.read(from, max, max_bytes, min_one) {
+            return Ok(ReadPlan::memory(chunks, rest));
         }
         let next = self.segments.first_offset(self.segments.number_of(from));
         if from < next {
             // There is a gap after compaction.
             return self.read(next, max, max_bytes, min_one);
         }
-        let max_bytes = max_bytes.min(READ_BYTES_MAX);
-        let plan = self.file_plan(from, max, max_bytes, min_one);
+        let plan = self.file_plan(from, max, max_bytes.min(READ_BYTES_MAX), min_one);
         if plan.row.size == 0 {
             // Not even the first batch is written completely, so the file may not exist.
-            return Ok(ReadPlan::memory(Vec::new()));
+            return Ok(ReadPlan::memory(Vec::new(), None));
         }
+        let rest = match plan.row.next < max.0 {
+            true => Some(Rest::Elsewhere),
+            false => plan
+                .leaves_batches()
+                .then_some(Rest::BeyondLimit(max_bytes)),
+        };
         Ok(ReadPlan {
+            size_hint: plan.size_hint(),
+            rest,
             kind: Kind::File(plan),
         })
     }
@@ -239,8 +257,10 @@ impl<D: Disk> Log<D> {
 }
 
 impl<D: Disk> ReadPlan<D> {
-    fn memory(chunks: Vec<Bytes>) -> ReadPlan<D> {
+    fn memory(chunks: Vec<Bytes>, rest: Option<Rest>) -> ReadPlan<D> {
         ReadPlan {
+            size_hint: chunks.iter().map(Bytes::len).sum(),
+            rest,
             kind: Kind::Memory(chunks),
         }
     }
@@ -263,14 +283,13 @@ impl<D: Disk> ReadPlan<D> {
     /// first batch may exceed the limit.
     #[must_use]
     pub fn size_hint(&self) -> usize {
-        match &self.kind {
-            Kind::Memory(chunks) => chunks.iter().map(Bytes::len).sum(),
-            Kind::File(plan) => {
-                // Zero would mean that the next partition has the first batch of the fetch.
-                let least = usize::from(plan.min_one && !mutant!("OWN-zero-limit"));
-                plan.max_bytes.max(least).min(plan.row.size as usize)
-            }
-        }
+        self.size_hint
+    }
+
+    /// `None` if the read gets all that it may have, or if that is not known yet.
+    #[must_use]
+    pub fn rest(&self) -> Option<Rest> {
+        self.rest
     }
 
     /// How much memory the read can need beyond [`ReadPlan::size_hint`], because it takes whole
@@ -324,6 +343,27 @@ impl<D: Disk> ReadPlan<D> {
 }
 
 impl<D: Disk> FilePlan<D> {
+    /// The start of the interval that has this offset, if the index is in memory.
+    fn position(&self, offset: i64) -> Option<usize> {
+        Some(self.index.get()?.position(offset - self.row.base) as usize)
+    }
+
+    fn size_hint(&self) -> usize {
+        let start = self.position(self.from.0).filter(|_| !mutant!("FET-hint"));
+        let left = (self.row.size as usize).saturating_sub(start.unwrap_or(0));
+        // Zero would mean that the next partition has the first batch of the fetch.
+        let least = usize::from(self.min_one && !mutant!("OWN-zero-limit"));
+        self.max_bytes.min(left).max(least)
+    }
+
+    /// Whether the last batch before `max` is sure to begin beyond the limit.
+    fn leaves_batches(&self) -> bool {
+        let ends = self
+            .position(self.from.0)
+            .zip(self.position(self.max.0 - 1));
+        ends.is_some_and(|(first, last)| last > first + self.interval as usize + self.max_bytes)
+    }
+
     fn io(&self, error: &io::Error) -> ReadError {
         match error.kind() {
             _ if is_starved(error) => ReadError::Starved,

@@ -52,6 +52,8 @@ struct Piece<D: Disk> {
     file: Weak<ReadFile<D>>,
     /// The number of the piece in the file.
     number: u32,
+    /// Where the next piece begins.
+    end: u32,
     reading: Reading,
     /// A reader has continued with the next piece.
     is_read: bool,
@@ -142,7 +144,6 @@ impl<D: Disk> ReadAhead<D> {
     /// batch or of an earlier one.
     async fn take(&self, plan: &FilePlan<D>, mut at: u32) -> (Vec<Bytes>, u32) {
         let (mut chunks, mut left) = (Vec::new(), plan.max_bytes);
-        let mut before = None;
         // Do not wait for a small rest.
         while chunks.is_empty() || left > plan.max_bytes / 8 {
             let number = at / self.piece_bytes;
@@ -156,18 +157,17 @@ impl<D: Disk> ReadAhead<D> {
             let batches = piece.bytes_from(at);
             let min_one = plan.min_one && chunks.is_empty();
             let (start, end) = plan.choose(&batches, left, min_one);
-            at += end as u32;
             if start < end {
+                if at == piece.start && !(chunks.is_empty() && mutant!("FET-pieces")) {
+                    self.pass(plan, at);
+                }
                 chunks.push(batches.slice(start..end));
                 left = left.saturating_sub(end - start);
-                if let Some(before) = before {
-                    self.pass(plan, before);
-                }
             }
+            at += end as u32;
             if end < batches.len() || end == 0 {
                 break;
             }
-            before = Some(number);
         }
         (chunks, at)
     }
@@ -179,10 +179,11 @@ impl<D: Disk> ReadAhead<D> {
         Some(found.reading.clone())
     }
 
-    /// A reader has continued with the next piece.
-    fn pass(&self, plan: &FilePlan<D>, number: u32) {
+    /// A reader has continued with the piece that begins at `at`.
+    fn pass(&self, plan: &FilePlan<D>, at: u32) {
         let mut pieces = self.pieces();
-        if let Some(passed) = pieces.iter_mut().find(|piece| piece.is(plan, number)) {
+        let is_before = |piece: &&mut Piece<D>| piece.end == at && piece.is_of(plan);
+        if let Some(passed) = pieces.iter_mut().find(is_before) {
             passed.is_read = true;
         }
         if pieces.iter().filter(|piece| piece.is_read).count() > KEPT {
@@ -221,6 +222,7 @@ impl<D: Disk> ReadAhead<D> {
             max_bytes: (span.end - span.start) as usize,
             ..plan.clone()
         };
+        let end = span.end;
         let reading = async move {
             let Checked { start, bytes } = piece.read_span(&span).await.ok()?;
             let bytes = Bytes::from_owner(Counted { bytes, _room: room });
@@ -230,6 +232,7 @@ impl<D: Disk> ReadAhead<D> {
         pieces.push(Piece {
             file: Arc::downgrade(&plan.file),
             number,
+            end,
             reading: reading.clone(),
             is_read: false,
             is_idle: false,
@@ -246,8 +249,11 @@ impl<D: Disk> ReadAhead<D> {
 
 impl<D: Disk> Piece<D> {
     fn is(&self, plan: &FilePlan<D>, number: u32) -> bool {
-        let same_file = std::ptr::eq(self.file.as_ptr(), Arc::as_ptr(&plan.file));
-        self.number == number && (same_file || mutant!("STO-22/e"))
+        self.number == number && self.is_of(plan)
+    }
+
+    fn is_of(&self, plan: &FilePlan<D>) -> bool {
+        std::ptr::eq(self.file.as_ptr(), Arc::as_ptr(&plan.file)) || mutant!("STO-22/e")
     }
 }
 

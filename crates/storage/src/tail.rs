@@ -14,6 +14,8 @@ use bytes::{Bytes, BytesMut};
 use env::{DiskBuffer, OpenMode};
 use types::{NextOffset, Offset};
 
+use crate::read::Rest;
+
 use crate::claims::Unsynced;
 use crate::index::{BuilderMark, IndexBuilder};
 use crate::state::Mark;
@@ -484,25 +486,29 @@ impl Tail {
         max: NextOffset,
         max_bytes: usize,
         min_one: bool,
-    ) -> Option<Vec<Bytes>> {
+    ) -> Option<(Vec<Bytes>, Option<Rest>)> {
         if self.first_offset()? > from {
             return None;
         }
         let first = self.batches.partition_point(|batch| batch.next <= from.0);
         let mut last: Option<Placed> = None;
         let start = *self.batches.get(first)?;
-        let mut bytes = 0usize;
-        for batch in self.batches.range(first..) {
-            let fits = bytes + batch.size as usize <= max_bytes || min_one && last.is_none();
-            // A read ends at the end of a segment.
-            if !fits || batch.next > max.0 || batch.segment != start.segment {
+        let (mut bytes, mut rest) = (0usize, None);
+        let batches = self.batches.range(first..);
+        for batch in batches.take_while(|batch| batch.next <= max.0) {
+            if batch.segment != start.segment {
+                rest = Some(Rest::Elsewhere);
+                break;
+            }
+            if bytes + batch.size as usize > max_bytes && !(min_one && last.is_none()) {
+                rest = Some(Rest::BeyondLimit(max_bytes));
                 break;
             }
             bytes += batch.size as usize;
             last = Some(*batch);
         }
         let Some(last) = last else {
-            return Some(Vec::new());
+            return Some((Vec::new(), rest));
         };
         let out = self.bytes(start.segment, start.position, last.position + last.size);
         assert_eq!(
@@ -510,7 +516,7 @@ impl Tail {
             bytes,
             "memory holds what it lists"
         );
-        Some(out)
+        Some((out, rest))
     }
 
     /// The bytes of a segment between two positions, as far as they are in memory.
@@ -567,7 +573,7 @@ mod tests {
 
     fn read(tail: &Tail, from: i64, max: i64, bytes: usize) -> Option<Vec<u8>> {
         tail.read(Offset(from), NextOffset(max), bytes, true)
-            .map(|chunks| chunks.iter().flat_map(|chunk| chunk.to_vec()).collect())
+            .map(|(chunks, _)| chunks.iter().flat_map(|chunk| chunk.to_vec()).collect())
     }
 
     #[test]

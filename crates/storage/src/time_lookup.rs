@@ -124,7 +124,7 @@ impl<D: Disk> Log<D> {
         let mut at = written.offset.position().max(log_start);
         while at.is_before(max) {
             // A read ends at the end of a segment.
-            let Some(chunks) = self.tail.read(at, max, usize::MAX, true) else {
+            let Some((chunks, _)) = self.tail.read(at, max, usize::MAX, true) else {
                 break;
             };
             let chunk = join(ReadResult { bytes: 0, chunks });

@@ -63,6 +63,11 @@ const MUTANTS: &[(&str, Check)] = &[
         "DEF-written",
         deferred::what_is_reported_as_written_survives_a_kill,
     ),
+    (
+        "FET-hint",
+        offsets::a_read_of_the_last_batch_expects_few_bytes,
+    ),
+    ("FET-pieces", offsets::pieces_that_were_read_make_room),
     ("JRN-claim", journal::crashes_while_the_journal_refuses),
     (
         "JRN-copy",

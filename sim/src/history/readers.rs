@@ -106,11 +106,20 @@ impl History {
     }
 
     /// A fetch session has left the partition out. That says that the high watermark is still the same.
-    pub fn left_out(&self, at: TopicPartition, asked: Asked, high_watermark: i64, took_ms: u64) {
+    /// A consumer that has not reached it waits for no sync.
+    pub fn left_out(
+        &self,
+        at: TopicPartition,
+        from: i64,
+        asked: Asked,
+        high_watermark: i64,
+        took_ms: u64,
+    ) {
         let mut inner = self.lock();
         let awaited = asked
             .awaited
-            .filter(|_| took_ms < SYNC_WAIT_MS && inner.shows_written_records(at));
+            .filter(|_| from >= high_watermark && took_ms < SYNC_WAIT_MS)
+            .filter(|_| inner.shows_written_records(at));
         if let Some(acked) = inner.must_be_visible(at, asked).max(awaited) {
             inner.judge.check("W5", acked < high_watermark, || {
                 format!("{at:?} offset {acked} was acknowledged before a fetch whose session stays at {high_watermark}")

@@ -416,7 +416,8 @@ fn take(
     for index in untold {
         if let Some(high_watermark) = read.told.get(&(node, *index)) {
             let at = partition_of(topic.id, *index);
-            (client.history).left_out(at, read.asked[index], *high_watermark, took_ms);
+            let (from, asked) = (asked[index], read.asked[index]);
+            (client.history).left_out(at, from, asked, *high_watermark, took_ms);
         }
     }
     judge_progress(client, topic, &answer, &asked, read);

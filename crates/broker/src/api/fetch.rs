@@ -227,6 +227,7 @@ fn wanted(topics: Vec<FetchTopic>, is_follower: bool) -> Vec<Wanted> {
                 last_fetched_epoch: partition.last_fetched_epoch,
                 log_start,
                 high_watermark,
+                told_log_start: -1,
             };
             match places.entry((partition.partition, topic.topic_id, &topic.topic)) {
                 Entry::Occupied(place) => all[*place.get()] = wanted,

@@ -198,6 +198,7 @@ impl<E: Env> Leaders<E> {
                 budget: Budget {
                     bytes: 1,
                     min_one: true,
+                    reserved: 0,
                 },
                 partitions: vec![FetchPartition {
                     index: 0,
@@ -208,6 +209,7 @@ impl<E: Env> Leaders<E> {
                     current_leader_epoch: None,
                     last_fetched_epoch: None,
                     log_start: Offset(-1),
+                    told_log_start: Offset(-1),
                     high_watermark: NextOffset(i64::MAX),
                 }],
                 waiter: Weak::new(),

@@ -16,7 +16,7 @@ use protocol::fetch_request::ReplicaState;
 use protocol::fetch_response::PartitionData;
 use protocol::{FetchRequest, FetchResponse, Str};
 use tokio::sync::oneshot;
-use types::{BrokerId, Mono, PartitionIndex, TopicPartition, sometimes};
+use types::{BrokerId, Mono, PartitionIndex, TopicPartition, mutant, sometimes};
 
 use super::session::{Ask, Session};
 use super::{Replication, backoff_ms, broker_epoch};
@@ -45,6 +45,7 @@ pub(crate) struct Fetchers<E: Env> {
 
 struct Fetcher<E: Env> {
     partitions: BTreeSet<TopicPartition>,
+    /// Those that were in the last request, and now wait for their disk.
     syncing: BTreeSet<TopicPartition>,
     session: Session,
     link: Option<Link<E>>,
@@ -119,6 +120,9 @@ impl<E: Env> Fetchers<E> {
             if env.buggify("fetcher opens a new session") {
                 fetcher.link = None;
                 fetcher.session.answered(0);
+            }
+            if !mutant!("OWN-gather") {
+                fetcher.syncing.clear();
             }
             self.flights += 1;
             let flight = self.flights;
@@ -213,9 +217,10 @@ impl<E: Env> Fetcher<E> {
     }
 
     fn set(&mut self, partition: TopicPartition, demand: Demand) {
+        let was_sent = self.session.sent(&partition).is_some() || mutant!("OWN-gather");
         match demand {
-            Demand::Syncing => self.syncing.insert(partition),
-            Demand::Fetch(_) | Demand::Paused => self.syncing.remove(&partition),
+            Demand::Syncing if was_sent => self.syncing.insert(partition),
+            _ => self.syncing.remove(&partition),
         };
         let ask = match demand {
             Demand::Fetch(ask) => Some(ask),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use types::Mono;
+use types::{Mono, mutant};
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -25,7 +25,7 @@ impl Throttle {
         (self.paid_at).fetch_add(cost_ns(bytes, bytes_per_second), Ordering::Relaxed);
     }
 
-    /// Charges the most that a read can return. Only the read of a file learns the true size.
+    /// Charges what a read is expected to return. Only the read of a file learns the true size.
     pub fn charge_ahead(
         self: &Arc<Self>,
         now: Mono,
@@ -49,10 +49,15 @@ pub(crate) struct Deposit {
 }
 
 impl Deposit {
-    /// The read has returned so many bytes. The throttle gets the difference back.
+    /// The read has returned so many bytes. That can be more, because its first batch comes whole.
     pub fn settle(self, bytes: usize) {
         let [paid, due] = [self.bytes, bytes].map(|it| cost_ns(it, self.bytes_per_second));
-        (self.throttle.paid_at).fetch_sub(paid.saturating_sub(due), Ordering::Relaxed);
+        let paid_at = &self.throttle.paid_at;
+        if due > paid && !mutant!("OWN-throttle") {
+            paid_at.fetch_add(due - paid, Ordering::Relaxed);
+        } else if due < paid && !mutant!("OWN-throttle/b") {
+            paid_at.fetch_sub(paid - due, Ordering::Relaxed);
+        }
     }
 }
 

@@ -92,6 +92,11 @@ impl<E: Env> Partition<E> {
     fn throttled_until(&self, work: &Work<E>) -> Option<Mono> {
         let shared = &work.config.replication;
         self.follower_rate(work)?;
+        // The leader's high watermark may wait for it. Below min ISR it stands still, and says nothing.
+        let has_min_isr = self.registration.isr.len() >= self.min_isr();
+        if has_min_isr && self.replica.has_committed() && !types::mutant!("OWN-throttle/d") {
+            return None;
+        }
         let now = work.now().mono;
         let opens = shared.follower_throttle.closed_until(now)?;
         Some(opens.min(now.after_ms(RECHECK_MS)))

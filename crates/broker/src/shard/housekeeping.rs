@@ -1,14 +1,47 @@
 //! Periodic tasks of a partition: retention, expired producers, unused files, and delayed syncs.
 
+use std::ops::Bound;
+
 use env::Env;
 use partition::{Durability, Input};
 
 use super::partition::Partition;
+use super::timers::Timer;
 use super::work::Work;
+use super::{Shard, Slot};
+
+/// Each replica needs several syncs to move the start of its log, and the syncs of producers wait
+/// behind them. So the logs of a shard take turns.
+const RETENTION_PAUSE_MS: i64 = 20;
+
+impl<E: Env> Shard<E> {
+    /// Checks the partitions, up to the next one that deletes segments.
+    pub(super) fn keep_house(&mut self) {
+        let now = self.work.now().mono;
+        let after = self
+            .cleaned_up
+            .take()
+            .map_or(Bound::Unbounded, Bound::Excluded);
+        for (id, slot) in self.slots.range_mut((after, Bound::Unbounded)) {
+            if let Slot::Open(hosted) = slot
+                && hosted.partition.clean_up(&mut self.work)
+                && !types::mutant!("OWN-retention-at-once")
+            {
+                self.cleaned_up = Some(*id);
+                let next = now.after_ms(RETENTION_PAUSE_MS);
+                return self.work.timers.add(next, Timer::Housekeeping);
+            }
+        }
+        self.begin_checkpoints();
+        let next = now.after_ms(self.work.config.retention_check_ms);
+        self.work.timers.add(next, Timer::Housekeeping);
+    }
+}
 
 impl<E: Env> Partition<E> {
     /// Deletes old segments, closes a segment that is too old, and removes expired producers.
-    pub fn clean_up(&mut self, work: &mut Work<E>) {
+    /// Returns whether it deletes segments.
+    fn clean_up(&mut self, work: &mut Work<E>) -> bool {
         let now = work.now();
         self.step(work, Input::ExpireProducers, None);
         self.demand = self.demand.older();
@@ -21,7 +54,8 @@ impl<E: Env> Partition<E> {
             true => self.replica.high_watermark(),
             false => self.replica.log_start().end_before(),
         };
-        (self.driver.log).apply_retention(self.replica.log_state(), upto, now.wall);
+        let retained = (self.driver.log).apply_retention(self.replica.log_state(), upto, now.wall);
+        retained.segments_removed > 0
     }
 
     /// Returns whether the log has more than `bytes`.

@@ -79,6 +79,9 @@ impl<E: Env> Partition<E> {
                 ..FetchAnswer::failed(wanted.index, ErrorCode::OFFSET_OUT_OF_RANGE)
             };
         }
+        if !self.is_awaited(follower) && !types::mutant!("OWN-catch-up") {
+            budget.bytes = budget.bytes.saturating_sub(budget.reserved);
+        }
         let throttle = &work.config.replication.leader_throttle;
         let rate = self.leader_rate(work, follower);
         if let Some(rate) = rate {
@@ -106,19 +109,27 @@ impl<E: Env> Partition<E> {
         // A follower that is out of range starts anew there.
         answer.log_start = self.replica.log_start();
         let committed = answer.high_watermark.min(wanted.offset.end_before());
-        answer.has_news = (Offset(0)..answer.log_start.min(wanted.offset))
-            .contains(&wanted.log_start)
+        // The follower goes on fetching while its start moves, so it is told at once only once. Without a
+        // session, it learns of the start with the next answer.
+        let is_told = (wanted.number.is_none() || wanted.told_log_start == answer.log_start)
+            && !types::mutant!("OWN-moving-start/b");
+        let lacks_start =
+            (Offset(0)..answer.log_start.min(wanted.offset)).contains(&wanted.log_start);
+        answer.has_news = (lacks_start && !is_told)
             || (work.config.followers_serve
                 && (NextOffset(0)..committed).contains(&wanted.high_watermark));
         answer
     }
 
+    /// Whether producers wait for this follower.
+    fn is_awaited(&self, follower: BrokerId) -> bool {
+        self.registration.isr.contains(&follower) || self.replica.is_about_to_join(follower)
+    }
+
     /// The limit in bytes per second, if this follower is throttled.
     fn leader_rate(&self, work: &Work<E>, follower: BrokerId) -> Option<u64> {
         let throttled = &self.config.leader_throttled_replicas;
-        if self.registration.isr.contains(&follower)
-            || !throttled.contains(self.id.partition.0, work.config.me)
-        {
+        if self.is_awaited(follower) || !throttled.contains(self.id.partition.0, work.config.me) {
             return None;
         }
         let image = work.config.replication.image();

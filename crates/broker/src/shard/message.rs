@@ -17,7 +17,7 @@ use metadata::{PartitionRegistration, TopicConfig};
 use partition::{Acks, Appended, Follower};
 use protocol::Str;
 use storage::error::ReadError;
-use storage::read::ReadPlan;
+use storage::read::{ReadPlan, Rest};
 use storage::time_lookup::{MaxTimePlan, TimePlan};
 use storage::transactions::AbortedPlan;
 use tokio::sync::oneshot;
@@ -143,6 +143,8 @@ pub(crate) struct Budget {
     pub bytes: usize,
     /// Whether the next batch may exceed the limits, because it is the first.
     pub min_one: bool,
+    /// A follower that is catching up leaves so many bytes to partitions whose producers wait for it.
+    pub reserved: usize,
 }
 
 impl Budget {
@@ -191,6 +193,8 @@ pub(crate) struct FetchPartition {
     /// The log start and the high watermark of a follower.
     pub log_start: Offset,
     pub high_watermark: NextOffset,
+    /// The log start in the last answer of its session, or -1.
+    pub told_log_start: Offset,
 }
 
 pub(crate) struct FetchAnswer<D: env::Disk> {
@@ -209,6 +213,10 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     pub is_settled: bool,
     /// There are records, but the first batch may be too large for the budget.
     pub may_not_fit: bool,
+    /// Why records are left for the next fetch.
+    pub rest: Option<Rest>,
+    /// The reader gets to the end, but acknowledged records after it are not durable yet.
+    pub lacks_acknowledged: bool,
     /// The aborted transactions in the records, for `Isolation::Committed`.
     pub aborted: Option<AbortedPlan<D>>,
     pub plan: Option<ReadPlan<D>>,
@@ -287,6 +295,16 @@ impl<D: env::Disk> FetchAnswer<D> {
         self.plan.as_ref().map_or(0, ReadPlan::size_hint) + size_of_val(&self.producers[..])
     }
 
+    /// What counts for the `min_bytes` of the fetch. As in Kafka, a partition that has more than its
+    /// limit counts as that limit, and a reader of an older segment does not wait.
+    pub fn bytes_ready(&self) -> usize {
+        match self.rest.filter(|_| !types::mutant!("FET-min-bytes")) {
+            None => self.size_hint(),
+            Some(Rest::BeyondLimit(bytes)) => self.size_hint().max(bytes),
+            Some(Rest::Elsewhere) => usize::MAX,
+        }
+    }
+
     pub fn failed(index: usize, error: ErrorCode) -> FetchAnswer<D> {
         FetchAnswer {
             index,
@@ -300,6 +318,8 @@ impl<D: env::Disk> FetchAnswer<D> {
             has_news: false,
             is_settled: false,
             may_not_fit: false,
+            rest: None,
+            lacks_acknowledged: false,
             aborted: None,
             plan: None,
             deposit: None,

@@ -121,6 +121,8 @@ pub(crate) struct Shard<E: Env> {
     check_alarm: Alarm,
     /// The last partition that was told to close unused files.
     asked_to_close: Option<TopicPartition>,
+    /// The partition after which the running check of retention goes on.
+    cleaned_up: Option<TopicPartition>,
     compactions: Compactions,
     checkpoints: Checkpoints,
     tails: Tails,
@@ -152,6 +154,7 @@ impl<E: Env> Shard<E> {
             fetch_alarm: Alarm::default(),
             check_alarm: Alarm::default(),
             asked_to_close: None,
+            cleaned_up: None,
             compactions: Compactions::default(),
             checkpoints: Checkpoints::default(),
         }
@@ -312,16 +315,7 @@ impl<E: Env> Shard<E> {
                         opening.start_from_disk(&mut self.work);
                     }
                 }
-                Timer::Housekeeping => {
-                    for slot in self.slots.values_mut() {
-                        if let Slot::Open(hosted) = slot {
-                            hosted.partition.clean_up(&mut self.work);
-                        }
-                    }
-                    self.begin_checkpoints();
-                    let next = now.mono.after_ms(self.work.config.retention_check_ms);
-                    self.work.timers.add(next, Timer::Housekeeping);
-                }
+                Timer::Housekeeping => self.keep_house(),
                 Timer::Checkpoint => self.next_checkpoint(),
                 Timer::Compaction => self.check_compaction(),
             }

@@ -2,6 +2,7 @@
 
 use env::Env;
 use partition::{ProducerRow, Readable};
+use storage::Rest;
 use storage::error::ReadError;
 use types::{ErrorCode, LeaderEpoch, NextOffset, mutant};
 
@@ -51,6 +52,9 @@ impl<E: Env> Partition<E> {
                 }
             }
         };
+        answer.lacks_acknowledged = matches!(fetch.reader, Reader::Consumer { .. })
+            && self.owed_to_readers().is_some()
+            && (answer.rest.is_none() || mutant!("FET-behind"));
         let end = self.replica.log_end();
         // A follower needs more than one fetch to join the ISR.
         let is_joining =
@@ -132,7 +136,7 @@ impl<E: Env> Partition<E> {
             return answer;
         };
         if budget.bytes == 0 && !budget.min_one {
-            answer.may_not_fit = true;
+            (answer.may_not_fit, answer.rest) = (true, Some(Rest::BeyondLimit(0)));
             return answer;
         }
         let from = wanted.offset.max(answer.log_start);
@@ -147,7 +151,7 @@ impl<E: Env> Partition<E> {
                 });
                 let is_in_file = plan.end_max().is_some();
                 answer.may_not_fit = !budget.min_one && (is_in_file || plan.is_empty());
-                answer.plan = Some(plan);
+                (answer.rest, answer.plan) = (plan.rest(), Some(plan));
             }
             Err(error) => answer.error = read_error(&error),
         }

@@ -84,7 +84,7 @@ impl<E: Env> Partition<E> {
         !isr.contains(&work.config.me) && isr.len() >= self.min_isr() && self.lacks_room(work)
     }
 
-    fn min_isr(&self) -> usize {
+    pub fn min_isr(&self) -> usize {
         (self.config.min_insync_replicas as usize).min(self.registration.replication_factor())
     }
 

@@ -139,6 +139,7 @@ impl<E: Env> Log<'_, E> {
             budget: Budget {
                 bytes,
                 min_one: bytes > 0,
+                reserved: 0,
             },
             partitions: vec![FetchPartition {
                 index: 0,
@@ -149,6 +150,7 @@ impl<E: Env> Log<'_, E> {
                 current_leader_epoch: self.leader_epoch,
                 last_fetched_epoch: None,
                 log_start: Offset(-1),
+                told_log_start: Offset(-1),
                 high_watermark: NextOffset(i64::MAX),
             }],
             waiter,

@@ -36,10 +36,10 @@ async fn write_both(wire: &mut Wire, acks: i16) {
     assert!(partitions.iter().all(|it| it.error_code == 0));
 }
 
-fn fetch_of(partitions: i32) -> FetchRequest {
-    let mut request = fetch(&TOPIC.into(), 1_000);
+fn fetch_both() -> FetchRequest {
+    let mut request = fetch(&TOPIC.into(), 10_000_000);
     let first = request.topics[0].partitions[0].clone();
-    let each = (0..partitions).map(|partition| FetchPartition {
+    let each = (0..2).map(|partition| FetchPartition {
         partition,
         ..first.clone()
     });
@@ -53,18 +53,25 @@ pub fn a_fetch_sees_what_all_shards_have_acknowledged() {
         let mut wire = Wire::connect(&env).await;
         for end in 2..20 {
             write_both(&mut wire, 1).await;
-            let answer = wire.ask(&fetch_of(2), 12, 5_000).await.unwrap();
+            let patience = env.clock().mono().after_ms(100);
+            let answer = wire.ask(&fetch_both(), 12, 5_000).await.unwrap();
             let ends = answer.responses[0].partitions.iter();
-            assert_eq!(Vec::from_iter(ends.map(|it| it.high_watermark)), [end; 2]);
+            let ends = Vec::from_iter(ends.map(|it| it.high_watermark));
+            // Some syncs of the simulated disk take longer than a fetch waits.
+            assert!(
+                ends == [end; 2] || env.clock().mono() >= patience,
+                "{ends:?}"
+            );
         }
     });
 }
 
-/// The milliseconds of a hundred fetches, while records are acknowledged all the time.
+/// The median time of a hundred fetches from the start of the log, in milliseconds. Records are
+/// acknowledged all the time.
 fn time_of_fetches(request: FetchRequest) -> u128 {
     site().client(|env| async move {
         let (mut producer, mut consumer) = (Wire::connect(&env).await, Wire::connect(&env).await);
-        let began = env.clock().mono();
+        let mut times = Vec::new();
         let producing = async {
             loop {
                 write_both(&mut producer, 1).await;
@@ -73,21 +80,47 @@ fn time_of_fetches(request: FetchRequest) -> u128 {
         };
         let fetching = async {
             for _ in 0..100 {
+                let began = env.clock().mono();
                 let answer = consumer.ask(&request, 12, 5_000).await.unwrap();
+                times.push(env.clock().mono().since(began).as_millis());
                 let partitions = &answer.responses[0].partitions;
                 assert!(partitions.iter().all(|it| it.error_code == 0));
             }
         };
         race(producing, fetching).await;
-        env.clock().mono().since(began).as_millis()
+        times.sort_unstable();
+        times[50]
     })
 }
 
 #[test]
 pub fn a_fetch_waits_for_all_shards_at_the_same_time() {
-    let [one, two] = [1, 2].map(fetch_of).map(time_of_fetches);
-    assert!(one > 1_000, "each fetch waits for a sync: {one} ms");
-    assert!(2 * two < 3 * one, "one shard: {one} ms, two: {two} ms");
+    let mut site = site();
+    site.client(|env| async move { write_both(&mut Wire::connect(&env).await, 1).await });
+    site.stall_disk(1_000);
+    let ms = site.client(|env| async move {
+        let (mut wire, mut at_the_end) = (Wire::connect(&env).await, fetch_both());
+        for partition in &mut at_the_end.topics[0].partitions {
+            partition.fetch_offset = 1;
+        }
+        let began = env.clock().mono();
+        wire.ask(&at_the_end, 12, 5_000).await.unwrap();
+        env.clock().mono().since(began).as_millis()
+    });
+    assert!(
+        (100..110).contains(&ms),
+        "a fetch waits 100 ms at most: {ms}"
+    );
+}
+
+#[test]
+pub fn a_consumer_that_is_behind_waits_for_no_sync() {
+    let one_batch = FetchRequest {
+        max_bytes: 1,
+        ..fetch_both()
+    };
+    let ms = time_of_fetches(one_batch);
+    assert!(ms < 3, "{ms} ms");
 }
 
 #[test]
@@ -95,8 +128,8 @@ pub fn a_fetch_that_is_woken_waits_for_no_further_sync() {
     let never_enough = FetchRequest {
         max_wait_ms: 100,
         min_bytes: i32::MAX,
-        ..fetch_of(2)
+        ..fetch_both()
     };
     let ms = time_of_fetches(never_enough);
-    assert!((10_000..10_300).contains(&ms), "{ms} ms");
+    assert!((100..103).contains(&ms), "{ms} ms");
 }

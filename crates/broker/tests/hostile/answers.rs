@@ -2,6 +2,7 @@
 //! connection ends.
 
 use broker::Limits;
+use env::{Clock, Env};
 use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::describe_producers_request::TopicRequest;
 use protocol::fetch_request::{FetchPartition, FetchTopic};
@@ -62,6 +63,35 @@ async fn read(wire: &mut Wire, topic: &Str, bytes_max: usize, ms: i64) -> Option
     let partition = answer.responses.into_iter().next()?.partitions.pop()?;
     assert_eq!(partition.error_code, 0);
     Some(partition.records.map_or(0, |it| it.into_bytes().len()))
+}
+
+/// Whole batches seldom fill a limit exactly. Apache Kafka 4.3.1 gives the same answers.
+#[test]
+pub fn a_partition_with_more_than_its_limit_counts_as_that_limit() {
+    Site::new(limits(), &[]).client(|env| async move {
+        let (mut wire, topic) = (Wire::connect(&env).await, Str::from("orders"));
+        wire.create(&topic, 1).await;
+        // A log keeps records in memory only if it has readers.
+        read(&mut wire, &topic, 1, 1_000).await;
+        for _ in 0..5 {
+            wire.ask(&produce(&topic, 4_000), 9, 1_000).await.unwrap();
+        }
+        for (fetch_offset, min_bytes, must_wait) in
+            [(0, 10_000, false), (0, 10_001, true), (3, 10_000, true)]
+        {
+            let mut request = FetchRequest {
+                min_bytes,
+                max_bytes: 20_000,
+                max_wait_ms: 500,
+                ..fetch(&topic, 10_000)
+            };
+            request.topics[0].partitions[0].fetch_offset = fetch_offset;
+            let began = env.clock().mono();
+            wire.ask(&request, 12, 1_000).await.unwrap();
+            let has_waited = env.clock().mono() >= began.after_ms(500);
+            assert_eq!(has_waited, must_wait, "{min_bytes} from {fetch_offset}");
+        }
+    });
 }
 
 /// A topic with 30 records of 100 KiB.

@@ -1,6 +1,7 @@
 //! One controller, three brokers in three racks, and a client. Each has a simulated machine.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{ClusterConfig, ListenerConfig, Node, Roles};
@@ -19,6 +20,7 @@ pub struct Cluster {
     pub world: World,
     /// By node id.
     pub nodes: Vec<NodeId>,
+    pub descriptors: [Arc<Descriptors>; 4],
     pub client: NodeId,
 }
 
@@ -31,7 +33,9 @@ impl Cluster {
         let mut profile = Profile::calm();
         profile.disk.damage = Damage::Reported;
         let mut world = World::new(1, profile);
+        let descriptors = [(); 4].map(|()| Descriptors::unlimited());
         let start = |id| {
+            let descriptors = descriptors[id as usize].clone();
             let mut config = config(limits(), settings);
             config.node_id = BrokerId(id);
             config.rack = Some(format!("rack-{id}"));
@@ -51,7 +55,7 @@ impl Cluster {
                 ..ClusterConfig::default()
             };
             world.start_node(&host(id), move |env| {
-                let starting = Node::start(machine(env, Descriptors::unlimited()), config.clone());
+                let starting = Node::start(machine(env, descriptors.clone()), config.clone());
                 async move {
                     let _node = starting.await.expect("it starts");
                     std::future::pending().await
@@ -63,6 +67,7 @@ impl Cluster {
         let mut cluster = Cluster {
             world,
             nodes,
+            descriptors,
             client,
         };
         cluster.wait(5_000);

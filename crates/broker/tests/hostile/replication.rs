@@ -51,6 +51,13 @@ impl Cluster {
     }
 
     fn delete_records(&mut self, broker: i32, topic: &Str, offset: i64) {
+        assert_eq!(
+            self.try_delete_records(broker, topic, offset),
+            ErrorCode::NONE
+        );
+    }
+
+    pub fn try_delete_records(&mut self, broker: i32, topic: &Str, offset: i64) -> ErrorCode {
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
                 name: topic.clone(),
@@ -61,11 +68,10 @@ impl Cluster {
             }],
             timeout_ms: 5_000,
         };
-        let answer = self.ask(broker, request, 2);
-        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+        ErrorCode(self.ask(broker, request, 2).topics[0].partitions[0].error_code)
     }
 
-    fn fill(&mut self, topic: &Str, records: usize) {
+    pub fn fill(&mut self, topic: &Str, records: usize) {
         for _ in 0..records {
             assert_eq!(self.produce(1, topic), ErrorCode::NONE);
         }
@@ -207,7 +213,7 @@ fn a_consumer_reads_in_its_rack() {
 }
 
 #[test]
-fn a_throttled_reassignment_keeps_its_rate() {
+pub fn a_throttled_reassignment_keeps_its_rate() {
     for side in ["leader", "follower"] {
         let mut cluster = Cluster::new(&[("replica.fetch.max.bytes", "20000")]);
         let topic = cluster.create("orders", &[1]);
@@ -223,6 +229,22 @@ fn a_throttled_reassignment_keeps_its_rate() {
         assert_eq!(cluster.leader_and_isr(&topic), (2, vec![2]), "{side}");
         assert!(cluster.log(2, &topic) == log && cluster.log(1, &topic).is_none());
     }
+}
+
+#[test]
+pub fn a_throttle_counts_all_of_a_batch_that_exceeds_its_rate() {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1]);
+    for _ in 0..10 {
+        cluster.ask(1, produce(&topic, 200_000), 12);
+    }
+    cluster.set(None, "leader.replication.throttled.rate", "50000");
+    cluster.set(Some(&topic), "leader.replication.throttled.replicas", "*");
+    cluster.reassign(&topic, &[1, 2]);
+    cluster.wait(30_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1]));
+    cluster.wait(15_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 2]));
 }
 
 #[test]

@@ -85,12 +85,15 @@ impl<E: Env> Poll<E> {
             let urgent = answers
                 .iter()
                 .any(|a| !a.error.is_none() || a.diverging.is_some() || a.has_news);
-            if !self.may_wait || !has_partitions || urgent || bytes(&answers) >= self.bytes_min {
+            let ready = answers.iter().map(FetchAnswer::bytes_ready);
+            let is_enough = ready.fold(0, usize::saturating_add) >= self.bytes_min;
+            if !self.may_wait || !has_partitions || urgent || is_enough {
                 break;
             }
             let enough = waited_enough(&self.context.env, self.held.account(), self.deadline);
-            let woken = race3(waiter.arrived.notified(), &mut superseded, enough).await;
-            if !matches!(woken, Either3::First(())) {
+            // News come last. They can arrive without a pause, and without records for this reader.
+            let woken = race3(&mut superseded, enough, waiter.arrived.notified()).await;
+            if !matches!(woken, Either3::Third(())) {
                 // The last look is what the client gets, however little.
                 break;
             }
@@ -146,12 +149,14 @@ impl<E: Env> Poll<E> {
     }
 
     /// A consumer must see the records that were acknowledged before its request. If some are not
-    /// durable yet, it waits for all shards at the same time, and only once.
+    /// durable yet, it waits for all shards at the same time, and only once. A consumer that is behind
+    /// would not get them anyway, so it does not wait.
     async fn ask_first(&self, waiter: &Arc<News>) -> Vec<FetchAnswer<E::Disk>> {
         let mut reports = Vec::new();
         let answers = self.ask(waiter, Question::First(&mut reports)).await;
+        let must_wait = answers.iter().any(|it| it.lacks_acknowledged) && !mutant!("FET-unsynced");
         let mut has_waited = false;
-        for report in reports.into_iter().filter(|_| !mutant!("FET-unsynced")) {
+        for report in reports.into_iter().filter(|_| must_wait) {
             has_waited |= report.await.is_ok();
         }
         if !has_waited {
@@ -237,6 +242,7 @@ impl<E: Env> Poll<E> {
                     last_fetched_epoch: epoch_if_known(wanted.last_fetched_epoch),
                     log_start: Offset(wanted.log_start),
                     high_watermark: NextOffset(wanted.high_watermark),
+                    told_log_start: Offset(wanted.told_log_start),
                 }),
                 Err(error) => {
                     nowhere.insert(index);
@@ -252,6 +258,7 @@ impl<E: Env> Poll<E> {
         let mut budget = Budget {
             bytes: self.bytes_max,
             min_one: true,
+            reserved: self.bytes_max / 4,
         };
         for (shard, partitions) in self.context.by_shard(asked, |p| p.partition) {
             let (reply, answer) = oneshot::channel();

@@ -1,0 +1,121 @@
+//! Producers wait for the followers of their partition. Other work of those brokers must not delay them.
+
+use protocol::{ProduceRequest, Str};
+use types::ErrorCode;
+
+use crate::answers::produce;
+use crate::cluster::Cluster;
+
+impl Cluster {
+    /// The sorted milliseconds of so many small records, with a pause after each.
+    fn times_to_produce(&mut self, topic: &Str, records: usize, pause_ms: u64) -> Vec<u64> {
+        let one = |_| {
+            let began = self.now_ms();
+            let answer = self.ask(1, produce(topic, 1), 12);
+            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+            let took = self.now_ms() - began;
+            self.wait(pause_ms);
+            took
+        };
+        let mut times = Vec::from_iter((0..records).map(one));
+        times.sort_unstable();
+        times
+    }
+}
+
+#[test]
+pub fn a_follower_goes_on_while_its_log_start_moves() {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1, 2]);
+    cluster.fill(&topic, 2);
+    cluster.descriptors[2].stick(true);
+    let deleted = cluster.try_delete_records(1, &topic, 1);
+    assert_eq!(deleted, ErrorCode::REQUEST_TIMED_OUT);
+    let before = cluster.world.polls();
+    cluster.wait(1_000);
+    let polls = cluster.world.polls() - before;
+    assert!(polls < 1_000, "{polls} polls in a second without records");
+    assert!(cluster.times_to_produce(&topic, 1, 0)[0] < 100);
+}
+
+#[test]
+pub fn logs_take_turns_to_delete_their_segments() {
+    let mut cluster = Cluster::new(&[("log.retention.check.interval.ms", "20000")]);
+    for number in 0..10 {
+        let topic = cluster.create(&format!("old-{number}"), &[1, 2]);
+        // The timestamp of the record is of 1970.
+        cluster.fill(&topic, 1);
+    }
+    let first_segments = |cluster: &Cluster| {
+        let files = cluster.world.files(cluster.nodes[1]).into_keys();
+        files
+            .filter(|it| it.contains("old-") && it.ends_with("00000.log"))
+            .count()
+    };
+    while first_segments(&cluster) == 10 && cluster.now_ms() < 100_000 {
+        cluster.wait(10);
+    }
+    cluster.wait(60);
+    let left = first_segments(&cluster);
+    assert!((4..10).contains(&left), "{left} are left");
+    cluster.wait(1_000);
+    assert_eq!(first_segments(&cluster), 0);
+}
+
+#[test]
+pub fn a_partition_that_waits_for_its_disk_delays_no_other() {
+    let mut cluster = Cluster::new(&[]);
+    let [slow, other] = ["slow", "other"].map(|name| cluster.create(name, &[1, 2]));
+    cluster.fill(&other, 1);
+    // The first record of a log needs a new file.
+    cluster.descriptors[2].stick(true);
+    let first = ProduceRequest {
+        acks: 1,
+        ..produce(&slow, 1)
+    };
+    cluster.ask(1, first, 12);
+    let median = cluster.times_to_produce(&other, 21, 10)[10];
+    assert!(median < 5, "{median} ms");
+}
+
+#[test]
+pub fn partitions_that_catch_up_leave_room_for_those_in_sync() {
+    let mut cluster = Cluster::new(&[
+        ("replica.fetch.max.bytes", "10100"),
+        ("replica.fetch.response.max.bytes", "20140"),
+    ]);
+    let in_sync = cluster.create("orders", &[1, 2]);
+    let large = Vec::from_iter((0..30).map(|it| cluster.create(&format!("large-{it}"), &[1])));
+    large.iter().for_each(|topic| cluster.fill(topic, 30));
+    cluster
+        .world
+        .slow_disk(cluster.nodes[2], 20, 60_000_000_000);
+    large.iter().for_each(|it| cluster.reassign(it, &[1, 2]));
+    cluster.wait(200);
+    let median = cluster.times_to_produce(&in_sync, 11, 10)[5];
+    assert_eq!(cluster.leader_and_isr(&large[29]), (1, vec![1]));
+    assert!(median < 40, "{median} ms");
+}
+
+#[test]
+pub fn producers_do_not_wait_for_the_throttle_of_a_replica_that_joins() {
+    for side in ["leader", "follower"] {
+        let mut cluster = Cluster::new(&[("replica.fetch.max.bytes", "41000")]);
+        let [large, small] = ["large", "small"].map(|name| cluster.create(name, &[1]));
+        for _ in 0..30 {
+            cluster.ask(1, produce(&large, 40_000), 12);
+        }
+        let key = format!("{side}.replication.throttled");
+        cluster.set(None, &format!("{key}.rate"), "100000");
+        cluster.fill(&small, 1);
+        for topic in [&large, &small] {
+            cluster.set(Some(topic), &format!("{key}.replicas"), "*");
+        }
+        cluster.reassign(&large, &[1, 2]);
+        cluster.wait(1_000);
+        cluster.reassign(&small, &[1, 2]);
+        let slowest = cluster.times_to_produce(&small, 1_000, 0).pop();
+        assert_eq!(cluster.leader_and_isr(&small), (1, vec![1, 2]), "{side}");
+        assert!(slowest < Some(100), "{side}: {slowest:?} ms");
+    }
+}
