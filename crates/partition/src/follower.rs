@@ -79,7 +79,8 @@ impl Replica {
     #[must_use]
     pub fn fetch_position(&self) -> Option<FetchPosition> {
         let is_held = self.held_end() == self.log_end || mutant!("OTT-i");
-        // Producers must not wait while the start moves. A new leader can demand a cut, so it does.
+        // Producers must not wait while the start moves. But a new leader can demand a cut, so the
+        // first fetch from it waits.
         let may_move = self.agreed.is_some() && !mutant!("OWN-moving-start");
         let has_start = self.log_start >= self.log_start_asked || may_move;
         let is_ready = self.is_follower() && is_held && has_start;

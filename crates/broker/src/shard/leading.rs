@@ -109,8 +109,8 @@ impl<E: Env> Partition<E> {
         // A follower that is out of range starts anew there.
         answer.log_start = self.replica.log_start();
         let committed = answer.high_watermark.min(wanted.offset.end_before());
-        // The follower goes on fetching while its start moves, so it is told at once only once. Without a
-        // session, it learns of the start with the next answer.
+        // A follower goes on fetching while its start moves. So only the first answer with a new
+        // start comes at once. Without a session, none does.
         let is_told = (wanted.number.is_none() || wanted.told_log_start == answer.log_start)
             && !types::mutant!("OWN-moving-start/b");
         let lacks_start =
