@@ -6,7 +6,7 @@ use records::{BatchBuilder, BatchHeader, Codec};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};
 
 use super::fixtures::{five, large};
-use crate::common::{MemDisk, append, batch, config, create, dir, flush, now, open};
+use crate::common::{Log, MemDisk, append, batch, config, create, dir, flush, now, open};
 
 pub fn appends_continue_the_log() {
     let (disk, _) = five();
@@ -70,15 +70,22 @@ pub fn reads_stop_at_their_limit() {
     assert!(now(plan.run()).unwrap().chunks.concat() == all[..2].concat());
 }
 
-/// Each fetch takes one piece, so it never goes on from one to the next.
-pub fn pieces_that_were_read_make_room() {
-    let (disk, mut config) = (MemDisk::default(), config());
+/// One segment with so many batches of one record. Each has an entry in the index.
+fn indexed(disk: &MemDisk, batches: u64, bytes: usize) -> Log<MemDisk> {
+    let mut config = config();
     (config.segment_bytes, config.index_interval_bytes) = (1 << 20, 100);
-    let mut log = create(&disk, &config);
-    for seed in 0..41 {
-        append(&mut log, &batch(seed, 1, 5_000, 0), 0);
+    let mut log = create(disk, &config);
+    for seed in 0..batches {
+        append(&mut log, &batch(seed, 1, bytes, 0), 0);
         flush(&mut log, false);
     }
+    log
+}
+
+/// Each fetch takes one piece, so it never goes on from one to the next.
+pub fn pieces_that_were_read_make_room() {
+    let disk = MemDisk::default();
+    let log = indexed(&disk, 41, 5_000);
     let ahead = ReadAhead::new(60_000, 4_096);
     let read = |from| {
         let plan = log.read(Offset(from), NextOffset(41), 6_000, true).unwrap();
@@ -90,13 +97,7 @@ pub fn pieces_that_were_read_make_room() {
 }
 
 pub fn a_read_of_the_last_batch_expects_few_bytes() {
-    let (disk, mut config) = (MemDisk::default(), config());
-    (config.segment_bytes, config.index_interval_bytes) = (1 << 20, 100);
-    let mut log = create(&disk, &config);
-    for seed in 0..40 {
-        append(&mut log, &batch(seed, 1, 1_000, 0), 0);
-        flush(&mut log, false);
-    }
+    let log = indexed(&MemDisk::default(), 40, 1_000);
     let plan = |from, bytes| log.read(Offset(from), NextOffset(40), bytes, true).unwrap();
     assert_eq!(plan(0, 10_000).rest(), Some(Rest::BeyondLimit(10_000)));
     let last = plan(39, 10_000);
