@@ -67,8 +67,6 @@ fn policy(topic: &str, produce_version: i16, now: i64) -> ProducePolicy {
         produce_version,
         ..ProducePolicy::new(Wall(now))
     };
-    // The cases test the records inside.
-    policy.inspect = Inspect::Always;
     match topic {
         "plain" => {}
         "compact" => policy.compacted = true,
@@ -106,7 +104,11 @@ fn as_apache_kafka_answers() {
         };
         cases += 1;
         let sent = Bytes::from(hex(sent));
-        let policy = policy(topic, version.parse().unwrap(), now.parse().unwrap());
+        let mut policy = policy(topic, version.parse().unwrap(), now.parse().unwrap());
+        // Most cases test the records inside. Here the header must make the broker look at them.
+        if name != "no maximum timestamp, gzip" {
+            policy.inspect = Inspect::Always;
+        }
         let result = validate(sent.clone(), &policy);
         let answer = result
             .as_ref()

@@ -25,6 +25,7 @@ const PURE: &[&str] = &[
     "hmac",
     "linkme",
     "lz4_flex",
+    "twox-hash",
     "pbkdf2",
     "rand_chacha",
     "rand_core",

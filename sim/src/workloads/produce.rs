@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use client::{Acks, Cluster, Outcome, ProducerOptions, ProducerRecord, TopicPartition as Place};
 use env::entropy::ChaCha8Rng;
 use env::{Clock, Env};
@@ -375,8 +375,13 @@ async fn insist(client: &Client, spec: &Producer, topic: &TopicFacts, mut dice: 
             .await;
         }
         sequence = after(sequence, count as i32);
+        let mut bytes = BytesMut::from(batch.build());
+        if id % 2 == 0 {
+            // As old versions of Sarama do.
+            records::layout::set_max_timestamp(&mut bytes, TimestampMs::NONE);
+        }
         recent.push_back(Sent {
-            bytes: batch.build(),
+            bytes: bytes.freeze(),
             stamps,
             offset: None,
             refused: breaks,

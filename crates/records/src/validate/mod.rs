@@ -285,11 +285,13 @@ fn must_inspect(
     let least_size = (header.records_count as usize).saturating_mul(RECORD_SIZE_MIN);
     let create_time = policy.timestamp_type == TimestampType::CreateTime;
     let late = || policy.is_out_of_bounds(header.max_timestamp);
+    // Sarama left it at -1 until 2025.
+    let lacks_max = header.max_timestamp < header.base_timestamp && !types::mutant!("WIR-no-max");
     policy.inspect == Inspect::Always
         || recode
         || policy.compacted
         || header.is_log_append_time()
-        || create_time && (policy.before_max_ms != i64::MAX || late())
+        || create_time && (policy.before_max_ms != i64::MAX || lacks_max || late())
         || least_size > compressed.saturating_mul(BELIEVABLE_RATIO)
 }
 

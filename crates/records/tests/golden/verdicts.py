@@ -337,6 +337,7 @@ case(
     batch(zipped(records(2, ts=9)), 2, max_time=BASE, attrs=1),
     topic="compact",
 )
+case("no maximum timestamp, gzip", batch(zipped(records(2, ts=9)), 2, max_time=-1, attrs=1))
 case("timestamp delta overflows", batch(records(1, ts=2**63 - 1), 1))
 for c in (5, 6, 7):
     case("codec %d" % c, batch(records(1), 1, attrs=c))
