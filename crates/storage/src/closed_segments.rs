@@ -116,11 +116,12 @@ impl<D: Disk> Log<D> {
         Ok(true)
     }
 
-    /// Calls `note` for each batch of a segment that its tags prove: with the position, the header,
+    /// Calls `note` for each batch from the position `from` on that its tag proves: with the position, the header,
     /// and the batch's effect on the state unless its records are damaged.
     pub(crate) async fn each_proven_batch(
         &self,
         row: &SegmentRow,
+        from: u32,
         mut note: impl FnMut(u32, &BatchHeader, Option<BatchMeta>),
     ) -> Result<(), StorageError> {
         let path = self.dir.segment_file(row.base, names::LOG);
@@ -129,6 +130,9 @@ impl<D: Disk> Log<D> {
         let mut start = 0;
         for (end, tag) in span.map_err(StorageError::io(&path))?.intervals {
             let mut at = std::mem::replace(&mut start, end);
+            if end <= from {
+                continue;
+            }
             let mut bytes = match source.bytes(u64::from(at), (end - at) as usize).await {
                 Err(error) if is_starved(&error) => return Err(StorageError::io(&path)(error)),
                 read => read.unwrap_or_default(),
@@ -136,12 +140,14 @@ impl<D: Disk> Log<D> {
             bytes.truncate(proven_len(&bytes, self.dir.seed(), tag));
             while let Ok(header) = BatchHeader::parse(&bytes) {
                 let batch = bytes.split_to(header.total_size());
-                let is_valid = verify_crc(&batch).is_ok();
-                note(
-                    at,
-                    &header,
-                    is_valid.then(|| batch_meta::of_batch(&header, &batch)),
-                );
+                if at >= from {
+                    let is_valid = verify_crc(&batch).is_ok();
+                    note(
+                        at,
+                        &header,
+                        is_valid.then(|| batch_meta::of_batch(&header, &batch)),
+                    );
+                }
                 at += batch.len() as u32;
             }
         }

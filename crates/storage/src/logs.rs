@@ -31,6 +31,8 @@ use crate::recovery::{Recovered, read_metadata};
 
 /// How many logs can be opened at the same time, because this needs memory.
 const OPENS_MAX: usize = 64;
+/// How many open logs are deleted at the same time. Any log that needs a new file waits behind them.
+const REMOVALS_MAX: usize = 2;
 
 /// The logs of a node. Clones share them.
 #[derive(Clone)]
@@ -39,6 +41,7 @@ pub struct Logs<D> {
     placement: Arc<Placement>,
     pub(crate) leases: Leases,
     opens: Arc<Semaphore>,
+    removals: Arc<Semaphore>,
     pub(crate) budget: Arc<FileBudget>,
     /// One for each log directory.
     pub(crate) journals: Arc<[Arc<Journal>]>,
@@ -72,6 +75,7 @@ impl<D: Disk> Logs<D> {
             placement: Arc::new(Placement::new(dirs)),
             leases: Leases::default(),
             opens: Arc::new(Semaphore::new(OPENS_MAX)),
+            removals: Arc::new(Semaphore::new(REMOVALS_MAX)),
             budget: FileBudget::new(open_files_max),
             changes: Leases::default(),
             deletions: Arc::default(),
@@ -311,6 +315,7 @@ impl<D: Disk> Logs<D> {
         let dir = log.into_directory();
         let (identity, path) = (dir.identity(), dir.path());
         self.placement.remove(identity.topic_partition());
+        let _permit = self.removals.acquire().await;
         remove_dir(&self.disk, path, &identity.dir_name(), identity.topic_id).await?;
         dir.leave_journal();
         Ok(())

@@ -95,7 +95,7 @@ impl<D: Disk> Log<D> {
     ) -> Result<Vec<FaultyRange>, StorageError> {
         let mut faulty = Vec::new();
         let (mut next_position, mut next) = (0, Offset(row.base));
-        let replayed = self.each_proven_batch(row, |position, header, meta| {
+        let replayed = self.each_proven_batch(row, 0, |position, header, meta| {
             let (base, to) = (header.base_offset, header.next_offset());
             if position > next_position {
                 faulty.push(with_open_transactions(state, next, base.end_before()));

@@ -111,11 +111,8 @@ impl<D: Disk> Log<D> {
                 plan.closed.push(self.file_plan(at, upto, 0, true));
             }
         }
-        // They are sorted by their ends.
         let entries = &self.segments.active().builder().index().txns;
-        let first = entries.partition_point(|entry| entry.last_offset < from.0);
-        let overlap = |entry: &&TxnEntry| entry.overlaps(from, upto);
-        plan.active = entries[first..].iter().filter(overlap).copied().collect();
+        plan.active = overlapping(entries, from, upto).collect();
         plan
     }
 }
@@ -146,24 +143,26 @@ impl<D: Disk> AbortedPlan<D> {
     /// consumers.
     pub async fn run(self, read: &ReadResult) -> Result<Vec<TxnEntry>, ReadError> {
         let mut out = Vec::new();
-        for plan in &self.closed {
-            out.extend(plan.index().await?.txns.iter().copied());
-        }
-        out.extend(self.active);
-        if out.is_empty() {
+        if self.closed.is_empty() && self.active.is_empty() {
             return Ok(out);
         }
         let upto = end_of_read(read).unwrap_or(self.upto);
-        out.retain(|entry| entry.overlaps(self.from, upto));
+        for plan in &self.closed {
+            out.extend(overlapping(&plan.index().await?.txns, self.from, upto));
+        }
+        out.extend(overlapping(&self.active, self.from, upto));
         Ok(out)
     }
 }
 
-impl TxnEntry {
-    /// Whether the transaction can have records in this range.
-    fn overlaps(&self, from: Offset, upto: NextOffset) -> bool {
-        self.last_offset >= from.0 && self.first_offset < upto.0
-    }
+/// The transactions that can have records in a range. `entries` are sorted by their ends.
+fn overlapping(
+    entries: &[TxnEntry],
+    from: Offset,
+    upto: NextOffset,
+) -> impl Iterator<Item = TxnEntry> {
+    let first = entries.partition_point(|entry| entry.last_offset < from.0);
+    (entries[first..].iter().copied()).filter(move |entry| entry.first_offset < upto.0)
 }
 
 /// The end of the last batch of a read. Batches can be split between two chunks.

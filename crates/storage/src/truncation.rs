@@ -10,8 +10,8 @@
 //!    Its `log-state` no longer mentions the truncation.
 //!
 //! A start after a crash runs the same step 3. Indexes, leader epochs and producers are rebuilt by
-//! recovery, so no other code has to take them back. The price: the segment with the new end is
-//! read twice.
+//! recovery, so no other code has to take them back. It reads the segment with the new end
+//! from its checkpoint on.
 
 use std::io;
 
@@ -153,7 +153,13 @@ impl<D: Disk> Log<D> {
             None => self.segments.active().row(self.tail.mark()),
         };
         if row.base < to.0 {
-            let (end, waypoints) = self.find_end_in(&row, to).await?;
+            let skipped = self.waypoints_to_skip(&row, to);
+            let mut found = self.find_end_in(&row, to, &skipped).await?;
+            if found.is_none() {
+                sometimes!(Rare: "a truncation finds only damage after a waypoint");
+                found = self.find_end_in(&row, to, &[]).await?;
+            }
+            let (end, waypoints) = found.expect("a search from the start has a result");
             if end.position > 0 {
                 return Ok((end, waypoints));
             }
@@ -166,15 +172,34 @@ impl<D: Disk> Log<D> {
         Ok((self.segment_start(base).mark, Vec::new()))
     }
 
+    /// The waypoints of an undamaged active segment that lie before a batch that stays.
+    fn waypoints_to_skip(&self, row: &SegmentRow, to: NextOffset) -> Vec<Waypoint> {
+        let active = self.segments.active();
+        if row.base != active.base() || !self.faulty().is_empty() || mutant!("STO-cut-reads-all") {
+            return Vec::new();
+        }
+        let position = active.builder().index().position(to.0 - 1 - row.base);
+        self.progress.waypoints_before(Mark {
+            position,
+            ..self.tail.mark()
+        })
+    }
+
     /// The new chain has only proven batches, so recovery refuses the stretches with other bytes.
+    /// The search starts at the last of `skipped`. Returns `None` if no batch stays after that.
     async fn find_end_in(
         &self,
         row: &SegmentRow,
         to: NextOffset,
-    ) -> Result<(Mark, Vec<Waypoint>), StorageError> {
+        skipped: &[Waypoint],
+    ) -> Result<Option<(Mark, Vec<Waypoint>)>, StorageError> {
         let mut end = self.segment_start(row.base).mark;
-        let (mut waypoints, mut first_removed) = (Waypoints::default(), None);
-        let walked = self.each_proven_batch(row, |position, header, _| {
+        if let Some(last) = skipped.last() {
+            (end.position, end.chain) = (last.position, last.chain);
+        }
+        let (from, mut first_removed) = (end.position, None);
+        let mut waypoints = Waypoints::from_iter(skipped.iter().copied());
+        let walked = self.each_proven_batch(row, from, |position, header, _| {
             if header.next_offset() > to {
                 first_removed.get_or_insert(position);
                 return;
@@ -187,6 +212,9 @@ impl<D: Disk> Log<D> {
             waypoints.note(end.into());
         });
         walked.await?;
+        if from > 0 && end.position == from {
+            return Ok(None);
+        }
         let mut waypoints = waypoints.before(end.position);
         if end.offset < to && first_removed != Some(end.position) {
             sometimes!(Rare: "a truncation ends inside damage");
@@ -196,7 +224,7 @@ impl<D: Disk> Log<D> {
             end.position = first_removed.unwrap_or(row.size).max(1);
             end.offset = to;
         }
-        Ok((end, waypoints))
+        Ok(Some((end, waypoints)))
     }
 
     fn state_after_truncation(&self, end: Mark, waypoints: Vec<Waypoint>) -> StateFile {

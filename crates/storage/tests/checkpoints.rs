@@ -110,3 +110,8 @@ fn crashes_around_checkpoints() {
 fn damage_in_the_block_of_a_checkpoint() {
     checkpoints::damage_in_the_block_of_a_checkpoint();
 }
+
+#[test]
+fn a_truncation_reads_only_the_end_of_its_segment() {
+    checkpoints::a_truncation_reads_only_the_end_of_its_segment();
+}

@@ -182,6 +182,10 @@ const MUTANTS: &[(&str, Check)] = &[
         checkpoints::damage_in_the_block_of_a_checkpoint,
     ),
     (
+        "STO-cut-reads-all",
+        checkpoints::a_truncation_reads_only_the_end_of_its_segment,
+    ),
+    (
         "STO-late-rename",
         owners::a_slow_deletion_does_not_hit_a_new_topic_of_that_name,
     ),

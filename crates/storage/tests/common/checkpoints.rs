@@ -6,7 +6,7 @@ use storage::LogConfig;
 use types::NextOffset;
 
 use super::enumerator::{Run, each_crash, judge};
-use super::{config, dir, open, storage};
+use super::{config, dir, now, open, storage};
 
 pub fn segment() -> PathBuf {
     dir().join("00000000000000000000.log")
@@ -71,4 +71,30 @@ pub fn damage_in_the_block_of_a_checkpoint() {
     let (_, recovered) = open(&run.disk, &run.config).unwrap();
     let ends: Vec<_> = recovered.faulty.iter().map(|range| range.to).collect();
     assert_eq!(ends, [NextOffset(20)]);
+}
+
+/// Producers wait for a follower that truncates.
+pub fn a_truncation_reads_only_the_end_of_its_segment() {
+    let mut run = Run::new(LogConfig {
+        segment_bytes: 32 << 20,
+        ..config()
+    });
+    for number in 0..24 {
+        run.append(1, 600_000, 0);
+        if number == 20 {
+            run.log.checkpoint(0);
+        }
+        run.flush(true);
+    }
+    let before = run.disk.direct_reads();
+    let (log, recovered) = now(run.log.take().truncate(NextOffset(23))).unwrap();
+    assert_eq!(
+        (log.log_end_offset(), recovered.faulty),
+        (NextOffset(23), vec![])
+    );
+    let reads = run.disk.direct_reads() - before;
+    assert!(reads < 10, "{reads} reads");
+    // The new chain holds from the start of the segment.
+    run.disk.remove(&file());
+    assert_eq!(open(&run.disk.copy(), &run.config).unwrap().1.faulty, []);
 }
