@@ -12,8 +12,8 @@ use protocol::Request;
 use crate::link::{Link, LinkCounts, LinkError};
 use crate::wait::within;
 
-/// Unused connections that stay open, for each address.
-const IDLE_MAX: usize = 4;
+/// Unused connections that stay open, for each address. Each busy share group needs a few.
+const IDLE_MAX: usize = 32;
 
 /// A host and a port.
 pub(crate) type Address = (String, u16);

@@ -117,8 +117,8 @@ impl<D: Disk> Publisher<D> {
             let request = group::DeleteTopics {
                 topics: topics.clone(),
             };
-            // Nobody waits for the answer. If the coordinator is loading, the offsets remain until
-            // they expire.
+            // Nobody waits for the answer. If the coordinator loads for long, the offsets remain
+            // until they expire.
             let (reply, _) = oneshot::channel();
             let question = Asked::<GroupCoordinator> {
                 request: request.into(),

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use metadata::Image;
 use protocol::Str;
+use types::Uuid;
 
 use crate::consumer::Consumer;
 use crate::incremental::{AnyGroup, Change, Group, Protocol};
@@ -29,6 +31,22 @@ pub struct StoredGroup {
 }
 
 impl StoredGroup {
+    /// The offsets by topic, without those of an earlier topic with the same name. A coordinator
+    /// that loads while a topic is deleted keeps those until they expire.
+    pub(crate) fn current_offsets(
+        &self,
+        image: &Image,
+    ) -> impl Iterator<Item = (&Str, Vec<(i32, &OffsetAndMetadata)>)> {
+        self.offsets.iter().filter_map(|(name, partitions)| {
+            let id = image.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
+            let all = partitions.iter().map(|(index, offset)| (*index, offset));
+            let current = Vec::from_iter(
+                all.filter(|(_, offset)| offset.is_for(id) || types::mutant!("GRP-namesake")),
+            );
+            (!current.is_empty()).then_some((name, current))
+        })
+    }
+
     #[must_use]
     pub fn offset(&self, topic: &str, partition: i32) -> Option<&OffsetAndMetadata> {
         self.offsets.get(topic)?.get(&partition)

@@ -162,6 +162,12 @@ impl<M: StateMachine, W> Runtime<M, W> {
         }
     }
 
+    /// Whether the log is being replayed.
+    #[must_use]
+    pub fn is_loading(&self) -> bool {
+        matches!(self.phase, Phase::Loading { .. })
+    }
+
     /// The next time at which [`Runtime::tick`] has something to do.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
@@ -235,7 +241,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
             Phase::Loading { .. } => Unavailable::Loading,
             Phase::Failed { .. } => Unavailable::Failed,
         };
-        sometimes!(Common: "a request reaches a coordinator that loads"
+        sometimes!(Rare: "a request reaches a coordinator that loads"
             if matches!(why, Unavailable::Loading));
         host.answer(waiter, Err(why));
     }

@@ -14,6 +14,8 @@ use crate::transaction::{State, Transaction};
 
 /// How long an answer waits for its commit. Then the client looks for the coordinator again.
 const COMMIT_TIMEOUT_MS: i64 = 5_000;
+/// The ids that one tick checks for expiry. Flink uses a new id for each checkpoint.
+const EXAMINED_MAX: usize = 1_000;
 
 pub(crate) type Out = Decision<Record, Response>;
 pub(crate) type With<'a> = state_machine::With<'a, TransactionCoordinator>;
@@ -52,8 +54,11 @@ impl TransactionCoordinator {
         &self.transactions
     }
 
-    fn expire_ids(&self, now: Now, out: &mut Out) {
-        for (id, txn) in &self.transactions {
+    /// Goes on with the search for expired ids. The next tick has the next part.
+    fn expire_ids(&self, soft: &mut Soft, now: Now, out: &mut Out) {
+        let from = soft.expire_from.take().unwrap_or_default();
+        let mut rest = self.transactions.range(from..);
+        for (id, txn) in rest.by_ref().take(EXAMINED_MAX) {
             let idle_ms = now.wall.0.saturating_sub(txn.updated.0);
             if txn.state.is_idle() && idle_ms >= self.config.id_expiration_ms {
                 sometimes!(Rare: "a transactional id expires");
@@ -62,6 +67,10 @@ impl TransactionCoordinator {
                     value: None,
                 });
             }
+        }
+        soft.expire_from = rest.next().map(|(id, _)| id.clone());
+        if soft.expire_from.is_none() {
+            soft.expire_at = now.mono.after_ms(self.config.expiration_check_ms);
         }
     }
 
@@ -119,8 +128,7 @@ impl StateMachine for TransactionCoordinator {
             }
         }
         if soft.expire_at <= now.mono {
-            soft.expire_at = now.mono.after_ms(self.config.expiration_check_ms);
-            self.expire_ids(now, out);
+            self.expire_ids(soft, now, out);
         }
     }
 

@@ -14,6 +14,8 @@ pub struct Soft {
     pub(crate) ending: BTreeMap<Str, Ending>,
     pub(crate) timers: Timers,
     pub(crate) expire_at: Mono,
+    /// The next id, while a search for expired ones is under way.
+    pub(crate) expire_from: Option<Str>,
 }
 
 /// A prepared transaction. Either one order of markers is under way, or [`Timer::Markers`] is set.

@@ -238,3 +238,18 @@ fn an_id_expires_only_without_a_transaction() {
     assert_eq!(host.add(1, 0), "INVALID_PRODUCER_ID_MAPPING");
     assert_eq!(host.core.deadline(&host.soft), None);
 }
+
+#[test]
+fn many_ids_expire_in_parts() {
+    let mut host = Host::new();
+    for number in 0..1_500 {
+        host.ask(InitProducer {
+            transactional_id: format!("checkpoint-{number}").into(),
+            timeout_ms: 5_000,
+            current: None,
+            unused_id: ProducerId(100 + number),
+        });
+    }
+    let deleted = [2_000, 0, 0].map(|ms| host.wait(ms).matches("delete").count());
+    assert_eq!(deleted, [1_000, 500, 0]);
+}

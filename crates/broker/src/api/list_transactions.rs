@@ -82,11 +82,11 @@ async fn list<E: Env>(
         call.access
             .allows(Describe, TransactionalId, &it.transactional_id)
     });
-    states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-    match pattern {
-        Some(pattern) => matching(&call.context.env, &pattern, states).await,
-        None => Ok(states),
+    if let Some(pattern) = pattern {
+        states = matching(&call.context.env, &pattern, states).await?;
     }
+    states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+    Ok(states)
 }
 
 async fn matching<E: Env>(

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use env::{Clock, Env};
 use metadata::Image;
-use protocol::ApiKey;
+use protocol::{ApiKey, Str};
 use security::Principal;
 use security::quota::{Buckets, Entity, Kind, Rate};
-use types::{ErrorCode, Mono};
+use types::{ErrorCode, Mono, NextOffset};
 
 use super::machine_of;
 use crate::connection::Peer;
@@ -102,17 +102,12 @@ impl Quotas {
     }
 
     fn spend(&self, now: Mono, image: &Image, entity: &Entity, kind: Kind, amount: f64) -> i32 {
-        let Some((mut sharers, rate)) = resolve(image, entity, kind) else {
-            return 0;
-        };
-        if let Some(Some(id)) = &mut sharers.client_id {
-            *id = id
-                .chars()
-                .take(CLIENT_ID_CHARS_MAX)
-                .collect::<String>()
-                .into();
-        }
-        lock(&self.used[kind as usize]).spend(now, sharers, amount, rate, burst(image, kind))
+        resolve(image, entity, kind).map_or(0, |quota| self.spend_of(now, quota, amount))
+    }
+
+    fn spend_of(&self, now: Mono, quota: Quota, amount: f64) -> i32 {
+        let mut used = lock(&self.used[quota.kind as usize]);
+        used.spend(now, quota.sharers, amount, quota.rate, quota.burst)
     }
 }
 
@@ -120,8 +115,52 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no holder of this lock panics")
 }
 
-fn resolve(image: &Image, entity: &Entity, kind: Kind) -> Option<(Entity, Rate)> {
-    entity.resolve(|it| image.security().quotas.get(&(it.clone(), kind)).copied())
+/// A quota that applies to a client.
+#[derive(Clone)]
+struct Quota {
+    kind: Kind,
+    sharers: Entity,
+    rate: Rate,
+    burst: Duration,
+}
+
+fn resolve(image: &Image, entity: &Entity, kind: Kind) -> Option<Quota> {
+    let quotas = &image.security().quotas;
+    let (mut sharers, rate) = entity.resolve(|it| quotas.get(&(it.clone(), kind)).copied())?;
+    if let Some(Some(id)) = &mut sharers.client_id {
+        *id = String::from_iter(id.chars().take(CLIENT_ID_CHARS_MAX)).into();
+    }
+    Some(Quota {
+        kind,
+        sharers,
+        rate,
+        burst: burst(image, kind),
+    })
+}
+
+/// The quotas of a client, by kind, at one position of the metadata.
+struct Resolved {
+    position: NextOffset,
+    client: Entity,
+    quotas: [Option<Quota>; Kind::ALL.len()],
+}
+
+impl Resolved {
+    fn new(image: &Image, user: &str, client_id: &str) -> Resolved {
+        let client = Entity::of_client(user, client_id);
+        Resolved {
+            position: image.position().0,
+            quotas: Kind::ALL.map(|kind| resolve(image, &client, kind)),
+            client,
+        }
+    }
+
+    fn is_for(&self, image: &Image, user: &str, client_id: &str) -> bool {
+        let is = |name: &Option<Option<Str>>, text: &str| matches!(name, Some(Some(it)) if **it == *text);
+        self.position == image.position().0
+            && is(&self.client.user, user)
+            && is(&self.client.client_id, client_id)
+    }
 }
 
 fn burst(image: &Image, kind: Kind) -> Duration {
@@ -137,6 +176,8 @@ fn burst(image: &Image, kind: Kind) -> Duration {
 #[derive(Default)]
 pub(crate) struct Throttle {
     muted_until: Option<Arc<AtomicU64>>,
+    /// Of its last request.
+    resolved: Option<Arc<Resolved>>,
     /// By kind: whether it has taken over the wait that its client had before.
     has_inherited: [bool; Kind::ALL.len()],
 }
@@ -147,7 +188,7 @@ pub(crate) struct Meter<E: Env>(Option<Arc<Metered<E>>>);
 
 struct Metered<E: Env> {
     context: Arc<Context<E>>,
-    client: Entity,
+    resolved: Arc<Resolved>,
     muted_until: Arc<AtomicU64>,
 }
 
@@ -164,10 +205,15 @@ impl<E: Env> Meter<E> {
         {
             return Meter(None);
         }
-        let throttle = &mut peer.throttle;
+        let (throttle, user) = (&mut peer.throttle, peer.identity.principal.name());
+        let image = context.image();
+        throttle
+            .resolved
+            .take_if(|it| !it.is_for(&image, user, client_id));
+        let resolve = || Arc::new(Resolved::new(&image, user, client_id));
         let meter = Meter(Some(Arc::new(Metered {
             context: context.clone(),
-            client: Entity::of_client(peer.identity.principal.name(), client_id),
+            resolved: throttle.resolved.get_or_insert_with(resolve).clone(),
             muted_until: throttle.muted_until.get_or_insert_default().clone(),
         })));
         // A client must not escape its wait by connecting again.
@@ -205,24 +251,24 @@ impl<E: Env> Meter<E> {
     pub fn spend(&self, kind: Kind, amount: f64) -> i32 {
         let Some(Metered {
             context,
-            client,
+            resolved,
             muted_until,
         }) = self.0.as_deref()
         else {
             return 0;
         };
         let now = context.env.clock().mono();
-        let wait_ms = context
-            .guard
-            .quotas
-            .spend(now, &context.image(), client, kind, amount);
+        let (quotas, quota) = (
+            &context.guard.quotas,
+            resolved.quotas[kind as usize].clone(),
+        );
+        let wait_ms = quota.map_or(0, |quota| quotas.spend_of(now, quota, amount));
         // A muted connection does not notice that its client is gone.
         let until =
             now.after_ms(i64::from(wait_ms).min(context.config.limits.connection_idle_ms_max));
         let before = Mono(muted_until.fetch_max(until.0, Ordering::Relaxed)).max(now);
         if until > before {
-            let quotas = &context.guard.quotas;
-            quotas.throttled.add(now, client, kind, until);
+            quotas.throttled.add(now, &resolved.client, kind, until);
             let muted_ns = &quotas.muted_ns[kind as usize];
             muted_ns.fetch_add(until.since(before).as_nanos() as u64, Ordering::Relaxed);
         }
@@ -244,7 +290,7 @@ impl<E: Env> Meter<E> {
         throttle_time_ms: &mut i32,
     ) -> Result<(), ErrorCode> {
         let Some(Metered {
-            context, client, ..
+            context, resolved, ..
         }) = self.0.as_deref().filter(|_| partitions > 0)
         else {
             return Ok(());
@@ -255,10 +301,13 @@ impl<E: Env> Meter<E> {
             partitions as f64,
         );
         *throttle_time_ms = match knows_error {
-            true => context
-                .guard
-                .quotas
-                .try_spend(now, &context.image(), client, kind, amount),
+            true => context.guard.quotas.try_spend(
+                now,
+                &context.image(),
+                &resolved.client,
+                kind,
+                amount,
+            ),
             false => self.spend(kind, amount),
         };
         match knows_error && *throttle_time_ms > 0 {
@@ -269,16 +318,15 @@ impl<E: Env> Meter<E> {
 
     /// What the quota allows in a second, so that waits stay short. The first batch may be larger.
     pub fn fetch_bytes_max(&self) -> usize {
-        let quota = self
-            .0
-            .as_ref()
-            .and_then(|it| resolve(&it.context.image(), &it.client, Kind::Fetch));
-        quota.map_or(usize::MAX, |(_, rate)| rate.per_second() as usize)
+        let quota =
+            (self.0.as_ref()).and_then(|it| it.resolved.quotas[Kind::Fetch as usize].as_ref());
+        quota.map_or(usize::MAX, |it| it.rate.per_second() as usize)
     }
 
     /// Runs `work`, and counts the time for which it keeps a thread (KIP-124).
     pub async fn timed<T>(&self, mut work: Pin<&mut impl Future<Output = T>>) -> T {
-        let Some(it) = &self.0 else {
+        let quota = |it: &Metered<E>| it.resolved.quotas[Kind::RequestTime as usize].clone();
+        let Some((it, quota)) = self.0.as_deref().and_then(|it| Some((it, quota(it)?))) else {
             return work.await;
         };
         let (clock, mut busy) = (it.context.env.clock(), Duration::ZERO);
@@ -289,9 +337,8 @@ impl<E: Env> Meter<E> {
             polled
         })
         .await;
-        let (context, percent) = (&it.context, busy.as_secs_f64() * 100.0);
-        let (quotas, image) = (&context.guard.quotas, context.image());
-        quotas.spend(clock.mono(), &image, &it.client, Kind::RequestTime, percent);
+        let percent = busy.as_secs_f64() * 100.0;
+        (it.context.guard.quotas).spend_of(clock.mono(), quota, percent);
         result
     }
 }

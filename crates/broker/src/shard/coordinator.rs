@@ -24,8 +24,8 @@ use crate::errands::Errand;
 use crate::transactions::{Writer, markers};
 use crate::wait::rare_pause;
 
-/// How much to read at once during a replay.
-const REPLAY_BYTES: usize = 1024 * 1024;
+/// How much to read at once during a replay. The shard does nothing else while it replays them.
+const REPLAY_BYTES: usize = 128 * 1024;
 
 /// A coordinator core.
 pub(crate) trait Coordinates:
@@ -148,6 +148,7 @@ pub(crate) fn on_topic<E: Env>(
 /// A coordinator on its partition, with any core.
 pub(crate) trait Coordinator<E: Env>: Send {
     fn step(&mut self, partition: &mut Partition<E>, work: &mut Work<E>, event: Event);
+    fn is_loading(&self) -> bool;
 }
 
 /// An event for a coordinator.
@@ -271,6 +272,16 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
         }
         let timer = Timer::Coordinator(partition.id);
         work.timers.set(&mut self.alarm, runtime.deadline(), timer);
+        work.slice.spend(
+            match work.env.buggify("a step of a coordinator takes long") {
+                true => u64::MAX,
+                false => work.env.clock().mono().0 - now.mono.0,
+            },
+        );
+    }
+
+    fn is_loading(&self) -> bool {
+        self.runtime.is_loading()
     }
 }
 

@@ -52,9 +52,18 @@ impl<E: Env> Partition<E> {
     pub fn follower_fetched(
         &mut self,
         work: &mut Work<E>,
-        follower: Follower,
+        mut follower: Follower,
         wanted: &FetchPartition,
     ) {
+        if !self.registration.isr.contains(&follower.id) {
+            // A shard learns that a stopping broker has left the ISR before the image says why.
+            // Producers would wait for that follower until the controller has refused it.
+            let image = work.config.replication.image();
+            let topic = image.topic_by_id(self.id.topic_id);
+            let known = topic.and_then(|it| it.partitions.get(&self.id.partition.0));
+            follower.is_active &= image.is_active(follower.id)
+                && known.is_some_and(|it| it.partition_epoch >= self.registration.partition_epoch);
+        }
         let at = position_of(wanted);
         self.step(work, Input::FollowerFetched { follower, at }, None);
     }
@@ -104,7 +113,8 @@ impl<E: Env> Partition<E> {
         if let Some(rate) = rate {
             // A throttled partition must not take the first place from the others.
             answer.may_not_fit = false;
-            answer.deposit = Some(throttle.charge_ahead(work.now().mono, answer.size_hint(), rate));
+            let bytes = answer.record_bytes();
+            answer.deposit = Some(throttle.charge_ahead(work.now().mono, bytes, rate));
         }
         // A follower that is out of range starts anew there.
         answer.log_start = self.replica.log_start();

@@ -295,12 +295,21 @@ impl<D: env::Disk> FetchAnswer<D> {
         self.plan.as_ref().map_or(0, ReadPlan::size_hint) + size_of_val(&self.producers[..])
     }
 
+    /// The same without the producers. They come with each empty answer, so they must neither end
+    /// a wait nor keep a throttle closed.
+    pub fn record_bytes(&self) -> usize {
+        match types::mutant!("OWN-8e35d6") {
+            true => self.size_hint(),
+            false => self.plan.as_ref().map_or(0, ReadPlan::size_hint),
+        }
+    }
+
     /// What counts for the `min_bytes` of the fetch. As in Kafka, a partition that has more than its
     /// limit counts as that limit, and a reader of an older segment does not wait.
     pub fn bytes_ready(&self) -> usize {
         match self.rest.filter(|_| !types::mutant!("FET-min-bytes")) {
-            None => self.size_hint(),
-            Some(Rest::BeyondLimit(bytes)) => self.size_hint().max(bytes),
+            None => self.record_bytes(),
+            Some(Rest::BeyondLimit(bytes)) => self.record_bytes().max(bytes),
             Some(Rest::Elsewhere) => usize::MAX,
         }
     }

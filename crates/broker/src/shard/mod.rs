@@ -7,6 +7,7 @@
 
 mod message;
 mod requests;
+mod slice;
 mod slots;
 
 mod partition;
@@ -17,6 +18,7 @@ mod compaction;
 mod following;
 mod housekeeping;
 mod leading;
+mod questions;
 mod reads;
 mod repair;
 mod transactions;
@@ -193,7 +195,9 @@ impl<E: Env> Shard<E> {
                 Either3::Second(None) => return,
                 Either3::Third(()) => {}
             }
-            while let Some(Some(job)) = self.jobs.next().now_or_never() {
+            while self.work.slice.lasts()
+                && let Some(Some(job)) = self.jobs.next().now_or_never()
+            {
                 self.finish(job);
             }
             let is_short = self.work.env.buggify("short turn of a shard");
@@ -203,6 +207,9 @@ impl<E: Env> Shard<E> {
                 };
                 produces += usize::from(matches!(message, ShardMessage::Produce(_)));
                 self.take(message);
+                if !self.work.slice.lasts() {
+                    break;
+                }
             }
             if produces > 0 {
                 is_crowded = produces > 1;
@@ -213,6 +220,9 @@ impl<E: Env> Shard<E> {
             self.close_unused_files();
             self.start_jobs();
             self.tell_recovered();
+            if self.work.slice.end_turn() {
+                self.work.env.spawner().yield_now().await;
+            }
             if self.stopped.is_some() && self.jobs.is_empty() && self.slots.is_empty() {
                 if let Some(stopped) = self.stopped.take() {
                     // The caller may have gone.
@@ -291,7 +301,9 @@ impl<E: Env> Shard<E> {
 
     fn fire_timers(&mut self) {
         let now = self.work.now();
-        while let Some(timer) = self.work.timers.due(now.mono) {
+        while self.work.slice.lasts()
+            && let Some(timer) = self.work.timers.due(now.mono)
+        {
             match timer {
                 Timer::Fetchers => self.fetch_alarm.rang(now.mono),
                 Timer::Replicas => {
@@ -306,7 +318,10 @@ impl<E: Env> Shard<E> {
                 // Waiting readers are checked after each turn anyway.
                 Timer::Parked => {}
                 Timer::Partition(partition) => match self.slots.get_mut(&partition) {
-                    Some(Slot::Open(hosted)) => hosted.partition.tick(&mut self.work),
+                    Some(Slot::Open(hosted)) => {
+                        hosted.questions.refuse_overdue(now.mono);
+                        hosted.partition.tick(&mut self.work);
+                    }
                     Some(Slot::Opening(opening)) => opening.refuse_overdue(now.mono),
                     _ => {}
                 },

@@ -88,18 +88,16 @@ impl OpenFailures {
 }
 
 /// The settings of a log, from those of its topic.
-pub(crate) fn log_config<E: Env>(work: &Work<E>, config: &TopicConfig) -> LogConfig {
+pub(crate) fn log_config<E: Env>(
+    work: &Work<E>,
+    id: TopicPartition,
+    config: &TopicConfig,
+) -> LogConfig {
     let settings = LogConfig {
         segment_bytes: u32::try_from(config.segment_bytes)
             .unwrap_or(u32::MAX)
             .min(work.config.segment_bytes_max),
-        segment_ms: match config.compacts() {
-            // Only closed segments are compacted, so they must be closed in time.
-            true => config
-                .segment_ms
-                .min(config.compaction.max_compaction_lag_ms),
-            false => config.segment_ms,
-        },
+        segment_ms: segment_ms(id, config),
         index_interval_bytes: u32::try_from(config.index_interval_bytes).unwrap_or(0),
         index_max_bytes: u32::try_from(config.segment_index_bytes).unwrap_or(u32::MAX),
         // Without `delete` in the policy, records are not deleted by age or size.
@@ -121,6 +119,21 @@ pub(crate) fn log_config<E: Env>(work: &Work<E>, config: &TopicConfig) -> LogCon
     buggify(&work.env, settings)
 }
 
+/// The age at which a log closes its segment. Each log keeps its share of the jitter for good.
+fn segment_ms(id: TopicPartition, config: &TopicConfig) -> i64 {
+    let age_ms = match config.compacts() {
+        // Only closed segments are compacted, so they must be closed in time.
+        true => (config.segment_ms).min(config.compaction.max_compaction_lag_ms),
+        false => config.segment_ms,
+    };
+    // Steps of the golden ratio spread any number of partitions evenly.
+    let steps = (id.partition.0 as u32).wrapping_mul(0x9e37_79b9);
+    let share = records::crc32c(&id.topic_id.0).wrapping_add(steps);
+    // Logs that got their first records together must not all sync and close their files together.
+    let jitter_ms = i128::from(config.segment_jitter_ms.clamp(age_ms / 1_000, age_ms));
+    age_ms - ((jitter_ms * i128::from(share)) >> 32) as i64
+}
+
 pub(crate) fn identity(
     config: &ShardConfig,
     partition: TopicPartition,
@@ -138,7 +151,7 @@ pub(crate) fn identity(
 pub(crate) fn open<E: Env>(work: &mut Work<E>, install: &Install, source: Source<E>) {
     let (fence, config, partition) = (work.next_fence(), &work.config, install.partition);
     let identity = identity(config, partition, &install.topic);
-    let mut settings = log_config(work, &install.config);
+    let mut settings = log_config(work, install.partition, &install.config);
     // The metadata include this process's registration, so they are newer than all batches of earlier ones.
     settings.leader_epoch_max = Some(install.registration.leader_epoch);
     let (env, logs) = (work.env.clone(), work.logs.clone());
@@ -281,4 +294,38 @@ pub(crate) fn delete<E: Env>(work: &mut Work<E>, install: &Install, log: Option<
         };
         Job::Deleted(partition, result)
     }));
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{PartitionIndex, Uuid};
+
+    use super::*;
+
+    #[test]
+    fn jitter_spreads_the_partitions_of_a_topic() {
+        let ages = |segment_jitter_ms| {
+            let config = TopicConfig {
+                segment_ms: 1_000_000,
+                segment_jitter_ms,
+                ..TopicConfig::default()
+            };
+            let id = |index| TopicPartition {
+                topic_id: Uuid([7; 16]),
+                partition: PartitionIndex(index),
+            };
+            let mut ages = Vec::from_iter((0..10).map(|it| segment_ms(id(it), &config)));
+            ages.sort_unstable();
+            ages
+        };
+        for (jitter_ms, lowest) in [(0, 999_001), (500_000, 500_001), (i64::MAX, 1)] {
+            let ages = ages(jitter_ms);
+            assert!(ages[0] >= lowest && ages[9] <= 1_000_000, "{ages:?}");
+            let gap_min = (1_000_000 - lowest) / 50;
+            assert!(
+                ages.windows(2).all(|it| it[1] - it[0] > gap_min),
+                "{ages:?}"
+            );
+        }
+    }
 }

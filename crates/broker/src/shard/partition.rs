@@ -66,7 +66,8 @@ impl<E: Env> Partition<E> {
     /// A partition whose log was just opened. It is neither leader nor follower yet.
     pub fn new(work: &Work<E>, install: &Install, mut open: OpenLog<E>) -> Partition<E> {
         // The settings may have changed while the log was being opened.
-        open.log.set_config(log_config(work, &install.config));
+        open.log
+            .set_config(log_config(work, install.partition, &install.config));
         let config = ReplicaConfig {
             me: work.config.me,
             partition: install.partition,
@@ -169,7 +170,9 @@ impl<E: Env> Partition<E> {
         if Arc::ptr_eq(&self.config, &config) {
             return;
         }
-        self.driver.log.set_config(log_config(work, &config));
+        self.driver
+            .log
+            .set_config(log_config(work, self.id, &config));
         let input = Input::ConfigChanged {
             durability: policy::durability(&config),
             min_insync_replicas: config.min_insync_replicas,

@@ -21,6 +21,7 @@ use super::coordinator::{self, Coordinator, Event, Question};
 use super::message::{Install, Produce};
 use super::open::{self, Mode, OpenLog, Source};
 use super::partition::Partition;
+use super::questions::Questions;
 use super::timers::Timer;
 use super::work::{Job, Work};
 use crate::log_driver::RETRY_MS;
@@ -28,9 +29,6 @@ use crate::log_driver::RETRY_MS;
 /// How long a batch waits for a log that is being opened. After a crash this can take minutes, and
 /// producers send the batch again.
 const OPENING_PATIENCE_MS: i64 = 30_000;
-/// The same for a request to a coordinator. The first group of a cluster finds its log being
-/// created, and librdkafka pauses for three seconds after a refusal.
-const QUESTION_PATIENCE_MS: i64 = 1_000;
 
 pub(super) enum Slot<E: Env> {
     Opening(Box<Opening>),
@@ -46,7 +44,7 @@ pub(super) struct Opening {
     /// Batches wait in order, each until its deadline. Otherwise, if a producer has sent two, the
     /// first could be refused and the second accepted.
     batches: Vec<(Produce, Mono)>,
-    questions: Vec<(Box<dyn Question>, Mono)>,
+    questions: Questions,
     /// After a failed attempt no batches wait, because it can take long.
     pub failures: u32,
     is_under_way: bool,
@@ -62,7 +60,7 @@ impl Opening {
         Box::new(Opening {
             install,
             batches: Vec::new(),
-            questions: Vec::new(),
+            questions: Questions::default(),
             failures: 0,
             is_under_way: false,
             is_first: false,
@@ -100,23 +98,18 @@ impl Opening {
         if self.is_removed || self.failures > 0 {
             return question.refuse(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
-        let deadline = work.now().mono.after_ms(QUESTION_PATIENCE_MS);
-        work.timers
-            .add(deadline, Timer::Partition(self.install.partition));
-        self.questions.push((question, deadline));
+        self.questions.keep(work, self.install.partition, question);
     }
 
     pub fn refuse_overdue(&mut self, now: Mono) {
-        for (question, _) in self.questions.extract_if(.., |(_, at)| *at <= now) {
-            question.refuse(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
-        }
+        self.questions.refuse_overdue(now);
         for (produce, _) in self.batches.extract_if(.., |(_, at)| *at <= now) {
             produce.refuse(ErrorCode::REQUEST_TIMED_OUT);
         }
     }
 
     fn refuse_all(&mut self, error: ErrorCode) {
-        for (question, _) in self.questions.drain(..) {
+        for question in self.questions.take() {
             question.refuse(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
         for (produce, _) in self.batches.drain(..) {
@@ -129,12 +122,19 @@ impl Opening {
 pub(super) struct Hosted<E: Env> {
     pub partition: Partition<E>,
     pub coordinator: Option<Box<dyn Coordinator<E>>>,
+    pub questions: Questions,
 }
 
 impl<E: Env> Hosted<E> {
     pub fn tell_coordinator(&mut self, work: &mut Work<E>, event: Event) {
-        if let Some(coordinator) = &mut self.coordinator {
-            coordinator.step(&mut self.partition, work, event);
+        let Some(coordinator) = &mut self.coordinator else {
+            return;
+        };
+        coordinator.step(&mut self.partition, work, event);
+        if !coordinator.is_loading() {
+            for question in self.questions.take() {
+                self.ask(work, question);
+            }
         }
     }
 
@@ -230,7 +230,7 @@ impl<E: Env> Shard<E> {
         self.work.dirty.push(partition);
     }
 
-    fn host(&mut self, opening: Opening, log: OpenLog<E>) -> Slot<E> {
+    fn host(&mut self, mut opening: Opening, log: OpenLog<E>) -> Slot<E> {
         let (work, install) = (&mut self.work, opening.install);
         work.tally += log.tally;
         let mut hosted = Box::new(Hosted {
@@ -240,13 +240,14 @@ impl<E: Env> Shard<E> {
                 log.recovered.fence,
             ),
             partition: Partition::new(work, &install, log),
+            questions: Questions::default(),
         });
         hosted.partition.condition = opening.condition;
         hosted.install(work, install);
         for (produce, _) in opening.batches {
             hosted.produce(work, produce);
         }
-        for (question, _) in opening.questions {
+        for question in opening.questions.take() {
             hosted.ask(work, question);
         }
         Slot::Open(hosted)

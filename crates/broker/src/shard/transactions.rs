@@ -6,7 +6,7 @@ use records::control::end_transaction_batch;
 use records::{BatchHeader, EndTransactionMarker, TransactionResult};
 use storage::batch_meta;
 use txn::Producer;
-use types::{ErrorCode, TopicPartition, sometimes};
+use types::{ErrorCode, TopicPartition, mutant, sometimes};
 
 use super::coordinator::{Event, Question};
 use super::message::{Produce, Reply};
@@ -52,6 +52,11 @@ impl<E: Env> Hosted<E> {
     }
 
     pub fn ask(&mut self, work: &mut Work<E>, mut question: Box<dyn Question>) {
+        if self.coordinator.as_ref().is_some_and(|it| it.is_loading()) && !mutant!("GRP-impatient")
+        {
+            sometimes!(Common: "a request waits for a coordinator that loads");
+            return self.questions.keep(work, self.partition.id, question);
+        }
         match question.take_writer() {
             Some(writer) => self.admit(work, Write::Question(writer, question)),
             None => self.tell_coordinator(work, Event::Asked(question)),

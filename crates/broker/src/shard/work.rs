@@ -15,6 +15,7 @@ use super::compaction::Step;
 use super::coordinator::ReadLog;
 use super::open::{OPENINGS_MAX, OpenLog};
 use super::recovery::Tally;
+use super::slice::Slice;
 use super::timers::{Timer, Timers};
 use crate::flight::ShardRecorder;
 use crate::log_driver::Done;
@@ -52,6 +53,7 @@ pub(crate) struct Work<E: Env> {
     pub logs: Logs<E::Disk>,
     pub config: ShardConfig,
     pub timers: Timers,
+    pub slice: Slice,
     /// Operations to start at the end of this turn.
     pub jobs: Vec<JobFuture<E>>,
     /// How many disk operations of logs are running.
@@ -83,6 +85,7 @@ impl<E: Env> Work<E> {
             logs,
             config,
             timers: Timers::default(),
+            slice: Slice::default(),
             jobs: Vec::new(),
             log_jobs: 0,
             fetchers: Fetchers::new(),

@@ -25,17 +25,20 @@ impl Cluster {
 
 #[test]
 pub fn a_follower_goes_on_while_its_log_start_moves() {
-    let mut cluster = Cluster::new(&[]);
-    let topic = cluster.create("orders", &[1, 2]);
-    cluster.fill(&topic, 2);
-    cluster.descriptors[2].stick(true);
-    let deleted = cluster.try_delete_records(1, &topic, 1);
-    assert_eq!(deleted, ErrorCode::REQUEST_TIMED_OUT);
-    let before = cluster.world.polls();
-    cluster.wait(1_000);
-    let polls = cluster.world.polls() - before;
-    assert!(polls < 1_000, "{polls} polls in a second without records");
-    assert!(cluster.times_to_produce(&topic, 1, 0)[0] < 100);
+    // If all records are deleted, each answer has the leader's producers.
+    for log_start in [1, 2] {
+        let mut cluster = Cluster::new(&[]);
+        let topic = cluster.create("orders", &[1, 2]);
+        assert_eq!(cluster.produce_in_sequence(1, &topic, 0, 2), Ok(0));
+        cluster.descriptors[2].stick(true);
+        let deleted = cluster.try_delete_records(1, &topic, log_start);
+        assert_eq!(deleted, ErrorCode::REQUEST_TIMED_OUT);
+        let before = cluster.world.polls();
+        cluster.wait(1_000);
+        let polls = cluster.world.polls() - before;
+        assert!(polls < 1_000, "{polls} polls in a second without records");
+        assert!(cluster.times_to_produce(&topic, 1, 0)[0] < 100);
+    }
 }
 
 #[test]

@@ -19,6 +19,7 @@ mod bad_input;
 mod compaction;
 mod connections;
 mod coordinator;
+mod failover;
 mod followers;
 mod founding;
 mod full_disk;

@@ -26,7 +26,7 @@ impl Cluster {
     }
 
     /// Sends a batch of an idempotent producer. Returns its offset.
-    fn produce_in_sequence(
+    pub fn produce_in_sequence(
         &mut self,
         broker: i32,
         topic: &Str,

@@ -1,6 +1,6 @@
 //! The assignors `uniform` and `range`. The same group and topics always give the same result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Image, TopicImage};
 use protocol::Str;
@@ -57,15 +57,23 @@ impl Assignor {
             )
         });
         let mut subscribers: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
-        for (index, (_, member)) in members.iter().enumerate() {
-            for topic in group.subscription(member) {
-                subscribers.entry(topic).or_default().push(index);
+        let mut first = 0;
+        for alike in members.chunk_by(|(_, a), (_, b)| {
+            a.subscribed_topic_names == b.subscribed_topic_names
+                && a.subscribed_topic_regex == b.subscribed_topic_regex
+        }) {
+            let indexes = first..first + alike.len();
+            first = indexes.end;
+            for topic in BTreeSet::from_iter(group.subscription(alike[0].1)) {
+                subscribers
+                    .entry(topic)
+                    .or_default()
+                    .extend(indexes.clone());
             }
         }
         let mut classes = Classes::new();
-        for (name, mut subscribers) in subscribers {
+        for (name, subscribers) in subscribers {
             if let Some(topic) = image.topic(name) {
-                subscribers.dedup();
                 classes.entry(subscribers).or_default().push(topic);
             }
         }

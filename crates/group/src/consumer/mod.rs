@@ -88,11 +88,10 @@ impl Protocol for Consumer {
 
 impl Group<Consumer> {
     fn known_topics(&self) -> BTreeSet<&Str> {
-        let named = self
-            .members
-            .values()
-            .flat_map(|member| &member.subscribed_topic_names);
-        named
+        let mut lists = Vec::from_iter(self.members.values().map(|it| &it.subscribed_topic_names));
+        // In most groups all are the same.
+        lists.dedup();
+        (lists.into_iter().flatten())
             .chain(self.shared.values().flat_map(|matched| &matched.topics))
             .collect()
     }

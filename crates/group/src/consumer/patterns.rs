@@ -6,7 +6,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use metadata::Image;
+use metadata::{Delta, Image};
 use protocol::{ConsumerGroupRegularExpressionValue, Str};
 use types::ErrorCode;
 
@@ -79,8 +79,7 @@ impl Draft<'_, Consumer> {
         match self.notes.scans.get(pattern) {
             Some(last) if last.next.is_some() => scan = Scan::clone(last),
             Some(last) if last.image.position() == image.position() => return false,
-            // Most changes are those of leaders and ISRs.
-            Some(last) if have_same_names_and_acls(&last.image, image) => scan.next = None,
+            Some(last) if have_same_matches(pattern, &last.image, image) => scan.next = None,
             _ => {}
         }
         let is_unfinished = self.advance(&mut scan, pattern, filter);
@@ -125,7 +124,21 @@ impl Draft<'_, Consumer> {
     }
 }
 
-fn have_same_names_and_acls(old: &Image, new: &Image) -> bool {
-    let [old_names, new_names] = [old, new].map(|image| image.topics().map(|it| &it.name));
-    old_names.eq(new_names) && old.security().acls == new.security().acls
+/// Looks only at what has changed. If that is too much work, the answer is no.
+fn have_same_matches(pattern: &str, old: &Image, new: &Image) -> bool {
+    let delta = Delta::between(old, new);
+    let mut names = (delta.created.iter().chain(&delta.deleted))
+        .map(|it| &it.name)
+        .peekable();
+    if old.security().acls != new.security().acls {
+        return false;
+    }
+    let mut work = 0;
+    names.peek().is_none()
+        || compile(pattern).is_ok_and(|regex| {
+            names.all(|name| {
+                work += regex.cost(name);
+                work < WORK_MAX && !regex.matches(name)
+            })
+        })
 }

@@ -138,16 +138,12 @@ impl GroupCoordinator {
                 .collect(),
             None => stored
                 .iter()
-                .flat_map(|stored| &stored.offsets)
+                .flat_map(|stored| stored.current_offsets(&self.image))
                 .map(|(name, partitions)| OffsetFetchResponseTopics {
                     name: name.clone(),
-                    topic_id: partitions
-                        .values()
-                        .next()
-                        .map_or(Uuid::ZERO, |o| o.topic_id),
-                    partitions: partitions
-                        .iter()
-                        .map(|(partition, offset)| answer(name, *partition, Some(offset)))
+                    topic_id: partitions[0].1.topic_id,
+                    partitions: (partitions.into_iter())
+                        .map(|(partition, offset)| answer(name, partition, Some(offset)))
                         .collect(),
                 })
                 .collect(),

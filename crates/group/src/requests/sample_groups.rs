@@ -29,11 +29,13 @@ impl Ask<GroupCoordinator> for SampleGroups {
             core, soft, out, ..
         } = with;
         let samples = core.groups.iter().map(|(group_id, stored)| {
-            let offsets = stored.offsets.iter().map(|(topic, partitions)| {
-                let offsets = partitions.iter().map(|(index, it)| (*index, it.offset));
-                // Clients commit -1 for "no offset".
-                (topic.clone(), offsets.filter(|(_, it)| it.0 >= 0).collect())
-            });
+            let offsets = stored
+                .current_offsets(&core.image)
+                .map(|(topic, partitions)| {
+                    let offsets = partitions.iter().map(|(index, it)| (*index, it.offset));
+                    // Clients commit -1 for "no offset".
+                    (topic.clone(), offsets.filter(|(_, it)| it.0 >= 0).collect())
+                });
             GroupSample {
                 group_id: group_id.clone(),
                 members: core.find(soft, group_id).map_or(0, |found| match found {

@@ -9,10 +9,10 @@ use crate::draft::Draft;
 use crate::soft::Timer;
 use crate::transaction::Partitions;
 
-/// The pause between attempts doubles up to 2^9 ms.
-const DOUBLINGS_MAX: u32 = 9;
+/// The pause between attempts doubles up to 2^7 ms. A new leader of the partition does not end it.
+const DOUBLINGS_MAX: u32 = 7;
 /// The log tells of markers that have failed so often, which takes about ten seconds.
-const FAILURES_TO_REPORT: u32 = 28;
+const FAILURES_TO_REPORT: u32 = 84;
 
 /// The host tries once to write these markers, and sends exactly one [`MarkersWritten`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

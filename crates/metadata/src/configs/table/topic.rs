@@ -72,7 +72,7 @@ keys! {
     "segment.index.bytes" Int "10485760" [AtLeast(4)] Medium ClusterWide
         "The size of the offset index at which the log starts a new segment." Implemented;
     "segment.jitter.ms" Long "0" [AtLeast(0)] Medium ClusterWide
-        "The largest random time by which segment.ms is shortened, so that not all logs start new segments together." NoEffect(LATER);
+        "The largest time by which a log shortens segment.ms, so that not all logs start new segments together. Ottla uses at least a thousandth of segment.ms." Implemented;
     "segment.ms" Long "604800000" [AtLeast(1)] Medium ClusterWide
         "The age at which the log starts a new segment." Implemented;
     "unclean.leader.election.enable" Boolean "false" [Any] Medium ClusterWide
