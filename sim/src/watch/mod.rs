@@ -2,6 +2,7 @@
 //! and tells waiting faults when their moment has come.
 
 mod decisions;
+mod fetch_loops;
 pub(crate) mod frames;
 mod recovery;
 
@@ -19,6 +20,7 @@ use types::Uuid;
 use world::tap::{ConnectionId, FileId, Route, Tapped};
 use world::{NodeId, SeenAt, World};
 
+use self::fetch_loops::FetchLoops;
 use self::frames::Frames;
 use self::recovery::RecoveryFiles;
 use crate::faults::ambush::{self, Cue, FileKind};
@@ -51,6 +53,7 @@ struct Watcher {
     /// The nodes that have appended to a partition since they last opened their metadata log.
     at_work: BTreeSet<NodeId>,
     recovery: RecoveryFiles,
+    fetch_loops: FetchLoops,
     syncs: u64,
 }
 
@@ -64,6 +67,7 @@ pub fn start(world: &mut World, site: Site, roles: Vec<Role>) {
         voter_changes: BTreeMap::new(),
         at_work: BTreeSet::new(),
         recovery: RecoveryFiles::default(),
+        fetch_loops: FetchLoops::default(),
         syncs: 0,
     };
     world.tap(watcher.roles.len(), move |world, tapped| match tapped {
@@ -91,7 +95,7 @@ impl Watcher {
                     continue;
                 };
                 let (api, version) = (header.api_key, header.api_version);
-                let asked = self.request(world, route.from, api, &mut reader, version);
+                let asked = self.request(world, route, api, &mut reader, version);
                 frames
                     .unanswered
                     .push_back((api, version, asked.unwrap_or(Asked::Other)));
@@ -105,11 +109,12 @@ impl Watcher {
     fn request(
         &mut self,
         world: &World,
-        from: NodeId,
+        route: Route,
         api: ApiKey,
         body: &mut Reader,
         version: i16,
     ) -> Option<Asked> {
+        let from = route.from;
         let (id, history) = (node_id(from.index()), &self.site.history);
         match api {
             ApiKey::VOTE => {
@@ -127,9 +132,14 @@ impl Watcher {
             }
             ApiKey::FETCH => {
                 let request = FetchRequest::decode(body, version).ok()?;
-                let topic = request.topics.first()?;
-                let epoch = topic.partitions.first()?.current_leader_epoch;
-                (topic.topic_id == Uuid::METADATA_TOPIC).then_some(Asked::QuorumFetch { epoch })
+                let first = request.topics.first();
+                if let Some(topic) = first.filter(|it| it.topic_id == Uuid::METADATA_TOPIC) {
+                    let epoch = topic.partitions.first()?.current_leader_epoch;
+                    return Some(Asked::QuorumFetch { epoch });
+                }
+                let now_ms = world.now_ns() / 1_000_000;
+                (self.fetch_loops).asked(history, route.connection, now_ms, request);
+                None
             }
             _ => None,
         }

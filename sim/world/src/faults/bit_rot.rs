@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::disk::DiskState;
-use crate::disk::image::PAGE;
+use crate::disk::image::{PAGE, SECTOR};
 use crate::disk::tree::Ino;
 use crate::faults::{Harm, HarmKind};
 use crate::seed::Draw;
@@ -21,7 +21,13 @@ impl DiskState {
         if durable.is_empty() || durable != visible {
             return None;
         }
-        let flipped = [durable[0] ^ (1 << bit)];
+        // If the last set bit of a sector goes, the sector can be as it was before its last write.
+        // No program can tell that from a lost write, which is another fault.
+        let rest = file
+            .durable
+            .read(offset + 1, (SECTOR - 1 - offset % SECTOR) as usize);
+        let is_last = durable[0] == 1 << bit && rest.iter().all(|byte| *byte == 0);
+        let flipped = [durable[0] ^ (1 << ((bit + u64::from(is_last)) % 8))];
         let sequence = file
             .visible
             .page(offset / PAGE)
@@ -42,7 +48,6 @@ impl DiskState {
 
     /// Makes a sector unreadable until it is written again.
     pub(crate) fn lose_sector(&mut self, ino: Ino, sector: u64) -> Option<Harm> {
-        use crate::disk::image::SECTOR;
         self.tree
             .file(ino)
             .filter(|file| sector * SECTOR < file.durable.len())?;

@@ -1,0 +1,46 @@
+//! Finds a follower and a leader that exchange empty fetches without a pause.
+
+use std::collections::BTreeMap;
+
+use protocol::FetchRequest;
+use protocol::fetch_request::FetchTopic;
+use world::tap::ConnectionId;
+
+use crate::history::History;
+
+/// News of the leader can end a few waits in a row, and the first pauses after an error are short.
+const REPEATS_MAX: u32 = 30;
+const WINDOW_MS: u64 = 100;
+
+#[derive(Default)]
+pub(super) struct FetchLoops(BTreeMap<ConnectionId, Repeated>);
+
+/// Fetches from the same positions.
+#[derive(Default)]
+struct Repeated {
+    topics: Vec<FetchTopic>,
+    since_ms: u64,
+    times: u32,
+}
+
+impl FetchLoops {
+    pub fn asked(&mut self, history: &History, on: ConnectionId, now_ms: u64, fetch: FetchRequest) {
+        let (follower, wait_ms) = (fetch.replica_state.replica_id, fetch.max_wait_ms as u64);
+        if follower < 0 || wait_ms == 0 {
+            return;
+        }
+        let last = self.0.entry(on).or_default();
+        let has_moved = !fetch.topics.is_empty() && fetch.topics != last.topics;
+        if has_moved || now_ms >= last.since_ms + wait_ms.min(WINDOW_MS) {
+            (last.since_ms, last.times) = (now_ms, 0);
+        }
+        if has_moved {
+            last.topics = fetch.topics;
+        }
+        last.times += 1;
+        history.judge("V22", last.times <= REPEATS_MAX, || {
+            let (times, took_ms) = (last.times, now_ms - last.since_ms);
+            format!("node {follower} sends the same fetch {times} times in {took_ms} ms, although each may wait for {wait_ms} ms")
+        });
+    }
+}
