@@ -40,6 +40,19 @@ def sides_of(args):
     return [(Ottla, "Ottla", [args.ottla]), *others.get(args.against, [(Ottla, "Other", [args.against])])]
 
 
+def print_stalls(args, measures):
+    """Each measure takes a program, and returns the latencies of a load."""
+    if not args.ottla.exists():
+        raise SystemExit(f"{args.ottla} is missing: cargo xtask dist")
+    programs = [it for it in (args.ottla, args.against) if it]
+    print("| ms, each turn | program | p99 | slowest |\n|---|---|--:|--:|")
+    for name, measure in measures.items():
+        turns = [[measure(program) for program in programs] for _ in range(args.turns)]
+        for program, runs in zip(programs, zip(*turns)):
+            cells = [", ".join(f"{run[key]:.0f}" for run in runs) for key in ("p99", "max")]
+            print("| " + " | ".join([name, str(program), *cells]) + " |", flush=True)
+
+
 def free_ports(count, lowest):
     """The first of `count` neighbouring free ports, below those of outgoing connections."""
 
@@ -103,7 +116,7 @@ class Brokers:
         """Runs a `command`, and returns its output."""
         done = subprocess.run(self.command(*words), env=plain_environment(), input=input, capture_output=True, text=True, check=False)
         if done.returncode != 0:
-            raise SystemExit(done.stderr)
+            raise SystemExit(done.stderr or done.stdout)
         return done.stdout
 
     def is_listening(self):
@@ -135,18 +148,20 @@ class Ottla(Brokers):
             command += ["-Xcluster.id=MkU3OEVBNTcwNTJENDM2Qk", f"-Xcontroller.quorum.voters={voters}"]
             # As tests/peers/kafka.sh sets them.
             command += ["-Xgroup.initial.rebalance.delay.ms=0", "-Xgroup.consumer.assignment.interval.ms=0", *settings]
-            with open(self.folder / f"{id}.log", "w") as log:
-                process = subprocess.Popen(command, env=plain_environment(), stdout=subprocess.PIPE, stderr=log)
-            stack.enter_context(process)
-            stack.callback(process.kill)
-            processes.append(process)
+            processes.append(self.launch(stack, id, command))
         for id, process in enumerate(processes, 1):
             # A node prints one line when it is ready.
             if not process.stdout.readline():
                 raise SystemExit(f"{self.name} did not start:\n{(self.folder / f'{id}.log').read_text()}")
         self.start_seconds = time.monotonic() - began
-        self.pids = [process.pid for process in processes]
+        self.processes, self.pids = processes, [process.pid for process in processes]
         return self
+
+    def launch(self, stack, id, command):
+        with open(self.folder / f"{id}.log", "a") as log:
+            process = stack.enter_context(subprocess.Popen(command, env=plain_environment(), stdout=subprocess.PIPE, stderr=log))
+        stack.callback(process.kill)
+        return process
 
 
 class Kafka(Brokers):

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
-from brokers import Ottla, parser_with_sides, wait_for_the_disk  # noqa: E402
+from brokers import Ottla, parser_with_sides, print_stalls, wait_for_the_disk  # noqa: E402
 
 WARM_UP_SECONDS = 3
 SETTINGS = ["-Xlog.retention.check.interval.ms=3000", "-Xlog.cleaner.backoff.ms=100"]
@@ -30,15 +30,22 @@ class Work(NamedTuple):
     settings: str = ""
 
 
+ROLLING = Work("-p 100 -c segment.ms=6000", "--rate 1000 --record-size 100")
 DELETION = Work(f"-p 1 -c segment.bytes={4 << 20}", fill="240MiB", during="topic alter load -c retention.bytes=1")
 WORKS = {
     "nothing": Work(),
     "a segment is closed each second": Work(f"-p 1 -c segment.bytes={2 << 20}", "--rate 2000 --batch 10"),
     "a segment of 1 GiB is closed": Work(load="--rate 16000 --batch 80", fill="920MiB"),
+    "100 partitions close their segments together": ROLLING,
+    "the same, with segment.jitter.ms": ROLLING._replace(topic=f"{ROLLING.topic} -c segment.jitter.ms=3000"),
     "retention deletes 60 segments": DELETION,
     "the same, and four are closed each second": DELETION._replace(load="--rate 16000 --batch 80"),
     "retention deletes a segment in each of 100 partitions": DELETION._replace(topic=f"-p 100 -c segment.bytes={1 << 20}", fill="150MiB"),
     "retention checks 500 partitions": Work("-p 500", "--rate 1000 --record-size 100"),
+    "2,000 partitions are deleted, and a segment is closed each second": Work(
+        f"-p 1 -c segment.bytes={2 << 20}", "--rate 2000 --batch 10", quiet_partitions=2_000, during="topic delete quiet --yes"
+    ),
+    "the same, but they are created": Work(f"-p 1 -c segment.bytes={2 << 20}", "--rate 2000 --batch 10", during="topic create more -p 2000"),
     "100 MB of another topic are compacted": Work(updates=500_000, during="topic alter table -c cleanup.policy=compact"),
     "the metadata of 5,000 partitions get a snapshot": Work(
         quiet_partitions=5_000,
@@ -84,15 +91,7 @@ def main():
     works = {name: work for name, work in WORKS.items() if args.only in name}
     if not works:
         raise SystemExit("--only matches none of these:\n" + "\n".join(WORKS))
-    if not args.ottla.exists():
-        raise SystemExit(f"{args.ottla} is missing: cargo xtask dist")
-    programs = [it for it in (args.ottla, args.against) if it]
-    print("| ms, each turn | program | p99 | slowest |\n|---|---|--:|--:|")
-    for name, work in works.items():
-        turns = [[measure(args, program, work) for program in programs] for _ in range(args.turns)]
-        for program, runs in zip(programs, zip(*turns)):
-            cells = [", ".join(f"{run[key]:.0f}" for run in runs) for key in ("p99", "max")]
-            print("| " + " | ".join([name, str(program), *cells]) + " |", flush=True)
+    print_stalls(args, {name: partial(measure, args, work=work) for name, work in works.items()})
 
 
 if __name__ == "__main__":
