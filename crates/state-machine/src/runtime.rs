@@ -241,7 +241,7 @@ impl<M: StateMachine, W> Runtime<M, W> {
             Phase::Loading { .. } => Unavailable::Loading,
             Phase::Failed { .. } => Unavailable::Failed,
         };
-        sometimes!(Rare: "a request reaches a coordinator that loads"
+        sometimes!(Uncommon: "a request reaches a coordinator that loads"
             if matches!(why, Unavailable::Loading));
         host.answer(waiter, Err(why));
     }

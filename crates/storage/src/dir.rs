@@ -240,6 +240,16 @@ pub(crate) async fn remove_dir<D: Disk>(
     name: &str,
     topic_id: Uuid,
 ) -> Result<(), StorageError> {
+    remove_all(disk, &mark_deleted(disk, dir, name, topic_id).await?).await
+}
+
+/// The first step of [`remove_dir`]. It frees the name, and returns the new path.
+pub(crate) async fn mark_deleted<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    name: &str,
+    topic_id: Uuid,
+) -> Result<PathBuf, StorageError> {
     let parent = dir.parent().expect("a log lies in a directory of logs");
     let renamed = parent.join(names::renamed(name, topic_id, names::DELETE_SUFFIX));
     disk.rename(dir, &renamed)
@@ -248,7 +258,7 @@ pub(crate) async fn remove_dir<D: Disk>(
     disk.sync_dir(parent)
         .await
         .map_err(StorageError::io(parent))?;
-    remove_all(disk, &renamed).await
+    Ok(renamed)
 }
 
 async fn finish_deletions<D: Disk>(disk: &D, path: &Path) -> Result<(), StorageError> {

@@ -17,7 +17,7 @@ use tokio::sync::{Mutex, Semaphore};
 use types::{NextOffset, Offset, TopicPartition, Uuid, mutant};
 
 use crate::config::{LogConfig, LogIdentity};
-use crate::dir::remove_dir;
+use crate::dir::{mark_deleted, remove_all, remove_dir};
 use crate::directory::Directory;
 use crate::error::StorageError;
 use crate::file_budget::FileBudget;
@@ -315,10 +315,14 @@ impl<D: Disk> Logs<D> {
         let dir = log.into_directory();
         let (identity, path) = (dir.identity(), dir.path());
         self.placement.remove(identity.topic_partition());
-        let _permit = self.removals.acquire().await;
-        remove_dir(&self.disk, path, &identity.dir_name(), identity.topic_id).await?;
+        let permit = self.removals.acquire().await;
+        let renamed =
+            mark_deleted(&self.disk, path, &identity.dir_name(), identity.topic_id).await?;
         dir.leave_journal();
-        Ok(())
+        // New logs can wait for these names, so all logs in the queue are renamed first.
+        drop((dir, permit));
+        let _permit = self.removals.acquire().await;
+        remove_all(&self.disk, &renamed).await
     }
 
     /// Deletes the log of a deleted topic if it is not open. It may have been renamed.

@@ -11,7 +11,7 @@
 //!
 //! A start after a crash runs the same step 3. Indexes, leader epochs and producers are rebuilt by
 //! recovery, so no other code has to take them back. It reads the segment with the new end
-//! from its checkpoint on.
+//! from its checkpoint on, if that lies before the end.
 
 use std::io;
 

@@ -69,9 +69,11 @@ impl TransactionCoordinator {
             }
         }
         soft.expire_from = rest.next().map(|(id, _)| id.clone());
-        if soft.expire_from.is_none() {
-            soft.expire_at = now.mono.after_ms(self.config.expiration_check_ms);
-        }
+        soft.expire_at = match soft.expire_from {
+            // With the old time, the next part would go before all timers that became due since.
+            Some(_) => now.mono,
+            None => now.mono.after_ms(self.config.expiration_check_ms),
+        };
     }
 
     fn draft<'a>(&'a self, id: &Str, soft: &'a mut Soft, now: Now, out: &'a mut Out) -> Draft<'a> {

@@ -148,7 +148,8 @@ pub(crate) fn on_topic<E: Env>(
 /// A coordinator on its partition, with any core.
 pub(crate) trait Coordinator<E: Env>: Send {
     fn step(&mut self, partition: &mut Partition<E>, work: &mut Work<E>, event: Event);
-    fn is_loading(&self) -> bool;
+    /// Whether requests should wait, because it replays its log.
+    fn is_worth_waiting_for(&self) -> bool;
 }
 
 /// An event for a coordinator.
@@ -280,8 +281,9 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
         );
     }
 
-    fn is_loading(&self) -> bool {
-        self.runtime.is_loading()
+    fn is_worth_waiting_for(&self) -> bool {
+        // Brokers ask the others for many clients in one request. All of those would wait.
+        M::TOPIC == metadata::names::OFFSETS_TOPIC && self.runtime.is_loading()
     }
 }
 

@@ -31,3 +31,10 @@ impl Questions {
         std::mem::take(&mut self.0).into_iter().map(|it| it.0)
     }
 }
+
+/// Without an answer, a caller would have to assume that its request had an effect.
+impl Drop for Questions {
+    fn drop(&mut self) {
+        self.refuse_overdue(Mono(u64::MAX));
+    }
+}

@@ -27,6 +27,7 @@ impl Slice {
 
     /// Returns whether the turn was long.
     pub fn end_turn(&mut self) -> bool {
-        std::mem::take(self).was_over
+        let Slice { used_ns, was_over } = std::mem::take(self);
+        was_over || used_ns >= SLICE_NS
     }
 }

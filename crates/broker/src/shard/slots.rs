@@ -131,7 +131,7 @@ impl<E: Env> Hosted<E> {
             return;
         };
         coordinator.step(&mut self.partition, work, event);
-        if !coordinator.is_loading() {
+        if !coordinator.is_worth_waiting_for() {
             for question in self.questions.take() {
                 self.ask(work, question);
             }

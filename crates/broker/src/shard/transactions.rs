@@ -52,7 +52,11 @@ impl<E: Env> Hosted<E> {
     }
 
     pub fn ask(&mut self, work: &mut Work<E>, mut question: Box<dyn Question>) {
-        if self.coordinator.as_ref().is_some_and(|it| it.is_loading()) && !mutant!("GRP-impatient")
+        if self
+            .coordinator
+            .as_ref()
+            .is_some_and(|it| it.is_worth_waiting_for())
+            && !mutant!("GRP-impatient")
         {
             sometimes!(Common: "a request waits for a coordinator that loads");
             return self.questions.keep(work, self.partition.id, question);

@@ -14,7 +14,8 @@ use super::Consumer;
 use crate::incremental::{Change, Draft, Refusal, refuse};
 use crate::pattern::Pattern;
 
-/// The work of one heartbeat: 64 KiB of names for a short expression.
+/// The work of one heartbeat for changed topics, and again for a scan: 64 KiB of names for a short
+/// expression.
 const WORK_MAX: usize = 1 << 28;
 
 /// Says whether the client may see a topic, by the ACLs of the scanned image. The default allows all.

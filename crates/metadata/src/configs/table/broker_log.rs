@@ -26,9 +26,9 @@ keys! {
     "log.roll.hours" Int "168" [AtLeast(1)] High ReadOnly
         "The age in hours at which a log starts a new segment." Implemented;
     "log.roll.jitter.ms" Long null [Any] High ClusterWide
-        "The largest random time by which log.roll.ms is shortened, so that not all logs start new segments together. If this is not set, log.roll.jitter.hours applies." Implemented;
+        "The largest time by which log.roll.ms is shortened, so that not all logs start new segments together. If this is not set, log.roll.jitter.hours applies." Implemented;
     "log.roll.jitter.hours" Int "0" [AtLeast(0)] High ReadOnly
-        "The largest random number of hours by which log.roll.ms is shortened." Implemented;
+        "The largest number of hours by which log.roll.ms is shortened." Implemented;
     "log.retention.ms" Long null [Any] High ClusterWide
         "How long records are kept; -1 means for ever. If this is not set, log.retention.minutes applies." Implemented;
     "log.retention.minutes" Int null [Any] High ReadOnly
