@@ -116,8 +116,8 @@ impl<D: Disk> Log<D> {
         Ok(true)
     }
 
-    /// Calls `note` for each batch from the position `from` on that its tag proves: with the position, the header,
-    /// and the batch's effect on the state unless its records are damaged.
+    /// Calls `note` for each batch from the position `from` on that its tag proves: with the
+    /// position, the header, and the batch's effect on the state unless its records are damaged.
     pub(crate) async fn each_proven_batch(
         &self,
         row: &SegmentRow,

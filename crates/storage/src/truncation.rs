@@ -10,8 +10,8 @@
 //!    Its `log-state` no longer mentions the truncation.
 //!
 //! A start after a crash runs the same step 3. Indexes, leader epochs and producers are rebuilt by
-//! recovery, so no other code has to take them back. It reads the segment with the new end
-//! from its checkpoint on, if that lies before the end.
+//! recovery, so no other code has to take them back. Recovery reads the last segment from
+//! its checkpoint on, or all of it if the checkpoint lies after the new end.
 
 use std::io;
 

@@ -2,6 +2,8 @@
 //!
 //! A turn of a shard takes finished jobs, then messages, then timers. Each of these parts ends early
 //! when coordinators have used a slice of time in it. After such a turn, other tasks run.
+//!
+//! [`crate::wait::TimeSlice`] would not do: it lets other tasks run, but not the shard's own requests.
 
 const SLICE_NS: u64 = 1_000_000;
 
