@@ -1,7 +1,7 @@
 //! A planted bug of the broker fails a user's test with an invariant.
 //!
 //! A planted bug is on for the whole process, so this program has only one test.
-#![cfg(feature = "mutants")]
+#![cfg(feature = "planted-tests")]
 
 use std::time::Duration;
 

@@ -42,7 +42,18 @@ fn a_few_seeds_pass() {
 }
 
 #[test]
-fn what_failed_once_passes() {
+fn what_failed_once_passes_even() {
+    what_failed_once_passes(0);
+}
+
+#[test]
+fn what_failed_once_passes_odd() {
+    what_failed_once_passes(1);
+}
+
+/// Runs every second scenario, so that two threads share the work.
+#[allow(clippy::unwrap_used, reason = "a part of two tests")]
+fn what_failed_once_passes(first: usize) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
     let mut files: Vec<_> = std::fs::read_dir(dir)
         .unwrap()
@@ -53,7 +64,7 @@ fn what_failed_once_passes() {
         })
         .collect();
     files.sort();
-    for file in files {
+    for file in files.into_iter().skip(first).step_by(2) {
         let text = std::fs::read_to_string(&file).unwrap();
         let scenario = Scenario::from_toml(&text).unwrap();
         let (outcome, _) = run_scenario(&scenario, TraceOptions::default());

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Tests the page of `ottla sim view` in Chromium. Installs Chromium and Playwright if they are missing."""
 
+import os
 import re
 import shutil
 import subprocess
@@ -41,11 +42,14 @@ except Missing as reason:
 pages = WORK / "viewer"
 pages.mkdir(parents=True, exist_ok=True)
 # The program under test may have no simulator. CI builds this one anyway.
-simulator = "cargo run --quiet --profile sim -p ottla-sim --features tripwire,mutants --bin ottla-sim --".split()
+build = "cargo build --quiet --profile sim -p ottla-sim -p ottla-specs --bins --features ottla-sim/tripwire,ottla-sim/mutants,ottla-specs/mutants"
+root = HERE.parent.parent
+subprocess.run(build.split(), cwd=root, check=True)
+simulator = root / os.environ.get("CARGO_TARGET_DIR", "target") / "sim/ottla-sim"
 writers = []
 for name, text in SCENARIOS.items():
     scenario = pages / f"{name}.toml"
     scenario.write_text(text)
-    writers.append(subprocess.Popen([*simulator, "view", scenario, "-o", scenario.with_suffix(".html")], cwd=HERE))
+    writers.append(subprocess.Popen([simulator, "view", scenario, "-o", scenario.with_suffix(".html")], cwd=HERE))
 codes = [writer.wait() for writer in writers]
 sys.exit(1 if any(codes) else subprocess.call([node, HERE / "checks.mjs", modules, chromium, pages]))

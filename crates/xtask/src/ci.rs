@@ -33,6 +33,9 @@ const HUNTERS: &[&str] = &[
     "ottla-storage",
 ];
 
+/// A planted bug is on for the whole process, so tests of this name run without the others.
+const ALONE: &str = "each_planted_bug_shows";
+
 /// Planted bugs that few seeds find. If the swarm misses one, a fault or a check has gone silent.
 const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,DEF-written,\
     FET-unsynced,GRP-02,JRN-floor,JRN-marker,OTT-i,OWN-moving-start/b,REP-01,REP-06,REP-15,SEC-f,\
@@ -76,11 +79,7 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
     })?;
     steps.run("fuzz targets", || fuzz_targets(root))?;
     steps.run("tests", || {
-        // Tests that start the built program come last.
-        words(
-            root,
-            &format!("test --quiet --no-fail-fast --workspace {FEATURES} --exclude ottla-tests"),
-        )?;
+        words(root, &format!("{} -- --skip {ALONE}", tests()))?;
         words(root, "test --quiet -p ottla-tests --lib")
     })?;
     if extent == Extent::Full {
@@ -90,12 +89,13 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
             words(root, RELEASE_BUILD)
         })?;
         // Real clients wait most of the time, so all further builds run beside them.
-        let mut early = InIdleTime::start(root, &format!("build {}", simulator::BUILD));
+        let mut early = InIdleTime::start(root, simulator::BUILD);
         // Cargo reads the compiler flags from the folder in which it runs.
         let guest = root.join("sim/guest");
         let mut early_guest = InIdleTime::start(&guest, &format!("{GUEST_TESTS} --no-run"));
         steps.run("outside", || command(root, "bash", &["tests/run.sh"]))?;
         InIdleTime::wait(&mut early)?;
+        steps.run("models", || simulator::models(root))?;
         let simulate = |line: &str| simulator::run(root, &line.split(' ').collect::<Vec<_>>());
         steps.run("simulator", || simulate("gate --threads 2"))?;
         steps.run("scoreboard", || {
@@ -127,24 +127,22 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
     Ok(())
 }
 
-/// Checks that the tests of each crate, and the models, find the planted bugs.
+/// The command for all tests but those of the built program. It includes the planted bugs, which are
+/// off until a test activates one. So the workspace is built only once.
+fn tests() -> String {
+    let planted = HUNTERS.iter().chain(&["ottla-broker"]);
+    let planted: String = planted.map(|name| format!(",{name}/mutants")).collect();
+    format!(
+        "test --quiet --no-fail-fast --workspace --exclude ottla-tests \
+         {FEATURES},ottla-sim/planted-tests{planted}"
+    )
+}
+
+/// Checks that the tests of each crate find the planted bugs.
 fn mutants(root: &Path) -> Result<()> {
     hunters_are_known(root)?;
-    // The same packages in both commands, so that their dependencies are built once.
-    let packages = HUNTERS.iter().chain(&["ottla-broker", "ottla-sim"]);
-    let packages: String = packages
-        .map(|name| format!("-p {name} --features {name}/mutants "))
-        .collect();
-    for target in [
-        &format!("{packages} --test mutants"),
-        &format!("{packages} --test hostile each_planted_bug_shows"),
-        "-p ottla-client --features mutants --lib each_planted_bug_shows",
-    ] {
-        words(root, &format!("test --quiet --no-fail-fast {target}"))?;
-    }
-    let models = "run --quiet --profile sim -p ottla-specs --features mutants --";
-    words(root, &format!("{models} check"))?;
-    words(root, &format!("{models} hunt"))
+    let targets = "--lib --test hostile --test mutants";
+    words(root, &format!("{} {targets} {ALONE}", tests()))
 }
 
 /// The list must contain every crate with a `tests/mutants.rs`.

@@ -5,33 +5,56 @@ use std::process::Stdio;
 
 use anyhow::{Result, ensure};
 
-use crate::{as_from_a_shell, cargo};
+use crate::{as_from_a_shell, cargo, command};
 
 /// All steps of CI use the same build, also `tests/viewer/viewer.py`. Its planted bugs are off.
-pub(crate) const BUILD: &str =
-    "--quiet --profile sim -p ottla-sim --features tripwire,mutants --bin ottla-sim";
+/// It includes the models: a build of their own would compile the cores once more.
+pub(crate) const BUILD: &str = "build --quiet --profile sim -p ottla-sim -p ottla-specs --bins \
+    --features ottla-sim/tripwire,ottla-sim/mutants,ottla-specs/mutants";
+
+/// Builds the programs of [`BUILD`], and returns the path of one.
+fn built(root: &Path, program: &str) -> Result<PathBuf> {
+    cargo(root, &BUILD.split(' ').collect::<Vec<_>>())?;
+    Ok(path_of(root, program))
+}
+
+fn path_of(root: &Path, program: &str) -> PathBuf {
+    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into());
+    root.join(target).join("sim").join(program)
+}
 
 pub(crate) fn run(root: &Path, args: &[&str]) -> Result<()> {
-    let build: Vec<&str> = BUILD.split(' ').collect();
-    cargo(root, &[&["run"], &build[..], &["--"], args].concat())
+    command(root, &built(root, "ottla-sim")?.to_string_lossy(), args)
+}
+
+/// Checks that the models find nothing in the cores, and each planted bug. Each check uses one core.
+pub(crate) fn models(root: &Path) -> Result<()> {
+    let program = built(root, "ottla-specs")?;
+    let program = program.to_string_lossy();
+    let mut hunt = as_from_a_shell(&program);
+    let hunt = hunt.arg("hunt").stdout(Stdio::piped()).spawn()?;
+    let checked = command(root, &program, &["check"]);
+    let hunted = hunt.wait_with_output()?;
+    eprintln!("{}", String::from_utf8_lossy(&hunted.stdout));
+    ensure!(hunted.status.success(), "the models miss a planted bug");
+    checked
 }
 
 /// Builds it as CI does, and returns its path. An incremental build inlines less, so it has other
 /// counts of instructions.
 pub(crate) fn build_as_in_ci(root: &Path) -> Result<PathBuf> {
     let mut cargo = as_from_a_shell(env!("CARGO"));
-    cargo.arg("build").args(BUILD.split(' ')).current_dir(root);
+    cargo.args(BUILD.split(' ')).current_dir(root);
     let status = cargo.env("CARGO_INCREMENTAL", "0").status()?;
     ensure!(status.success(), "the simulator cannot be built ({status})");
-    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into());
-    Ok(root.join(target).join("sim/ottla-sim"))
+    Ok(path_of(root, "ottla-sim"))
 }
 
 /// Checks that a scenario breaks an invariant with this planted bug.
 pub(crate) fn must_find(root: &Path, scenario: &str, bug: &str) -> Result<()> {
-    let mut replay = as_from_a_shell(env!("CARGO"));
-    replay.arg("run").args(BUILD.split(' ')).current_dir(root);
-    replay.args(["--", "--plant", bug, "replay", scenario]);
+    let mut replay = as_from_a_shell(&built(root, "ottla-sim")?.to_string_lossy());
+    replay.current_dir(root);
+    replay.args(["--plant", bug, "replay", scenario]);
     let output = replay.stderr(Stdio::inherit()).output()?;
     let text = String::from_utf8_lossy(&output.stdout);
     ensure!(text.contains("FAIL "), "{scenario} misses {bug}: {text}");
