@@ -109,8 +109,9 @@ impl Versions {
 struct Command {
     frames: Vec<Bytes>,
     correlation_id: i32,
-    /// `None` for produce requests with acks=0, which have no response.
-    answer: Option<oneshot::Sender<Result<Bytes>>>,
+    /// False for produce requests with acks=0. `answer` then gets no bytes, when the request is written.
+    has_response: bool,
+    answer: oneshot::Sender<Result<Bytes>>,
 }
 
 struct Waiting {
@@ -149,16 +150,21 @@ impl<E: Env, R: Request> Pending<E, R> {
         self,
         sleep: impl Future<Output = ()>,
     ) -> Result<R::Response> {
+        let (connection, version) = (self.connection.clone(), self.version);
+        match decode_response::<R>(self.frame_before(sleep).await?, version) {
+            Ok((_, response)) => Ok(response),
+            Err(error) => {
+                connection.give_up();
+                Err(Error::decode(connection.peer(), error))
+            }
+        }
+    }
+
+    /// The bytes of the response. If the request has none, waits until the socket has taken the request.
+    pub(crate) async fn frame_before(self, sleep: impl Future<Output = ()>) -> Result<Bytes> {
         let peer = &self.connection.shared.peer;
         match race(self.answer, sleep).await {
-            Either::First(Ok(Ok(frame))) => match decode_response::<R>(frame, self.version) {
-                Ok((_, response)) => Ok(response),
-                Err(error) => {
-                    self.connection.give_up();
-                    Err(Error::decode(peer, error))
-                }
-            },
-            Either::First(Ok(Err(error))) => Err(error),
+            Either::First(Ok(result)) => result,
             Either::First(Err(_)) => Err(closed(peer, true)),
             Either::Second(()) => {
                 self.connection.give_up();
@@ -310,43 +316,44 @@ impl<E: Env> Connection<E> {
     /// # Errors
     /// The connection is closed, or the request cannot be encoded. Nothing was sent.
     pub fn send<R: Request>(&self, request: &R, version: i16) -> Result<Pending<E, R>> {
-        let (answer, receiver) = oneshot::channel();
-        self.enqueue(request, version, Some(answer))?;
-        Ok(Pending {
-            connection: self.clone(),
-            answer: receiver,
-            version,
-            request: PhantomData,
-        })
+        self.enqueue(request, version, true)
     }
 
-    /// Sends a produce request with acks=0, which has no response.
+    /// Sends a produce request with acks=0, which has no response: do not call [`Pending::answer`].
     ///
     /// # Errors
     /// As [`Connection::send`].
-    pub fn send_unanswered<R: Request>(&self, request: &R, version: i16) -> Result<()> {
-        self.enqueue(request, version, None)
+    pub fn send_unanswered<R: Request>(&self, request: &R, version: i16) -> Result<Pending<E, R>> {
+        self.enqueue(request, version, false)
     }
 
     fn enqueue<R: Request>(
         &self,
         request: &R,
         version: i16,
-        answer: Option<oneshot::Sender<Result<Bytes>>>,
-    ) -> Result<()> {
+        has_response: bool,
+    ) -> Result<Pending<E, R>> {
         if self.is_closed() {
             return Err(closed(self.peer(), false));
         }
         // The task of the connection sets the correlation id, because it knows the order of the
         // requests.
         let frames = encode_request(0, Some(&self.shared.client_id), request, version)?;
+        let (answer, receiver) = oneshot::channel();
         let command = Command {
             frames,
             correlation_id: 0,
+            has_response,
             answer,
         };
         let sent = self.shared.commands.send(command);
-        sent.map_err(|_| closed(self.peer(), false))
+        sent.map_err(|_| closed(self.peer(), false))?;
+        Ok(Pending {
+            connection: self.clone(),
+            answer: receiver,
+            version,
+            request: PhantomData,
+        })
     }
 
     /// Sends a request and waits for the response. `build` gets the version.
@@ -514,9 +521,7 @@ async fn run<R, W>(
         let _ = answer.send(Err(fail(true)));
     }
     while let Ok(command) = inbox.try_recv() {
-        if let Some(answer) = command.answer {
-            let _ = answer.send(Err(closed(&peer, false)));
-        }
+        let _ = command.answer.send(Err(closed(&peer, false)));
     }
 }
 
@@ -571,19 +576,22 @@ async fn write_loop(
     while let Some(first) = inbox.recv().await {
         session.renew(writer, &queue).await?;
         let mut chunks = std::collections::VecDeque::new();
-        let mut bytes = 0;
+        let (mut bytes, mut unanswered) = (0, Vec::new());
         let mut command = Some(first);
         while let Some(mut taken) = command {
             taken.correlation_id = next_correlation_id;
             next_correlation_id = next_correlation_id.wrapping_add(1) & i32::MAX;
             set_correlation_id(&mut taken.frames, taken.correlation_id);
-            if let Some(answer) = taken.answer {
+            let answer = taken.answer;
+            if taken.has_response {
                 let correlation_id = taken.correlation_id;
                 // From now on the request counts as sent.
                 let _ = queue.send(Waiting {
                     correlation_id,
                     answer,
                 });
+            } else {
+                unanswered.push(answer);
             }
             bytes += taken.frames.iter().map(Bytes::len).sum::<usize>();
             chunks.extend(taken.frames);
@@ -594,6 +602,9 @@ async fn write_loop(
             };
         }
         write_all(writer, chunks).await?;
+        for written in unanswered {
+            let _ = written.send(Ok(Bytes::new()));
+        }
     }
     Ok(())
 }

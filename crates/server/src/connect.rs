@@ -141,18 +141,26 @@ impl Connect {
     /// Runs a command that handles signals itself, because it has something to finish before it ends.
     pub(crate) fn stream_with_signals<T>(
         &self,
+        workers: Workers,
         command: impl AsyncFnOnce(TokioEnv, ClientOptions, Signals) -> Result<T>,
     ) -> Result<T> {
         let options = self.options()?;
-        run_with_signals(async |env, signals| command(env, options, signals).await)
+        run_with_signals(workers, async |env, signals| {
+            command(env, options, signals).await
+        })
     }
 }
 
-/// Runs a command on this thread. The first signal lets the command finish its work, the second does not.
+/// For members of a group: heartbeats must go on while the command waits for the reader of its output.
+pub(crate) const WITH_HEARTBEATS: Workers = Workers::Count(1);
+
+/// Runs a command on this thread, and its tasks on `workers`. The first signal lets the command finish its work, the
+/// second does not.
 pub(crate) fn run_with_signals<T>(
+    workers: Workers,
     command: impl AsyncFnOnce(TokioEnv, Signals) -> Result<T>,
 ) -> Result<T> {
-    let (runtime, signals) = start(2)?;
+    let (runtime, signals) = start(workers, 2)?;
     let end = runtime.block_on(command(runtime.env().clone(), signals));
     runtime.shutdown(Duration::from_secs(1));
     end
@@ -216,9 +224,9 @@ impl Deadline {
     }
 }
 
-/// Starts a runtime on this thread and listens for signals. After `signals_max` signals the command must end.
-fn start(signals_max: usize) -> Result<(Runtime, Signals)> {
-    let runtime = on_this_thread().context("cannot start the runtime")?;
+/// Starts a runtime and listens for signals. After `signals_max` signals the command must end.
+fn start(workers: Workers, signals_max: usize) -> Result<(Runtime, Signals)> {
+    let runtime = runtime(workers).context("cannot start the runtime")?;
     let signals = runtime.block_on(async { Signals::listen() });
     let signals = signals.context("cannot listen for signals")?;
     std::thread::Builder::new()
@@ -234,7 +242,7 @@ pub(crate) fn run<T>(
     limit: Option<Duration>,
     command: impl AsyncFnOnce(TokioEnv, &Deadline) -> Result<T>,
 ) -> Result<T> {
-    let (runtime, mut signals) = start(1)?;
+    let (runtime, mut signals) = start(Workers::Caller, 1)?;
     let env = runtime.env().clone();
     let end = runtime.block_on(async {
         let deadline = Deadline::new(*env.clock(), limit);
@@ -262,9 +270,9 @@ pub(crate) fn run<T>(
     end
 }
 
-fn on_this_thread() -> std::io::Result<Runtime> {
+fn runtime(workers: Workers) -> std::io::Result<Runtime> {
     Runtime::new(&RuntimeOptions {
-        workers: Workers::Caller,
+        workers,
         ..RuntimeOptions::default()
     })
 }
@@ -272,7 +280,7 @@ fn on_this_thread() -> std::io::Result<Runtime> {
 /// Ends the process if the command does not react to signals because its thread is blocked: by a filter that never
 /// ends, or by a pipe that nobody reads.
 fn exit_if_unresponsive(signals_max: usize) -> Result<()> {
-    let runtime = on_this_thread()?;
+    let runtime = runtime(Workers::Caller)?;
     runtime.block_on(async {
         let mut signals = Signals::listen()?;
         for _ in 0..signals_max {

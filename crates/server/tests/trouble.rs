@@ -367,6 +367,19 @@ fn a_member_with_closed_output_leaves_its_group() {
 }
 
 #[test]
+fn produce_stops_early_only_if_all_records_fail_and_says_so() {
+    let node = Node::start();
+    node.ask(&["topic", "create", "t", "-p", "1"]).expect(0);
+    let produce = ["produce", "-f", "%t %v\\n", "--output", "json"];
+    let input = format!("missing a\n{}", "t b\n".repeat(1_000));
+    let ran = node.ask_with(&produce, input.as_bytes());
+    let report: Value = serde_json::from_str(&ran.expect(3)).unwrap();
+    assert_eq!(report["records"], 1_000);
+    let ran = node.ask_with(&produce, "missing a\n".repeat(1_000).as_bytes());
+    assert!(ran.stderr.contains("the rest of the input was not sent"));
+}
+
+#[test]
 fn a_transaction_writes_all_of_its_input_or_nothing() {
     let node = Node::start();
     node.ask(&["topic", "create", "t", "-p", "1"]).expect(0);

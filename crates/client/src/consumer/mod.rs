@@ -288,9 +288,11 @@ impl<E: Env> Consumer<E> {
             if !records.is_empty() {
                 return Ok(records);
             }
+            // A pause that ends during the next two steps must still get its timer.
+            let began = self.cluster.now();
             self.look_up(until).await?;
             self.start_fetches(until).await?;
-            let wake = self.wake(until);
+            let wake = self.wake(began, until);
             let sleep = self.cluster.env().clock().sleep_until(wake);
             let event = async {
                 match self.fetches.next().await {
@@ -310,8 +312,7 @@ impl<E: Env> Consumer<E> {
     }
 
     /// The next time at which something can be tried again.
-    fn wake(&self, until: Mono) -> Mono {
-        let now = self.cluster.now();
+    fn wake(&self, now: Mono, until: Mono) -> Mono {
         let partitions = self.partitions.values().map(|p| p.not_before);
         let brokers = self.brokers.values().map(|l| l.not_before);
         let others = partitions.chain(brokers).chain([self.metadata_not_before]);

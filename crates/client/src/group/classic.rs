@@ -84,8 +84,8 @@ impl<E: Env> GroupConsumer<E> {
             }
             Some(ErrorCode::FENCED_INSTANCE_ID) => Err(self.fence(error)),
             _ => {
-                // The membership may continue with another coordinator.
-                self.classic.heartbeat = None;
+                // After a temporary error, the task looks for the coordinator itself.
+                self.classic.heartbeat.take_if(|_| !error.is_retriable());
                 self.retry_later(Err(error))
             }
         }
@@ -382,8 +382,8 @@ impl<E: Env> GroupConsumer<E> {
             last_poll: self.last_poll.clone(),
             poll_max: self.options.rebalance_timeout,
         };
-        let member = self.metadata();
-        self.classic.heartbeat = Some(Heartbeat::start(&self.env, connection, member, beat));
+        let (member, cluster) = (self.metadata(), self.consumer.cluster().fork());
+        self.classic.heartbeat = Some(Heartbeat::start(cluster, connection, member, beat));
         Ok(())
     }
 
@@ -490,6 +490,17 @@ mod tests {
         };
         member.retry_later(Err(lost)).unwrap();
         assert_eq!((member.generation(), member.owned_generation()), (3, 3));
+    }
+
+    #[test]
+    fn a_commit_during_a_cooperative_rebalance_does_not_disturb_it() {
+        let mut member = between_two_generations();
+        member.phase = Phase::Joining(Box::pin(std::future::pending()));
+        let told = member.on_classic_commit_error(Error::server(ErrorCode::ILLEGAL_GENERATION));
+        assert!(told.is_rebalance() && member.owned().len() == 1);
+        member.phase = Phase::Syncing(Box::pin(std::future::pending()));
+        member.on_classic_commit_error(Error::server(ErrorCode::REBALANCE_IN_PROGRESS));
+        assert!(!member.classic.rejoin);
     }
 
     /// The tests find the planted bug.

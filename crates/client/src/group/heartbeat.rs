@@ -1,7 +1,7 @@
 //! Sends the heartbeats of the classic protocol while the application processes records.
 //!
-//! The task ends if the consumer is dropped, if the coordinator returns an error that the consumer
-//! must handle, or if the application does not poll for too long. In the last case it leaves the
+//! The task follows a coordinator that moves. It ends if the consumer is dropped, if the coordinator returns
+//! an error that is not temporary, or if the application does not poll for too long. In the last case it leaves the
 //! group, so that other members get the partitions.
 
 use std::time::Duration;
@@ -14,6 +14,7 @@ use types::{ErrorCode, Mono, sometimes};
 
 use super::last_poll::LastPoll;
 use super::offsets::GroupMetadata;
+use crate::cluster::{Cluster, CoordinatorKind, Lane};
 use crate::connection::Connection;
 use crate::{Error, Result};
 
@@ -40,10 +41,17 @@ impl<E: Env> Drop for Heartbeat<E> {
 }
 
 impl<E: Env> Heartbeat<E> {
-    pub fn start(env: &E, connection: Connection<E>, member: GroupMetadata, beat: Beat) -> Self {
-        // One place for a rebalance, and one for the error that ends the task.
+    /// `cluster` is only used after `connection` has failed.
+    pub fn start(
+        cluster: Cluster<E>,
+        connection: Connection<E>,
+        member: GroupMetadata,
+        beat: Beat,
+    ) -> Self {
+        let env = cluster.env().clone();
+        // One place for a rebalance or a temporary error, and one for the error that ends the task.
         let (sender, events) = mpsc::channel(2);
-        let task = run(env.clone(), connection, member, beat, sender);
+        let task = run(cluster, connection, member, beat, sender);
         Heartbeat {
             events,
             task: env.spawner().spawn("group heartbeat", task),
@@ -66,12 +74,13 @@ impl<E: Env> Heartbeat<E> {
 }
 
 async fn run<E: Env>(
-    env: E,
-    connection: Connection<E>,
+    mut cluster: Cluster<E>,
+    mut connection: Connection<E>,
     member: GroupMetadata,
     beat: Beat,
     events: mpsc::Sender<Error>,
 ) {
+    let (env, mut is_lost) = (cluster.env().clone(), false);
     let mut next = env.clock().mono().after(beat.interval);
     loop {
         env.clock().sleep_until(next).await;
@@ -94,15 +103,32 @@ async fn run<E: Env>(
             group_instance_id: member.instance_id.clone(),
         };
         let result = async {
+            if is_lost {
+                let deadline = now.after(beat.timeout);
+                let found = cluster.coordinator(
+                    CoordinatorKind::Group,
+                    &member.group,
+                    Lane::Group,
+                    deadline,
+                );
+                connection = found.await?;
+            }
             let version = connection.version::<HeartbeatRequest>(version_min, i16::MAX)?;
             let pending = connection.send(&request, version)?;
-            let response = pending.answer(now.after(beat.timeout)).await?;
+            let response = pending
+                .answer(env.clock().mono().after(beat.timeout))
+                .await?;
             Error::check(response.error_code, None)
         };
         match result.await {
             Ok(()) => {}
-            // Continue, so that the member stays alive until it rejoins.
-            Err(error) if error.code() == Some(ErrorCode::REBALANCE_IN_PROGRESS) => {
+            // Continue, so that the member stays alive until its next poll.
+            Err(error)
+                if error.code() == Some(ErrorCode::REBALANCE_IN_PROGRESS)
+                    || error.is_retriable() =>
+            {
+                is_lost |= error.code() != Some(ErrorCode::REBALANCE_IN_PROGRESS);
+                cluster.note_coordinator_error(CoordinatorKind::Group, &member.group, &error);
                 if events.capacity() == events.max_capacity() {
                     let _ = events.try_send(error);
                 }

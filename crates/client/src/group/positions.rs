@@ -95,8 +95,13 @@ impl<E: Env> GroupConsumer<E> {
         }
     }
 
-    fn on_classic_commit_error(&mut self, error: Error) -> Error {
+    pub(super) fn on_classic_commit_error(&mut self, error: Error) -> Error {
         match error.code() {
+            // A cooperative member reads on while it joins. The response says whether it keeps its partitions.
+            Some(ErrorCode::ILLEGAL_GENERATION) if matches!(self.phase, Phase::Joining(_)) => {
+                return Error::server(ErrorCode::REBALANCE_IN_PROGRESS);
+            }
+            Some(ErrorCode::REBALANCE_IN_PROGRESS) if matches!(self.phase, Phase::Syncing(_)) => {}
             Some(ErrorCode::REBALANCE_IN_PROGRESS) => self.classic.rejoin = true,
             Some(ErrorCode::ILLEGAL_GENERATION) => self.lose(),
             Some(ErrorCode::UNKNOWN_MEMBER_ID) => {

@@ -34,7 +34,7 @@ pub use transaction::{
 /// Which acknowledgement the producer waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Acks {
-    /// None. A record counts as delivered when it is passed to the connection.
+    /// None. A record counts as delivered when it is written to the socket. It is never sent twice.
     None = 0,
     /// That of the leader.
     Leader = 1,
@@ -69,9 +69,10 @@ pub struct ProducerOptions {
     pub in_flight_max: usize,
     /// How long it can take from [`Producer::send`] to the result. Default: 2 min.
     pub delivery_timeout: Duration,
-    /// Whether the timeouts stand still while a broker makes this producer wait for its quota.
-    /// Default: false, as in Java.
-    pub waits_for_quota: bool,
+    /// Whether only time without progress counts. The delivery timeout then starts again when a batch of
+    /// the partition is written, and all timeouts stand still while a broker makes this producer wait for its
+    /// quota. Default: false, as in Java.
+    pub is_patient: bool,
     /// Whether brokers may create missing topics. Default: true.
     pub allow_auto_create: bool,
 }
@@ -89,7 +90,7 @@ impl Default for ProducerOptions {
             buffer_bytes: 32 * 1024 * 1024,
             in_flight_max: 5,
             delivery_timeout: Duration::from_secs(120),
-            waits_for_quota: false,
+            is_patient: false,
             allow_auto_create: true,
         }
     }

@@ -24,7 +24,7 @@ use records::{BatchBuilder, BatchHeader};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use types::{ErrorCode, Mono, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs, mutant};
 
-use super::{Delivered, DeliveryError, Failure, ProducerOptions, ProducerRecord};
+use super::{Acks, Delivered, DeliveryError, Failure, ProducerOptions, ProducerRecord};
 use crate::metadata::TopicPartition;
 use crate::{Error, Outcome};
 
@@ -301,14 +301,22 @@ impl Queues {
     pub fn throttled(&mut self, now: Mono, until: Mono) {
         self.was_throttled = true;
         let from = self.paused_until.max(now);
-        if self.options.waits_for_quota && until > from {
+        if self.options.is_patient && until > from {
             self.paused_until = until;
-            for queue in self.partitions.values_mut() {
-                let batches = queue.ready.iter_mut().chain(&mut queue.in_flight);
-                let open = queue.open.as_mut().map(|open| &mut open.deadline);
-                for deadline in batches.map(|batch| &mut batch.deadline).chain(open) {
-                    *deadline = deadline.after(until.since(from));
-                }
+            for deadline in self.partitions.values_mut().flat_map(Queue::deadlines) {
+                *deadline = deadline.after(until.since(from));
+            }
+        }
+    }
+
+    /// A batch of this partition was written, so the others only wait for their turn.
+    pub fn progressed(&mut self, at: &TopicPartition, now: Mono) {
+        if self.options.is_patient
+            && let Some(queue) = self.partitions.get_mut(at)
+        {
+            let earliest = now.after(self.options.delivery_timeout);
+            for deadline in queue.deadlines() {
+                *deadline = earliest.max(*deadline);
             }
         }
     }
@@ -353,11 +361,11 @@ impl Queues {
             return Failed::ForGood;
         }
         let idempotent = self.options.idempotent;
-        let acks_all = self.options.acks == super::Acks::All;
+        let acks = self.options.acks;
         let Some((queue, mut batch)) = self.take_in_flight(at, number) else {
             return Failed::ForGood;
         };
-        batch.maybe_written |= maybe_written(&error, acks_all);
+        batch.maybe_written |= maybe_written(&error, acks == Acks::All);
         let sequence_error = matches!(
             error.code(),
             Some(
@@ -381,7 +389,7 @@ impl Queues {
                 follows
             }
         } else {
-            error.is_retriable()
+            error.is_retriable() && !(acks == Acks::None && batch.maybe_written)
         };
         if again && now < batch.deadline {
             batch.failed = Some(error);
@@ -494,6 +502,12 @@ impl Queues {
 }
 
 impl Queue {
+    fn deadlines(&mut self) -> impl Iterator<Item = &mut Mono> {
+        let batches = self.ready.iter_mut().chain(&mut self.in_flight);
+        let open = self.open.as_mut().map(|open| &mut open.deadline);
+        batches.map(|batch| &mut batch.deadline).chain(open)
+    }
+
     /// Closes the open batch.
     fn seal(&mut self) {
         let Some(open) = self.open.take() else {

@@ -402,9 +402,9 @@ fn a_record_that_the_broker_refuses_is_named_and_the_others_are_not_blamed() {
 fn the_wait_for_a_quota_does_not_count_if_the_options_say_so() {
     let _alone = alone();
     let seconds = |count: i64| Mono(0).after_ms(1000 * count);
-    for (waits_for_quota, end) in [(false, 10), (true, 70)] {
+    for (is_patient, end) in [(false, 10), (true, 70)] {
         let mut queues = Queues::new(ProducerOptions {
-            waits_for_quota,
+            is_patient,
             ..options()
         });
         let mut answer = push(&mut queues, 0, seconds(0));

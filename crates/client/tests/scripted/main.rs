@@ -3,9 +3,11 @@
 
 mod broker;
 mod connection;
+mod moved_coordinator;
 mod old_leader;
 mod one_partition_broken;
 mod poll_interval;
 mod several_brokers;
+mod slow_broker;
 mod timeouts;
 mod transactions;

@@ -123,7 +123,7 @@ impl Script for ConsoleConsumer {
             self.formatter()?,
             self.settings()?.config("console-consumer")?,
         );
-        connect::run_with_signals(async |env, mut signals| {
+        connect::run_with_signals(connect::WITH_HEARTBEATS, async |env, mut signals| {
             let (topic, include) = (self.topic.as_deref(), self.include.as_deref());
             let mut reader = match topic.zip(self.partition) {
                 Some((topic, partition)) => {

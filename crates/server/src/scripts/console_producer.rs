@@ -122,7 +122,7 @@ impl Script for ConsoleProducer {
             Settings::read(self.reader_config.as_deref(), &properties)?,
         )?;
         let config = self.settings()?.config("console-producer")?;
-        connect::run_with_signals(async |env, mut signals| {
+        connect::run_with_signals(env_tokio::Workers::Caller, async |env, mut signals| {
             let producer = Producer::new(&env, config.client, config.producer)?;
             let records = input::start(None, move |input, number| lines.next(input, number))?;
             let mut sent = Sent::default();

@@ -39,7 +39,8 @@ enum Event<E: Env> {
     Connected(i32, Result<Connection<E>>),
     Metadata(Result<(Connection<E>, MetadataResponse)>),
     Identity(Result<(Connection<E>, InitProducerIdResponse)>),
-    Produced(Sent, Result<ProduceResponse>),
+    /// With acks=0 there is no response.
+    Produced(Sent, Result<Option<ProduceResponse>>),
     PartitionsAdded(Failure),
 }
 
@@ -148,7 +149,9 @@ impl<E: Env> Sender<E> {
 
     pub async fn run(mut self) {
         loop {
-            self.start_work();
+            // One reading for both: a time between two readings would be too early to act, and too late for a timer.
+            let now = self.now();
+            self.start_work(now);
             let idle = self.unplaced_count == 0 && self.queues.pending() == 0;
             if idle {
                 for done in self.flushes.drain(..) {
@@ -164,12 +167,11 @@ impl<E: Env> Sender<E> {
                     return;
                 }
             }
-            self.take_event().await;
+            self.take_event(self.wake(now)).await;
         }
     }
 
-    async fn take_event(&mut self) {
-        let wake = self.wake();
+    async fn take_event(&mut self, wake: Option<Mono>) {
         let Sender {
             env, inbox, work, ..
         } = self;
@@ -210,8 +212,7 @@ impl<E: Env> Sender<E> {
     }
 
     /// The next time at which something must be done without an event.
-    fn wake(&self) -> Option<Mono> {
-        let now = self.now();
+    fn wake(&self, now: Mono) -> Option<Mono> {
         let mut wakes: Vec<Mono> = self.queues.wake(now).into_iter().collect();
         for records in self.unplaced.values() {
             wakes.extend(records.front().map(|r| self.place_deadline(r)));
@@ -440,8 +441,7 @@ impl<E: Env> Sender<E> {
         }
     }
 
-    fn start_work(&mut self) {
-        let now = self.now();
+    fn start_work(&mut self, now: Mono) {
         self.queues.expire(now);
         self.expire_unplaced(now);
         self.fail_with_transaction();

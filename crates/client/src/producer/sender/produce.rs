@@ -137,24 +137,22 @@ impl<E: Env> Sender<E> {
             topic_data: topics.into_values().collect(),
         };
         let version = connection.version::<ProduceRequest>(version_min, version_max);
-        if self.options.acks == Acks::None {
-            let result = version.and_then(|v| connection.send_unanswered(&request, v));
-            for (at, number) in sent.batches {
-                match &result {
-                    Ok(()) => self.queues.succeeded(&at, number, None, None),
-                    Err(error) => self.batch_failed(&at, number, error.clone()),
-                }
-            }
-            return true;
-        }
-        match version.and_then(|v| connection.send(&request, v)) {
+        let timed_out = self.time_out(node, timeout);
+        let is_answered = self.options.acks != Acks::None;
+        let started = version.and_then(|version| match is_answered {
+            true => connection.send(&request, version),
+            false => connection.send_unanswered(&request, version),
+        });
+        match started {
             Ok(pending) => {
-                let timed_out = self.time_out(node, timeout);
                 if let Some(broker) = self.brokers.get_mut(&node) {
                     broker.in_flight += 1;
                 }
                 self.work.push(Box::pin(async move {
-                    let result = pending.answer_before(timed_out).await;
+                    let result = match is_answered {
+                        true => pending.answer_before(timed_out).await.map(Some),
+                        false => pending.frame_before(timed_out).await.map(|_| None),
+                    };
                     Event::Produced(sent, result)
                 }));
             }
@@ -186,21 +184,27 @@ impl<E: Env> Sender<E> {
         }
     }
 
-    pub(super) fn on_produced(&mut self, mut sent: Sent, result: Result<ProduceResponse>) {
+    pub(super) fn on_produced(&mut self, mut sent: Sent, result: Result<Option<ProduceResponse>>) {
+        let now = self.now();
         match result {
+            Ok(None) => {
+                for (at, number) in sent.batches {
+                    self.queues.succeeded(&at, number, None, None);
+                    self.queues.progressed(&at, now);
+                }
+            }
             Err(error) => {
                 for (at, number) in sent.batches {
                     sometimes!(Common: "a producer gets no answer for a batch");
                     self.batch_failed(&at, number, error.clone());
                 }
             }
-            Ok(response) => {
+            Ok(Some(response)) => {
                 if response.throttle_time_ms > 0 {
                     sometimes!(Uncommon: "a producer is throttled");
-                    let now = self.now();
                     let end = now.after_ms(response.throttle_time_ms.into());
                     self.queues.throttled(now, end);
-                    if self.options.waits_for_quota {
+                    if self.options.is_patient {
                         let broker = self.brokers.entry(sent.node).or_default();
                         broker.paused_until.store(end.0, Ordering::Relaxed);
                     }
@@ -227,6 +231,7 @@ impl<E: Env> Sender<E> {
                             let time = (p.log_append_time_ms >= 0)
                                 .then_some(TimestampMs(p.log_append_time_ms));
                             self.queues.succeeded(&at, number, offset, time);
+                            self.queues.progressed(&at, now);
                             continue;
                         };
                         if !p.record_errors.is_empty() && !error.is_retriable() {

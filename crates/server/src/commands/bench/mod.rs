@@ -87,20 +87,23 @@ fn measure<W: Workload>(connect: &Connect, workload: &W, output: Output) -> Resu
     Usage::of(&common.pid)?;
     let page = common.html.as_deref().map(Page::create).transpose()?;
     Machine::claim_descriptors();
-    let (report, ended) = connect.stream_with_signals(async |env, options, signals| {
-        let mut admin = Admin::new(&env, options);
-        let topic = target::choose(&mut admin, common, workload.partitions()).await?;
-        let measure = async {
-            let target = Rc::new(Target::find(&mut admin, &topic).await?);
-            let mut run = Run::new(W::NAME, &connect.bootstrap, target, common, signals);
-            let ended = workload.measure(&mut run).await;
-            anyhow::Ok((run.report(&ended), ended))
-        };
-        // The clients end with the set, before their topic does.
-        let report = LocalSet::new().run_until(measure).await;
-        target::clean_up(&mut admin, common, &topic).await;
-        report
-    })?;
+    let (report, ended) = connect.stream_with_signals(
+        env_tokio::Workers::Caller,
+        async |env, options, signals| {
+            let mut admin = Admin::new(&env, options);
+            let topic = target::choose(&mut admin, common, workload.partitions()).await?;
+            let measure = async {
+                let target = Rc::new(Target::find(&mut admin, &topic).await?);
+                let mut run = Run::new(W::NAME, &connect.bootstrap, target, common, signals);
+                let ended = workload.measure(&mut run).await;
+                anyhow::Ok((run.report(&ended), ended))
+            };
+            // The clients end with the set, before their topic does.
+            let report = LocalSet::new().run_until(measure).await;
+            target::clean_up(&mut admin, common, &topic).await;
+            report
+        },
+    )?;
     let shown = report.as_ref().map_or(Ok(()), |report| {
         page.map_or(Ok(()), |page| page.write(&[report]))?;
         output::value(output, report, &report.text())

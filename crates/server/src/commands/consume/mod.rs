@@ -25,7 +25,7 @@ use types::{ErrorCode, Mono, Offset};
 use self::filter::Filter;
 use crate::commands::topic::{find, list, partitions_of};
 use crate::completion;
-use crate::connect::Connect;
+use crate::connect::{Connect, WITH_HEARTBEATS};
 use crate::exit::{Exit, Failure, Tally};
 use crate::formats::{self, Piece, json, write};
 use crate::output::{self, Output, tell};
@@ -142,9 +142,11 @@ pub(crate) fn run(args: &Consume, output: Output) -> Result<Exit> {
         None => {
             connect.stream(async |env, options| read(args, env, options, range, &mut sink).await)
         }
-        Some(name) => connect.stream_with_signals(async |env, options, signals| {
-            group::read(args, name, env, options, signals, range, &mut sink).await
-        }),
+        Some(name) => {
+            connect.stream_with_signals(WITH_HEARTBEATS, async |env, options, signals| {
+                group::read(args, name, env, options, signals, range, &mut sink).await
+            })
+        }
     };
     if let Some(warning) = sink.filter.as_ref().and_then(Filter::warning) {
         tell!("ottla: {warning}");
@@ -421,7 +423,6 @@ async fn read(
         };
         let mut records = polled.map_err(|error| Failure::client("consuming", &error))?;
         if !records.is_empty() {
-            stall.progress(&env);
             records.retain(|record| {
                 first.is_none_or(|first| record.offset.0 >= first)
                     && until
@@ -429,6 +430,8 @@ async fn read(
                         .is_none_or(|until| record.offset.0 < *until)
             });
             sink.take(&records)?;
+            // After the write, because a slow reader of stdout is no stall.
+            stall.progress(&env);
         }
         if sink.is_done() {
             return Ok(Exit::Ok);

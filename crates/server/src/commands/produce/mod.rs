@@ -14,8 +14,8 @@ use clap::{Args, ValueEnum};
 use client::{
     Acks, Admin, ClientOptions, Delivered, Delivery, DeliveryError, ProducerOptions, ProducerRecord,
 };
-use env::{Either, race};
-use env_tokio::{Signals, TokioEnv};
+use env::{Clock, Either, Env, race};
+use env_tokio::{Signals, TokioEnv, Workers};
 use protocol::Str;
 use records::{Codec, Header};
 use tokio::sync::mpsc;
@@ -34,6 +34,9 @@ use crate::progress::Progress;
 
 /// Records that may wait for their acknowledgement before more input is read.
 const UNDECIDED_MAX: usize = 10_000;
+
+/// How long to wait for the end of the input, before a message says that there is more.
+const END_WAIT_MS: i64 = 200;
 
 /// The largest request. The topic's `max.message.bytes` decides how large a record may be, so this is as much as a broker
 /// accepts: `socket.request.max.bytes`, with some space for the header of the request.
@@ -184,7 +187,7 @@ pub(crate) fn run(args: &Produce, output: Output) -> Result<Exit> {
         return Err(Failure::usage("--partition must be 0 or higher").into());
     }
     args.connect
-        .stream_with_signals(async |env, options, signals| {
+        .stream_with_signals(Workers::Caller, async |env, options, signals| {
             produce(args, env, options, signals, reader, output).await
         })
 }
@@ -202,7 +205,7 @@ fn options(args: &Produce) -> ProducerOptions {
         request_bytes_max: REQUEST_BYTES_MAX,
         buffer_bytes: REQUEST_BYTES_MAX,
         delivery_timeout: args.connect.timeout,
-        waits_for_quota: true,
+        is_patient: true,
         allow_auto_create: false,
         ..ProducerOptions::default()
     }
@@ -483,7 +486,26 @@ async fn read(
                 }
             }
         }
-        if (outcomes.records == 0 || args.txn.is_some()) && !outcomes.failures.is_empty() {
+        if outcomes.failures.is_empty() {
+            continue;
+        }
+        if args.txn.is_some() {
+            return Ok(());
+        }
+        if outcomes.records == 0 {
+            producer.flush(args.connect.timeout).await;
+        }
+        while outcomes.records == 0 && !undecided.is_empty() {
+            settle(undecided, outcomes).await;
+        }
+        if outcomes.records == 0 {
+            let clock = topics.admin.cluster().env().clock();
+            let late = clock.sleep_until(clock.mono().after_ms(END_WAIT_MS));
+            if !matches!(race(input.recv(), late).await, Either::First(None)) {
+                tell!(
+                    "ottla: stopped after record {read_count}, because all records failed: the rest of the input was not sent"
+                );
+            }
             return Ok(());
         }
     }
