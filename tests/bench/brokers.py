@@ -178,6 +178,8 @@ class Kafka(Brokers):
         settings = [
             # Delete the files of deleted topics soon, as Ottla does.
             "log.segment.delete.delay.ms=1000",
+            # With the default of 20 ms, one transactional producer would mostly measure this pause.
+            "add.partitions.to.txn.retry.backoff.ms=1",
             f"offsets.topic.replication.factor={min(self.nodes, 3)}",
             f"transaction.state.log.replication.factor={min(self.nodes, 3)}",
         ]

@@ -79,11 +79,13 @@ def leader(_stack, nodes, ottla):
     ottla("cluster partitions elect --yes")
     ottla("bench consume --topic load --once --fill 800MiB")
     wait_for_the_disk(nodes.folder)
-    with ThreadPoolExecutor(1) as pool:
-        # The generator ends with an error when its leader moves.
-        pool.submit(ottla, "bench produce --topic load --acks 1 --rate 20000 --record-size 100 --batch 1 --in-flight 100 --warm-up 0s -d 3s")
+    with ThreadPoolExecutor(2) as pool:
+        load = pool.submit(ottla, "bench produce --topic load --acks 1 --rate 20000 --record-size 100 --batch 1 --in-flight 100 --warm-up 0s -d 30s")
         time.sleep(1)
-        ottla("cluster drain 3")
+        assert not load.done(), load.exception()
+        pool.submit(ottla, "cluster drain 3")
+        # The generator ends with an error when its leader moves. The drain notices that only with its next look.
+        assert load.exception(), "the leader has not moved"
         began = time.monotonic()
         ottla("produce load", input="record\n")
         return dict.fromkeys(["p99", "max"], (time.monotonic() - began) * 1e3)

@@ -27,8 +27,8 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// The connections take turns: this one is `place` of `connections`.
-    pub fn new(per_second: f64, place: usize, connections: usize) -> io::Result<Pace> {
+    /// The connections take turns: this one is at `place`, and sends a `share` of all requests.
+    pub fn new(per_second: f64, place: usize, share: f64) -> io::Result<Pace> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
         #[allow(unsafe_code, reason = "tokio has no safe way to wait for a timerfd")]
@@ -36,7 +36,7 @@ impl Pace {
         let timer = unsafe { AsyncFd::register_with_interest(timer, Interest::READABLE) }?;
         Ok(Pace {
             offset: Duration::from_secs_f64(place as f64 / per_second),
-            interval_seconds: connections as f64 / per_second,
+            interval_seconds: 1.0 / (share * per_second),
             taken: 0,
             timer,
             armed_for: None,
@@ -101,7 +101,7 @@ mod tests {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         // The second of two connections, which send 8 requests a second together.
-        let mut pace = Pace::new(8.0, 1, 2).unwrap();
+        let mut pace = Pace::new(8.0, 1, 0.5).unwrap();
         assert_eq!(pace.take(start, at(100)), None);
         let late: Vec<Instant> = std::iter::from_fn(|| pace.take(start, at(700))).collect();
         assert_eq!(late, [125, 375, 625].map(at));

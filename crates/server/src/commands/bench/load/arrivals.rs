@@ -77,6 +77,12 @@ impl Arrivals {
 }
 
 impl Writing {
+    /// These requests were due and were never sent. Each consumer has waited at least as long for them.
+    pub fn missed(&self, (count, oldest): (u64, Duration)) {
+        let consumers = self.0.partitions.borrow().first().map_or(0, Vec::len);
+        (self.0.recorder).record_missed((count * consumers as u64, oldest));
+    }
+
     pub fn acknowledged(&self, partition: usize, offset: i64, due: Instant, amount: Amount) {
         let last = offset.saturating_add_unsigned(amount.records - 1);
         for reading in &mut self.0.partitions.borrow_mut()[partition] {
@@ -123,5 +129,10 @@ mod tests {
         let series = recorder.series(at(9000));
         let seconds = [series.latency_ms.p50, series.latency_ms.max].map(|ms| (ms / 1e3).round());
         assert_eq!((series.records, seconds), (20, [1.0, 2.0]));
+        writing.missed((1, Duration::from_secs(7)));
+        assert_eq!(
+            (recorder.series(at(9000)).latency_ms.max / 1e3).round(),
+            7.0
+        );
     }
 }

@@ -52,8 +52,11 @@ pub(in crate::commands::bench) async fn start(
     if let Some(rate) = rate {
         run.setting("rate", rate);
     }
+    let served: usize = producers.iter().map(|it| it.heads.len()).sum();
     for (place, mut producer) in producers.into_iter().enumerate() {
-        let pace = requests_per_second.map(|rate| Pace::new(rate, place, count));
+        // Connections can have unequal numbers of partitions. The leaders must still get equal loads.
+        let share = producer.heads.len() as f64 / served as f64;
+        let pace = requests_per_second.map(|rate| Pace::new(rate, place, share));
         producer.pace = pace.transpose().context("cannot create a timer")?;
         producer.writing = arrivals.map(Arrivals::writing);
         run.spawn(producer.run());
@@ -189,7 +192,9 @@ impl Producer {
         })
         .await?;
         if let Some((pace, stop)) = self.pace.zip(schedule.stop.get()) {
-            self.recorder.record_missed(pace.missed(start, stop));
+            let missed = pace.missed(start, stop);
+            self.recorder.record_missed(missed);
+            self.writing.inspect(|writing| writing.missed(missed));
         }
         Ok(())
     }

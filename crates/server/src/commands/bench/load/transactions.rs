@@ -44,7 +44,7 @@ pub(in crate::commands::bench) async fn start(
     let producers = run.interruptible(some_at_a_time(producers)).await?;
     let recorder = run.recorder("transaction");
     for (place, producer) in producers.into_iter().enumerate() {
-        let pace = rate.map(|rate| Pace::new(rate.into(), place, count));
+        let pace = rate.map(|rate| Pace::new(rate.into(), place, 1.0 / count as f64));
         let pace = pace.transpose().context("cannot create a timer")?;
         run.spawn(producer.run(pace, Rc::clone(&run.schedule), Rc::clone(&recorder)));
     }
