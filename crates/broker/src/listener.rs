@@ -19,8 +19,15 @@ const PAUSE_MS_MIN: i64 = 50;
 const PAUSE_MS_MAX: i64 = 1_000;
 /// Failed accepts are logged once in this time.
 const REPORT_MS: i64 = 60_000;
-/// How many of the connections that are reserved for nodes one address can take. With all of them, it would stop the listener.
-const RESERVED_PER_ADDRESS_MAX: usize = 64;
+
+/// How many connections beyond `max.connections` are reserved for other nodes. Each shard of a follower
+/// has one to each leader, and other nodes are probably as large as this one.
+pub(crate) fn reserved_for_nodes(shards: usize) -> usize {
+    ADDRESSES * (2 * shards).max(64)
+}
+
+/// So many addresses are needed to take all reserved connections.
+const ADDRESSES: usize = 4;
 
 /// Counts the connections of each client address, over all listeners.
 #[derive(Clone, Default)]
@@ -116,9 +123,18 @@ pub(crate) async fn accept_loop<E: Env>(
             .ok()
             .and_then(|_| context.connection_slots.clone().try_acquire_owned().ok());
         let must_be_node = free.is_none() && is_for_nodes();
+        // To wait for a reserved connection would stop the listener, also for clients within their limits.
+        let free = match must_be_node {
+            true => context.node_slots.clone().try_acquire_owned().ok(),
+            false => free,
+        };
         let counted = match must_be_node {
             true => reserved
-                .count(machine_of(peer.ip()), RESERVED_PER_ADDRESS_MAX)
+                .count(
+                    machine_of(peer.ip()),
+                    reserved_for_nodes(context.config.shards) / ADDRESSES,
+                )
+                .filter(|_| free.is_some())
                 .ok_or(Reason::Connections),
             false => counted,
         };
@@ -129,14 +145,9 @@ pub(crate) async fn accept_loop<E: Env>(
             }
             continue;
         }
-        let slots = if must_be_node {
-            &context.node_slots
-        } else {
-            &context.connection_slots
-        };
         let slot = match free {
             Some(slot) => Ok(slot),
-            None => slots.clone().acquire_owned().await,
+            None => context.connection_slots.clone().acquire_owned().await,
         };
         let id = context.next_connection_id();
         let serving = connection::serve(context.clone(), connection, id, index, must_be_node);

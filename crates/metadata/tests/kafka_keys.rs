@@ -36,6 +36,7 @@ const NOT_IN_KAFKAS_LIST: &[&str] = &[
     "ottla.durability",
     "ottla.disk.direct",
     "ottla.disk.reserve.bytes",
+    "ottla.disk.threads",
     "ottla.flight.recorder.bytes",
     "ottla.http.listener",
     "ottla.disk.journal.bytes",

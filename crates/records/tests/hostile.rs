@@ -143,25 +143,24 @@ fn zstd_frames_that_hide_their_size() {
 }
 
 #[test]
-fn zstd_windows_beyond_eight_megabytes_are_refused() {
+fn zstd_windows_beyond_128_megabytes_are_refused() {
     use std::io::Write;
     let frame = |window_log: u32| {
         let mut encoder = zstd::stream::Encoder::new(Vec::new(), 3).unwrap();
         encoder.window_log(window_log).unwrap();
         encoder.write_all(b"small").unwrap();
         encoder.flush().unwrap();
-        encoder.write_all(b" content").unwrap();
+        encoder.write_all(&[7; 9_995]).unwrap();
         encoder.finish().unwrap()
     };
-    assert_eq!(
-        decompress(Codec::Zstd, &frame(23), 100).unwrap(),
-        "small content"
-    );
-    let refused = decompress(Codec::Zstd, &frame(24), 100);
-    assert!(
-        matches!(refused, Err(CompressionError::Malformed { .. })),
-        "{refused:?}"
-    );
+    for frame in [23, 24, 27].map(frame) {
+        let plain = decompress(Codec::Zstd, &frame, 10_000).unwrap();
+        assert!(plain.starts_with(b"small") && plain[5..] == [7; 9_995]);
+        let large = decompress(Codec::Zstd, &frame, 9_999);
+        assert!(matches!(large, Err(CompressionError::LimitExceeded { .. })));
+    }
+    let refused = decompress(Codec::Zstd, &frame(28), 10_000);
+    assert!(matches!(refused, Err(CompressionError::Malformed { .. })));
     // We can read what we write, at every level and size.
     let mut large = vec![7u8; 20 << 20];
     large[10 << 20] = 8;

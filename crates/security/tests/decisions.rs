@@ -56,6 +56,19 @@ fn scram_has_the_bytes_of_rfc_7677_and_cannot_be_replayed() {
 }
 
 #[test]
+fn scram_accepts_the_header_of_franz_go() {
+    let (client, first) = Client::begin(Hash::Sha256, "user", false, "A".into());
+    let (mut session, challenge) = challenged(&first.replacen("n,,", "n,a=user,", 1), "B");
+    let salted = |salt: &_| Hash::Sha256.salted_password(&Secret::new("pencil"), salt);
+    let (proof, _) = client.prove(challenge.as_bytes(), salted).unwrap();
+    assert!(
+        session
+            .authenticate(NOW, proof.as_bytes(), "", &*ACCOUNTS)
+            .is_ok()
+    );
+}
+
+#[test]
 fn the_decoy_of_an_unknown_user_is_stable_and_lets_nobody_in() {
     let (client, first) = Client::begin(Hash::Sha256, "no,body", false, "A".into());
     let (mut session, challenge) = challenged(&first, "B");

@@ -29,6 +29,8 @@ pub struct Session {
     connection: u64,
     /// The epoch that the next request must have.
     epoch: i32,
+    /// The epoch would not do for the rotation: acknowledgements advance it, too.
+    fetches: usize,
     partitions: BTreeMap<TopicPartition, Entry>,
 }
 
@@ -56,6 +58,7 @@ impl Sessions {
         Ok(self.0.entry(member.clone()).or_insert(Session {
             connection,
             epoch: 1,
+            fetches: 0,
             partitions: BTreeMap::new(),
         }))
     }
@@ -125,11 +128,12 @@ impl Session {
         self.partitions.remove(partition);
     }
 
-    /// The partitions. Each request begins with another one, so that none has to wait for the others.
+    /// The partitions for a fetch. Each begins with another one, so that none has to wait for the others.
     #[must_use]
-    pub fn partitions(&self) -> Vec<TopicPartition> {
+    pub fn partitions(&mut self) -> Vec<TopicPartition> {
         let mut all: Vec<_> = self.partitions.keys().copied().collect();
-        let first = (self.epoch as usize - 1).checked_rem(all.len());
+        let first = self.fetches.checked_rem(all.len());
+        self.fetches = self.fetches.wrapping_add(1);
         all.rotate_left(first.unwrap_or(0));
         all
     }
@@ -209,7 +213,9 @@ mod tests {
         let named =
             [false, false, true, false, false].map(|it| session.must_name(&partition(0), it));
         assert_eq!(named, [true, false, true, true, false]);
-        let session = sessions.resume(&a, 1, 1).unwrap();
+        // An acknowledgement comes between the fetches.
+        sessions.resume(&a, 1, 1).unwrap();
+        let session = sessions.resume(&a, 1, 2).unwrap();
         assert_eq!(session.partitions(), [1, 0].map(partition));
         // The first request has reached no share partition.
         assert!(session.reach(&partition(0)));

@@ -130,6 +130,25 @@ macro_rules! state_batches {
 /// overtaken cannot bring a finished record back.
 #[must_use]
 pub fn merge(old: &[StateBatch], new: &[StateBatch], start_offset: Offset) -> Vec<StateBatch> {
+    if !old.is_sorted_by(|a, b| a.last_offset < b.first_offset) {
+        return sweep(old, new, start_offset);
+    }
+    // A window can have thousands of batches, and most updates change one.
+    let old = &old[old.partition_point(|it| it.last_offset < start_offset)..];
+    let first = new.iter().map(|it| it.first_offset).min();
+    let last = new.iter().map(|it| it.last_offset).max();
+    let from = old.partition_point(|it| Some(it.last_offset.plus(1)) < first);
+    let to = old.partition_point(|it| Some(it.first_offset.plus(-1)) <= last);
+    let changed = sweep(&old[from..to], new, start_offset);
+    let mut merged = [&old[..from], &changed, &old[to..]].concat();
+    if let Some(first) = merged.first_mut() {
+        first.first_offset = first.first_offset.max(start_offset);
+    }
+    merged
+}
+
+/// Merges batches that can be in any order.
+fn sweep(old: &[StateBatch], new: &[StateBatch], start_offset: Offset) -> Vec<StateBatch> {
     let mut edges = Vec::with_capacity(2 * (old.len() + new.len()));
     for batch in old.iter().chain(new) {
         let first = batch.first_offset.max(start_offset);
@@ -192,6 +211,12 @@ mod tests {
         for (a, b) in all.iter().flat_map(|a| all.iter().map(move |b| (*a, *b))) {
             for (c, start) in all.iter().step_by(3).zip([-1, 0, 2].into_iter().cycle()) {
                 let merged = merge(&[a], &[b, *c], Offset(start));
+                let old = sweep(&[], &[a, b], Offset(0));
+                assert_eq!(merge(&old, &[*c], Offset(start)), merged);
+                assert_eq!(
+                    merge(&old, &[], Offset(start)),
+                    sweep(&old, &[], Offset(start))
+                );
                 for offset in 0..5 {
                     let expected = at(&[a, b, *c], offset).filter(|_| offset >= start);
                     assert_eq!(at(&merged, offset), expected, "{a:?} {b:?} {c:?}");

@@ -17,6 +17,8 @@ use crate::segments::is_before_start;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retained {
     pub segments_removed: usize,
+    /// Whether the active segment was closed.
+    pub has_rolled: bool,
     /// The requested start of the log.
     pub log_start: Offset,
 }
@@ -48,11 +50,11 @@ impl<D: Disk> Log<D> {
         let too_old = |timestamp: i64| {
             limit >= 0 && timestamp >= 0 && now.0.saturating_sub(timestamp) > limit
         };
-        if self.can_roll()
+        let has_rolled = self.can_roll()
             && too_old(self.segments.active().builder().max_timestamp())
             && self.log_end_offset() <= high_watermark
-            && !self.running.has_job()
-        {
+            && !self.running.has_job();
+        if has_rolled {
             sometimes!(Uncommon: "retention closes the active segment");
             self.roll(state, now);
         }
@@ -82,6 +84,7 @@ impl<D: Disk> Log<D> {
         self.ask_for_start(start);
         Retained {
             segments_removed: removed,
+            has_rolled,
             log_start: start,
         }
     }

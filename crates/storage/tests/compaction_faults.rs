@@ -67,6 +67,32 @@ fn a_deleted_key_stays_deleted_if_a_segment_was_skipped() {
 }
 
 #[test]
+fn a_missing_segment_does_not_end_compaction() {
+    let mut model = Model::new(small(), SETTINGS);
+    for key in [1, 2, 2, 2] {
+        write(&mut model, key, Some(10));
+    }
+    model.disk.remove(&segment(0));
+    model.log = common::open(&model.disk, &small()).unwrap().0;
+    let mut pass = model.start(1 << 20).unwrap();
+    while model.step(&mut pass).unwrap() {}
+    let left = read_all(&model.log, Offset(1), 1 << 20).unwrap();
+    assert_eq!(Batches::new(left.into()).count(), 1);
+}
+
+#[test]
+fn a_nearly_full_disk_has_room_for_small_segments() {
+    let mut model = value_and_tombstone();
+    write(&mut model, 2, Some(10));
+    model.disk.set_free(200);
+    let mut pass = model.start(1 << 20).unwrap();
+    model.step(&mut pass).unwrap_err();
+    model.disk.set_free(40 << 20);
+    model.compact(1 << 20).unwrap();
+    assert_eq!(batches(&model), 2);
+}
+
+#[test]
 fn the_start_of_each_leader_epoch_stays() {
     let mut model = Model::new(small(), SETTINGS);
     for epoch in [0, 0, 4, 4, 5, 5, 5] {

@@ -23,6 +23,7 @@ pub(super) enum Why {
 
 #[rustfmt::skip]
 const INVISIBLE: &[(&str, Why)] = &[
+    ("CMP-restless", Harmless("it costs time only")),
     ("CON-02", Unmasked("an assertion repeats the rule")),
     ("CON-07", Unmasked("an assertion repeats the rule")),
     ("CON-08", NoInput("the quorum task decides and proposes in one step, with the epoch of that moment")),
@@ -68,6 +69,7 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("REP-40", Harmless("the follower has all committed records, and leaves the ISR again; it costs time only")),
     ("SHR-pause", Harmless("the other keys go on when the dead letter is written; it costs time only")),
     ("SHR-rest", Harmless("a change waits for its write only between the load and the first step. No client has seen that start offset, so the effect is that of a slower load")),
+    ("SHR-trickle", Harmless("it costs time only")),
     ("STO-11", Unmasked("a log that takes appends back is opened again from its files")),
     ("STO-15", Unmasked("a log that takes appends back is opened again from its files")),
     ("STO-20", NoInput("a replica chooses the offset and appends in one step, from the end that its log had when it was opened")),

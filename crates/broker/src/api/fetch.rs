@@ -361,6 +361,10 @@ impl<E: Env> Poll<E> {
                 // Consumers give up after a corrupt message. Here another replica will take over.
                 data.error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
             }
+            // Clients of these versions do not know this error, and give up.
+            if self.version <= 5 && data.error_code == ErrorCode::KAFKA_STORAGE_ERROR.0 {
+                data.error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER.0;
+            }
             out.push((wanted, data, answer.is_settled));
         }
         if let Some(span) = &self.span {

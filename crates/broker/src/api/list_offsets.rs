@@ -106,13 +106,15 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
         if has_searches {
             run_searches(&context, &mut response, &places, searches).await;
         }
-        if version < 4 {
-            // These versions have no such field.
-            let partitions = response
-                .topics
-                .iter_mut()
-                .flat_map(|topic| &mut topic.partitions);
-            partitions.for_each(|partition| partition.leader_epoch = -1);
+        for partition in response.topics.iter_mut().flat_map(|it| &mut it.partitions) {
+            if version < 4 {
+                // These versions have no such field.
+                partition.leader_epoch = -1;
+            }
+            // Clients of these versions do not know this error, and give up.
+            if version < 5 && partition.error_code == ErrorCode::OFFSET_NOT_AVAILABLE.0 {
+                partition.error_code = ErrorCode::LEADER_NOT_AVAILABLE.0;
+            }
         }
         to.frame(&response)
     });

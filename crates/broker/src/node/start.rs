@@ -54,9 +54,8 @@ const SESSIONS_PART: usize = 8;
 const READ_AHEAD_PART: usize = 8;
 /// Reading ahead gets no more on a large machine.
 const READ_AHEAD_BYTES_MAX: usize = 256 << 20;
-/// Other nodes get a quarter of that limit on top, and so many connections beyond `max.connections`.
+/// Other nodes get a quarter of that limit on top.
 const NODES_PART: usize = 4;
-const NODE_CONNECTIONS: usize = 256;
 /// How often a node says what it is waiting for.
 const REPORT_MS: i64 = 10_000;
 /// How long a start that has failed waits for its logs to close.
@@ -203,6 +202,7 @@ impl<E: Env> Node<E> {
         let quorum = env.spawner().spawn("quorum", quorum);
 
         let limits = &config.limits;
+        let node_connections = crate::listener::reserved_for_nodes(config.shards);
         let connections = limits.open_files.connections.min(Semaphore::MAX_PERMITS);
         let bytes = limits.queued_request_bytes_max;
         let session_bytes = bytes / SESSIONS_PART;
@@ -229,7 +229,7 @@ impl<E: Env> Node<E> {
             is_ready,
             controller,
             connection_slots: Arc::new(Semaphore::new(connections)),
-            node_slots: Arc::new(Semaphore::new(NODE_CONNECTIONS)),
+            node_slots: Arc::new(Semaphore::new(node_connections)),
             credits: Credits::new(),
             searches: Semaphore::new(SEARCHES_MAX),
             first_batches: shards.first_batches.clone(),

@@ -5,6 +5,7 @@
 //! place. The pass stops early if its log is closed, opened again or deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use env::{Entropy, Env, watch};
 use metadata::TopicConfig;
@@ -24,6 +25,8 @@ use crate::cleaner::{PassPace, Place, Ticket};
 const PIECE_BYTES_MIN: usize = 4096;
 /// The shortest time between two checks, and the time between those for a free place.
 const BACKOFF_MS_MIN: i64 = 100;
+/// How many overdue logs one check rolls. Each needs several syncs, and those of producers wait behind them.
+const ROLLS_AT_ONCE: usize = 4;
 /// How long to wait after a failed pass.
 const REST_MS: i64 = 60_000;
 
@@ -35,6 +38,8 @@ pub(crate) struct Compactions {
     resting: BTreeMap<TopicPartition, Mono>,
     /// A log is due, and the shard waits for a place.
     ticket: Option<Ticket>,
+    /// The last check for overdue logs has stopped at this one.
+    last_rolled: Option<TopicPartition>,
     alarm: Alarm,
 }
 
@@ -76,11 +81,7 @@ impl<E: Env> Shard<E> {
     /// A place for a pass, if a log is due and it is this shard's turn.
     fn take_place(&mut self) -> Option<Place> {
         if self.compactions.ticket.is_none() {
-            for slot in self.slots.values_mut() {
-                if let Slot::Open(hosted) = slot {
-                    hosted.partition.roll_if_overdue(&mut self.work);
-                }
-            }
+            self.roll_overdue_logs();
             self.compactions.ticket = self
                 .dirtiest()
                 .and_then(|_| self.work.config.cleaner.line_up());
@@ -94,12 +95,28 @@ impl<E: Env> Shard<E> {
         Some(place)
     }
 
+    fn roll_overdue_logs(&mut self) {
+        let after = self.compactions.last_rolled.take();
+        let after = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let mut rolls = 0;
+        for (id, slot) in self.slots.range_mut((after, Bound::Unbounded)) {
+            if let Slot::Open(hosted) = slot {
+                rolls += usize::from(hosted.partition.roll_if_overdue(&mut self.work));
+            }
+            if rolls == ROLLS_AT_ONCE {
+                self.compactions.last_rolled = Some(*id);
+                return;
+            }
+        }
+    }
+
     /// Sets the timer for the next check.
     pub(super) fn look_for_dirt_later(&mut self) {
-        let backoff_ms = match self.compactions.ticket {
-            Some(_) => 0,
-            None => self.work.config.cleaner.config().backoff_ms,
-        };
+        let backoff_ms =
+            match self.compactions.ticket.is_some() || self.compactions.last_rolled.is_some() {
+                true => 0,
+                false => self.work.config.cleaner.config().backoff_ms,
+            };
         let at = self
             .work
             .now()
@@ -161,12 +178,15 @@ enum Next<E: Env> {
 }
 
 impl<E: Env> Partition<E> {
-    fn roll_if_overdue(&mut self, work: &mut Work<E>) {
+    /// Returns whether it rolls.
+    fn roll_if_overdue(&mut self, work: &mut Work<E>) -> bool {
         let (log, now) = (&mut self.driver.log, work.now().wall);
-        if settings(&self.config).is_some_and(|settings| log.is_overdue(now, &settings)) {
+        let is_overdue = settings(&self.config).is_some_and(|it| log.is_overdue(now, &it));
+        if is_overdue {
             log.roll(self.replica.log_state(), now);
             work.dirty.push(self.id);
         }
+        is_overdue
     }
 
     /// What a pass would compact, if one is due.

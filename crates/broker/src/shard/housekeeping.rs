@@ -15,7 +15,7 @@ use super::{Shard, Slot};
 const RETENTION_PAUSE_MS: i64 = 20;
 
 impl<E: Env> Shard<E> {
-    /// Checks the partitions, up to the next one that deletes segments.
+    /// Checks the partitions, up to the next one that deletes or closes segments.
     pub(super) fn keep_house(&mut self) {
         let now = self.work.now().mono;
         let after = self
@@ -40,7 +40,7 @@ impl<E: Env> Shard<E> {
 
 impl<E: Env> Partition<E> {
     /// Deletes old segments, closes a segment that is too old, and removes expired producers.
-    /// Returns whether it deletes segments.
+    /// Returns whether it deletes or closes segments.
     fn clean_up(&mut self, work: &mut Work<E>) -> bool {
         let now = work.now();
         self.step(work, Input::ExpireProducers, None);
@@ -55,7 +55,7 @@ impl<E: Env> Partition<E> {
             false => self.replica.log_start().end_before(),
         };
         let retained = (self.driver.log).apply_retention(self.replica.log_state(), upto, now.wall);
-        retained.segments_removed > 0
+        retained.segments_removed > 0 || retained.has_rolled
     }
 
     /// Returns whether the log has more than `bytes`.

@@ -27,14 +27,14 @@ pub(crate) enum Timer {
     Compaction,
 }
 
-/// Avoids setting the same timer several times. It is set again only for an earlier time.
+/// Has one timer at most, which only an earlier one replaces.
 #[derive(Debug, Default)]
-pub(crate) struct Alarm(Option<Mono>);
+pub(crate) struct Alarm(Option<(Mono, u64)>);
 
 impl Alarm {
-    /// One of its timers has fired.
+    /// Its timer has fired.
     pub fn rang(&mut self, now: Mono) {
-        self.0.take_if(|at| *at <= now);
+        self.0.take_if(|(at, _)| *at <= now);
     }
 }
 
@@ -56,10 +56,12 @@ impl Timers {
     /// Adds a timer, unless `alarm` already has an earlier one.
     pub fn set(&mut self, alarm: &mut Alarm, at: Option<Mono>, timer: Timer) {
         if let Some(at) = at
-            && alarm.0.is_none_or(|set| set > at)
+            && alarm.0.is_none_or(|(set, _)| set > at)
         {
-            alarm.0 = Some(at);
             self.add(at, timer);
+            if let Some(later) = alarm.0.replace((at, self.added)) {
+                self.due.remove(&later);
+            }
         }
     }
 
@@ -72,5 +74,24 @@ impl Timers {
     pub fn due(&mut self, now: Mono) -> Option<Timer> {
         let entry = self.due.first_entry()?;
         (entry.key().0 <= now).then(|| entry.remove())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A client can ask for a timeout of 24 days.
+    #[test]
+    fn a_far_deadline_leaves_no_timers_behind() {
+        let (mut timers, mut alarm) = (Timers::default(), Alarm::default());
+        for now in (1..100).map(Mono) {
+            for at in [Mono(1_000), now] {
+                timers.set(&mut alarm, Some(at), Timer::Parked);
+            }
+            assert_eq!(timers.due(now), Some(Timer::Parked));
+            alarm.rang(now);
+        }
+        assert_eq!(timers.next(), None);
     }
 }

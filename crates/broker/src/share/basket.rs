@@ -79,6 +79,11 @@ impl Basket {
         Some(content.next_offset(partition))
     }
 
+    /// Whether the fetch still waits, and has no records.
+    pub(super) fn is_empty(&self) -> bool {
+        self.lock().as_ref().is_some_and(|it| it.bytes == 0)
+    }
+
     /// One of the partitions is still being loaded. As in Kafka, the first that has enough then answers
     /// the fetch alone. librdkafka's tests rely on that.
     pub(super) fn stop_at_min_bytes(&self) {

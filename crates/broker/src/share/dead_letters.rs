@@ -25,7 +25,7 @@ use super::settings::GroupSettings;
 use crate::context::Context;
 use crate::lanes::{COMMIT_MS, NETWORK_MS};
 use crate::peers::Peers;
-use crate::shard::{Isolation, Produce, ShardMessage};
+use crate::shard::{Isolation, Produce, ShardMessage, Unsynced};
 use crate::wait::within;
 use crate::{auto_create, policy};
 
@@ -91,7 +91,9 @@ pub(super) async fn write<E: Env>(
         isolation: Isolation::Uncommitted,
         leader_epoch: None,
     };
-    let found = log.read(from, READ_BYTES, Weak::new()).await;
+    let found = log
+        .read(from, READ_BYTES, Weak::new(), Unsynced::Wait)
+        .await;
     let (batches, log_start) = match found.map_err(Failure::Read)? {
         Found::Batches(chunks, _) => (whole_batches(&chunks), from),
         Found::LogStart(start) => (Vec::new(), start),

@@ -45,8 +45,9 @@ impl<E: Env> Log<'_, E> {
         offset: Offset,
         bytes: usize,
         news: Weak<News>,
+        unsynced: Unsynced,
     ) -> Result<Found, ErrorCode> {
-        let answer = self.plan(offset, bytes, news).await?;
+        let answer = self.plan(offset, bytes, news, unsynced).await?;
         match answer.error {
             ErrorCode::NONE => {}
             ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::UNKNOWN_LEADER_EPOCH => {
@@ -127,6 +128,7 @@ impl<E: Env> Log<'_, E> {
         offset: Offset,
         bytes: usize,
         waiter: Weak<News>,
+        unsynced: Unsynced,
     ) -> Result<FetchAnswer<E::Disk>, ErrorCode> {
         let (reply, answers) = oneshot::channel();
         let fetch = Fetch {
@@ -135,7 +137,7 @@ impl<E: Env> Log<'_, E> {
                 rack: Str::new(),
             },
             is_claim: false,
-            unsynced: Unsynced::Wait,
+            unsynced,
             budget: Budget {
                 bytes,
                 min_one: bytes > 0,

@@ -136,3 +136,25 @@ fn the_largest_lag_holds_without_further_records() {
     let snapshot = format!("/data/table-0/{UPDATES:020}.snapshot");
     assert!(site.files().contains(&snapshot), "{:?}", site.files());
 }
+
+/// Each closed segment would start a pass over the whole log.
+#[test]
+pub fn old_timestamps_do_not_close_a_segment_at_each_check() {
+    let settings = [
+        ("log.cleaner.backoff.ms", "1000"),
+        ("log.cleaner.max.compaction.lag.ms", "3600000"),
+    ];
+    let mut site = Site::new(limits(), &settings);
+    site.client(|env| async move { fill(&mut Wire::connect(&env).await).await });
+    let first_offsets = [590_000, 20_000].map(|ms| {
+        let answer = site.client(|env| async move {
+            crate::site::pause(&env, ms).await;
+            let fetch = await_a_record(&"table".into(), 0);
+            Wire::connect(&env).await.ask(&fetch, 12, 1_000).await
+        });
+        let batches = answer.unwrap().responses[0].partitions[0].records.take();
+        let first = records::BatchHeader::parse(&batches.unwrap().into_bytes());
+        first.unwrap().base_offset.0 as usize
+    });
+    assert_eq!(first_offsets, [0, UPDATES - KEYS]);
+}

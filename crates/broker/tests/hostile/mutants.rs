@@ -70,6 +70,8 @@ const OWN: &[(&str, fn())] = &[
     ("REP-36", bad_input::a_produce_without_an_answer_that_fails_ends_the_connection),
     ("SHR-patience", queues::new_records_do_not_wait_long_for_a_share_coordinator),
     ("SHR-slow", queues::new_records_do_not_wait_long_for_the_disk_of_another_partition),
+    ("SHR-trickle", queues::a_steady_producer_with_acks_1_does_not_hold_fetches),
+    ("CMP-restless", crate::compaction::old_timestamps_do_not_close_a_segment_at_each_check),
     ("SHR-epoch", queues::a_leader_that_has_missed_another_leader_reads_the_state_again),
     ("STO-42", replication::a_damaged_leader_resigns_and_repairs_its_log),
     ("WIR-03", crate::quotas::a_consumer_gets_batches_that_are_larger_than_its_quota),

@@ -6,13 +6,14 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use env::{Env, Spawner};
 use metadata::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use protocol::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use protocol::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use protocol::{
-    AlterShareGroupOffsetsRequest, ElectLeadersRequest, ShareFetchRequest,
+    AlterShareGroupOffsetsRequest, ElectLeadersRequest, ProduceRequest, ShareFetchRequest,
     ShareGroupHeartbeatRequest, Str,
 };
 use records::{BatchBuilder, Codec, Header};
@@ -61,6 +62,36 @@ pub fn new_records_do_not_wait_long_for_the_disk_of_another_partition() {
     let fetched = worker.fetch(&mut cluster, 9, None);
     assert!(about(LOCK_MS / 10).contains(&fetched.ms), "{fetched:?}");
     assert_eq!(fetched.offsets, [1]);
+}
+
+#[test]
+pub fn a_steady_producer_with_acks_1_does_not_hold_fetches() {
+    let mut cluster = cluster();
+    let tasks = cluster.queue("tasks", &[2], 1);
+    let mut worker = Worker::join(&mut cluster, 2, &[&tasks]);
+    assert_eq!(worker.fetch(&mut cluster, 1, None).offsets, [0]);
+    cluster
+        .world
+        .slow_disk(cluster.nodes[2], 20, 60 * SECOND_NS);
+    let env = cluster.world.env(cluster.client);
+    env.clone().spawner().spawn("producer", async move {
+        let mut wire = Wire::at(&env, &host(2), PORT).await;
+        let request = ProduceRequest {
+            acks: 1,
+            ..produce(&tasks, 1)
+        };
+        loop {
+            wire.ask(&request, 12, 60_000).await;
+        }
+    });
+    let mut times = [(); 21].map(|()| {
+        let fetched = worker.fetch(&mut cluster, 300, None);
+        assert!(!fetched.offsets.is_empty());
+        fetched.ms
+    });
+    times.sort_unstable();
+    // A sync takes about 6 ms.
+    assert!(times[10] < 12, "{times:?}");
 }
 
 #[test]
@@ -168,7 +199,7 @@ impl Cluster {
     }
 
     /// Makes the first of the same replicas the leader.
-    fn elect(&mut self, topic: &Str, replicas: &[i32]) {
+    pub fn elect(&mut self, topic: &Str, replicas: &[i32]) {
         self.reassign(topic, replicas);
         let request = ElectLeadersRequest {
             election_type: 0,

@@ -440,6 +440,51 @@ pub fn an_empty_follower_does_not_delete_what_came_after_an_unclean_election() {
 }
 
 #[test]
+fn an_old_fetch_gets_an_error_that_its_client_knows() {
+    let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
+    cluster.damage(1, &topic, 4);
+    let mut request = crate::answers::fetch(&topic, 1);
+    request.topics[0].partitions[0].fetch_offset = 4;
+    let error = cluster.ask(1, request, 5).responses[0].partitions[0].error_code;
+    assert_eq!(ErrorCode(error), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+}
+
+#[test]
+fn an_old_request_for_offsets_gets_an_error_that_its_client_knows() {
+    use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1, 2, 3]);
+    // Broker 2 does not fetch this record, so the new leader cannot commit it.
+    cluster.world.pause(cluster.nodes[2], 5_000_000_000, true);
+    let mut record = crate::answers::produce(&topic, 1);
+    record.acks = 1;
+    cluster.ask(1, record, 12);
+    cluster.wait(100);
+    cluster.elect(&topic, &[3, 1, 2]);
+    let request = protocol::ListOffsetsRequest {
+        replica_id: -1,
+        topics: vec![ListOffsetsTopic {
+            name: topic,
+            partitions: vec![ListOffsetsPartition {
+                timestamp: -1,
+                ..Default::default()
+            }],
+        }],
+        ..Default::default()
+    };
+    let errors = [4, 5].map(|version| {
+        ErrorCode(cluster.ask(3, request.clone(), version).topics[0].partitions[0].error_code)
+    });
+    assert_eq!(
+        errors,
+        [
+            ErrorCode::LEADER_NOT_AVAILABLE,
+            ErrorCode::OFFSET_NOT_AVAILABLE
+        ]
+    );
+}
+
+#[test]
 pub fn a_damaged_leader_resigns_and_repairs_its_log() {
     let (mut cluster, topic) = with_cold_topic(&[1, 2, 3]);
     let log = cluster.log(1, &topic);

@@ -333,8 +333,9 @@ impl File for TokioFile {
             if !file.direct && len <= this.shared.options.inline_write_bytes_max as u64 {
                 return file.write_blocking(offset, &buffers);
             }
+            let volume = Arc::clone(&file.volume);
             let write = move || this.file.write_blocking(offset, &buffers);
-            this.shared.writers.run(write).await
+            volume.writers.run(write).await
         }
     }
 
@@ -349,7 +350,7 @@ impl File for TokioFile {
         allocation: Allocation,
     ) -> impl Future<Output = io::Result<()>> + Send + 'static {
         let file = Arc::clone(&self.file);
-        self.shared.writers.run(move || {
+        self.file.volume.writers.run(move || {
             file.may_change()?;
             if len == 0 {
                 return Ok(());

@@ -43,8 +43,8 @@ const RELEASE: Duration = Duration::from_secs(5);
 /// The number of threads, and the limits for work on the calling thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskOptions {
-    /// Threads for directories, and for opening and closing files. Writes that are large or `Direct`
-    /// have as many of their own, and the reads of each file system twice as many.
+    /// Threads for directories, and for opening and closing files. Each file system has as many for writes
+    /// that are large or `Direct`, and twice as many for reads.
     pub threads_max: usize,
     /// How many operations can wait for these threads. Others wait until there is room.
     pub queue_max: usize,
@@ -87,8 +87,6 @@ pub struct TokioDisk {
 struct Shared {
     options: DiskOptions,
     pool: Pool,
-    /// Producers wait for writes and their space. These must not queue behind the files of a new topic.
-    writers: Pool,
     buffers: Arc<Buffers>,
     reclaimer: Reclaimer,
     /// By device number.
@@ -105,7 +103,6 @@ impl TokioDisk {
         TokioDisk {
             shared: Arc::new(Shared {
                 pool: Pool::new("ottla-disk", options.threads_max, options.queue_max),
-                writers: Pool::new("ottla-write", options.threads_max, options.queue_max),
                 buffers: Arc::new(Buffers::new(options.buffers_kept_bytes_max)),
                 reclaimer: Reclaimer::new(),
                 volumes: Mutex::default(),

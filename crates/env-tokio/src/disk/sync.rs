@@ -40,10 +40,13 @@ use crate::pool::Pool;
 /// `f_type` of ext2, ext3 and ext4.
 const EXT_MAGIC: u64 = 0xEF53;
 
-/// A file system with its readers, and the files that wait to be synced.
+/// A file system with its threads, and the files that wait to be synced.
 #[derive(Debug)]
 pub(super) struct Volume {
     pool: Pool,
+    /// Producers wait for writes and their space. These must not queue behind the files of a new topic,
+    /// or behind another disk that hangs.
+    pub(super) writers: Pool,
     pub(super) readers: Readers,
     /// Each file once. Its length is bounded by the number of open files.
     waiting: Mutex<VecDeque<Arc<OpenFile>>>,
@@ -100,6 +103,7 @@ impl Volume {
         };
         Ok(Arc::new(Volume {
             pool: Pool::new("ottla-sync", options.sync_threads_max, usize::MAX),
+            writers: Pool::new("ottla-write", options.threads_max, options.queue_max),
             readers: Readers::new(options, Instant::now()),
             waiting: Mutex::default(),
             syncfs,

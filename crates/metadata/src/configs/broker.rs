@@ -37,6 +37,8 @@ pub struct BrokerConfig {
     pub disk_reserve_bytes: i64,
     pub disk_journal_bytes: i64,
     pub log_cache_bytes: i64,
+    /// `ottla.disk.threads`
+    pub disk_threads: i32,
     pub flight_recorder_bytes: i64,
     pub producer_id_expiration_ms: i32,
     pub producer_id_expiration_check_interval_ms: i32,
@@ -121,6 +123,7 @@ impl BrokerConfig {
             disk_journal_bytes: long("ottla.disk.journal.bytes"),
             disk_reserve_bytes: long("ottla.disk.reserve.bytes"),
             log_cache_bytes: long("ottla.log.cache.bytes"),
+            disk_threads: int("ottla.disk.threads"),
             flight_recorder_bytes: long("ottla.flight.recorder.bytes"),
             producer_id_expiration_ms: int("producer.id.expiration.ms"),
             producer_id_expiration_check_interval_ms: int(

@@ -80,7 +80,8 @@ impl Image {
                 }
                 Ok(()) => {
                     let own = ConfigResource::new(ResourceType::Topic, name.clone());
-                    self.describe_topic(self.configs(&own), wanted)
+                    let asked = resource.configuration_keys.as_deref().unwrap_or_default();
+                    self.describe_topic(self.configs(&own), wanted, asked)
                 }
             },
             Some(ResourceType::Broker) if name.is_empty() => self.describe_all_brokers(wanted),
@@ -145,10 +146,16 @@ impl Image {
         }
     }
 
-    /// All keys of a topic. `own` are the settings of the topic itself.
-    fn describe_topic(&self, own: &Configs, wanted: Wanted) -> Vec<DescribeConfigsResourceResult> {
+    /// The keys of a topic that are `asked`, or all. `own` are the settings of the topic itself.
+    fn describe_topic(
+        &self,
+        own: &Configs,
+        wanted: Wanted,
+        asked: &[Str],
+    ) -> Vec<DescribeConfigsResourceResult> {
         let layers = self.layers();
         (keys(Scope::Topic).iter())
+            .filter(|key| asked.is_empty() || asked.iter().any(|it| it == key.name))
             .filter(|key| key.is_listed || own.contains_key(key.name))
             .map(|key| {
                 let value = layers.topic_text(own, key).map(|value| value.into_owned());
@@ -166,6 +173,7 @@ impl Image {
                 synonyms: false,
                 documentation: false,
             },
+            &[],
         )
     }
 

@@ -1,8 +1,8 @@
 //! Zstandard, through the reference library.
 //!
-//! A frame can demand a window of up to 2 GiB. We allow 8 MiB, and write frames that need no more.
-//! A Java client can exceed this with levels 20 to 22 (32 MiB and more). We cannot decompress such
-//! batches.
+//! A frame can demand a window of up to 2 GiB. We allow 128 MiB, as Kafka does: high levels of Java
+//! and Go demand that much, also for small batches. The window only takes address space until output
+//! fills it. Our own frames need at most 8 MiB.
 
 use ::zstd::stream::read::Decoder;
 use ::zstd::zstd_safe::{CParameter, get_frame_content_size};
@@ -12,6 +12,7 @@ use super::{Codec, CompressionError, malformed, read_all};
 const LEVEL_DEFAULT: i32 = 3;
 const LEVELS: std::ops::RangeInclusive<i32> = -131_072..=22;
 const WINDOW_LOG_MAX: u32 = 23;
+const FOREIGN_WINDOW_LOG_MAX: u32 = 27;
 
 pub(super) fn compress(level: Option<i32>, data: &[u8]) -> Vec<u8> {
     let level = level
@@ -41,7 +42,7 @@ pub(super) fn decompress(data: &[u8], limit: usize) -> Result<Vec<u8>, Compressi
     }
     let mut decoder = Decoder::with_buffer(data).map_err(|e| malformed(Codec::Zstd, &e))?;
     decoder
-        .window_log_max(WINDOW_LOG_MAX)
+        .window_log_max(FOREIGN_WINDOW_LOG_MAX)
         .map_err(|e| malformed(Codec::Zstd, &e))?;
     read_all(Codec::Zstd, decoder, data.len(), limit)
 }

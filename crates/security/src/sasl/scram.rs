@@ -241,7 +241,9 @@ impl Server {
         let (signed, proof) = message.rsplit_once(",p=").ok_or(MALFORMED)?;
         let proof = BASE64.decode(proof).map_err(|_| MALFORMED)?;
         let mut parts = signed.split(',');
-        if field(&mut parts, "c=")? != self.binding || proof.len() != self.hash.bytes() {
+        // franz-go always sends the header without an authorization id. That id can only be the user's name.
+        let is_bound = [&*self.binding, "biws"].contains(&field(&mut parts, "c=")?);
+        if !is_bound || proof.len() != self.hash.bytes() {
             return Err(MALFORMED.into());
         }
         // Before version 2.6.1, librdkafka sends its own nonce twice.

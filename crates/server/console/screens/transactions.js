@@ -43,6 +43,9 @@ function List() {
 const openFrom = (it) => it.open_from != null && link(["topics", it.topic, "records"], { partition: it.partition, order: "oldest", from: it.open_from });
 const producerId = (it) => `${it.topic} ${it.partition} ${it.producer}`;
 
+// The node sends no more.
+const PRODUCERS_MAX = 1000;
+
 const PRODUCERS = [
   { title: "Topic", kind: "name clipped", value: (it) => it.topic },
   numbers("Partition", (it) => it.partition),
@@ -54,7 +57,7 @@ const PRODUCERS = [
 ];
 
 export function Producers({ topic }) {
-  return html`<${Loaded} query=${useQuery("producers", { topic }, { every: 5000 })}>${(rows) => html`<${Card}>
+  return html`<${Loaded} query=${useQuery("producers", { topic }, { every: 5000 })}>${(rows) => html`<${Card} title=${rows.length < PRODUCERS_MAX ? undefined : `The ${PRODUCERS_MAX} latest producers`}>
     <${Table} label="Producers" filter=${!topic && rows.length > 0 && "Filter producers"} columns=${PRODUCERS.slice(topic ? 1 : 0)} rows=${rows} id=${producerId}
       sortBy=${{ title: "Last write", isDown: true }}
       empty=${html`<${Empty} icon="transactions" title="No producers">Partitions remember only idempotent and transactional producers.<//>`} />

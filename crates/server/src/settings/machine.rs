@@ -21,6 +21,7 @@ pub(crate) struct Machine {
     pub(crate) descriptors: Option<u64>,
     /// Bytes of memory of the machine or the control group, whichever is less.
     pub(crate) memory: Option<u64>,
+    pub(crate) cores: usize,
 }
 
 impl Machine {
@@ -29,6 +30,7 @@ impl Machine {
         Machine {
             descriptors: getrlimit(Resource::Nofile).maximum,
             memory: memory(Path::new("/")),
+            cores: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
         }
     }
 
@@ -73,6 +75,17 @@ pub(crate) fn default_of(key: &str, machine: Machine) -> Option<(u64, String)> {
                  {high}"
             );
             Some((share.clamp(low, high), how))
+        }
+        "ottla.disk.threads" => {
+            let how = "default: two for each core, but 4 to 64".to_owned();
+            Some(((2 * machine.cores as u64).clamp(4, 64), how))
+        }
+        // Each shard gets an equal part, and consumers may read a record only after its commit.
+        "ottla.log.cache.bytes" => {
+            let how =
+                "default: 32 MiB for each core, up to a tenth of the memory, but at least 128 MiB";
+            let bytes = (machine.cores as u64 * (32 << 20)).min(machine.memory? / 10);
+            Some((bytes.max(128 << 20), how.to_owned()))
         }
         _ => None,
     }
@@ -132,6 +145,7 @@ mod tests {
             let machine = Machine {
                 descriptors: Some(of),
                 memory: Some(of),
+                cores: 16,
             };
             default_of(key, machine).unwrap().0
         };
@@ -141,6 +155,14 @@ mod tests {
         for (of, value) in [(4 << 30, 1 << 30), (0, 16 << 20), (u64::MAX, 16 << 30)] {
             assert_eq!(value_of("queued.max.request.bytes", of), value);
         }
+        for (of, value) in [
+            (0, 128 << 20),
+            (2000 << 20, 200 << 20),
+            (u64::MAX, 512 << 20),
+        ] {
+            assert_eq!(value_of("ottla.log.cache.bytes", of), value);
+        }
+        assert_eq!(value_of("ottla.disk.threads", 0), 32);
     }
 
     #[test]
@@ -148,6 +170,7 @@ mod tests {
         let machine = Machine {
             descriptors: None,
             memory: None,
+            cores: 1,
         };
         assert_eq!(default_of("queued.max.request.bytes", machine), None);
         let (connections, _) = default_of("max.connections", machine).unwrap();

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, bail};
 use broker::{BrokerConfig, Limits, ListenerConfig};
 use env::OpenMode;
-use env_tokio::SocketBuffers;
+use env_tokio::{DiskOptions, SocketBuffers};
 use security::quota::Rate;
 use types::{BrokerId, ClusterId, Uuid};
 
@@ -22,6 +22,8 @@ const OWN_DEFAULTS: &[&str] = &[
     "listeners",
     "log.dirs",
     "max.connections",
+    "ottla.disk.threads",
+    "ottla.log.cache.bytes",
     "queued.max.request.bytes",
     RECEIVE_BUFFER,
     SEND_BUFFER,
@@ -138,6 +140,17 @@ pub(crate) fn own_default(
         "log.dirs" => fixed(DEFAULT_DIR),
         RECEIVE_BUFFER | SEND_BUFFER => fixed("-1"),
         key => machine::default_of(key, machine).map(|(value, how)| (value.to_string(), how)),
+    }
+}
+
+pub(crate) fn disk_options(config: &BrokerConfig) -> DiskOptions {
+    let image =
+        metadata::Image::new(Uuid::ZERO).on_node(config.node_id, config.static_configs.clone());
+    let threads = usize::try_from(image.broker_config().disk_threads).unwrap_or(1);
+    DiskOptions {
+        threads_max: threads,
+        sync_threads_max: 2 * threads,
+        ..DiskOptions::default()
     }
 }
 
@@ -301,6 +314,7 @@ mod tests {
         let machine = Machine {
             descriptors: Some(1000),
             memory: Some(1 << 30),
+            cores,
         };
         super::broker_config(settings, cores, machine)
     }

@@ -21,7 +21,8 @@ use crate::state::SegmentRow;
 
 /// How much to write before a sync. A larger sync would delay all others.
 const SYNC_BYTES: u64 = 8 << 20;
-/// With less free space, a pass does not write, so that clients can use the rest.
+/// With less free space, a new segment may take only a quarter of it. Clients can use the rest, and a log
+/// that is mostly obsolete can still free a full disk.
 const SPARE_BYTES: u64 = 64 << 20;
 
 pub(crate) struct Output<D: Disk> {
@@ -31,6 +32,8 @@ pub(crate) struct Output<D: Disk> {
     file: Option<D::File>,
     /// The size of the new content so far.
     size: u64,
+    /// What the free space allows.
+    size_max: u64,
     /// Of the skipped bytes. The pass has checked them, but their copy is read again.
     skipped: Crc,
     unsynced: u64,
@@ -44,6 +47,7 @@ impl<D: Disk> Output<D> {
             base,
             file: None,
             size: 0,
+            size_max: u64::MAX,
             skipped: Crc::new(),
             unsynced: 0,
             written: 0,
@@ -78,9 +82,9 @@ impl<D: Disk> Output<D> {
         if self.file.is_some() {
             return Ok(());
         }
-        let disk = self.dir.disk();
+        let disk = self.dir.disk().clone();
         // An earlier pass may have left a file, and may still write to it. So create a new one.
-        files::remove(disk, &self.path()).await?;
+        files::remove(&disk, &self.path()).await?;
         self.check_space().await?;
         self.file = Some(disk.open(&self.path(), OpenOptions::CREATE_NEW).await?);
         let end = std::mem::take(&mut self.size);
@@ -104,11 +108,12 @@ impl<D: Disk> Output<D> {
         Ok(())
     }
 
-    async fn check_space(&self) -> io::Result<()> {
-        match self.dir.disk().free_bytes(self.dir.path()).await? {
-            ..SPARE_BYTES => Err(io::ErrorKind::StorageFull.into()),
-            _ => Ok(()),
-        }
+    async fn check_space(&mut self) -> io::Result<()> {
+        self.size_max = match self.dir.disk().free_bytes(self.dir.path()).await? {
+            free @ ..SPARE_BYTES => free / 4,
+            _ => u64::MAX,
+        };
+        Ok(())
     }
 
     /// Gives the space of an unfinished file back.
@@ -127,6 +132,9 @@ impl<D: Disk> Output<D> {
         let len = bytes.iter().map(Bytes::len).sum::<usize>();
         if len == 0 {
             return Ok(());
+        }
+        if self.size + len as u64 > self.size_max {
+            return Err(io::Error::from(io::ErrorKind::StorageFull).into());
         }
         if !pace.allow(len).await {
             return Err(CompactionError::Stopped);

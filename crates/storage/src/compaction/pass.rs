@@ -7,6 +7,7 @@
 //! records that it deletes.
 
 use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -178,12 +179,18 @@ impl<D: Disk> Pass<D> {
 
     /// Reads a segment that does not change, because its transactions are needed.
     async fn skip(&mut self, row: &SegmentRow) -> Result<(), CompactionError> {
-        let mut reading = self.open(row).await?;
+        let reading = match self.open(row).await {
+            // A missing file is damage, too.
+            Err(CompactionError::Disk(error)) if error.kind() == io::ErrorKind::NotFound => None,
+            opened => Some(opened?),
+        };
         let rewriter = self.rewriter();
-        each_batch(&mut reading.source, row, |_, header, meta, _| {
-            rewriter.skip(header, meta);
-        })
-        .await?;
+        if let Some(mut reading) = reading {
+            each_batch(&mut reading.source, row, |_, header, meta, _| {
+                rewriter.skip(header, meta);
+            })
+            .await?;
+        }
         rewriter.filter.outcomes.skip_damage();
         rewriter.filter.has_skipped = true;
         Ok(())

@@ -37,6 +37,10 @@ use crate::recovery::Listing;
 use crate::segment::Segment;
 use crate::state::{SegmentRow, StateFile};
 
+/// Records with old timestamps are overdue when they arrive. Their segment stays open for this long, or for
+/// `max.compaction.lag.ms`. Otherwise each pass would end with a new overdue segment, and start the next pass.
+const AGE_MS_MIN: i64 = 600_000;
+
 /// The input for a pass.
 #[derive(Clone, Debug)]
 pub struct CompactionOrder {
@@ -125,8 +129,11 @@ impl<D: Disk> Log<D> {
     /// further appends.
     #[must_use]
     pub fn is_overdue(&self, now: Wall, config: &CompactionConfig) -> bool {
-        let first = self.segments.active().first_timestamp();
-        self.can_roll() && first >= 0 && now.0.saturating_sub(first) > config.lag_ms_max
+        let active = self.segments.active();
+        let first = active.first_timestamp();
+        let is_young = now.0.saturating_sub(active.created().0) < config.lag_ms_max.min(AGE_MS_MIN);
+        let is_late = first >= 0 && now.0.saturating_sub(first) > config.lag_ms_max;
+        self.can_roll() && is_late && (!is_young || mutant!("CMP-restless"))
     }
 
     /// Whether the disk has space, and the result of the last pass is in place.

@@ -9,16 +9,18 @@ use std::sync::{Arc, Weak};
 use env::{Env, Spawner};
 use protocol::Str;
 use share::partition::{Input, LogRead, Refusal, Rules};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use types::{ErrorCode, Mono, Offset, TopicPartition};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use types::{ErrorCode, Mono, Offset, TopicPartition, mutant};
 
 use super::{Done, Task};
-use crate::shard::News;
+use crate::shard::{News, Unsynced};
 use crate::share::basket::Basket;
 use crate::share::log::{Found, Log, READ_BYTES};
 use crate::wait::pause;
 
 const KEEP_MS: i64 = 2_000;
+/// The size of a read while there is no memory to keep it. What no fetch takes at once is read again.
+const UNKEPT_BYTES: usize = 128 << 10;
 /// How often the start offset is compared with the start of the log, while fetches wait.
 const CHECK_MS: i64 = 1_000;
 /// The pause before a read is repeated.
@@ -251,6 +253,8 @@ impl<E: Env> Task<E> {
     }
 }
 
+/// Records of producers with `acks=1` become readable with the next sync. Only a fetch that has nothing waits for
+/// it, and only once. Otherwise a steady producer would keep the fetch from being answered.
 async fn read_log<E: Env>(
     log: &Log<'_, E>,
     offset: Offset,
@@ -258,12 +262,48 @@ async fn read_log<E: Env>(
     news: Weak<News>,
     rules: Rules,
 ) -> ReadDone {
+    let read = |unsynced| {
+        read_once(
+            log,
+            offset,
+            basket.as_ref(),
+            news.clone(),
+            rules.clone(),
+            unsynced,
+        )
+    };
+    if mutant!("SHR-trickle") {
+        return read(Unsynced::Wait).await;
+    }
+    let (report, synced) = oneshot::channel();
+    let done = read(Unsynced::Report(report)).await;
+    let is_empty = || {
+        basket
+            .as_ref()
+            .and_then(Weak::upgrade)
+            .is_some_and(|it| it.is_empty())
+    };
+    match matches!(done, ReadDone::LogEnd(_)) && is_empty() && synced.await.is_ok() {
+        true => read(Unsynced::Ignore).await,
+        false => done,
+    }
+}
+
+async fn read_once<E: Env>(
+    log: &Log<'_, E>,
+    offset: Offset,
+    basket: Option<&Weak<Basket>>,
+    news: Weak<News>,
+    rules: Rules,
+    unsynced: Unsynced,
+) -> ReadDone {
     let (context, mut turn, mut bytes) = (log.context, None, 0);
     if let Some(basket) = basket {
-        (turn, bytes) = (
-            context.shares.reads.clone().acquire_owned().await.ok(),
-            READ_BYTES,
-        );
+        turn = context.shares.reads.clone().acquire_owned().await.ok();
+        bytes = match context.shares.kept_bytes.available_permits() {
+            ..READ_BYTES => UNKEPT_BYTES,
+            _ => READ_BYTES,
+        };
         if basket
             .upgrade()
             .is_none_or(|it| it.wants(&log.partition).is_none())
@@ -271,7 +311,7 @@ async fn read_log<E: Env>(
             return ReadDone::Unwanted;
         }
     }
-    match log.read(offset, bytes, news).await {
+    match log.read(offset, bytes, news, unsynced).await {
         Ok(Found::Batches(chunks, aborted)) => {
             let bytes_max = context.config.limits.decompressed_bytes_max;
             let decompresses = rules.need_records();

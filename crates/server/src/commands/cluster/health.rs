@@ -284,7 +284,8 @@ pub(crate) fn add_damage(health: &mut Health, topics: &[Topic], damaged: &[(i32,
     let (mut replicas, mut is_unreadable) = (Vec::new(), false);
     for (node, item) in damaged {
         if let Some((id, number)) = item.split_once(':')
-            && let Some(topic) = topics.iter().find(|it| it.id.to_string() == id)
+            && let Ok(id) = id.parse::<types::Uuid>()
+            && let Some(topic) = topics.iter().find(|it| it.id == id)
             && let Some(partition) = number.parse().ok().and_then(|it| topic.partitions.get(&it))
         {
             replicas.push(format!("{}-{number} on node {node}", topic.name));

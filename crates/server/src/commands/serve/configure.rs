@@ -49,8 +49,8 @@ pub(crate) fn check(settings: &Settings, lenient: bool, has_siblings: bool) -> R
     }
     let check = || {
         logging::filter_of(settings)?;
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let mut config = node::broker_config(settings, cores, Machine::this())?;
+        let machine = Machine::this();
+        let mut config = node::broker_config(settings, machine.cores, machine)?;
         security::configure(settings, &mut config)?;
         for listener in &config.listeners {
             if let Some((host, _)) = &listener.advertised

@@ -16,6 +16,7 @@ use crate::output::{self, Output, Time, rows, tell};
 use crate::{completion, when};
 
 const OLDER_THAN: &str = "15m";
+const PARTITIONS_AT_ONCE: usize = 256;
 
 /// Show the idempotent and transactional producers of topics.
 #[derive(Debug, Args)]
@@ -86,7 +87,7 @@ pub(super) async fn producers(
     args: &Producers,
     output: Output,
 ) -> Result<Exit> {
-    let mut found = of_topics(admin, &args.topics).await?;
+    let mut found = of_topics(admin, &args.topics, |_| {}).await?;
     found.retain(|(_, it)| !args.open || it.current_txn_start_offset >= 0);
     print(&found, output)
 }
@@ -118,8 +119,10 @@ impl Search {
         let newest = jiff::Timestamp::now()
             .as_millisecond()
             .saturating_sub(self.older_than);
-        let mut open = of_topics(admin, &self.topic).await?;
-        open.retain(|(_, it)| it.current_txn_start_offset >= 0 && it.last_timestamp <= newest);
+        let only_open = |found: &mut Found| {
+            found.retain(|(_, it)| it.current_txn_start_offset >= 0 && it.last_timestamp <= newest);
+        };
+        let mut open = of_topics(admin, &self.topic, only_open).await?;
         if open.is_empty() {
             return Ok(open);
         }
@@ -160,9 +163,12 @@ async fn all_partitions(admin: &mut Admin<TokioEnv>) -> Result<BTreeSet<TopicPar
     Ok(all.collect())
 }
 
+/// A cluster can have millions of producers. So this asks for some partitions at a time, and `thin_out` can remove
+/// producers in between.
 pub(crate) async fn of_topics(
     admin: &mut Admin<TokioEnv>,
     names: &[String],
+    thin_out: impl Fn(&mut Found),
 ) -> Result<Found, Failure> {
     let mut all = all_partitions(admin).await?;
     all.retain(|at| names.is_empty() || names.iter().any(|name| *at.topic == **name));
@@ -173,7 +179,12 @@ pub(crate) async fn of_topics(
         let error = client::Error::server(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         return Err(Failure::client(&format!("topic {name}"), &error));
     }
-    of_partitions(admin, all).await
+    let mut found = Vec::new();
+    for some in Vec::from_iter(all).chunks(PARTITIONS_AT_ONCE) {
+        found.extend(of_partitions(admin, some.iter().cloned().collect()).await?);
+        thin_out(&mut found);
+    }
+    Ok(found)
 }
 
 async fn of_partitions(

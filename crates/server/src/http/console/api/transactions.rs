@@ -12,6 +12,8 @@ use crate::when;
 
 /// Each takes a request of its own.
 const DESCRIBED_MAX: usize = 200;
+/// Each takes about a kilobyte of the node's memory.
+const PRODUCERS_MAX: usize = 1_000;
 
 /// Open transactions have the fields of `ottla txn describe`.
 pub(super) async fn list(Call { admin, .. }: Call<'_>) -> Answer {
@@ -35,9 +37,13 @@ pub(super) async fn list(Call { admin, .. }: Call<'_>) -> Answer {
 
 pub(super) async fn producers(call: Call<'_>) -> Answer {
     let topics = Vec::from_iter(call.take::<Option<String>>("topic")?);
-    Ok(json!(producers::rows(
-        &producers::of_topics(call.admin, &topics).await?
-    )))
+    let found = producers::of_topics(call.admin, &topics, |found| {
+        if found.len() > PRODUCERS_MAX {
+            found.sort_by_key(|(_, it)| std::cmp::Reverse(it.last_timestamp));
+            found.truncate(PRODUCERS_MAX);
+        }
+    });
+    Ok(json!(producers::rows(&found.await?)))
 }
 
 pub(super) async fn hanging(call: Call<'_>) -> Answer {
