@@ -81,6 +81,7 @@ Examples:
   ottla sim replay failures/0x1eb.toml --trace
   ottla sim replay failures/0x1eb.toml --trace --tail 100 --log ottla_broker=debug
 
+Any change of the code shifts the schedule, so a failure can hide. Check a fix with --schedules.
 A node with ottla.flight.recorder.bytes writes failure.flight and last.flight into its data directory. With such a \
 file, the replicas get the recorded inputs again, and must give the recorded effects.
 The exit code is 1 if the scenario fails again, or if a recorded step fails or differs.")]
@@ -156,6 +157,9 @@ pub struct Replay {
     /// Print the steps of this partition of a flight recording, such as orders-0.
     #[arg(long, value_name = "NAME")]
     partition: Option<String>,
+    /// Try up to so many schedules, until one fails.
+    #[arg(long, value_name = "N", conflicts_with = "trace", value_parser = clap::value_parser!(u32).range(1..))]
+    schedules: Option<u32>,
 }
 
 /// How many steps of a flight recording are printed without `--trace`.
@@ -607,15 +611,23 @@ fn replay(args: &Replay, log: &str) -> Result<Done, SimError> {
     let (file, tail) = (&args.file, args.trace.then_some(args.tail));
     let content = read(file)?;
     let replayed = match (flight::is_recording(&content), args.partition.as_deref()) {
+        (true, _) if args.schedules.is_some() => {
+            Err("a flight recording has no schedule, so leave `--schedules` out".to_owned())
+        }
         (true, only) => flight::replay(&content.into(), only, tail.unwrap_or(FLIGHT_STEPS)),
         (false, Some(_)) => Err("it is no flight recording, so leave `--partition` out".to_owned()),
-        (false, None) => return replay_scenario(file, tail, log),
+        (false, None) => return replay_scenario(file, tail, args.schedules.unwrap_or(1), log),
     };
     (replayed.map(Done::Flight)).map_err(|error| SimError::Recording(file.clone(), error))
 }
 
-fn replay_scenario(file: &Path, tail: Option<usize>, log: &str) -> Result<Done, SimError> {
-    let scenario = read_scenario(file)?;
+fn replay_scenario(
+    file: &Path,
+    tail: Option<usize>,
+    schedules: u32,
+    log: &str,
+) -> Result<Done, SimError> {
+    let mut scenario = read_scenario(file)?;
     let trace = TraceOptions {
         lines: None,
         tail: tail.unwrap_or(0),
@@ -630,12 +642,24 @@ fn replay_scenario(file: &Path, tail: Option<usize>, log: &str) -> Result<Done, 
             .log_internal_errors(false);
         log.init();
     }
-    let (outcome, _) = run_scenario(&scenario, trace);
+    let (mut outcome, _) = run_scenario(&scenario, trace);
+    let mut other = String::new();
+    for _ in 1..schedules {
+        if outcome.failure.is_some() {
+            break;
+        }
+        scenario.next_schedule();
+        other = format!(" (with schedule = {})", scenario.schedule);
+        (outcome, _) = run_scenario(&scenario, TraceOptions::default());
+    }
     Ok(Done::Replay(Replayed {
         tail: outcome.tail,
-        failure: outcome
-            .failure
-            .map(|it| (broken(&it.violation, it.words), it.at_ns as f64 / 1e9)),
+        failure: (outcome.failure).map(|it| {
+            (
+                broken(&it.violation, it.words) + &other,
+                it.at_ns as f64 / 1e9,
+            )
+        }),
         events: outcome.events,
         hash: outcome.fingerprint.hash,
     }))

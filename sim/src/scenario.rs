@@ -273,6 +273,12 @@ impl Topic {
 }
 
 impl Scenario {
+    /// Changes the delays and the order of tasks, and nothing else.
+    pub(crate) fn next_schedule(&mut self) {
+        // `cluster::profile` looks at a schedule modulo 4, 5 and 8. Schedules 40 apart agree in that.
+        self.schedule = self.schedule.wrapping_add(40);
+    }
+
     /// Whether such a fault is planned.
     pub fn plans(&self, is_it: impl Fn(&Fault) -> bool) -> bool {
         self.faults.iter().any(|planned| is_it(&planned.fault))

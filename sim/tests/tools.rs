@@ -123,6 +123,7 @@ fn wrong_files_are_refused_and_no_scenario_is_lost() {
         ("view 0x27", 2, "draw --seed 0x27"),
         ("view last.flight", 2, "replay last.flight"),
         ("replay last.flight", 0, "\\u{1b}[2J"),
+        ("replay last.flight --schedules 2", 2, "has no schedule"),
         ("replay planted", 2, "--plant REP-10"),
         ("replay failing.toml --output json", 2, "only text"),
         ("draw --seed 7 --output json", 0, "\"seed\": 7,"),

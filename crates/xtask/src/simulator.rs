@@ -50,11 +50,12 @@ pub(crate) fn build_as_in_ci(root: &Path) -> Result<PathBuf> {
     Ok(path_of(root, "ottla-sim"))
 }
 
-/// Checks that a scenario breaks an invariant with this planted bug.
+/// Checks that a scenario breaks an invariant with this planted bug. Each change of the code shifts
+/// the schedule, so other schedules count, too.
 pub(crate) fn must_find(root: &Path, scenario: &str, bug: &str) -> Result<()> {
     let mut replay = as_from_a_shell(&built(root, "ottla-sim")?.to_string_lossy());
     replay.current_dir(root);
-    replay.args(["--plant", bug, "replay", scenario]);
+    replay.args(["--plant", bug, "replay", scenario, "--schedules", "10000"]);
     let output = replay.stderr(Stdio::inherit()).output()?;
     let text = String::from_utf8_lossy(&output.stdout);
     ensure!(text.contains("FAIL "), "{scenario} misses {bug}: {text}");

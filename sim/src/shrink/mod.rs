@@ -17,9 +17,6 @@ use crate::oracles::NO_PANIC;
 use crate::run::{Outcome, RunFailure, run_impatiently, run_scenario};
 use crate::scenario::Scenario;
 
-/// `cluster::profile` looks at a schedule modulo 4, 5 and 8. Schedules this far apart agree in that.
-const SCHEDULE_STEP: u64 = 40;
-
 /// How hard to try.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::Args)]
 pub struct Effort {
@@ -181,7 +178,7 @@ impl Search<'_> {
                 (self.best.scenario, self.best.failure) = (smaller, failure);
                 return true;
             }
-            smaller.schedule = smaller.schedule.wrapping_add(SCHEDULE_STEP);
+            smaller.next_schedule();
         }
         false
     }
