@@ -48,12 +48,15 @@ impl RecoveryFiles {
         }
         judge_cut(world, history, (node, path), &state);
         let (end, last) = (state.recovery, state.segments.last());
+        let first = state.segments.first().map_or(end.segment, |row| row.base);
         let is_compacting = || {
             let files = world.list(node, &path.with_file_name(""));
             files.iter().any(|it| it.contains(names::COMPACTED))
         };
         let place = match last {
-            _ if is_checkpoint => checkpoint_place(&world.written_bytes(node, path)),
+            // Its segment can be deleted by now. Recovery then ignores it.
+            _ if is_checkpoint => checkpoint_place(&world.written_bytes(node, path))
+                .filter(|(segment, _)| *segment >= first),
             // `log-state` names a compacted segment before that gets its place.
             Some(row) if end.position == 0 && !is_compacting() => Some((row.base, row.size)),
             _ => Some((end.segment, end.position)),

@@ -89,7 +89,11 @@ impl<E: Env> Partition<E> {
     }
 
     pub fn read_failed(&mut self, work: &mut Work<E>, error: &ReadError) {
+        let durable = self.driver.log.durable_end();
         match *error {
+            // A failed sync can drop the newest batch, and the records before it are intact then.
+            // If the sync succeeds, the next read finds the damage again.
+            ReadError::Faulty { to, .. } if to > durable && !types::mutant!("OWN-940ace") => return,
             ReadError::Faulty { from, to, .. } => {
                 sometimes!(Uncommon: "a read finds damage");
                 self.driver.log.mark_faulty(from, to);
