@@ -4,14 +4,16 @@
 //! nobody has run before.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::TraceOptions;
 use crate::campaign::{Campaign, Report, merge, run_with};
-use crate::cli::SimError;
+use crate::cli::{SimError, read_scenario};
 use crate::known::Known;
 use crate::range::in_threads;
+use crate::run::run_scenario;
 
 /// The options of `gate`.
 #[derive(Debug, Args)]
@@ -28,16 +30,23 @@ pub struct Gate {
     /// The list of seeds that fail because of a known bug.
     #[arg(long, value_name = "FILE", default_value = "sim/known.toml")]
     known: PathBuf,
+    /// Directory of the scenarios that have failed once.
+    #[arg(long, value_name = "DIR", default_value = "sim/seeds")]
+    kept: PathBuf,
 }
 
-/// Runs the gate: the first seeds, and all that are on the list. Everything must have been exercised. Returns the
-/// result as text, and whether the change may pass.
+/// Runs the gate: the kept scenarios, the first seeds, and all that are on the list. Everything must have been
+/// exercised. Returns the result as text, and whether the change may pass.
 ///
 /// # Errors
-/// The list cannot be read.
+/// The list or a kept scenario cannot be read, or none is kept.
 pub fn gate(args: &Gate) -> Result<(String, bool), SimError> {
     let known =
         Known::read(&args.known).map_err(|error| SimError::File(args.known.clone(), error))?;
+    let (replayed, kept_pass) = replay_kept(&args.kept, &known)?;
+    if !kept_pass {
+        return Ok((replayed, false));
+    }
     let campaign = Campaign {
         failures: Some(args.failures.clone()),
         shrink: true,
@@ -60,7 +69,36 @@ pub fn gate(args: &Gate) -> Result<(String, bool), SimError> {
         let _ = writeln!(text, "never exercised: {hole}");
         is_good = false;
     }
-    Ok((text + &verdict, is_good))
+    Ok((text + &replayed + &verdict, is_good))
+}
+
+/// Returns the result as text, and whether only known bugs showed.
+fn replay_kept(dir: &Path, known: &Known) -> Result<(String, bool), SimError> {
+    let listed: std::io::Result<Vec<PathBuf>> =
+        std::fs::read_dir(dir).and_then(|all| all.map(|it| Ok(it?.path())).collect());
+    let mut files = listed.map_err(|error| SimError::File(dir.to_owned(), error))?;
+    files.retain(|file| file.extension().is_some_and(|it| it == "toml"));
+    files.sort();
+    if files.is_empty() {
+        let text = format!(
+            "{} has no scenario: name another directory with --kept",
+            dir.display()
+        );
+        return Err(SimError::Usage(text));
+    }
+    let (mut text, mut failed) = (String::new(), 0);
+    for file in &files {
+        let scenario = read_scenario(file)?;
+        let (outcome, _) = run_scenario(&scenario, TraceOptions::default());
+        if let Some(violation) = outcome.failure.map(|it| it.violation)
+            && known.bug(scenario.seed, violation.invariant).is_none()
+        {
+            failed += 1;
+            let _ = writeln!(text, "FAIL {}: {violation}", file.display());
+        }
+    }
+    let _ = writeln!(text, "{} kept scenarios: {failed} failed", files.len());
+    Ok((text, failed == 0))
 }
 
 fn verdict(report: &Report, known: &Known) -> (String, bool) {

@@ -1,4 +1,4 @@
-//! Runs the whole simulator: a few dozen seeds, all seeds that ever failed, and one seed twice.
+//! Runs the whole simulator: a few dozen seeds, and one seed twice. The gate replays the seeds that have ever failed.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -38,41 +38,6 @@ fn a_few_seeds_pass() {
     }
     for id in ["L1", "L6", "L9", "R8", "R9", "R10", "P1", "P3", "W2", "V1"] {
         assert!(report.evaluations.contains_key(id), "{id} was never judged");
-    }
-}
-
-#[test]
-fn what_failed_once_passes_even() {
-    what_failed_once_passes(0);
-}
-
-#[test]
-fn what_failed_once_passes_odd() {
-    what_failed_once_passes(1);
-}
-
-/// Runs every second scenario, so that two threads share the work.
-#[allow(clippy::unwrap_used, reason = "a part of two tests")]
-fn what_failed_once_passes(first: usize) {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
-    let mut files: Vec<_> = std::fs::read_dir(dir)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| {
-            path.extension()
-                .is_some_and(|extension| extension == "toml")
-        })
-        .collect();
-    files.sort();
-    for file in files.into_iter().skip(first).step_by(2) {
-        let text = std::fs::read_to_string(&file).unwrap();
-        let scenario = Scenario::from_toml(&text).unwrap();
-        let (outcome, _) = run_scenario(&scenario, TraceOptions::default());
-        let failure = (outcome.failure).filter(|failure| {
-            let invariant = failure.violation.invariant;
-            known().bug(scenario.seed, invariant).is_none()
-        });
-        assert_eq!(failure, None, "{}", file.display());
     }
 }
 

@@ -111,6 +111,32 @@ fn a_failure_is_shrunk_to_its_fault_and_shown() {
 }
 
 #[test]
+fn the_gate_replays_the_kept_scenarios() {
+    let dir = directory("gate");
+    std::fs::write(dir.join("passing.toml"), swarm::draw(0).to_toml()).unwrap();
+    std::fs::write(dir.join("known"), "").unwrap();
+    let text = sim(&dir, "gate --seeds 1 --kept . --known known", 1);
+    assert!(text.contains("FAIL ./failing.toml"), "{text}");
+    // No seed has run, so nothing else can have failed.
+    assert_eq!(
+        text.trim().lines().last(),
+        Some("2 kept scenarios: 1 failed")
+    );
+}
+
+#[test]
+fn a_replay_tries_further_schedules() {
+    let (dir, mut scenario) = (directory("schedules"), swarm::draw(0));
+    std::fs::write(dir.join("first.toml"), scenario.to_toml()).unwrap();
+    scenario.schedule = scenario.schedule.wrapping_add(40);
+    std::fs::write(dir.join("second.toml"), scenario.to_toml()).unwrap();
+    // The report has the hash of the last run.
+    let both = sim(&dir, "replay first.toml --schedules 2", 0);
+    assert_eq!(both, sim(&dir, "replay second.toml", 0));
+    assert_ne!(both, sim(&dir, "replay first.toml", 0));
+}
+
+#[test]
 fn wrong_files_are_refused_and_no_scenario_is_lost() {
     let dir = directory("files");
     let recording = FlightRecorder::new(0, 1).file("\x1b[2J", types::Mono(0));

@@ -57,6 +57,8 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
 /// The program that the README installs.
 const RELEASE_BUILD: &str = "build --quiet --release -p ottla-server --no-default-features";
 
+/// Cargo reads the compiler flags from the folder in which it runs.
+const GUEST: &str = "sim/guest";
 const GUEST_TESTS: &str = "test --quiet --locked --all-features";
 
 /// With `from`, skips the steps before the one of this name.
@@ -91,34 +93,16 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
         })?;
         // Real clients wait most of the time, so all further builds run beside them.
         let mut early = InIdleTime::start(root, simulator::BUILD);
-        // Cargo reads the compiler flags from the folder in which it runs.
-        let guest = root.join("sim/guest");
-        let mut early_guest = InIdleTime::start(&guest, &format!("{GUEST_TESTS} --no-run"));
+        let guest_build = format!("{GUEST_TESTS} --no-run");
+        let mut early_guest = InIdleTime::start(&root.join(GUEST), &guest_build);
         steps.run("outside", || command(root, "bash", &["tests/run.sh"]))?;
         InIdleTime::wait(&mut early)?;
-        steps.run("models", || simulator::models(root))?;
-        let simulate = |line: &str| simulator::run(root, &line.split(' ').collect::<Vec<_>>());
-        steps.run("simulator", || simulate("gate --threads 2"))?;
-        steps.run("scoreboard", || {
-            for (bug, scenario) in SCENARIO_BUGS {
-                simulator::must_find(root, scenario, bug)?;
-            }
-            let options = "--finds 1 --seeds 500 --no-misses --threads 2";
-            simulate(&format!("scoreboard {options} --only {EASY_BUGS}"))
-        })?;
-        steps.run("determinism", || simulate("meta --seed 7"))?;
-        steps.run("benchmarks", || bench::in_ci(root))?;
-        steps.run("turmoil and madsim", || {
-            InIdleTime::wait(&mut early_guest)?;
-            words(&guest, "fmt --check")?;
-            words(&guest, GUEST_TESTS)
-        })?;
-        steps.run("hunt", || {
-            // What it finds was there before: it is reported, and decides nothing.
-            if let Err(error) = simulate("hunt --for 15s --threads 2") {
-                eprintln!("   new failures, see above; CI does not fail for them: {error:#}");
-            }
-            Ok(())
+        std::thread::scope(|scope| {
+            let check = || timed("models", || simulator::models(root));
+            let models = steps.includes("models").then(|| scope.spawn(check));
+            let simulated = simulations(root, &mut steps, &mut early_guest);
+            let checked = models.map_or(Ok(()), |it| it.join().expect("a step does not panic"));
+            checked.and(simulated)
         })?;
     }
     if let Some(name) = steps.from {
@@ -126,6 +110,33 @@ pub(crate) fn run(root: &Path, extent: Extent, from: Option<&str>) -> Result<()>
     }
     eprintln!("== all: {:.0} s", start.elapsed().as_secs_f64());
     Ok(())
+}
+
+/// The steps that run beside the models.
+fn simulations(root: &Path, steps: &mut Steps, early_guest: &mut Option<InIdleTime>) -> Result<()> {
+    let simulate = |line: &str| simulator::run(root, &line.split(' ').collect::<Vec<_>>());
+    steps.run("simulator", || simulate("gate --threads 2"))?;
+    steps.run("scoreboard", || {
+        for (bug, scenario) in SCENARIO_BUGS {
+            simulator::must_find(root, scenario, bug)?;
+        }
+        let options = "--finds 1 --seeds 500 --no-misses --threads 2";
+        simulate(&format!("scoreboard {options} --only {EASY_BUGS}"))
+    })?;
+    steps.run("determinism", || simulate("meta --seed 7"))?;
+    steps.run("benchmarks", || bench::in_ci(root))?;
+    steps.run("turmoil and madsim", || {
+        InIdleTime::wait(early_guest)?;
+        words(&root.join(GUEST), "fmt --check")?;
+        words(&root.join(GUEST), GUEST_TESTS)
+    })?;
+    steps.run("hunt", || {
+        // What it finds was there before: it is reported, and decides nothing.
+        if let Err(error) = simulate("hunt --for 15s --threads 2") {
+            eprintln!("   new failures, see above; CI does not fail for them: {error:#}");
+        }
+        Ok(())
+    })
 }
 
 /// The command for all tests but those of the built program. It includes the planted bugs, which are
@@ -207,15 +218,23 @@ struct Steps<'a> {
 }
 
 impl Steps<'_> {
-    fn run(&mut self, name: &str, run: impl FnOnce() -> Result<()>) -> Result<()> {
+    fn includes(&mut self, name: &str) -> bool {
         self.from.take_if(|from| *from == name);
-        if self.from.is_some() {
-            return Ok(());
-        }
-        eprintln!("== {name}");
-        let start = Instant::now();
-        run()?;
-        eprintln!("   {name}: {:.1} s", start.elapsed().as_secs_f64());
-        Ok(())
+        self.from.is_none()
     }
+
+    fn run(&mut self, name: &str, run: impl FnOnce() -> Result<()>) -> Result<()> {
+        match self.includes(name) {
+            true => timed(name, run),
+            false => Ok(()),
+        }
+    }
+}
+
+fn timed(name: &str, run: impl FnOnce() -> Result<()>) -> Result<()> {
+    eprintln!("== {name}");
+    let start = Instant::now();
+    run()?;
+    eprintln!("   {name}: {:.1} s", start.elapsed().as_secs_f64());
+    Ok(())
 }

@@ -27,17 +27,20 @@ pub(crate) fn run(root: &Path, args: &[&str]) -> Result<()> {
     command(root, &built(root, "ottla-sim")?.to_string_lossy(), args)
 }
 
-/// Checks that the models find nothing in the cores, and each planted bug. Each check uses one core.
+/// Checks that the models find nothing in the cores, and each planted bug. This uses one core, and
+/// other steps run meanwhile. So each report is printed in one piece.
 pub(crate) fn models(root: &Path) -> Result<()> {
     let program = built(root, "ottla-specs")?;
-    let program = program.to_string_lossy();
-    let mut hunt = as_from_a_shell(&program);
-    let hunt = hunt.arg("hunt").stdout(Stdio::piped()).spawn()?;
-    let checked = command(root, &program, &["check"]);
-    let hunted = hunt.wait_with_output()?;
-    eprintln!("{}", String::from_utf8_lossy(&hunted.stdout));
-    ensure!(hunted.status.success(), "the models miss a planted bug");
-    checked
+    for (word, failure) in [
+        ("check", "a model has found a violation"),
+        ("hunt", "the models miss a planted bug"),
+    ] {
+        let mut models = as_from_a_shell(&program.to_string_lossy());
+        let output = models.arg(word).stderr(Stdio::inherit()).output()?;
+        eprintln!("{}", String::from_utf8_lossy(&output.stdout));
+        ensure!(output.status.success(), "{failure}");
+    }
+    Ok(())
 }
 
 /// Builds it as CI does, and returns its path. An incremental build inlines less, so it has other

@@ -1,19 +1,17 @@
 //! Compaction and reads on a disk that fails for a while, and what new replicas need of compaction.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use common::compaction::{Alone, Model, SETTINGS, small};
-use common::ten::segment;
-use common::{Fail, MemDisk, TOO_MANY_FILES, dir, flush, now, read_all};
 use env::Wall;
 use ottla_storage::compaction::Pace;
 use ottla_storage::{Health, ReadError};
 use records::{Batches, Codec};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};
+
+use crate::common;
+use crate::common::compaction::{Alone, Model, SETTINGS, small};
+use crate::common::ten::segment;
+use crate::common::{Fail, MemDisk, TOO_MANY_FILES, dir, flush, now, read_all};
 
 /// Writes a segment with one record.
 fn write(model: &mut Model, key: u8, value: Option<u8>) {

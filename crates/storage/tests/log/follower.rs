@@ -1,19 +1,17 @@
 //! What a follower does to its log: gaps, truncations, restarts, and the repair of damage.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::io::ErrorKind;
 
-use common::follower::{self, FETCH, Follower, Step, three_segments};
-use common::ten::segment;
-use common::{Fail, dir, flush, identity, now, read_all};
 use env::{OpenMode, Wall};
 use ottla_storage::tools::{Severity, verify};
 use ottla_storage::{FaultyRange, Health, Logs, ReadError};
 use proptest::prelude::*;
 use types::{LeaderEpoch, NextOffset, Offset};
+
+use crate::common;
+use crate::common::follower::{self, FETCH, Follower, Step, three_segments};
+use crate::common::ten::segment;
+use crate::common::{Fail, dir, flush, identity, now, read_all};
 
 fn step() -> impl Strategy<Value = Step> {
     let gap = prop_oneof![12 => Just(0), 4 => 1..9i64, 1 => Just(1 << 32)];

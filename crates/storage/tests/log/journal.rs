@@ -1,20 +1,18 @@
 //! Tests the journal with several logs, crashes, damage and a full disk.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::cell::Cell;
 
-use common::enumerator::{Story, each_crash, empty, judge};
-use common::journal::{self, BLOCK, Node, STRIDE, assert_complete, journals, unsettled};
-use common::{Fail, MemDisk, NO_ANSWER, Op, now};
 use env::{Disk, Wall};
 use futures_util::FutureExt;
 use ottla_storage::placement::DataDir;
 use ottla_storage::tools::verify;
 use ottla_storage::{Goal, LogConfig, Logs, StorageError, names};
 use types::{NextOffset, Uuid};
+
+use crate::common;
+use crate::common::enumerator::{Story, each_crash, empty, judge};
+use crate::common::journal::{self, BLOCK, Node, STRIDE, assert_complete, journals, unsettled};
+use crate::common::{Fail, MemDisk, NO_ANSWER, Op, now};
 
 fn syncs_since(node: &Node, from: usize) -> usize {
     let ops = &node.disk.ops()[from..];

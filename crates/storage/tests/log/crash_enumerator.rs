@@ -8,17 +8,15 @@
 //! all returned records were appended at their offsets, no offset is missing, nothing counts as
 //! damaged, and a second recovery finds the same.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use bytes::Bytes;
-use common::compaction;
-use common::enumerator::{Run, judge, subsets};
-use common::{Crash, MemDisk, append, batch, config, create, now, open, read_all};
 use env::OpenMode;
 use ottla_storage::{self as storage, LogConfig};
 use types::{NextOffset, Offset};
+
+use crate::common;
+use crate::common::compaction;
+use crate::common::enumerator::{Run, judge, subsets};
+use crate::common::{Crash, MemDisk, append, batch, config, create, now, open, read_all};
 
 /// Tries all crashes of a run. For at least `complete_percent` of the crash points, all possible
 /// disks must be tried.

@@ -1,14 +1,12 @@
 //! Damages sectors of acknowledged records after an unclean stop, in many logs. The damage must be
 //! reported and never count as a torn tail.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
-use common::ten::{Batches, segment};
-use common::{Draw, Log, MemDisk, SECTOR, append, batch, config, create, flush, now, open};
 use ottla_storage::LogConfig;
 use types::NextOffset;
+
+use crate::common;
+use crate::common::ten::{Batches, segment};
+use crate::common::{Draw, Log, MemDisk, SECTOR, append, batch, config, create, flush, now, open};
 
 const LOGS: u64 = 60;
 

@@ -1,17 +1,14 @@
 //! Tests writes that wait in memory while the journal is busy.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::io::ErrorKind;
 
-use common::deferred::{self, Busy};
-use common::enumerator::Story;
-use common::journal::assert_complete;
-use common::{Fail, Op, now};
 use ottla_storage::{Goal, JobError};
 use types::NextOffset;
+
+use crate::common::deferred::{self, Busy};
+use crate::common::enumerator::Story;
+use crate::common::journal::assert_complete;
+use crate::common::{Fail, Op, now};
 
 fn writes_since(busy: &Busy, from: usize) -> usize {
     let ops = &busy.node.disk.ops()[from..];

@@ -2,15 +2,12 @@
 //! each key is there with its offset, no aborted record is visible, and the log can be opened and
 //! verified.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
-use common::compaction::{Model, SETTINGS, run, small, step};
-use common::dir;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use records::{Codec, TransactionResult};
+
+use crate::common::compaction::{Model, SETTINGS, run, small, step};
+use crate::common::dir;
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]

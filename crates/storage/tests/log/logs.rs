@@ -1,18 +1,16 @@
 //! Tests the owner of a node's logs. If a topic is deleted and created again, it must get a new
 //! log, no matter in which order the tasks of the node learn of it.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::path::{Path, PathBuf};
 
-use common::{MemDisk, batch, config, now};
 use env::{Disk, Wall};
 use futures_util::FutureExt;
 use ottla_storage::{Goal, Log, LogIdentity, Logs, StorageError};
 use records::BatchHeader;
 use types::{LeaderEpoch, NextOffset, Uuid};
+
+use crate::common;
+use crate::common::{MemDisk, batch, config, now};
 
 fn data() -> PathBuf {
     PathBuf::from("/data")

@@ -1,19 +1,16 @@
 //! A full disk: the reserve allows deletions, which free space, and the log continues.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::path::Path;
 
-use common::{
-    Log, MemDisk, append, batch, config, create, dir, flush, identity, now, open, read_all,
-};
 use env::{Disk, Wall};
 use ottla_storage::reserve::FILE;
 use ottla_storage::{AppendError, Goal, Health, JobError, LogConfig, Reserve};
 use records::BatchHeader;
 use types::{LeaderEpoch, Offset};
+
+use crate::common::{
+    Log, MemDisk, append, batch, config, create, dir, flush, identity, now, open, read_all,
+};
 
 const RESERVE: u64 = 256 << 10;
 

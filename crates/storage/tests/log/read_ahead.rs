@@ -1,15 +1,13 @@
 //! Reading ahead must only change how often the disk is read.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::io::ErrorKind;
 
-use common::{Fail, Log, MemDisk, append, batch, config, create, dir, flush, now, read_all};
 use ottla_storage::{LogConfig, ReadAhead, ReadError};
 use proptest::prelude::*;
 use types::Offset;
+
+use crate::common;
+use crate::common::{Fail, Log, MemDisk, append, batch, config, create, dir, flush, now, read_all};
 
 const PIECE: u32 = 4096;
 

@@ -2,16 +2,14 @@
 //! retention, stops, kills and full disks, with buffered and direct I/O. The checks run after each
 //! step.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
-use common::{Log, MemDisk, batch, create, flush, identity, now, open, stored};
 use env::{OpenMode, Wall};
 use ottla_storage::{AppendError, Health, JobError, LogConfig, ReadError};
 use proptest::prelude::*;
 use records::{BatchHeader, Batches};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};
+
+use crate::common;
+use crate::common::{Log, MemDisk, batch, create, flush, identity, now, open, stored};
 
 #[derive(Clone, Debug)]
 enum Action {

@@ -1,20 +1,18 @@
 //! Tests upkeep that runs beside writes and syncs.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::io::ErrorKind;
 
-use common::compaction::{self, Alone, Model, SETTINGS};
-use common::enumerator::each_crash;
-use common::upkeep::{self, Busy};
-use common::{MemDisk, append, batch, config, create, dir, flush, now, open};
 use env::Wall;
 use ottla_storage::Goal;
 use ottla_storage::log::Health;
 use records::Codec;
 use types::{NextOffset, Offset};
+
+use crate::common;
+use crate::common::compaction::{self, Alone, Model, SETTINGS};
+use crate::common::enumerator::each_crash;
+use crate::common::upkeep::{self, Busy};
+use crate::common::{MemDisk, append, batch, config, create, dir, flush, now, open};
 
 #[test]
 fn crashes_while_records_are_committed() {

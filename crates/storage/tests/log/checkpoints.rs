@@ -1,14 +1,11 @@
 //! A checkpoint shortens recovery, and never changes its result.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
-use common::checkpoints::{self, file, segment, twenty};
-use common::enumerator::Run;
-use common::{now, open, read_all};
 use ottla_storage::ReadError;
 use types::{NextOffset, Offset};
+
+use crate::common::checkpoints::{self, file, segment, twenty};
+use crate::common::enumerator::Run;
+use crate::common::{now, open, read_all};
 
 /// Recovers a copy of the disk with damage in the second batch. Only a whole scan finds that.
 fn reads_the_whole_segment(run: &Run) -> bool {

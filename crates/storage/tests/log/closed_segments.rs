@@ -1,16 +1,15 @@
 //! Damage in a closed segment affects only reads of that segment, and other files are not read.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::io::ErrorKind;
 
-use common::{Fail, Log, MemDisk, append, batch, config, create, dir, flush, now, open, read_all};
 use ottla_storage::{LogConfig, StorageError};
 use records::layout::{self, compute_crc};
 use records::{BatchBuilder, Codec};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};
+
+use crate::common::{
+    Fail, Log, MemDisk, append, batch, config, create, dir, flush, now, open, read_all,
+};
 
 fn small() -> LogConfig {
     LogConfig {

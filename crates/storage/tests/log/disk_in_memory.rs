@@ -1,16 +1,13 @@
 //! The disk in memory passes the contract tests of `env::Disk`, like the real and the simulated
 //! disk.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::path::Path;
 use std::time::Duration;
 
-use common::MemDisk;
 use env::{Disk, Env, WithDisk};
 use env_tokio::{Runtime, RuntimeOptions, Workers};
+
+use crate::common::MemDisk;
 
 #[test]
 fn it_keeps_the_contract() {

@@ -1,18 +1,16 @@
 //! Valid batches at wrong places, because the disk misdirected a write.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
-use common::compaction::{Model, SETTINGS};
-use common::ten::{position, segment, ten};
-use common::{append, batch, config, dir, flush, now, open, read_all};
 use ottla_storage::{FaultyRange, LogConfig, ReadError};
 use records::layout::{
     ATTRIBUTES_AT, BATCH_LENGTH_AT, CRC_AT, LAST_OFFSET_DELTA_AT, LEADER_EPOCH_AT, compute_crc,
 };
 use records::{Codec, TransactionResult};
 use types::{NextOffset, Offset};
+
+use crate::common;
+use crate::common::compaction::{Model, SETTINGS};
+use crate::common::ten::{position, segment, ten};
+use crate::common::{append, batch, config, dir, flush, now, open, read_all};
 
 /// Changes the number of offsets in a batch, and its checksum.
 fn claim_offsets(batch: &mut [u8], count: i32) {

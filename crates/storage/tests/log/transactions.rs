@@ -3,15 +3,10 @@
 //! batches, after rollbacks, kills, power losses and lost index files. The rest of the log's state
 //! must also be the same as after a rebuild from the first batch on.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use common::{Crash, Log, MemDisk, create, flush, now, open};
 use env::{Disk, File, OpenMode, OpenOptions, Wall};
 use ottla_storage::index::TxnEntry;
 use ottla_storage::tools::verify;
@@ -26,6 +21,9 @@ use types::{
     LeaderEpoch, Mono, NextOffset, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence,
     TimestampMs,
 };
+
+use crate::common;
+use crate::common::{Crash, Log, MemDisk, create, flush, now, open};
 
 // A log that Kafka wrote.
 

@@ -1,17 +1,15 @@
 //! Tests `verify` and `repair` with a damaged log.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::path::{Path, PathBuf};
 
-use common::ten::{position, segment, ten};
-use common::{MemDisk, config, dir, flush, identity, now, open, read_all};
 use env::{Disk, File, OpenOptions, Wall};
 use ottla_storage::tools::{RepairOptions, Repaired, Severity, repair, verify};
 use ottla_storage::{LogConfig, ReadError};
 use types::{NextOffset, Offset};
+
+use crate::common;
+use crate::common::ten::{position, segment, ten};
+use crate::common::{MemDisk, config, dir, flush, identity, now, open, read_all};
 
 fn small() -> LogConfig {
     LogConfig {

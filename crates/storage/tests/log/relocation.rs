@@ -1,19 +1,16 @@
 //! Moves a log between two directories, with a failure or a kill at each call of the disk.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::io::ErrorKind;
 use std::path::Path;
 
-use common::follower::{FETCH, Follower, Step, three_segments};
-use common::{Fail, Log, MemDisk, config, identity, now};
 use env::{Disk, Wall};
 use ottla_storage::Logs;
 use ottla_storage::placement::{Assignment, DataDir};
 use ottla_storage::relocation::Relocation;
 use types::Uuid;
+
+use crate::common::follower::{FETCH, Follower, Step, three_segments};
+use crate::common::{Fail, Log, MemDisk, config, identity, now};
 
 const PATHS: [&str; 2] = ["/data", "/other"];
 const IDS: [Uuid; 2] = [Uuid([7; 16]), Uuid([8; 16])];

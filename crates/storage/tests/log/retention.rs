@@ -1,13 +1,10 @@
 //! Retention by time, with and without timestamps.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
-use common::{MemDisk, append, batch, config, create, flush, now, open};
 use env::Wall;
 use ottla_storage::LogConfig;
 use types::Offset;
+
+use crate::common::{MemDisk, append, batch, config, create, flush, now, open};
 
 /// Three segments of two records each, closed at 1,000 ms. The last one is active. With timestamps
 /// of 100 ms, or without any. Returns the disk after a clean stop and after a kill.

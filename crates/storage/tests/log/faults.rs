@@ -1,15 +1,7 @@
 //! Disk errors at each possible call, and damage to each kind of file.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::io::ErrorKind;
 
-use common::ten::{Batches, position, segment, ten};
-use common::{
-    Fail, Log, MemDisk, append, batch, config, create, dir, flush, identity, now, open, read_all,
-};
 use env::{Disk, File, OpenMode, OpenOptions, Wall};
 use ottla_storage::tools::{RepairOptions, repair};
 use ottla_storage::{
@@ -19,6 +11,12 @@ use ottla_storage::{
 use records::BatchHeader;
 use records::layout::LEADER_EPOCH_AT;
 use types::{LeaderEpoch, NextOffset, Offset, Uuid};
+
+use crate::common;
+use crate::common::ten::{Batches, position, segment, ten};
+use crate::common::{
+    Fail, Log, MemDisk, append, batch, config, create, dir, flush, identity, now, open, read_all,
+};
 
 /// The results that a workload got.
 #[derive(Default)]

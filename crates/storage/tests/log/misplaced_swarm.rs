@@ -1,14 +1,13 @@
 //! Random logs get blocks of a twin: another log with the same offsets, and often with batches of
 //! the same sizes. Whatever happens next, a read returns the written batches or reports damage.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
-use common::ten::Batches;
-use common::{Draw, Log, MemDisk, SECTOR, append, batch, config, create, dir, flush, now, open};
 use ottla_storage::{LogConfig, ReadAhead, ReadError};
 use types::Offset;
+
+use crate::common::ten::Batches;
+use crate::common::{
+    Draw, Log, MemDisk, SECTOR, append, batch, config, create, dir, flush, now, open,
+};
 
 const SEEDS: u64 = 300;
 

@@ -1,18 +1,15 @@
 //! Segments that Apache Kafka 4.3.1 wrote, one topic for each codec (`kafka-segments/`). They are
 //! opened as a log, read and dumped, and the rebuilt index files must be equal to Kafka's.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod common;
-
 use std::path::{Path, PathBuf};
 
-use common::{Log, MemDisk, append, batch, flush, now, read_all};
 use env::{Disk, File, OpenOptions, Wall};
 use ottla_storage::tools::{DumpOptions, Severity, dump, verify};
 use ottla_storage::{LogConfig, LogIdentity, Recovered, producer_snapshot};
 use records::{Batches, Codec};
 use types::{LeaderEpoch, NextOffset, Offset, PartitionIndex, ProducerId, TimestampMs};
+
+use crate::common::{Log, MemDisk, append, batch, flush, now, read_all};
 
 const TOPICS: [(&str, Codec); 5] = [
     ("t-none", Codec::None),

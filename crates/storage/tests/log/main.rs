@@ -1,0 +1,30 @@
+//! Tests the log. This is one program, because each program compiles the log's generic code again.
+
+#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod checkpoints;
+mod closed_segments;
+mod compaction;
+mod compaction_faults;
+mod crash_enumerator;
+mod damaged_sectors;
+mod deferred;
+mod disk_in_memory;
+mod faults;
+mod follower;
+mod full_disk;
+mod journal;
+mod kafka_segments;
+mod logs;
+mod misplaced_batches;
+mod misplaced_swarm;
+mod model;
+mod read_ahead;
+mod relocation;
+mod retention;
+mod transactions;
+mod upkeep;
+mod verify_and_repair;
