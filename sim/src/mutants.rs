@@ -828,6 +828,8 @@ pub const MUTANTS: &[Mutant] = &[
         "the search for a timestamp misses records"),
     bug("WIR-no-max", "records", &["L4"], "",
         "a compressed batch without a maximum timestamp is stored as it is"),
+    bug("WIR-reserve", "broker", &["V1"], "broker",
+        "a listener stops while strangers hold all connections that are reserved for nodes"),
     bug("WIR-11", "broker", &["W2", "V1", "V5"], "broker",
         "a listener pauses after each connection that was reset before it was accepted"),
 ];

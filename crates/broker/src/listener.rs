@@ -125,6 +125,9 @@ pub(crate) async fn accept_loop<E: Env>(
         let must_be_node = free.is_none() && is_for_nodes();
         // To wait for a reserved connection would stop the listener, also for clients within their limits.
         let free = match must_be_node {
+            true if types::mutant!("WIR-reserve") => {
+                context.node_slots.clone().acquire_owned().await.ok()
+            }
             true => context.node_slots.clone().try_acquire_owned().ok(),
             false => free,
         };

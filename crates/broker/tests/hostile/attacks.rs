@@ -42,28 +42,29 @@ fn partitions_that_no_transaction_can_have_are_not_sorted() {
     });
 }
 
+/// Four addresses can take all connections that are reserved for nodes.
 #[test]
-fn silent_connections_of_one_address_do_not_stop_the_listener() {
+pub fn silent_connections_do_not_stop_the_listener() {
     let mut nodes = Nodes::new(1, 3, |n| {
         let mut config = founder(n);
         config.limits.connections_per_ip_max = 20;
         config
     });
-    let attacker = nodes
-        .world
-        .start_node("attacker", |_| std::future::pending());
-    let env = nodes.world.env(attacker);
-    let flood = async move {
-        let (host, mut wires) = (host(1), Vec::new());
-        for _ in 0..8 {
-            wires.push(
-                futures_util::future::join_all((0..40).map(|_| Wire::at(&env, &host, PORT))).await,
-            );
-        }
-        wires
-    };
-    let began_ns = nodes.world.now_ns();
-    let _wires = nodes.world.block_on(attacker, flood).unwrap();
+    let (began_ns, mut kept) = (nodes.world.now_ns(), Vec::new());
+    for (number, rounds) in [8, 3, 3, 3, 3].into_iter().enumerate() {
+        let name = format!("attacker-{number}");
+        let attacker = nodes.world.start_node(&name, |_| std::future::pending());
+        let env = nodes.world.env(attacker);
+        let flood = async move {
+            let (host, mut wires) = (host(1), Vec::new());
+            for _ in 0..rounds {
+                let round = (0..40).map(|_| Wire::at(&env, &host, PORT));
+                wires.push(futures_util::future::join_all(round).await);
+            }
+            wires
+        };
+        kept.push(nodes.world.block_on(attacker, flood).unwrap());
+    }
     nodes.ask(1, ListGroupsRequest::default());
     let took_ms = (nodes.world.now_ns() - began_ns) / 1_000_000;
     assert!(took_ms < 200, "{took_ms} ms");
