@@ -192,6 +192,7 @@ impl BatchHeader {
     ///
     /// **Errors**: [`BatchError::Truncated`] with fewer than 61 bytes, and any violation of the
     /// invariants above.
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let header = Self::parse_fields(bytes)?;
         header.check()?;
@@ -199,6 +200,7 @@ impl BatchHeader {
     }
 
     /// Checks only length and magic.
+    #[inline]
     pub(crate) fn parse_fields(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let Some(head) = bytes.first_chunk::<HEADER_SIZE>() else {
             return Err(BatchError::Truncated {
@@ -230,6 +232,7 @@ impl BatchHeader {
         Ok(header)
     }
 
+    #[inline]
     fn check(&self) -> Result<(), BatchError> {
         let base_offset = self.base_offset.0;
         let end = base_offset.checked_add(i64::from(self.last_offset_delta));
@@ -351,6 +354,7 @@ impl BatchHeader {
     }
 }
 
+#[inline]
 fn field<const N: usize>(head: &[u8; HEADER_SIZE], at: usize) -> [u8; N] {
     *head[at..]
         .first_chunk()

@@ -83,6 +83,26 @@ pub struct Span {
     pub last_entry: Option<u32>,
 }
 
+impl Span {
+    /// The intervals from `start` on that fit into `len` bytes, and with `min_one` at least one. `None`
+    /// if there are none, or if no interval begins at `start`.
+    #[must_use]
+    pub fn part(mut self, start: u32, len: usize, min_one: bool) -> Option<Span> {
+        if start != self.start {
+            let before = self.intervals.iter().position(|it| it.0 == start)?;
+            self.intervals.drain(..=before);
+        }
+        let fitting = (self.intervals).partition_point(|it| (it.0 - start) as usize <= len);
+        self.intervals.truncate(fitting.max(usize::from(min_one)));
+        Some(Span {
+            start,
+            end: self.intervals.last()?.0,
+            last_entry: None,
+            ..self
+        })
+    }
+}
+
 impl SegmentIndex {
     /// The number of the interval that contains the offset.
     fn interval_of(&self, relative_offset: i64) -> usize {
@@ -709,6 +729,14 @@ mod tests {
         assert_eq!(span(13, 1), (600, 700, 1));
         assert_eq!(span(0, 10_000), (0, 700, 3));
         assert_eq!(index.span(7, 999, 400, Some(5)).intervals, [(400, 5)]);
+        let part = |start, len, min_one| {
+            let part = index.span(0, 999, 700, None).part(start, len, min_one);
+            part.map(|part| (part.start, part.end, part.intervals.len()))
+        };
+        assert_eq!(part(0, 699, false), Some((0, 600, 2)));
+        assert_eq!(part(300, 400, false), Some((300, 700, 2)));
+        assert_eq!(part(300, 1, true), Some((300, 600, 1)));
+        assert_eq!((part(300, 1, false), part(400, 999, true)), (None, None));
         assert_eq!(index.before_time(8), 0);
         assert_eq!(index.before_time(9), 3);
         assert_eq!(index.before_time(30), 13);

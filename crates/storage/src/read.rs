@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use env::{Disk, OpenMode, OpenOptions};
 use records::BatchHeader;
-use types::{NextOffset, Offset, mutant};
+use types::{NextOffset, Offset, mutant, sometimes};
 
 use crate::closed_segments::{build_index, load_index};
 use crate::directory::Directory;
@@ -81,6 +81,8 @@ pub(crate) struct FilePlan<D: Disk> {
 pub(crate) struct Checked {
     pub(crate) start: u32,
     pub(crate) bytes: Bytes,
+    /// The offset after the last batch, if there is one.
+    pub(crate) next: Offset,
 }
 
 impl Checked {
@@ -312,6 +314,12 @@ impl<D: Disk> ReadPlan<D> {
         matches!(&self.kind, Kind::File(plan) if plan.min_one)
     }
 
+    /// Whether the read must open its file, although the node is short of file descriptors.
+    #[must_use]
+    pub fn lacks_descriptor(&self) -> bool {
+        matches!(&self.kind, Kind::File(plan) if plan.lacks_descriptor())
+    }
+
     /// Runs the read.
     ///
     /// # Errors
@@ -340,6 +348,17 @@ impl<D: Disk> ReadPlan<D> {
             Kind::File(plan) => Ok(ReadResult::new(ahead.read(&plan).await?)),
         }
     }
+
+    /// Runs one of many reads of a consumer. Uses data that was read ahead, but reads no further.
+    ///
+    /// # Errors
+    /// As for [`ReadPlan::run`].
+    pub async fn run_among_many(self, ahead: &ReadAhead<D>) -> Result<ReadResult, ReadError> {
+        match self.kind {
+            Kind::Memory(chunks) => Ok(ReadResult::new(chunks)),
+            Kind::File(plan) => Ok(ReadResult::new(ahead.read_now(&plan).await?.0)),
+        }
+    }
 }
 
 impl<D: Disk> FilePlan<D> {
@@ -362,6 +381,14 @@ impl<D: Disk> FilePlan<D> {
             .position(self.from.0)
             .zip(self.position(self.max.0 - 1));
         ends.is_some_and(|(first, last)| last > first + self.interval as usize + self.max_bytes)
+    }
+
+    pub(crate) fn may_keep_a_file(&self) -> bool {
+        (self.dir.budget()).may_keep_reader(self.dir.disk().open_files() + 1)
+    }
+
+    pub(crate) fn lacks_descriptor(&self) -> bool {
+        self.file.handle.get().is_none() && !self.may_keep_a_file()
     }
 
     fn io(&self, error: &io::Error) -> ReadError {
@@ -457,6 +484,23 @@ impl<D: Disk> FilePlan<D> {
         self.read_span(&self.span(&index)).await
     }
 
+    /// The same if the position of the first batch may be known. The index is not exact, so `run` also
+    /// reads the batch before the first, and the one after the last. With large batches, that is half.
+    pub(crate) async fn run_from(&self, position: Option<u32>) -> Result<Checked, ReadError> {
+        let index = self.index().await?;
+        let exact =
+            position.and_then(|it| self.span(&index).part(it, self.max_bytes, self.min_one));
+        // Only the whole span tells the range of damage, and whether missing offsets are a gap.
+        if let Some(span) = exact
+            && let Ok(read) = self.read_span(&span).await
+            && BatchHeader::parse(&read.bytes).is_ok_and(|it| it.base_offset <= self.from)
+        {
+            sometimes!(Uncommon: "a read of a file begins where the last one has ended");
+            return Ok(read);
+        }
+        self.run().await
+    }
+
     fn span(&self, index: &SegmentIndex) -> Span {
         let len = self.max_bytes.saturating_add(self.interval as usize);
         index.span(
@@ -467,10 +511,15 @@ impl<D: Disk> FilePlan<D> {
         )
     }
 
+    /// The intervals that can have the first batch.
+    pub(crate) fn first_span(&self, index: &SegmentIndex) -> Span {
+        index.span(self.from.0 - self.row.base, 0, self.row.size, self.last_tag)
+    }
+
     /// Whether each interval that can have the first batch is a single batch above the limit. This
     /// reads only their headers.
     async fn is_first_batch_too_large(&self, index: &SegmentIndex) -> bool {
-        let span = index.span(self.from.0 - self.row.base, 0, self.row.size, self.last_tag);
+        let span = self.first_span(index);
         let mut start = span.start;
         for (end, _) in span.intervals {
             let len = (end - start) as usize;
@@ -537,7 +586,7 @@ impl<D: Disk> FilePlan<D> {
             max_bytes: self.max_bytes,
             min_one: self.min_one,
         };
-        let part = wanted.select(&bytes, span, &self.row, self.dir.seed())?;
+        let (part, next) = wanted.select(&bytes, span, &self.row, self.dir.seed())?;
         Ok(Checked {
             start: span.start + part.start as u32,
             // Readers count only what they get, so a small part must not keep a large buffer.
@@ -545,6 +594,7 @@ impl<D: Disk> FilePlan<D> {
                 true => Bytes::copy_from_slice(&bytes[part]),
                 false => bytes.slice(part),
             },
+            next,
         })
     }
 

@@ -6,7 +6,8 @@
 //! pieces of a deleted or replaced segment are not used.
 //!
 //! A segment that was written without the page cache is read without it, too. But a piece that is
-//! read a second time goes through the page cache, so that further readers spare the disk.
+//! read a second time goes through the page cache, so that further readers spare the disk. That also
+//! holds for reads that are not made ahead.
 //!
 //! Nothing is read ahead for a reader that jumps around ([`crate::read_history`]).
 //!
@@ -27,7 +28,7 @@ use crate::index::SegmentIndex;
 use crate::read::{Checked, FilePlan};
 use crate::segment::ReadFile;
 
-/// The largest size of a piece. The buffers of `crates/env-tokio/src/disk/buffers.rs` are made for it.
+/// The largest size of a piece.
 pub(crate) const PIECE_BYTES_MAX: u32 = 1 << 20;
 /// How far to read ahead of a reader.
 pub(crate) const AHEAD_BYTES_MAX: usize = 4 << 20;
@@ -109,21 +110,43 @@ impl<D: Disk> ReadAhead<D> {
         }
     }
 
-    /// Reads the records of the plan, and starts to read the next piece.
-    pub(crate) async fn read(&self, plan: &FilePlan<D>) -> Result<Vec<Bytes>, ReadError> {
+    /// Reads the records of the plan from pieces, or else from the file. Returns them with their end.
+    pub(crate) async fn read_now(
+        &self,
+        plan: &FilePlan<D>,
+    ) -> Result<(Vec<Bytes>, u32), ReadError> {
         let index = plan.index().await?;
         let start = index.position(plan.from.0 - plan.row.base);
-        let (mut chunks, mut end) = self.take(plan, start).await;
-        if chunks.is_empty() {
-            let read = plan.run().await?;
-            if read.bytes.is_empty() {
-                return Ok(chunks);
-            }
-            end = read.end();
-            chunks.push(read.bytes);
+        let (chunks, end) = self.take(plan, start).await;
+        if !chunks.is_empty() {
+            return Ok((chunks, end));
         }
-        if plan.file.handle.get().is_none() {
-            // The node is short of file descriptors, and each piece would take one.
+        // `start` can be in a piece that this reader has finished. The end of its first batch is not.
+        let number = plan.first_span(&index).end.saturating_sub(1) / self.piece_bytes;
+        let plan = FilePlan {
+            is_cached: is_read_again(plan, number),
+            ..plan.clone()
+        };
+        let known_start = lock(&plan.file.history).take_end(plan.from);
+        let read = plan.run_from(known_start).await?;
+        let end = read.end();
+        if read.bytes.is_empty() {
+            return Ok((chunks, end));
+        }
+        let mut history = lock(&plan.file.history);
+        history.add_pieces(read.start / self.piece_bytes..end / self.piece_bytes);
+        history.add_end(read.next, end);
+        Ok((vec![read.bytes], end))
+    }
+
+    /// Reads the records of the plan, and starts to read the next piece.
+    pub(crate) async fn read(&self, plan: &FilePlan<D>) -> Result<Vec<Bytes>, ReadError> {
+        let (chunks, end) = self.read_now(plan).await?;
+        if chunks.is_empty() {
+            return Ok(chunks);
+        }
+        if plan.lacks_descriptor() {
+            // Each piece would take one.
             return Ok(chunks);
         }
         let len = chunks.iter().map(Bytes::len).sum::<usize>() as u32;
@@ -134,6 +157,7 @@ impl<D: Disk> ReadAhead<D> {
         let reads = if used < DEEP_BYTES_MAX { 4 } else { 1 };
         let ahead = plan.max_bytes.saturating_mul(reads).min(AHEAD_BYTES_MAX) as u32;
         let until = end.saturating_add(ahead).min(plan.row.size);
+        let index = plan.index().await?;
         for number in end / self.piece_bytes..=until / self.piece_bytes {
             self.begin(plan, &index, number);
         }
@@ -210,10 +234,8 @@ impl<D: Disk> ReadAhead<D> {
                 Err(_) => return,
             }
         };
-        let may_open = || (plan.dir.budget()).may_keep_reader(plan.dir.disk().open_files() + 1);
-        let is_cached = plan.mode == OpenMode::Direct
-            && !lock(&plan.file.history).add_piece(number)
-            && (plan.file.cached.get().is_some() || may_open());
+        let is_cached = is_read_again(plan, number);
+        lock(&plan.file.history).add_pieces(number..number + 1);
         sometimes!(Rare: "a piece is read again, through the page cache" if is_cached);
         let piece = FilePlan {
             is_cached,
@@ -224,9 +246,12 @@ impl<D: Disk> ReadAhead<D> {
         };
         let end = span.end;
         let reading = async move {
-            let Checked { start, bytes } = piece.read_span(&span).await.ok()?;
-            let bytes = Bytes::from_owner(Counted { bytes, _room: room });
-            Some(Checked { start, bytes })
+            let read = piece.read_span(&span).await.ok()?;
+            let bytes = Bytes::from_owner(Counted {
+                bytes: read.bytes,
+                _room: room,
+            });
+            Some(Checked { bytes, ..read })
         };
         let reading = reading.boxed().shared();
         pieces.push(Piece {
@@ -255,6 +280,13 @@ impl<D: Disk> Piece<D> {
     fn is_of(&self, plan: &FilePlan<D>) -> bool {
         std::ptr::eq(self.file.as_ptr(), Arc::as_ptr(&plan.file)) || mutant!("STO-22/e")
     }
+}
+
+/// Whether a read in this piece should use the page cache, although its segment does not.
+fn is_read_again<D: Disk>(plan: &FilePlan<D>, number: u32) -> bool {
+    plan.mode == OpenMode::Direct
+        && lock(&plan.file.history).has_piece(number)
+        && (plan.file.cached.get().is_some() || plan.may_keep_a_file())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

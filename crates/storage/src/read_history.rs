@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use types::Offset;
+
 /// So many readers of a segment are told apart.
 const READS_MAX: usize = 128;
 /// A share group often uses only a part of a read, so its next read starts inside that one. This
@@ -13,7 +15,9 @@ const NEWEST_READS: usize = 4;
 pub(crate) struct ReadHistory {
     /// The positions of each reader's last read, oldest first.
     reads: Vec<Range<u32>>,
-    /// The pieces that were read without the page cache.
+    /// Where the last reads without a piece have ended: the next offset and its position. Oldest first.
+    ends: Vec<(Offset, u32)>,
+    /// The pieces that were read to their end.
     pieces: BTreeSet<u32>,
 }
 
@@ -33,9 +37,25 @@ impl ReadHistory {
         is_sequential
     }
 
-    /// Returns whether the piece is new.
-    pub(crate) fn add_piece(&mut self, number: u32) -> bool {
-        self.pieces.insert(number)
+    pub(crate) fn add_end(&mut self, next: Offset, position: u32) {
+        if self.ends.len() == READS_MAX {
+            self.ends.remove(0);
+        }
+        self.ends.push((next, position));
+    }
+
+    /// The position of an offset, if a read has ended there.
+    pub(crate) fn take_end(&mut self, next: Offset) -> Option<u32> {
+        let at = self.ends.iter().position(|it| it.0 == next)?;
+        Some(self.ends.remove(at).1)
+    }
+
+    pub(crate) fn add_pieces(&mut self, numbers: Range<u32>) {
+        self.pieces.extend(numbers);
+    }
+
+    pub(crate) fn has_piece(&self, number: u32) -> bool {
+        self.pieces.contains(&number)
     }
 }
 

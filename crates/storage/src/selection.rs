@@ -24,7 +24,7 @@ pub(crate) struct Wanted {
 const UNPROVEN: &str = "the batches there are not the ones that were written";
 
 impl Wanted {
-    /// The part of `bytes` to return. They were read at `span` in the segment of `row`.
+    /// The part of `bytes` to return, and the offset after it. They were read at `span` in the segment of `row`.
     ///
     /// # Errors
     /// [`ReadError::Faulty`] if the first batch is damaged. Later damage only ends the part.
@@ -34,10 +34,10 @@ impl Wanted {
         span: &Span,
         row: &SegmentRow,
         seed: u32,
-    ) -> Result<Range<usize>, ReadError> {
+    ) -> Result<(Range<usize>, Offset), ReadError> {
         let from = self.from;
         let damaged = |from, to, reason| Err(ReadError::Faulty { from, to, reason });
-        let mut part = 0..0;
+        let (mut part, mut next) = (0..0, from);
         // The end of the last proven batch.
         let mut end = 0;
         for (at, header) in proven_batches(bytes, span, seed) {
@@ -58,7 +58,7 @@ impl Wanted {
             }
             let fits = end - part.start <= self.max_bytes || is_first && self.min_one;
             if at > part.end || !fits || header.next_offset() > self.max {
-                return Ok(part);
+                return Ok((part, next));
             }
             if verify_crc(&bytes[at..end]).is_err() && !mutant!("STO-01/c") {
                 if is_first {
@@ -67,14 +67,14 @@ impl Wanted {
                 }
                 break;
             }
-            part.end = end;
+            (part.end, next) = (end, header.next_offset().position());
         }
         if part.is_empty() && end < (span.end - span.start) as usize {
             let to = span.last_entry.map(|last| row.base + i64::from(last) + 1);
             let to = to.filter(|_| span.end < row.size).unwrap_or(row.next);
             return damaged(from, NextOffset(to).max(from.next()), UNPROVEN);
         }
-        Ok(part)
+        Ok((part, next))
     }
 }
 

@@ -1,27 +1,25 @@
 //! Fetch (key 1): reads record batches, and waits for them if needed.
 //!
-//! Reads from the disk run here after the wait (`long_poll`), not in the shard.
+//! Reads from the disk (`reads`) run after the wait (`long_poll`), not in the shard.
 
 mod long_poll;
+mod reads;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use env::{Clock, Disk, Entropy, Env};
+use env::{Clock, Entropy, Env};
 use metadata::Image;
 use partition::Follower;
 use protocol::fetch_request::FetchTopic;
 use protocol::fetch_response::{
-    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
-    PartitionData,
+    EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use protocol::{FetchRequest, FetchResponse, Records, Str};
 use rand_core::Rng;
 use security::quota;
 use storage::ReadAhead;
 use storage::error::ReadError;
-use storage::read::{ReadPlan, ReadResult};
-use storage::transactions::AbortedPlan;
 use tokio::sync::oneshot;
 use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uuid, mutant};
 
@@ -263,7 +261,8 @@ impl<E: Env> Poll<E> {
         })
     }
 
-    async fn read(self, kind: Kind, answers: Vec<FetchAnswer<E::Disk>>) -> FetchResponse {
+    async fn read(self, kind: Kind, mut answers: Vec<FetchAnswer<E::Disk>>) -> FetchResponse {
+        let mut from_files = reads::from_files(&self.context, &mut answers).await;
         let mut hints = LeaderHints::new(&self.context, self.listener);
         let reads_committed = matches!(
             self.reader,
@@ -313,14 +312,12 @@ impl<E: Env> Poll<E> {
             ]
             .contains(&answer.error);
             data.aborted_transactions = (failed || reads_committed).then(Vec::new);
-            if let Some(plan) = answer.plan {
-                let env = &self.context.env;
-                if plan.end_max().is_some() && env.buggify("read of a file is late") {
-                    env.clock()
-                        .sleep_until(env.clock().mono().after_ms(20))
-                        .await;
-                }
-                match read_with_aborted(plan, answer.aborted, &self.context.read_ahead).await {
+            let read = match answer.plan {
+                Some(plan) => Some(reads::with_aborted(plan.run().await, answer.aborted).await),
+                None => from_files.remove(&answer.index),
+            };
+            if let Some(read) = read {
+                match read {
                     Ok((mut read, mut aborted)) => {
                         // The shards did not know how far a first batch in a file exceeds its limit.
                         if bytes > 0
@@ -392,26 +389,6 @@ fn describe(span: &Recording, image: &Image, answers: &[Told]) {
             span.add_partition(image, topic, wanted.partition, offset, error);
         }
     }
-}
-
-/// Reads records with their aborted transactions. Without that list, a `read_committed` consumer
-/// would see aborted records, so an error of either makes both fail.
-async fn read_with_aborted<D: Disk>(
-    plan: ReadPlan<D>,
-    aborted: Option<AbortedPlan<D>>,
-    ahead: &ReadAhead<D>,
-) -> Result<(ReadResult, Vec<AbortedTransaction>), ReadError> {
-    let read = plan.run_ahead(ahead).await?;
-    let Some(aborted) = aborted else {
-        return Ok((read, Vec::new()));
-    };
-    let aborted = aborted.run(&read).await?;
-    let aborted = aborted.iter().map(|entry| AbortedTransaction {
-        producer_id: entry.producer_id,
-        first_offset: entry.first_offset,
-    });
-    let aborted = aborted.collect();
-    Ok((read, aborted))
 }
 
 fn respond(kind: Kind, answers: Vec<Told>) -> FetchResponse {

@@ -52,8 +52,8 @@ const SEARCHES_MAX: usize = 16;
 /// Fetch sessions can use one eighth of the memory limit for clients, and so can reading ahead.
 const SESSIONS_PART: usize = 8;
 const READ_AHEAD_PART: usize = 8;
-/// Reading ahead gets no more on a large machine.
-const READ_AHEAD_BYTES_MAX: usize = 256 << 20;
+/// Reading ahead gets at most so much for each shard. Two to eight shards count.
+const READ_AHEAD_SHARD_BYTES_MAX: usize = 32 << 20;
 /// Other nodes get a quarter of that limit on top.
 const NODES_PART: usize = 4;
 /// How often a node says what it is waiting for.
@@ -206,7 +206,8 @@ impl<E: Env> Node<E> {
         let connections = limits.open_files.connections.min(Semaphore::MAX_PERMITS);
         let bytes = limits.queued_request_bytes_max;
         let session_bytes = bytes / SESSIONS_PART;
-        let ahead_bytes = (bytes / READ_AHEAD_PART).min(READ_AHEAD_BYTES_MAX);
+        let ahead_bytes =
+            (bytes / READ_AHEAD_PART).min(READ_AHEAD_SHARD_BYTES_MAX * config.shards.clamp(2, 8));
         let registration = (!is_broker && endpoint.is_some()).then_some(incarnation_id);
         let rejections = Arc::new(Rejections::new());
         let context = Arc::new(Context {

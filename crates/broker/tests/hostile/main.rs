@@ -27,6 +27,7 @@ mod gathering;
 mod large_requests;
 mod log_dirs;
 mod logins;
+mod many_files;
 mod memory;
 #[cfg(feature = "mutants")]
 mod mutants;

@@ -3,7 +3,6 @@
 //! New memory costs a page fault and the zeroing of a page for each 4 KiB. That is more than copying the data from the page
 //! cache. So returned blocks are kept by size class, up to a limit, until nobody has needed them for a while.
 
-use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -16,9 +15,10 @@ use super::huge_pages::{HugePages, Slot};
 const SMALLEST: usize = 8 << 10;
 const CLASSES: usize = 31;
 
-/// The direct reads that get huge pages. A piece that is read ahead has 1 MiB, and the rest of its last batch.
-const HUGE_READS: RangeInclusive<usize> = (512 << 10)..=(1 << 20) + (128 << 10);
-const HUGE_READ_BYTES_MAX: usize = 32 * *HUGE_READS.end();
+/// Smaller reads could keep a huge page for too few bytes.
+const HUGE_READ_MIN: usize = 256 << 10;
+/// With the defaults of Kafka's consumer, a fetch has up to 50 MiB.
+const HUGE_READ_BYTES_MAX: usize = 256 << 20;
 /// Smaller writes have too few pages to gain from huge ones.
 const HUGE_WRITE_MIN: usize = 64 << 10;
 /// Logs keep written buffers for their readers. This is the default of `ottla.log.cache.bytes`.
@@ -55,7 +55,7 @@ enum Memory {
     Plain(Vec<u8>),
     /// Of a class or larger than all classes, and aligned.
     Aligned(Loan),
-    /// For a large direct read.
+    /// For a large read.
     Huge(Slot),
 }
 
@@ -85,8 +85,7 @@ impl Buffers {
                 len,
             };
         }
-        if aligned
-            && HUGE_READS.contains(&len)
+        if len >= HUGE_READ_MIN
             && let Some(slot) = self.huge_reads.take(len)
         {
             return Block {

@@ -55,6 +55,7 @@ pub(super) struct State {
     ops: Vec<Op>,
     calls: u64,
     direct_reads: u64,
+    read_bytes: u64,
     write_buffers: u64,
     /// Which calls must fail.
     fail: Option<Fail>,
@@ -176,6 +177,10 @@ impl MemDisk {
 
     pub fn direct_reads(&self) -> u64 {
         self.with(|state| state.direct_reads)
+    }
+
+    pub fn read_bytes(&self) -> u64 {
+        self.with(|state| state.read_bytes)
     }
 
     pub fn write_buffers(&self) -> u64 {
@@ -590,6 +595,7 @@ impl File for MemFile {
     ) -> impl Future<Output = io::Result<Bytes>> + Send + 'static {
         self.disk.call("read", |state| {
             self.check_aligned(offset, len)?;
+            state.read_bytes += len as u64;
             state.direct_reads += u64::from(self.mode == OpenMode::Direct);
             let file = &state.files[self.ino];
             let from = (offset as usize).min(file.len());

@@ -164,6 +164,46 @@ fn only_the_first_reader_bypasses_the_page_cache() {
 }
 
 #[test]
+fn one_of_many_reads_takes_no_piece_and_still_spares_the_disk() {
+    let disk = MemDisk::default();
+    let direct = LogConfig {
+        segment_bytes: 1 << 20,
+        mode: env::OpenMode::Direct,
+        direct_bytes_min: 0,
+        ..config()
+    };
+    let (log, ahead) = (written(&disk, &direct, &[250; 400]), ahead());
+    let [first, second] = [(); 2].map(|()| {
+        let (before, mut at, mut reads) = (disk.direct_reads(), Offset(0), 0);
+        while at.is_before(log.log_end_offset()) {
+            let plan = log.read(at, log.log_end_offset(), 3_000, true).unwrap();
+            let bytes = now(plan.run_among_many(&ahead)).unwrap().chunks.concat();
+            let last = records::Batches::new(bytes.into()).last().unwrap();
+            at = last.unwrap().header().next_offset().position();
+            reads += 1;
+        }
+        (reads, disk.direct_reads() - before)
+    });
+    assert_eq!(first.0, first.1);
+    // The last piece is not complete.
+    assert!(first.0 > 50 && second.1 < 3, "{first:?} {second:?}");
+}
+
+#[test]
+fn large_batches_are_read_once_without_pieces() {
+    let disk = MemDisk::default();
+    let large = LogConfig {
+        segment_bytes: 8 << 20,
+        ..config()
+    };
+    let log = written(&disk, &large, &[90_000; 30]);
+    let before = disk.read_bytes();
+    let all = read_to_end(&log, &ReadAhead::new(0, PIECE), 100_000);
+    let percent = (disk.read_bytes() - before) * 100 / all.len() as u64;
+    assert!((100..115).contains(&percent), "{percent}");
+}
+
+#[test]
 fn a_piece_that_failed_is_read_by_who_wants_it() {
     let disk = MemDisk::default();
     let log = written(&disk, &config(), &[500; 12]);

@@ -14,6 +14,7 @@ use types::{
     ErrorCode, Mono, NextOffset, Offset, PartitionIndex, TopicPartition, mutant, sometimes,
 };
 
+use super::reads::excess_max;
 use crate::api::epoch_if_known;
 use crate::context::Context;
 use crate::fetch_session::{Kind, View, Wanted};
@@ -318,18 +319,4 @@ fn give_up<D: Disk>(answers: Vec<FetchAnswer<D>>) {
 /// Bytes that are to be read. Only a large first batch can make it more.
 fn bytes<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
     answers.iter().map(FetchAnswer::size_hint).sum()
-}
-
-/// How much more memory the reads can need. The first one can keep its excess. The others run one
-/// after another, and each frees most of its excess.
-async fn excess_max<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
-    let (mut kept, mut freed) = (0, 0);
-    for plan in answers.iter().flat_map(|it| &it.plan) {
-        match plan.may_exceed_hint() {
-            true if !mutant!("OWN-first-batch") => kept += plan.excess_max().await,
-            false if !mutant!("OWN-later-batch") => freed = freed.max(plan.excess_max().await),
-            _ => {}
-        }
-    }
-    kept + freed
 }

@@ -1,0 +1,99 @@
+//! The reads of a fetch (docs/decisions/0075-fetches-of-many-partitions.md).
+
+use std::collections::BTreeMap;
+
+use env::{Disk, Env};
+use futures_util::{StreamExt, stream};
+use protocol::fetch_response::AbortedTransaction;
+use storage::error::ReadError;
+use storage::read::{ReadPlan, ReadResult};
+use storage::transactions::AbortedPlan;
+use types::{mutant, sometimes};
+
+use crate::context::Context;
+use crate::shard::FetchAnswer;
+use crate::wait::rare_pause;
+
+/// How many files a fetch reads at the same time.
+const READS_AT_ONCE: usize = 8;
+/// A fetch of more files keeps the disk busy by itself. Reading ahead would take 2 MiB for each.
+const FILES_AHEAD_MAX: usize = 16;
+
+/// Records, and the aborted transactions among them.
+pub(super) type Read = Result<(ReadResult, Vec<AbortedTransaction>), ReadError>;
+
+/// Takes the plans that read files, and runs them. The keys are the indices of their answers.
+pub(super) async fn from_files<E: Env>(
+    context: &Context<E>,
+    answers: &mut [FetchAnswer<E::Disk>],
+) -> BTreeMap<usize, Read> {
+    let reads_file = |plan: &ReadPlan<E::Disk>| plan.end_max().is_some();
+    let plans = answers.iter().flat_map(|it| &it.plan);
+    let files = plans.filter(|plan| reads_file(plan)).count();
+    if files == 0 {
+        return BTreeMap::new();
+    }
+    sometimes!(Common: "a fetch reads several files" if files > 1);
+    let (env, ahead) = (&context.env, &context.read_ahead);
+    let is_wide =
+        (files > FILES_AHEAD_MAX || env.buggify("fetch has many files")) && !mutant!("FET-wide");
+    let (mut reads, mut lacks_descriptors) = (Vec::with_capacity(files), false);
+    for answer in answers {
+        let Some(plan) = answer.plan.take_if(|plan| reads_file(plan)) else {
+            continue;
+        };
+        lacks_descriptors |= plan.lacks_descriptor();
+        let (index, aborted) = (answer.index, answer.aborted.take());
+        reads.push(async move {
+            rare_pause(env, "read of a file is late", 20).await;
+            let read = match is_wide {
+                true => plan.run_among_many(ahead).await,
+                false => plan.run_ahead(ahead).await,
+            };
+            (index, with_aborted(read, aborted).await)
+        });
+    }
+    // The logs need the last descriptors for their writes.
+    let is_in_turn = lacks_descriptors || mutant!("FET-files");
+    let at_once = if is_in_turn { 1 } else { READS_AT_ONCE };
+    stream::iter(reads)
+        .buffer_unordered(at_once)
+        .collect()
+        .await
+}
+
+/// Adds the aborted transactions. Without that list, a `read_committed` consumer would see aborted
+/// records, so an error of either makes both fail.
+pub(super) async fn with_aborted<D: Disk>(
+    read: Result<ReadResult, ReadError>,
+    aborted: Option<AbortedPlan<D>>,
+) -> Read {
+    let read = read?;
+    let Some(aborted) = aborted else {
+        return Ok((read, Vec::new()));
+    };
+    let aborted = aborted.run(&read).await?;
+    let aborted = aborted.iter().map(|entry| AbortedTransaction {
+        producer_id: entry.producer_id,
+        first_offset: entry.first_offset,
+    });
+    let aborted = aborted.collect();
+    Ok((read, aborted))
+}
+
+/// How much more memory the reads can need than their plans say. The first one can keep its excess.
+/// The others run a few at a time, and each frees most of its excess.
+pub(super) async fn excess_max<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
+    let (mut kept, mut freed, mut largest) = (0, 0, 0);
+    for plan in answers.iter().flat_map(|it| &it.plan) {
+        match plan.may_exceed_hint() {
+            true if !mutant!("OWN-first-batch") => kept += plan.excess_max().await,
+            false if !mutant!("OWN-later-batch") => {
+                let excess = plan.excess_max().await;
+                (freed, largest) = (freed + excess, largest.max(excess));
+            }
+            _ => {}
+        }
+    }
+    kept + freed.min(largest * READS_AT_ONCE)
+}
