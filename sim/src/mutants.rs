@@ -358,7 +358,7 @@ pub const MUTANTS: &[Mutant] = &[
         "other partitions fill a fetch as if its first batch were not larger than its limit"),
     bug("OWN-first-batch", "broker", &["V1"], "broker",
         "the memory of a batch that exceeds the limit of its fetch is not counted"),
-    bug("OWN-940ace", "broker", &["V1"], "",
+    bug("OWN-940ace", "broker", &["V1"], "broker",
         "a read after a failed sync marks intact records as damaged"),
     bug("OWN-8e35d6", "broker", &["V22", "V5"], "broker",
         "the producers in an empty answer end the wait of a follower, and keep its throttle closed"),

@@ -46,7 +46,6 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),
     ("OWN-8e35d6", "sim/seeds/8e35d6.toml"),
-    ("OWN-940ace", "sim/seeds/940ace.toml"),
     ("OWN-fetch-limit", "sim/seeds/fetch-limits.toml"),
     ("OWN-passed-over", "sim/seeds/fetch-limits.toml"),
     ("OWN-passed-over/b", "sim/seeds/46.toml"),

@@ -2,7 +2,7 @@
 //! connection ends.
 
 use broker::Limits;
-use env::{Clock, Env};
+use env::{Clock, Disk, Env, File, OpenOptions};
 use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::describe_producers_request::TopicRequest;
 use protocol::fetch_request::{FetchPartition, FetchTopic};
@@ -92,6 +92,52 @@ pub fn a_partition_with_more_than_its_limit_counts_as_that_limit() {
             assert_eq!(has_waited, must_wait, "{min_bytes} from {fetch_offset}");
         }
     });
+}
+
+/// A failed sync can drop the newest batch. The batch before it cannot be proven then, but is intact.
+#[test]
+pub fn a_read_marks_no_damage_in_what_is_not_durable() {
+    let topic = Str::from_static("orders");
+    let settings = [
+        ("ottla.durability", "replicated"),
+        ("log.flush.interval.ms", "60000"),
+    ];
+    let mut site = Site::new(limits(), &settings);
+    for is_first in [true, false] {
+        let topic = topic.clone();
+        site.client(|env| async move {
+            let mut wire = Wire::connect(&env).await;
+            if is_first {
+                wire.create(&topic, 1).await;
+            }
+            wire.ask(&produce(&topic, 100), 9, 5_000).await.unwrap();
+        });
+        if is_first {
+            // Now the first batch is only in the file.
+            site.kill_and_start();
+        }
+    }
+    // The second batch begins with its offset, which is 1.
+    let [dropped, back] = [0, 1].map(|offset: i64| {
+        site.on_broker(|env| async move {
+            let path = "/data/orders-0/00000000000000000000.log";
+            let file = env
+                .disk()
+                .open(path.as_ref(), OpenOptions::CREATE)
+                .await
+                .unwrap();
+            let bytes = vec![offset.to_be_bytes().to_vec().into()];
+            file.write_at(170, bytes).await.unwrap();
+        });
+        let request = fetch(&topic, KIB);
+        let answer = site
+            .client(|env| async move { Wire::connect(&env).await.ask(&request, 12, 5_000).await });
+        ErrorCode(answer.unwrap().responses[0].partitions[0].error_code)
+    });
+    assert_eq!(
+        [dropped, back],
+        [ErrorCode::CORRUPT_MESSAGE, ErrorCode::NONE]
+    );
 }
 
 /// A topic with 30 records of 100 KiB.

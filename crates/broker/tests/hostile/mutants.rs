@@ -33,6 +33,7 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-8e35d6", crate::followers::a_follower_goes_on_while_its_log_start_moves),
     ("OWN-founded-again", founding::a_broker_does_not_follow_a_second_founding),
     ("OWN-empty-follower", replication::an_empty_follower_does_not_delete_what_came_after_an_unclean_election),
+    ("OWN-940ace", crate::answers::a_read_marks_no_damage_in_what_is_not_durable),
     ("OWN-first-batch", crate::answers::a_batch_above_the_limit_of_its_fetch_counts_as_memory),
     ("OWN-catch-up", crate::followers::partitions_that_catch_up_leave_room_for_those_in_sync),
     ("OWN-gather", crate::followers::a_partition_that_waits_for_its_disk_delays_no_other),
