@@ -17,8 +17,6 @@ pub enum DecodeError {
     UnexpectedNull,
     #[error("a string has {0} bytes, more than 32767")]
     StringTooLong(usize),
-    #[error("a string is not valid UTF-8")]
-    InvalidUtf8,
     #[error("a variable-length integer does not fit 32 bits")]
     VarintTooLong,
     /// See [`crate::DecodeLimits::array_len_max`].

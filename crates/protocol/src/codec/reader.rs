@@ -23,7 +23,7 @@ pub struct DecodeLimits {
     /// Tagged fields per struct.
     pub tags_max: u32,
     /// Memory for all arrays of the message together, in bytes. Text, byte strings and records are
-    /// slices of the frame and do not count.
+    /// slices of the frame and do not count, except for text that had to be mended.
     pub decoded_bytes_max: usize,
 }
 
@@ -44,6 +44,8 @@ impl DecodeLimits {
 
 /// For how many elements an array reserves memory in advance.
 const RESERVED_ELEMENTS_MAX: usize = 1000;
+/// What a text with memory of its own needs beside its bytes.
+const TEXT_OVERHEAD_BYTES: usize = 32;
 
 /// Reads the values of a message. The results share the buffer.
 #[derive(Clone, Debug)]
@@ -250,9 +252,23 @@ impl Reader {
             return Err(DecodeError::StringTooLong(len));
         }
         let bytes = self.slice(len)?;
-        Str::from_utf8(bytes)
-            .map(Some)
-            .map_err(|_| DecodeError::InvalidUtf8)
+        match Str::from_utf8(bytes) {
+            Ok(text) => Ok(Some(text)),
+            Err(_) => self.mend_text(len).map(Some),
+        }
+    }
+
+    /// Replaces the bytes that are not UTF-8 among the last `len`, as Kafka does. Clients in C and Go
+    /// send any bytes as their id, or as the metadata of an offset.
+    #[cold]
+    fn mend_text(&mut self, len: usize) -> Result<Str, DecodeError> {
+        let text = String::from_utf8_lossy(&self.buf[self.pos - len..self.pos]).into_owned();
+        // It could not be written again.
+        if text.len() > i16::MAX as usize {
+            return Err(DecodeError::StringTooLong(text.len()));
+        }
+        self.charge(text.capacity() + TEXT_OVERHEAD_BYTES)?;
+        Ok(Str::from(text))
     }
 
     pub fn str(&mut self, flexible: bool) -> Result<Str, DecodeError> {

@@ -121,7 +121,7 @@ fn lengths_are_not_believed() {
         decode::<MetadataRequest>("ff ff ff ff", 0),
         Err(DecodeError::UnexpectedNull)
     );
-    // The text is longer than the message, longer than allowed, null, or not UTF-8.
+    // The text is longer than the message, longer than allowed, or null.
     assert_eq!(
         decode::<SaslHandshakeRequest>("00 05 50", 0),
         Err(DecodeError::Truncated {
@@ -137,13 +137,21 @@ fn lengths_are_not_believed() {
         decode::<SaslHandshakeRequest>("ff ff", 0),
         Err(DecodeError::UnexpectedNull)
     );
-    assert_eq!(
-        decode::<SaslHandshakeRequest>("00 01 ff", 0),
-        Err(DecodeError::InvalidUtf8)
-    );
     assert_eq!(decode::<SaslAuthenticateRequest>("80 00 00 00", 0), {
         Err(DecodeError::NegativeLength(i32::MIN))
     });
+}
+
+/// Apache Kafka 4.3.1 returns the first text for these bytes in the metadata of an offset.
+#[test]
+fn bytes_that_are_not_utf8_are_replaced() {
+    let text = |hex: &str| decode::<SaslHandshakeRequest>(hex, 0).map(|it| it.mechanism);
+    assert_eq!(
+        text("00 05 61 ff 62 e2 82"),
+        Ok("a\u{fffd}b\u{fffd}".into())
+    );
+    let long = format!("4e 20 {}", "ff".repeat(20_000));
+    assert_eq!(text(&long), Err(DecodeError::StringTooLong(60_000)));
 }
 
 #[test]
