@@ -343,10 +343,7 @@ impl<D: Disk> ReadPlan<D> {
     /// # Errors
     /// As for [`ReadPlan::run`].
     pub async fn run_ahead(self, ahead: &ReadAhead<D>) -> Result<ReadResult, ReadError> {
-        match self.kind {
-            Kind::Memory(chunks) => Ok(ReadResult::new(chunks)),
-            Kind::File(plan) => Ok(ReadResult::new(ahead.read(&plan).await?)),
-        }
+        self.run_with(ahead, true).await
     }
 
     /// Runs one of many reads of a consumer. Uses data that was read ahead, but reads no further.
@@ -354,9 +351,13 @@ impl<D: Disk> ReadPlan<D> {
     /// # Errors
     /// As for [`ReadPlan::run`].
     pub async fn run_among_many(self, ahead: &ReadAhead<D>) -> Result<ReadResult, ReadError> {
+        self.run_with(ahead, false).await
+    }
+
+    async fn run_with(self, ahead: &ReadAhead<D>, goes_on: bool) -> Result<ReadResult, ReadError> {
         match self.kind {
             Kind::Memory(chunks) => Ok(ReadResult::new(chunks)),
-            Kind::File(plan) => Ok(ReadResult::new(ahead.read_now(&plan).await?.0)),
+            Kind::File(plan) => Ok(ReadResult::new(ahead.read(&plan, goes_on).await?)),
         }
     }
 }

@@ -110,58 +110,61 @@ impl<D: Disk> ReadAhead<D> {
         }
     }
 
-    /// Reads the records of the plan from pieces, or else from the file. Returns them with their end.
-    pub(crate) async fn read_now(
+    /// Reads the records of the plan. If `goes_on`, it also starts to read the next pieces.
+    pub(crate) async fn read(
         &self,
         plan: &FilePlan<D>,
-    ) -> Result<(Vec<Bytes>, u32), ReadError> {
+        goes_on: bool,
+    ) -> Result<Vec<Bytes>, ReadError> {
         let index = plan.index().await?;
         let start = index.position(plan.from.0 - plan.row.base);
-        let (chunks, end) = self.take(plan, start).await;
-        if !chunks.is_empty() {
-            return Ok((chunks, end));
+        let (mut chunks, mut end) = self.take(plan, start).await;
+        let mut next = None;
+        if chunks.is_empty() {
+            let read = self.read_file(plan, &index).await?;
+            if read.bytes.is_empty() {
+                return Ok(chunks);
+            }
+            (end, next) = (read.end(), Some(read.next));
+            chunks.push(read.bytes);
         }
-        // `start` can be in a piece that this reader has finished. The end of its first batch is not.
-        let number = plan.first_span(&index).end.saturating_sub(1) / self.piece_bytes;
+        let len = chunks.iter().map(Bytes::len).sum::<usize>() as u32;
+        let is_sequential = lock(&plan.file.history).add_read(end - len..end, next);
+        // Each piece would take a descriptor.
+        if goes_on && is_sequential && !plan.lacks_descriptor() {
+            self.begin_after(plan, &index, end);
+        }
+        Ok(chunks)
+    }
+
+    /// Reads the records of the plan without pieces.
+    async fn read_file(
+        &self,
+        plan: &FilePlan<D>,
+        index: &SegmentIndex,
+    ) -> Result<Checked, ReadError> {
+        // The read can start in a piece that this reader has finished. The end of its first batch is not there.
+        let number = plan.first_span(index).end.saturating_sub(1) / self.piece_bytes;
         let plan = FilePlan {
             is_cached: is_read_again(plan, number),
             ..plan.clone()
         };
-        let known_start = lock(&plan.file.history).take_end(plan.from);
+        let known_start = lock(&plan.file.history).position_of(plan.from);
         let read = plan.run_from(known_start).await?;
-        let end = read.end();
-        if read.bytes.is_empty() {
-            return Ok((chunks, end));
-        }
-        let mut history = lock(&plan.file.history);
-        history.add_pieces(read.start / self.piece_bytes..end / self.piece_bytes);
-        history.add_end(read.next, end);
-        Ok((vec![read.bytes], end))
+        let pieces = read.start / self.piece_bytes..read.end() / self.piece_bytes;
+        lock(&plan.file.history).add_pieces(pieces);
+        Ok(read)
     }
 
-    /// Reads the records of the plan, and starts to read the next piece.
-    pub(crate) async fn read(&self, plan: &FilePlan<D>) -> Result<Vec<Bytes>, ReadError> {
-        let (chunks, end) = self.read_now(plan).await?;
-        if chunks.is_empty() {
-            return Ok(chunks);
-        }
-        if plan.lacks_descriptor() {
-            // Each piece would take one.
-            return Ok(chunks);
-        }
-        let len = chunks.iter().map(Bytes::len).sum::<usize>() as u32;
-        if !lock(&plan.file.history).add_read(end - len..end) {
-            return Ok(chunks);
-        }
+    /// Starts to read the pieces that follow a read up to `end`.
+    fn begin_after(&self, plan: &FilePlan<D>, index: &SegmentIndex, end: u32) {
         let used = (self.units - self.room.available_permits()) * UNIT_BYTES as usize;
         let reads = if used < DEEP_BYTES_MAX { 4 } else { 1 };
         let ahead = plan.max_bytes.saturating_mul(reads).min(AHEAD_BYTES_MAX) as u32;
         let until = end.saturating_add(ahead).min(plan.row.size);
-        let index = plan.index().await?;
         for number in end / self.piece_bytes..=until / self.piece_bytes {
-            self.begin(plan, &index, number);
+            self.begin(plan, index, number);
         }
-        Ok(chunks)
     }
 
     /// The batches of the plan that are in pieces, and their end. `at` is the position of the first

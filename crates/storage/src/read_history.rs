@@ -13,41 +13,32 @@ const NEWEST_READS: usize = 4;
 
 #[derive(Default)]
 pub(crate) struct ReadHistory {
-    /// The positions of each reader's last read, oldest first.
-    reads: Vec<Range<u32>>,
-    /// Where the last reads without a piece have ended: the next offset and its position. Oldest first.
-    ends: Vec<(Offset, u32)>,
+    /// Each reader's last read, oldest first: its positions, and the offset after it if that is known.
+    reads: Vec<(Range<u32>, Option<Offset>)>,
     /// The pieces that were read to their end.
     pieces: BTreeSet<u32>,
 }
 
 impl ReadHistory {
     /// Returns whether the read continues an earlier one, or may continue the segment before.
-    pub(crate) fn add_read(&mut self, read: Range<u32>) -> bool {
+    pub(crate) fn add_read(&mut self, read: Range<u32>, next: Option<Offset>) -> bool {
         let newest = self.reads.len().saturating_sub(NEWEST_READS);
-        let ends_there = self.reads.iter().position(|it| it.end == read.start);
+        let ends_there = self.reads.iter().position(|it| it.0.end == read.start);
         let continued = ends_there.or_else(|| {
-            (newest..self.reads.len()).find(|at| self.reads[*at].contains(&read.start))
+            (newest..self.reads.len()).find(|at| self.reads[*at].0.contains(&read.start))
         });
         if continued.is_some() || self.reads.len() == READS_MAX {
             self.reads.remove(continued.unwrap_or(0));
         }
         let is_sequential = continued.is_some() || read.start == 0;
-        self.reads.push(read);
+        self.reads.push((read, next));
         is_sequential
     }
 
-    pub(crate) fn add_end(&mut self, next: Offset, position: u32) {
-        if self.ends.len() == READS_MAX {
-            self.ends.remove(0);
-        }
-        self.ends.push((next, position));
-    }
-
     /// The position of an offset, if a read has ended there.
-    pub(crate) fn take_end(&mut self, next: Offset) -> Option<u32> {
-        let at = self.ends.iter().position(|it| it.0 == next)?;
-        Some(self.ends.remove(at).1)
+    pub(crate) fn position_of(&self, offset: Offset) -> Option<u32> {
+        let read = self.reads.iter().find(|it| it.1 == Some(offset))?;
+        Some(read.0.end)
     }
 
     pub(crate) fn add_pieces(&mut self, numbers: Range<u32>) {
@@ -68,7 +59,7 @@ mod tests {
         let mut history = ReadHistory::default();
         for turn in 0..5 {
             for start in (1..=100).map(|reader| reader * 1_000 + turn * 10) {
-                assert_eq!(history.add_read(start..start + 10), turn > 0);
+                assert_eq!(history.add_read(start..start + 10, None), turn > 0);
             }
         }
     }
@@ -77,10 +68,10 @@ mod tests {
     fn a_read_can_start_inside_a_new_read_only() {
         let mut history = ReadHistory::default();
         for start in (1..=1_000).map(|number| number * 100) {
-            history.add_read(start..start + 50);
+            history.add_read(start..start + 50, None);
         }
         assert_eq!(history.reads.len(), READS_MAX);
-        assert!(history.add_read(100_010..100_060));
-        assert!(!history.add_read(99_010..99_060));
+        assert!(history.add_read(100_010..100_060, None));
+        assert!(!history.add_read(99_010..99_060, None));
     }
 }
