@@ -185,9 +185,10 @@ impl ProducerState {
         for dropped in ended {
             kept[0].first_offset = kept[0].first_offset.min(dropped.first_offset);
         }
-        let mut rows: Vec<_> = kept.into_iter().map(CompletedTransaction::to_row).collect();
-        for newest in self.newest_rows() {
-            let recent = self.producers[&newest.producer_id].recent();
+        let mut rows = Vec::with_capacity(kept.len() + self.producers.len());
+        rows.extend(kept.into_iter().map(CompletedTransaction::to_row));
+        for (newest, entry) in self.newest_rows().zip(self.producers.values()) {
+            let recent = entry.recent();
             let older = recent.iter().take(recent.len().saturating_sub(1));
             rows.extend(older.map(|span| ProducerRow {
                 last_sequence: span.last_sequence,
