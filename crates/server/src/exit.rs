@@ -273,6 +273,9 @@ pub(crate) fn configuration(error: anyhow::Error) -> anyhow::Error {
     }
 }
 
+/// Of so many failed partitions, the error is printed.
+const PARTITIONS_TOLD: usize = 10;
+
 /// Counts the outcomes of a command about several items. Failures are printed at once.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
@@ -304,6 +307,20 @@ impl Tally {
         if !self.is_quiet {
             tell!("ottla: {failure}");
         }
+        self.count(failure);
+    }
+
+    /// Prints only the first few, because thousands of partitions can fail for one reason.
+    pub(crate) fn failed_partitions(&mut self, failures: &[Failure]) {
+        let (told, others) = failures.split_at(failures.len().min(PARTITIONS_TOLD));
+        told.iter().for_each(|it| self.failed(it));
+        others.iter().for_each(|it| self.count(it));
+        if !others.is_empty() && !self.is_quiet {
+            tell!("ottla: {} more of the partitions failed", others.len());
+        }
+    }
+
+    fn count(&mut self, failure: &Failure) {
         self.first.get_or_insert_with(|| failure.clone());
         self.failures.push(failure.exit);
     }

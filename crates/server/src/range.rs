@@ -143,9 +143,8 @@ impl<T> Found<T> {
 
     /// The answers. The errors are printed and counted.
     pub(crate) fn count_errors(self, tally: &mut Tally) -> BTreeMap<TopicPartition, T> {
-        for (at, error) in &self.errors {
-            tally.failed(&failure(at, error));
-        }
+        let failures = self.errors.iter().map(|(at, error)| failure(at, error));
+        tally.failed_partitions(&Vec::from_iter(failures));
         self.found
     }
 }

@@ -36,8 +36,12 @@ fn more_than_a_pipe_holds() -> Vec<u8> {
 
 /// A node that cannot open partition 1 of `orders`. Partition 0 has three records.
 fn with_broken_partition() -> Node {
+    with_broken_partitions(1)
+}
+
+fn with_broken_partitions(count: usize) -> Node {
     let node = Node::start();
-    node.ask(&["topic", "create", "orders", "-p", "2"])
+    node.ask(&["topic", "create", "orders", "-p", &(count + 1).to_string()])
         .expect(0);
     for (partition, input) in [("0", "a\nb\nc\n"), ("1", "d\n")] {
         node.ask_with(&["produce", "orders", "-p", partition], input.as_bytes())
@@ -48,9 +52,10 @@ fn with_broken_partition() -> Node {
     let (code, dir) = node.stop();
     assert_eq!(code, 0);
     // A file in the place of the directory cannot be opened as a log.
-    let log = dir.join("data/orders-1");
-    std::fs::remove_dir_all(&log).unwrap();
-    std::fs::write(&log, "").unwrap();
+    for log in (1..=count).map(|it| dir.join(&format!("data/orders-{it}"))) {
+        std::fs::remove_dir_all(&log).unwrap();
+        std::fs::write(&log, "").unwrap();
+    }
     // The node logs errors, which are not part of this test.
     Node::start_in(dir, |command| {
         command.stderr(Stdio::null());
@@ -138,6 +143,19 @@ fn one_broken_partition_does_not_affect_others() {
     }
     ask(&["topic", "delete", "orders", "--yes"]).expect(0);
     assert_eq!(ask(&["topic", "describe", "orders"]).code, 4);
+}
+
+#[test]
+fn many_broken_partitions_do_not_flood_the_terminal() {
+    let node = with_broken_partitions(25);
+    let ran = ask_for(&node, "6s", &["topic", "offsets", "orders"]);
+    assert_ne!(ran.code, 0);
+    assert_eq!(ran.stderr.matches("looking up an offset").count(), 10);
+    assert!(
+        ran.stderr.contains("15 more of the partitions failed"),
+        "{}",
+        ran.stderr
+    );
 }
 
 /// Every reason has an exit code and a next step.
