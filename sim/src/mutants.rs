@@ -372,6 +372,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a follower fetches without a pause while its log start moves"),
     bug("OWN-retention-at-once", "broker", &["V1"], "broker",
         "all logs move their starts at once, and producers wait behind those syncs"),
+    bug("OWN-window", "broker", &["V1"], "broker",
+        "a follower asks for all bytes that it may, however small the batches are"),
     bug("OWN-throttle", "broker", &["Q1"], "broker",
         "a leader's throttle counts only a part of a batch that is larger than the limit of the fetch"),
     bug("OWN-throttle/b", "broker", &["V1"], "broker",

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use types::{BrokerId, Mono, PartitionIndex, TopicPartition, mutant, sometimes};
 
 use super::session::{Ask, Session};
+use super::window::{Load, Window};
 use super::{Replication, backoff_ms, broker_epoch};
 use crate::link::{Link, LinkError};
 use crate::wait::rare_pause;
@@ -48,6 +49,7 @@ struct Fetcher<E: Env> {
     /// Those that were in the last request, and now wait for their disk.
     syncing: BTreeSet<TopicPartition>,
     session: Session,
+    window: Window,
     link: Option<Link<E>>,
     flight: Option<Flight>,
     /// When the last request has ended.
@@ -189,6 +191,7 @@ impl<E: Env> Fetchers<E> {
         };
         (fetcher.link, fetcher.failures) = (Some(link), 0);
         fetcher.session.answered(response.session_id);
+        fetcher.window.answered(now, Load::of(&response));
         for topic in response.responses {
             for data in topic.partitions {
                 let partition = TopicPartition {
@@ -209,6 +212,7 @@ impl<E: Env> Fetcher<E> {
             partitions: BTreeSet::new(),
             syncing: BTreeSet::new(),
             session: Session::default(),
+            window: Window::new(),
             link: None,
             flight: None,
             ended: Mono(0),
@@ -259,7 +263,7 @@ impl<E: Env> Fetcher<E> {
             min_bytes: 1,
             max_bytes: limit(
                 env.buggify("fetch one batch"),
-                settings.replica_fetch_response_max_bytes,
+                (self.window).bytes_max(settings.replica_fetch_response_max_bytes),
             ),
             ..self.session.next_request(partition_bytes)
         }

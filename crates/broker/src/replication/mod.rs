@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `fetchers` | a shard's fetches from the leaders of its partitions |
 //! | `session` | what one leader knows about these partitions (KIP-227) |
+//! | `window` | how many bytes a fetch asks for |
 //! | `isr_changes` | sends the ISR changes of all shards to the controller |
 //! | `throttle` | limits the traffic of reassignments (KIP-73) |
 //!
@@ -12,6 +13,7 @@
 
 mod fetchers;
 mod session;
+mod window;
 
 mod isr_changes;
 mod throttle;

@@ -1,6 +1,6 @@
 //! Producers wait for the followers of their partition. Other work of those brokers must not delay them.
 
-use protocol::{ProduceRequest, Str};
+use protocol::{DescribeLogDirsRequest, ProduceRequest, Str};
 use types::ErrorCode;
 
 use crate::answers::produce;
@@ -98,6 +98,29 @@ pub fn partitions_that_catch_up_leave_room_for_those_in_sync() {
     let median = cluster.times_to_produce(&in_sync, 11, 10)[5];
     assert_eq!(cluster.leader_and_isr(&large[29]), (1, vec![1]));
     assert!(median < 40, "{median} ms");
+}
+
+#[test]
+pub fn a_follower_asks_for_little_until_it_has_seen_large_batches() {
+    let mut cluster = Cluster::new(&[("replica.fetch.max.bytes", "10000000")]);
+    let topic = cluster.create("orders", &[1]);
+    for _ in 0..30 {
+        cluster.ask(1, produce(&topic, 100_000), 12);
+    }
+    (cluster.world).slow_disk(cluster.nodes[2], 20, 60_000_000_000);
+    cluster.reassign(&topic, &[1, 2]);
+    let mut copied = vec![0];
+    while copied.last() < Some(&30) && cluster.now_ms() < 60_000 {
+        let request = DescribeLogDirsRequest { topics: None };
+        let dir = cluster.ask(2, request, 4).results.remove(0);
+        let logs = dir.topics.iter().filter(|it| it.name == topic);
+        copied.extend(logs.map(|it| it.partitions[0].partition_size / 100_000));
+        copied.dedup();
+    }
+    assert_eq!(
+        (&copied[..4], copied.last()),
+        (&[0, 1, 4, 11][..], Some(&30))
+    );
 }
 
 /// Even a calm world delays one message in ten thousand for long. So one of four schedules is enough.

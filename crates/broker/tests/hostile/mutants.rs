@@ -65,6 +65,7 @@ const OWN: &[(&str, fn())] = &[
     ("FET-behind", crate::acknowledged::a_consumer_that_is_behind_waits_for_no_sync),
     ("FET-min-bytes", crate::answers::a_partition_with_more_than_its_limit_counts_as_that_limit),
     ("WIR-reserve", crate::attacks::silent_connections_do_not_stop_the_listener),
+    ("OWN-window", crate::followers::a_follower_asks_for_little_until_it_has_seen_large_batches),
     ("FET-files", crate::many_files::a_fetch_reads_several_files_at_a_time),
     ("FET-wide", crate::many_files::only_a_fetch_of_few_files_reads_ahead),
     ("FET-in-turn", crate::acknowledged::a_fetch_waits_for_all_shards_at_the_same_time),

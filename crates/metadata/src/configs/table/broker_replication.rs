@@ -26,7 +26,7 @@ keys! {
     "replica.fetch.min.bytes" Int "1" [Any] High ReadOnly
         "How much a follower waits for." NoEffect("A follower gets records at once, because producers wait for it.");
     "replica.fetch.response.max.bytes" Int "10485760" [AtLeast(0)] Medium ReadOnly
-        "How much a follower asks for in all." Implemented;
+        "The most that a follower asks for in all. It asks for less at first, and if the batches are tiny." Implemented;
     "replica.fetch.wait.max.ms" Int "500" [Any] High ReadOnly
         "How long a follower's fetch may wait." Implemented;
     "replica.high.watermark.checkpoint.interval.ms" Long "5000" [Any] High ReadOnly
