@@ -149,9 +149,10 @@ class Ottla(Brokers):
             # As tests/peers/kafka.sh sets them.
             command += ["-Xgroup.initial.rebalance.delay.ms=0", "-Xgroup.consumer.assignment.interval.ms=0", *settings]
             processes.append(self.launch(stack, id, command))
-        for id, process in enumerate(processes, 1):
-            # A node prints one line when it is ready.
-            if not process.stdout.readline():
+        # A node prints one line when it is ready.
+        self.ready_lines = [process.stdout.readline().decode() for process in processes]
+        for id, line in enumerate(self.ready_lines, 1):
+            if not line:
                 raise SystemExit(f"{self.name} did not start:\n{(self.folder / f'{id}.log').read_text()}")
         self.start_seconds = time.monotonic() - began
         self.processes, self.pids = processes, [process.pid for process in processes]

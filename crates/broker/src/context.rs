@@ -54,6 +54,8 @@ pub(crate) struct Context<E: Env> {
     pub credits: Credits,
     /// One permit for each search by time that may run.
     pub searches: Semaphore,
+    /// One permit for each list of all topics that may be made. So half of the threads stay free.
+    pub listings: Semaphore,
     pub first_batches: Arc<FirstBatches>,
     pub fetch_session_slots: Slots,
     /// Memory for requests and answers.

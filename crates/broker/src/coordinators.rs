@@ -131,7 +131,8 @@ fn partition_of_group<E: Env>(
     partition_of(&call.context.image(), OFFSETS_TOPIC, group_id)
 }
 
-async fn ask_partition<E: Env, R: GroupRequest>(
+/// Puts a request into the queue of the group coordinator of a partition.
+pub(crate) async fn ask_partition<E: Env, R: GroupRequest>(
     context: &Arc<Context<E>>,
     partition: Result<TopicPartition, ErrorCode>,
     writer: Option<Writer>,

@@ -16,7 +16,7 @@ const CHECK_MS: i64 = 100;
 const CHECK_MS_WITHOUT_POOL: i64 = 1_000;
 
 /// How long a task computes before others go first.
-const SLICE: Duration = Duration::from_millis(2);
+pub(crate) const SLICE: Duration = Duration::from_millis(1);
 
 pub(crate) async fn pause<E: Env>(env: &E, ms: i64) {
     if ms > 0 {
@@ -74,6 +74,24 @@ impl<'a, E: Env> TimeSlice<'a, E> {
             used: Duration::ZERO,
         }
     }
+
+    /// Runs a step that cannot pause on another thread. The wait for that thread does not count.
+    pub async fn offload<T: Send + 'static>(
+        &mut self,
+        name: &'static str,
+        step: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let clock = self.env.clock().clone();
+        self.used += clock.mono().since(self.began);
+        let timed = move || {
+            let began = clock.mono();
+            (step(), clock.mono().since(began))
+        };
+        let (result, took) = self.env.spawner().offload(name, timed).await;
+        self.used += took;
+        self.began = self.env.clock().mono();
+        result
+    }
 }
 
 impl<E: Env> storage::Yield for TimeSlice<'_, E> {
@@ -82,7 +100,7 @@ impl<E: Env> storage::Yield for TimeSlice<'_, E> {
         let used = env.clock().mono().since(self.began);
         if used >= SLICE || env.buggify("time slice is over") {
             self.used += used;
-            env.spawner().yield_now().await;
+            env.spawner().give_way().await;
             self.began = env.clock().mono();
         }
     }

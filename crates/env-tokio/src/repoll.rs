@@ -5,9 +5,12 @@
 //! task and wakes an idle thread, which costs more than a small request.
 //!
 //! Tokio delivers the wake-up of a real yield after the poll. So a yield lets other tasks run,
-//! unless the task was also woken in that poll (docs/decisions/0072-needless-waits.md).
+//! unless the task was also woken in that poll (docs/decisions/0072-needless-waits.md). [`give_way`]
+//! has no such exception.
 
+use std::cell::Cell;
 use std::future::{Future, poll_fn};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -20,6 +23,16 @@ const POLLS_MAX: usize = 4;
 const RUNNING: u8 = 1;
 const WOKEN: u8 = 2;
 
+thread_local! {
+    /// Whether the running poll has called [`give_way`].
+    static GIVES_WAY: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(crate) async fn give_way() {
+    GIVES_WAY.set(true);
+    tokio::task::yield_now().await;
+}
+
 pub(crate) fn repoll<F: Future>(future: F) -> impl Future<Output = F::Output> {
     let mut future = Box::pin(future);
     let relay = Arc::new(Relay::default());
@@ -29,8 +42,14 @@ pub(crate) fn repoll<F: Future>(future: F) -> impl Future<Output = F::Output> {
         for _ in 0..POLLS_MAX {
             relay.state.swap(RUNNING, Ordering::AcqRel);
             let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
+            let gives_way = GIVES_WAY.take();
             if polled.is_ready() || relay.state.swap(0, Ordering::AcqRel) & WOKEN == 0 {
                 return polled;
+            }
+            if gives_way {
+                // The part that has yielded may be dropped by now, so the task needs its own wake-up.
+                let _ = pin!(tokio::task::yield_now()).poll(cx);
+                return Poll::Pending;
             }
         }
         cx.waker().wake_by_ref();
@@ -59,7 +78,7 @@ impl Wake for Relay {
 
 #[cfg(test)]
 mod tests {
-    use std::pin::pin;
+    use tokio::sync::Notify;
 
     use super::*;
 
@@ -101,5 +120,22 @@ mod tests {
     #[test]
     fn a_task_that_always_wakes_itself_lets_others_run() {
         assert_eq!(run(usize::MAX), (POLLS_MAX, 1, 2));
+    }
+
+    /// As the two halves of a connection do, one part of the task wakes the other.
+    #[tokio::test]
+    async fn a_task_gives_way_although_it_has_woken_itself() {
+        let task = tokio::spawn(repoll(async {
+            let (other, answered) = (tokio::spawn(async {}), Notify::new());
+            let reading = async {
+                answered.notify_one();
+                give_way().await;
+                other.is_finished()
+            };
+            futures_util::future::join(answered.notified(), reading)
+                .await
+                .1
+        }));
+        assert!(task.await.unwrap());
     }
 }

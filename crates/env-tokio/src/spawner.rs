@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::pool::Pool;
-use crate::repoll::repoll;
+use crate::repoll::{give_way, repoll};
 
 /// Offloaded work that may be queued before callers wait.
 const OFFLOAD_QUEUE_MAX: usize = 256;
@@ -98,6 +98,10 @@ impl Spawner for TokioSpawner {
 
     fn yield_now(&self) -> impl Future<Output = ()> + Send + 'static {
         tokio::task::yield_now()
+    }
+
+    fn give_way(&self) -> impl Future<Output = ()> + Send + 'static {
+        give_way()
     }
 }
 

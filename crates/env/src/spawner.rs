@@ -21,8 +21,14 @@ pub trait Spawner: Clone + Send + Sync + 'static {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = T> + Send + 'static;
 
-    /// Lets other tasks run first.
+    /// Usually lets other tasks run first. The task can go on at once if it has other work.
     fn yield_now(&self) -> impl Future<Output = ()> + Send + 'static;
+
+    /// Always lets other tasks run first, also those whose sockets have become ready. For a task that
+    /// has computed for long.
+    fn give_way(&self) -> impl Future<Output = ()> + Send + 'static {
+        self.yield_now()
+    }
 }
 
 /// A handle on a task.

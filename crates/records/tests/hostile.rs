@@ -7,7 +7,7 @@ mod common;
 use bytes::Bytes;
 use common::{Raw, record, varint};
 use ottla_records::compression::{compress, decompress};
-use ottla_records::validate::{Inspect, RECORD_ERRORS_MAX, RejectReason};
+use ottla_records::validate::{Inspect, RECORD_ERRORS_MAX, RejectReason, runs_a_codec};
 use ottla_records::{
     Batch, BatchError, Batches, Codec, CompressionError, Origin, ProducePolicy, RecordViews,
     TargetCodec, validate,
@@ -306,6 +306,32 @@ fn coordinators_may_write_control_batches_and_clients_may_not() {
         ..policy()
     };
     assert_eq!(validate(bytes.clone(), &policy).unwrap().bytes, bytes);
+}
+
+#[test]
+fn a_caller_can_tell_which_batches_are_costly() {
+    let batch = |codec: Codec| {
+        let mut raw = Raw::new(2, compress(codec, None, &body(2)).to_vec());
+        raw.attributes = i16::from(codec.id());
+        raw.bytes()
+    };
+    let compacted = ProducePolicy {
+        compacted: true,
+        ..policy()
+    };
+    let lz4 = ProducePolicy {
+        target_codec: TargetCodec::Specific {
+            codec: Codec::Lz4,
+            level: None,
+        },
+        ..policy()
+    };
+    let codecs = [Codec::None, Codec::Lz4, Codec::Gzip];
+    let costly = |policy| codecs.map(|codec| runs_a_codec(&batch(codec), &policy));
+    assert_eq!(costly(policy()), [false, false, false]);
+    assert_eq!(costly(compacted), [false, true, true]);
+    assert_eq!(costly(lz4), [true, false, true]);
+    assert!(!runs_a_codec(b"short", &compacted));
 }
 
 /// The cost of decision 2: invalid records in a compressed batch are accepted.

@@ -103,7 +103,7 @@ async fn matching<E: Env>(
         spent += cost;
         if spent > COST_PER_TURN {
             spent = cost;
-            env.spawner().yield_now().await;
+            env.spawner().give_way().await;
         }
         found.extend(pattern.matches(&state.transactional_id).then_some(state));
     }

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use env::{Clock, Env};
+use env::{Clock, Env, Spawner};
 use metadata::topic::numbers;
 use metadata::{Image, PartitionRegistration, TopicImage};
 use protocol::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use protocol::{MetadataRequest, MetadataResponse, Str};
+use tokio::sync::SemaphorePermit;
 use types::{BrokerId, ErrorCode, Uuid};
 
 use super::Call;
 use crate::answer::Reply;
 use crate::auto_create;
+use crate::context::Context;
 use crate::guard::{Describe, Topic, needs};
 use crate::membership::evidence;
 
@@ -21,6 +23,8 @@ needs!(MetadataRequest: Describe on Topic, Create on Topic, Create on Cluster, D
 
 /// About so many bytes of an answer describe one partition.
 const PARTITION_BYTES: usize = 64;
+/// To describe so many partitions takes about a millisecond.
+const MANY_PARTITIONS: usize = 1_000;
 
 pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataRequest) -> Reply {
     if request.topics.as_ref().is_some_and(|it| !it.is_empty()) {
@@ -32,17 +36,26 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
     if (10..12).contains(&version) && by_id_too_early(&request) {
         return call.to.now(&refuse_ids(&request));
     }
-    let partitions: usize = match &request.topics {
-        Some(wanted) if version > 0 || !wanted.is_empty() => {
+    // Version 0 has no null: an empty list asks for all topics, as null does later.
+    let wanted = request.topics.filter(|it| version > 0 || !it.is_empty());
+    let partitions: usize = match &wanted {
+        Some(wanted) => {
             let named = wanted.iter().filter_map(|topic| match &topic.name {
                 Some(name) => image.topic(name),
                 None => image.topic_by_id(topic.topic_id),
             });
             named.map(|topic| topic.partitions.len()).sum()
         }
-        _ => image.topics().map(|topic| topic.partitions.len()).sum(),
+        None => image.partition_count(),
     };
     call.reserve_answer(partitions * PARTITION_BYTES).await;
+    let is_long =
+        partitions >= MANY_PARTITIONS || call.context.env.buggify("list of topics is long");
+    // A request that names its topics can wait for their creation, and must not hold a permit then.
+    let (_turn, image) = match is_long && wanted.is_none() {
+        true => (Some(take_turn(call.context).await), call.context.image()),
+        false => (None, image),
+    };
     let suspects = call.context.suspects.at(call.context.env.clock().mono());
     let brokers: Vec<_> = call
         .brokers(&image, true)
@@ -74,12 +87,8 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
             .topics()
             .filter(|it| call.access.allows(Describe, Topic, &it.name))
     };
-    match request.topics {
-        // Version 0 has no null: an empty list asks for all topics, as null does later.
+    match wanted {
         None => topics.extend(visible().map(|topic| described(topic))),
-        Some(wanted) if version == 0 && wanted.is_empty() => {
-            topics.extend(visible().map(|topic| described(topic)));
-        }
         Some(wanted) => {
             let (mut missing, mut failed) = (Vec::new(), Vec::new());
             // What is asked twice is answered once: an answer may be much larger than its question.
@@ -142,6 +151,15 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
         ..Default::default()
     };
     call.to.now(&response)
+}
+
+/// After a change of leaders, hundreds of clients can ask for all topics at once. Producers would
+/// wait behind all of them.
+async fn take_turn<E: Env>(context: &Context<E>) -> SemaphorePermit<'_> {
+    let turn = context.listings.acquire().await;
+    // Otherwise each task would hand the thread to the next one in line.
+    context.env.spawner().give_way().await;
+    turn.expect("the permits are never closed")
 }
 
 /// Whether a request names topics by id in a version that has the field and not the feature.

@@ -9,6 +9,7 @@
 //! connection without a request for [`QUIET_MS`] has no read buffer.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use env::{Clock, Either, Env, Spawner, race};
@@ -24,7 +25,7 @@ use crate::link::CLIENT_ID;
 use crate::memory::{Account, Grown, Held, OVER_LIMIT_MS_MAX, PRIVATE_BYTES};
 use crate::monitor::Recording;
 use crate::rejections::{Closing, Reason};
-use crate::wait::KeptTimer;
+use crate::wait::{KeptTimer, SLICE};
 
 /// Size of the read buffer. Requests up to this size are copied out of it; larger ones are read into their own buffer.
 const AHEAD_BYTES: usize = 16 * 1024;
@@ -46,9 +47,6 @@ const BYTES_PER_SECOND_MIN: usize = 10 * 1024;
 const BYTES_PER_SECOND_MIN_OVER_LIMIT: usize = 1024 * 1024;
 /// The requests of one connection may hold one in so many bytes of the node's limit.
 const CONNECTION_PART: usize = 4;
-/// After an answer of this size, other connections go first. A client that sends many such requests at once would otherwise
-/// keep a thread for long.
-const LARGE_ANSWER_BYTES: usize = 16 * 1024;
 /// A connection's next request is not read while so many bytes of its answers wait to be written.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -109,6 +107,8 @@ pub(super) async fn read_loop<E: Env>(
     if let Err(end) = Box::pin(admitted).await {
         return end;
     }
+    // A client that sends many costly requests at once must not keep the thread.
+    let mut busy = Duration::ZERO;
     loop {
         if peer.is_refused {
             return End::Refused;
@@ -126,7 +126,13 @@ pub(super) async fn read_loop<E: Env>(
         if let Some(span) = &peer.span {
             span.received();
         }
+        if busy >= SLICE {
+            busy = Duration::ZERO;
+            context.env.spawner().give_way().await;
+        }
+        let began = frames.clock.mono();
         let mut reply = dispatch::dispatch(&context, &mut peer, frame, &mut held).await;
+        busy += frames.clock.mono().since(began);
         let span = peer.span.take();
         if let Some(span) = &span {
             reply = span.follow(reply);
@@ -138,9 +144,6 @@ pub(super) async fn read_loop<E: Env>(
         };
         let answer_budget = match &reply {
             Reply::Now(Outcome::Frame(chunks)) => {
-                if len(chunks) > LARGE_ANSWER_BYTES {
-                    context.env.spawner().yield_now().await;
-                }
                 held.resize(len(chunks)).await;
                 Some(answers.take(len(chunks)).await)
             }

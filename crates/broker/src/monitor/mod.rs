@@ -30,10 +30,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Clock, Disk, Env, watch};
+use env::{Clock, Disk, Env, race, watch};
 use futures_util::future::{join_all, join3};
 use group::SampleGroups;
 use metadata::Image;
+use metadata::names::OFFSETS_TOPIC;
 use protocol::ApiKey;
 use protocol::describe_quorum_response::PartitionData;
 use storage::placement::DataDir;
@@ -47,7 +48,7 @@ use crate::coordinators;
 use crate::flight::FlightRecorder;
 use crate::forward::{describe_request, partition_of};
 use crate::guard::{Access, Cluster, Describe, Group, Identity, Topic};
-use crate::shard::ShardMessage;
+use crate::shard::{EpochAnswer, ShardMessage};
 use crate::wait::within;
 
 pub(crate) use self::counters::Counters;
@@ -205,8 +206,7 @@ impl<E: Env> Monitor<E> {
 
     /// Whether all shards answer. They never wait for a disk or for another node.
     pub async fn is_alive(&self) -> bool {
-        let nothing = |reply| ShardMessage::EpochEnds(Vec::new(), reply);
-        ask_shards(&self.context, nothing).await.is_some()
+        ask_shards(&self.context, nothing::<E>).await.is_some()
     }
 
     /// Whether the node was admitted to its cluster.
@@ -250,12 +250,28 @@ impl<E: Env> Monitor<E> {
 
     /// The answer of each coordinator.
     async fn groups(&self) -> Vec<Option<Vec<group::GroupSample>>> {
-        let env = &self.context.env;
-        let asked = coordinators::ask_all(&self.context, SampleGroups);
-        let Some(asked) = within(env, ANSWER_MS, asked).await else {
+        let (context, env) = (&self.context, &self.context.env);
+        let partitions = coordinators::led_partitions(context, OFFSETS_TOPIC);
+        let shards = context.by_shard(partitions, |it| *it).into_iter();
+        let patience = env.clock().mono().after_ms(ANSWER_MS / 4);
+        let asked = shards.map(|(shard, partitions)| async move {
+            let mut asked = Vec::new();
+            for partition in partitions {
+                let asking =
+                    coordinators::ask_partition(context, Ok(partition), None, SampleGroups);
+                asked.push(asking.await);
+                // One at a time, or producers would wait behind all of them. The answer itself can
+                // wait for a commit. A slow shard gets the rest at once, so that it answers in time.
+                let taken = ask_shard(context, shard, nothing::<E>);
+                race(env.clock().sleep_until(patience), taken).await;
+            }
+            asked
+        });
+        let Some(asked) = within(env, ANSWER_MS, join_all(asked)).await else {
             return vec![None];
         };
-        let answers = join_all(asked.into_iter().map(|it| within(env, ANSWER_MS, it))).await;
+        let asked = asked.into_iter().flatten();
+        let answers = join_all(asked.map(|it| within(env, ANSWER_MS, it))).await;
         answers.into_iter().map(|it| it?.ok()).collect()
     }
 
@@ -284,6 +300,11 @@ pub(crate) async fn replicas<E: Env>(context: &Context<E>) -> Option<Replicas> {
     let mut all = ask_shards(context, ShardMessage::Sample).await?.concat();
     all.sort_unstable_by_key(|(id, _)| *id);
     Some(all)
+}
+
+/// A question that costs a shard nothing.
+fn nothing<E: Env>(reply: oneshot::Sender<Vec<EpochAnswer>>) -> ShardMessage<E::Disk> {
+    ShardMessage::EpochEnds(Vec::new(), reply)
 }
 
 async fn ask_shards<E: Env, T>(

@@ -1,7 +1,7 @@
 //! The ends of all partitions and the lag of all groups of the cluster, for the charts of the console.
 //!
-//! Unlike a [`super::Sample`], a survey includes what other nodes lead and coordinate. Each broker gets four
-//! requests, and a fifth if it coordinates share groups.
+//! Unlike a [`super::Sample`], a survey includes what other nodes lead and coordinate. Each broker gets three
+//! requests, one for each hundred of its groups, and one for its share groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,12 +10,16 @@ use env::Env;
 use futures_util::future::{join, join_all};
 use metadata::Image;
 use protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use protocol::list_groups_response::ListedGroup;
 use protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::{DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest, Str};
 use types::{BrokerId, TopicPartition, Uuid};
 
 use super::leaders::Edge;
 use super::{Monitor, shares, unread};
+
+/// The other broker makes each answer without a pause.
+const GROUPS_PER_REQUEST: usize = 100;
 
 /// What did not answer in time is missing.
 pub struct Survey {
@@ -112,17 +116,28 @@ impl<E: Env> Monitor<E> {
             (listed.groups.into_iter()).partition(|it| it.group_type == "share");
         let ids = shared.into_iter().map(|it| it.group_id).collect();
         let mut commits = (self.share_lags_at(image, broker, ids).await).unwrap_or_default();
-        let mut request = OffsetFetchRequest::default();
-        for group in others {
-            request.groups.push(OffsetFetchRequestGroup {
-                group_id: group.group_id,
-                topics: None,
-                ..Default::default()
-            });
+        for groups in others.chunks(GROUPS_PER_REQUEST) {
+            commits.extend(self.offsets_at(image, broker, groups).await?);
         }
-        if request.groups.is_empty() {
-            return Some(commits);
-        }
+        Some(commits)
+    }
+
+    async fn offsets_at(
+        &self,
+        image: &Image,
+        broker: BrokerId,
+        groups: &[ListedGroup],
+    ) -> Option<Vec<Commit>> {
+        let all_of = |group: &ListedGroup| OffsetFetchRequestGroup {
+            group_id: group.group_id.clone(),
+            topics: None,
+            ..Default::default()
+        };
+        let request = OffsetFetchRequest {
+            groups: groups.iter().map(all_of).collect(),
+            ..Default::default()
+        };
+        let mut commits = Vec::new();
         for group in self.leaders.call(image, broker, &request).await?.groups {
             let group_id = group.group_id.detached();
             for answer in &group.topics {

@@ -233,6 +233,7 @@ impl<E: Env> Node<E> {
             node_slots: Arc::new(Semaphore::new(node_connections)),
             credits: Credits::new(),
             searches: Semaphore::new(SEARCHES_MAX),
+            listings: Semaphore::new(config.shards.div_ceil(2)),
             first_batches: shards.first_batches.clone(),
             fetch_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),
             memory: Memory::new(bytes - session_bytes - ahead_bytes),

@@ -47,9 +47,9 @@ use tokio::sync::{mpsc, oneshot};
 use types::TopicPartition;
 
 pub(crate) use message::{
-    Budget, DeleteRecords, EpochQuery, Fetch, FetchAnswer, FetchPartition, Install, Isolation,
-    OffsetAnswer, OffsetFound, OffsetQuery, OffsetSpec, Produce, Produced, Reader, ShardMessage,
-    Unsynced,
+    Budget, DeleteRecords, EpochAnswer, EpochQuery, Fetch, FetchAnswer, FetchPartition, Install,
+    Isolation, OffsetAnswer, OffsetFound, OffsetQuery, OffsetSpec, Produce, Produced, Reader,
+    ShardMessage, Unsynced,
 };
 
 pub(crate) use coordinator::{Asked, Coordinates};
@@ -221,7 +221,7 @@ impl<E: Env> Shard<E> {
             self.start_jobs();
             self.tell_recovered();
             if self.work.slice.end_turn() {
-                self.work.env.spawner().yield_now().await;
+                self.work.env.spawner().give_way().await;
             }
             if self.stopped.is_some() && self.jobs.is_empty() && self.slots.is_empty() {
                 if let Some(stopped) = self.stopped.take() {

@@ -58,10 +58,7 @@ pub fn validate(bytes: Bytes, policy: &ProducePolicy) -> Result<Validated, Rejec
     let header = check_envelope(&bytes, policy)?;
     check_header(&header, policy)?;
     let codec = header.attributes.codec().map_err(reject_compression)?;
-    let target = match policy.target_codec {
-        TargetCodec::Producer => codec,
-        TargetCodec::Specific { codec, .. } => codec,
-    };
+    let target = target_of(codec, policy);
     let records = bytes.slice(HEADER_SIZE..);
     if codec == Codec::Lz4 && compression::lz4::has_dependent_blocks(&records) {
         let message = "The records are an lz4 frame whose blocks depend on each other";
@@ -118,6 +115,27 @@ pub fn validate(bytes: Bytes, policy: &ProducePolicy) -> Result<Validated, Rejec
         max_timestamp_offset_delta,
         log_append_time,
     })
+}
+
+/// Whether [`validate`] may compress or decompress these records. That takes up to a hundred times
+/// as long as its other work.
+#[must_use]
+pub fn runs_a_codec(bytes: &[u8], policy: &ProducePolicy) -> bool {
+    let Ok(header) = BatchHeader::parse(bytes) else {
+        return false;
+    };
+    header.attributes.codec().is_ok_and(|codec| {
+        let compressed = bytes.len().saturating_sub(HEADER_SIZE);
+        target_of(codec, policy) != codec
+            || codec != Codec::None && must_inspect(&header, policy, false, compressed)
+    })
+}
+
+fn target_of(codec: Codec, policy: &ProducePolicy) -> Codec {
+    match policy.target_codec {
+        TargetCodec::Producer => codec,
+        TargetCodec::Specific { codec, .. } => codec,
+    }
 }
 
 /// Kafka calls anything smaller corrupt, in every format.

@@ -9,6 +9,7 @@
 //! | `metrics` | `/metrics` |
 //! | `overview` | the state of the cluster, for `/healthz/cluster` and the console |
 //! | `console` | `/`, its files, and `/api/v1` |
+//! | `aside`, `recent` | the thread that looks at the node, and the results that requests share |
 //!
 //! This file decides who sees the metrics (docs/decisions/0034-monitoring.md). The console has rules of its own.
 
@@ -21,17 +22,18 @@ mod metrics;
 mod overview;
 mod probes;
 
+mod aside;
 mod recent;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use broker::config::address;
 use bytes::Bytes;
 use env::{Env as _, Listener as _, Spawner as _};
-use env_tokio::TokioEnv;
+use env_tokio::{TokioEnv, TokioSpawner};
 use serde_json::json;
 
 use self::console::Console;
@@ -54,6 +56,7 @@ pub(crate) const BOOTSTRAP_HEADER: &str = "Ottla-Bootstrap";
 
 pub(crate) struct Http {
     env: TokioEnv,
+    aside: TokioSpawner,
     pub address: SocketAddr,
     /// Whether the operator has chosen the address.
     is_chosen: bool,
@@ -75,6 +78,7 @@ impl Http {
         let Some(listener) = port.listen(env).await? else {
             return Ok(None);
         };
+        let aside = aside::start().context("cannot start the thread for metrics")?;
         let http = Arc::new(Http {
             env: env.clone(),
             address: listener.local_addr(),
@@ -82,9 +86,10 @@ impl Http {
             monitor: OnceLock::new(),
             is_stopping: AtomicBool::new(false),
             metrics: Arc::new(Metrics::new()),
-            scrape: Recent::new(env),
-            overview: Recent::new(env),
+            scrape: Recent::new(&aside),
+            overview: Recent::new(&aside),
             console: console.map(Console::new),
+            aside,
         });
         env.spawner()
             .spawn(TASK, server::accept_loop(http.clone(), listener));
@@ -94,7 +99,7 @@ impl Http {
     pub fn show(&self, monitor: Monitor) {
         let monitor = self.monitor.get_or_init(|| Arc::new(monitor));
         if let Some(console) = &self.console {
-            console.record(&self.env, monitor);
+            console.record(self, monitor);
         }
     }
 
@@ -132,16 +137,13 @@ impl Http {
     }
 
     async fn scrape(&self, monitor: &Arc<Monitor>) -> Response {
-        let (env, metrics, monitor) = (self.env.clone(), self.metrics.clone(), monitor.clone());
+        let (metrics, monitor) = (self.metrics.clone(), monitor.clone());
         let is_chosen = self.is_chosen;
         let scrape = self.scrape.get(async move {
             let sample = monitor.sample().await;
-            let write = move || {
-                let has_names =
-                    is_chosen || monitor.is_visible_to(Ipv4Addr::LOCALHOST.into(), &sample.groups);
-                metrics.write(monitor.config(), &sample, has_names)
-            };
-            env.spawner().offload(TASK, write).await
+            let has_names =
+                is_chosen || monitor.is_visible_to(Ipv4Addr::LOCALHOST.into(), &sample.groups);
+            metrics.write(monitor.config(), &sample, has_names)
         });
         Response::new(Status::Ok, metrics::CONTENT_TYPE, scrape.await)
     }

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use env::{Env as _, Spawner as _};
-use env_tokio::TokioEnv;
+use env::Spawner as _;
+use env_tokio::TokioSpawner;
 use tokio::sync::{Mutex, oneshot};
 
 const LIFETIME: Duration = Duration::from_secs(1);
 
 pub(super) struct Recent<T> {
-    env: TokioEnv,
+    spawner: TokioSpawner,
     last: Arc<Mutex<Option<(Instant, T)>>>,
 }
 
 impl<T: Clone + Send + 'static> Recent<T> {
-    pub fn new(env: &TokioEnv) -> Recent<T> {
+    pub fn new(spawner: &TokioSpawner) -> Recent<T> {
         Recent {
-            env: env.clone(),
+            spawner: spawner.clone(),
             last: Arc::default(),
         }
     }
@@ -30,7 +30,7 @@ impl<T: Clone + Send + 'static> Recent<T> {
         *last = None;
         let (reply, made) = oneshot::channel();
         // The work goes on if this connection is closed. Otherwise each new one could start it again.
-        self.env.spawner().spawn(super::TASK, async move {
+        self.spawner.spawn(super::TASK, async move {
             let value = make.await;
             *last = Some((Instant::now(), value.clone()));
             let _ = reply.send(value);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use env::{Disk, Env};
 use futures_util::{StreamExt, stream};
 use protocol::fetch_response::AbortedTransaction;
+use storage::Yield;
 use storage::error::ReadError;
 use storage::read::{ReadPlan, ReadResult};
 use storage::transactions::AbortedPlan;
@@ -12,7 +13,7 @@ use types::{mutant, sometimes};
 
 use crate::context::Context;
 use crate::shard::FetchAnswer;
-use crate::wait::rare_pause;
+use crate::wait::{TimeSlice, rare_pause};
 
 /// How many files a fetch reads at the same time.
 const READS_AT_ONCE: usize = 8;
@@ -56,10 +57,16 @@ pub(super) async fn from_files<E: Env>(
     // The logs need the last descriptors for their writes.
     let is_in_turn = lacks_descriptors || mutant!("FET-files");
     let at_once = if is_in_turn { 1 } else { READS_AT_ONCE };
-    stream::iter(reads)
-        .buffer_unordered(at_once)
-        .collect()
-        .await
+    let mut reads = stream::iter(reads).buffer_unordered(at_once);
+    let (mut results, mut slice) = (BTreeMap::new(), TimeSlice::new(env));
+    while let Some((index, read)) = reads.next().await {
+        results.insert(index, read);
+        // The check of one read takes milliseconds if its batches are tiny.
+        if results.len() < files {
+            slice.yield_if_due().await;
+        }
+    }
+    results
 }
 
 /// Adds the aborted transactions. Without that list, a `read_committed` consumer would see aborted

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use env::{Either, Env, race};
 use metadata::TopicImage;
 use partition::Acks;
-use records::validate::ProducePolicy;
+use records::validate::{ProducePolicy, runs_a_codec};
 use records::{BatchHeader, Validated};
 use storage::Yield;
 use types::{ErrorCode, Mono, PartitionIndex, TopicPartition, Uuid, mutant};
@@ -20,6 +20,8 @@ use crate::wait::{TimeSlice, until};
 
 /// An answer names so many invalid records at most.
 const RECORD_ERRORS_MAX: usize = 1_000;
+/// A codec needs milliseconds for a batch of this size, and cannot pause. So it runs on another thread.
+const LARGE_BATCH_BYTES: usize = 128 * 1024;
 
 pub(super) struct Refusal {
     pub code: ErrorCode,
@@ -131,7 +133,14 @@ impl<'a, E: Env> Validator<'a, E> {
         }
         let held = call.held.bytes();
         let result = loop {
-            let batch = match records::validate(bytes.clone(), policy) {
+            let (env, batch, policy) = (&call.context.env, bytes.clone(), *policy);
+            let is_costly = batch.len() >= LARGE_BATCH_BYTES && runs_a_codec(&batch, &policy);
+            let check = move || records::validate(batch, &policy);
+            let checked = match is_costly || env.buggify("batch is checked on another thread") {
+                true => Box::pin(self.slice.offload("validation", check)).await,
+                false => check(),
+            };
+            let batch = match checked {
                 Ok(batch) => batch,
                 Err(rejection) => break Err(self.refusal(rejection)),
             };

@@ -32,7 +32,6 @@ use std::sync::{Arc, OnceLock};
 
 use channel::TlsAcceptor;
 use env::{Env as _, Spawner as _};
-use env_tokio::TokioEnv;
 
 use self::changes::Changes;
 use self::history::History;
@@ -68,11 +67,11 @@ impl Console {
     }
 
     /// Begins to remember what the charts and the timeline show.
-    pub fn record(&self, env: &TokioEnv, monitor: &Arc<Monitor>) {
+    pub fn record(&self, http: &Http, monitor: &Arc<Monitor>) {
         if self.config.entrance.is_ok() {
-            let spawner = env.spawner();
-            spawner.spawn(TASK, self.history.clone().record(monitor.clone()));
-            spawner.spawn(TASK, self.changes.clone().record(monitor.clone()));
+            (http.aside).spawn(TASK, self.history.clone().record(monitor.clone()));
+            // It notes the time of each change, so it must not wait for a survey.
+            (http.env.spawner()).spawn(TASK, self.changes.clone().record(monitor.clone()));
         }
     }
 

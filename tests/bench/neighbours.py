@@ -1,0 +1,112 @@
+#!/usr/bin/env python3
+"""Shows how long a light load waits for the costly work of other clients, and for the monitoring of many groups."""
+
+import json
+import re
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from urllib.request import Request, urlopen
+
+sys.dont_write_bytecode = True
+import wire  # noqa: E402
+from brokers import Ottla, parser_with_sides, print_stalls, wait_for_the_disk  # noqa: E402
+
+# Each function prepares the nodes, and returns what happens during the load.
+
+
+def nothing(nodes, ottla):
+    return lambda: None
+
+
+def monitoring(nodes, ottla):
+    ottla("topic create wide -p 100")
+    waiting = [wire.commit(f"group-{number}", "wide", 100) for number in range(5_000)]
+    # The first rounds come before the coordinators are ready. With several nodes, each refuses some groups.
+    while waiting:
+        for port in range(nodes.port, nodes.port + 2 * nodes.nodes, 2):
+            answers = wire.exchange(port, [wire.find_coordinator("any"), *waiting])[1:]
+            waiting = [commit for commit, answer in zip(waiting, answers) if answer[-2:] != b"\0\0"]
+    console = re.search(r"http://[\d.:]+", nodes.ready_lines[0])[0]
+    # A call of the console's API starts a survey. Otherwise the node makes one by itself.
+    return lambda: [urlopen(Request(console + path, headers={"X-Ottla-Token": "none"})).read() for path in ("/metrics", "/api/v1/overview")]
+
+
+def fill_tiny(nodes, ottla):
+    ottla("topic create tiny -p 24 -r 1")
+    ottla("cluster partitions move tiny --to 1 --yes")
+    answers = wire.exchange(nodes.port, [wire.produce_tiny("tiny", 24)] * 30_000)
+    if wire.last_offset(answers[-1]) != 29_999:
+        raise SystemExit("the node has refused some of the tiny batches")
+
+
+def catching_up(nodes, ottla):
+    fill_tiny(nodes, ottla)
+    return partial(ottla, "cluster partitions move tiny --to 1,2 --yes")
+
+
+def reading(nodes, ottla):
+    fill_tiny(nodes, ottla)
+    return partial(ottla, "bench consume --topic tiny --connections 2 --warm-up 0s -d 1s")
+
+
+def compressing(records, nodes, ottla):
+    ottla("topic create packed -c compression.type=gzip")
+    return partial(ottla, f"bench produce --topic packed --batch {records} --connections 2 --in-flight 16 --acks 1 --warm-up 0s -d 1s")
+
+
+def listing(nodes, ottla):
+    for number in range(8):
+        ottla(f"topic create quiet-{number} -p 1000")
+        # It ends when their logs are open.
+        ottla(f"topic offsets quiet-{number}")
+    return lambda: list(ThreadPoolExecutor(200).map(wire.exchange, [nodes.port] * 200, [[wire.all_topics()]] * 200))
+
+
+# With the number of nodes.
+NEIGHBOURS = {
+    "nothing": (1, nothing),
+    "a scrape and a survey of 500,000 committed offsets": (1, monitoring),
+    "the same survey asks a second node": (2, monitoring),
+    "a follower copies 720,000 tiny batches": (2, catching_up),
+    "two consumers read these batches": (1, reading),
+    "two clients send batches of 64 KB that the node must compress": (1, partial(compressing, 63)),
+    "the same with 800 KB": (1, partial(compressing, 800)),
+    "200 clients ask for the metadata of 8,000 partitions": (1, listing),
+}
+
+
+def measure(args, count, prepare, program):
+    """The latency of the load on new nodes, in ms."""
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
+        nodes = Ottla("Ottla", folder, count, args.port).start(stack, program)
+        ottla = partial(nodes.ask, args.ottla)
+        ottla(f"topic create load -p 4 -r {count}")
+        disturb = prepare(nodes, ottla)
+        wait_for_the_disk(folder)
+        words = "bench produce --topic load --rate 500 --record-size 100 --in-flight 100 --warm-up 1s -d 3s --output json"
+        load = stack.enter_context(ThreadPoolExecutor(1)).submit(ottla, words)
+        time.sleep(1.3)
+        disturb()
+        return json.loads(load.result())["series"][0]["latency_ms"]
+
+
+def main():
+    parser = parser_with_sides(__doc__, against=False)
+    parser.add_argument("--against", type=Path, help="another build of the program")
+    parser.add_argument("--turns", type=int, default=3, help="(default: 3)")
+    parser.add_argument("--only", default="", metavar="WORDS", help="the cases whose names have these words")
+    args = parser.parse_args()
+    measures = {name: partial(measure, args, *case) for name, case in NEIGHBOURS.items() if args.only in name}
+    if not measures:
+        raise SystemExit("--only matches none of these:\n" + "\n".join(NEIGHBOURS))
+    print_stalls(args, measures)
+
+
+if __name__ == "__main__":
+    main()
