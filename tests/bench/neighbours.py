@@ -3,20 +3,38 @@
 
 import json
 import re
+import struct
 import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 from urllib.request import Request, urlopen
 
 sys.dont_write_bytecode = True
-import wire  # noqa: E402
+sys.path.append(str(Path(__file__).resolve().parents[1] / "clients"))
 from brokers import Ottla, parser_with_sides, print_stalls, wait_for_the_disk  # noqa: E402
+from support import wire  # noqa: E402
 
-# Each function prepares the nodes, and returns what happens during the load.
+
+def addresses(nodes):
+    return [f"127.0.0.1:{nodes.port + 2 * number}" for number in range(nodes.nodes)]
+
+
+def commit(links, group):
+    """Returns false while the coordinator is not ready."""
+    error, address = next(iter(links.values())).find_coordinator(group)
+    return not error and not any(links[address].offset_commit(group, "wide", dict.fromkeys(range(100), 0)).values())
+
+
+def list_all_topics(address):
+    with closing(wire.Connection(address)) as link:
+        link.call(wire.METADATA, 1, struct.pack(">i", -1))
+
+
+# Each of these functions prepares the nodes, and returns what happens during the load.
 
 
 def nothing(nodes, ottla):
@@ -25,12 +43,11 @@ def nothing(nodes, ottla):
 
 def monitoring(nodes, ottla):
     ottla("topic create wide -p 100")
-    waiting = [wire.commit(f"group-{number}", "wide", 100) for number in range(5_000)]
-    # The first rounds come before the coordinators are ready. With several nodes, each refuses some groups.
-    while waiting:
-        for port in range(nodes.port, nodes.port + 2 * nodes.nodes, 2):
-            answers = wire.exchange(port, [wire.find_coordinator("any"), *waiting])[1:]
-            waiting = [commit for commit, answer in zip(waiting, answers) if answer[-2:] != b"\0\0"]
+    with ExitStack() as stack:
+        links = {it: stack.enter_context(closing(wire.Connection(it))) for it in addresses(nodes)}
+        for group in (f"group-{number}" for number in range(5_000)):
+            while not commit(links, group):
+                time.sleep(0.05)
     console = re.search(r"http://[\d.:]+", nodes.ready_lines[0])[0]
     # A call of the console's API starts a survey. Otherwise the node makes one by itself.
     return lambda: [urlopen(Request(console + path, headers={"X-Ottla-Token": "none"})).read() for path in ("/metrics", "/api/v1/overview")]
@@ -39,9 +56,13 @@ def monitoring(nodes, ottla):
 def fill_tiny(nodes, ottla):
     ottla("topic create tiny -p 24 -r 1")
     ottla("cluster partitions move tiny --to 1 --yes")
-    answers = wire.exchange(nodes.port, [wire.produce_tiny("tiny", 24)] * 30_000)
-    if wire.last_offset(answers[-1]) != 29_999:
-        raise SystemExit("the node has refused some of the tiny batches")
+    batches = dict.fromkeys(range(24), wire.batch([b"x" * 10], timestamp=int(time.time() * 1e3)))
+    with closing(wire.Connection(nodes.address)) as link:
+        for _ in range(600):
+            for _ in range(50):
+                link.produce("tiny", batches, acks=1)
+            if any(error for _ in range(50) for error, _ in link.produced()[1].values()):
+                raise SystemExit("the node has refused some of the tiny batches")
 
 
 def catching_up(nodes, ottla):
@@ -64,7 +85,7 @@ def listing(nodes, ottla):
         ottla(f"topic create quiet-{number} -p 1000")
         # It ends when their logs are open.
         ottla(f"topic offsets quiet-{number}")
-    return lambda: list(ThreadPoolExecutor(200).map(wire.exchange, [nodes.port] * 200, [[wire.all_topics()]] * 200))
+    return lambda: list(ThreadPoolExecutor(200).map(list_all_topics, [nodes.address] * 200))
 
 
 # With the number of nodes.
