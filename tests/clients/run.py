@@ -20,11 +20,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-from support import wire  # noqa: E402
+from support import jvm, wire  # noqa: E402
 from support.broker import ROOT, WORK, Broker, Results  # noqa: E402
+from support.jvm import KAFKA_LIBS  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
-KAFKA_LIBS = Path(os.environ.get("KAFKA_LIBS") or ROOT / "target" / "peers" / "kafka")
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 PARTITIONS = 12
 RATE = 6000  # records per second and member; slow enough to kill a member before the end
@@ -139,20 +139,17 @@ def go():
 
 def java(source=HERE / "java" / "Client.java", *more):
     """kafka-clients. tests/peers/kafka.sh downloads the jars."""
-    path = program("java", "openjdk-17-jdk-headless")
     compiler = program("javac", "openjdk-17-jdk-headless")
-    if not (KAFKA_LIBS / ".complete").exists():
+    if not jvm.CLASSES.exists():
         program("mvn", "maven")
-        run(["bash", ROOT / "tests" / "peers" / "kafka.sh", "libs"])
+        run(["bash", jvm.PEERS / "kafka.sh", "libs"])
     jars = f"{KAFKA_LIBS}/*"
 
     def build(folder):
         run([compiler, "-d", folder, "-cp", jars, source, *more])
 
     folder = cached(f"java-{source.stem}", [source, *more], build)
-    logging = f"-Dlog4j2.configurationFile={ROOT / 'tests' / 'peers' / 'log4j2.xml'}"
-    flags = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", logging]
-    return [path, *flags, "-cp", f"{folder}:{jars}", source.stem], {}
+    return jvm.command(source.stem, folder), {}
 
 
 CLIENTS = {"kcat": kcat, "python": python, "rust": rust, "node": node, "go": go, "java": java}

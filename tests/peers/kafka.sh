@@ -14,10 +14,17 @@ logging="-Dlog4j2.configurationFile=$here/log4j2.xml"
 usage() { sed -n '2,8s/^# *//p' "$0" >&2; exit 2; }
 
 fetch() {
-  [ -e "$libs/.complete" ] && return
-  mkdir -p "$libs"
-  mvn -q -B -f "$here/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$libs"
-  touch "$libs/.complete"
+  if [ ! -e "$libs/.complete" ]; then
+    mkdir -p "$libs"
+    mvn -q -B -f "$here/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$libs"
+    touch "$libs/.complete"
+  fi
+  [ -e "$libs/classes.jsa" ] && return
+  # An archive of the common classes halves the time of a start. This run finds no broker.
+  local new=$libs/classes.$$
+  tool -XX:ArchiveClassesAtExit="$new" org.apache.kafka.tools.TopicCommand --bootstrap-server 127.0.0.1:1 --list \
+    --command-config <(printf 'default.api.timeout.ms=200\nrequest.timeout.ms=200\n') >/dev/null 2>&1 || true
+  [ ! -e "$new" ] || mv "$new" "$libs/classes.jsa"
 }
 
 tool() { java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "$logging" -cp "$libs/*" "$@"; }

@@ -34,7 +34,7 @@ def java():
         clients.run(["javac", "-d", folder, "-cp", f"{jars}:{folder}/*", SOURCE])
 
     folder = clients.cached("java-Race", [SOURCE], build)
-    return [*command[: command.index("-cp")], "-cp", f"{folder}:{folder}/*:{jars}", "Race"]
+    return [*command[: command.index("-cp")], "-cp", f"{jars}:{folder}:{folder}/*", "Race"]
 
 
 class FastKafka(KafkaNode):

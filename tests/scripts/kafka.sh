@@ -29,14 +29,9 @@ declare -A classes=(
 )
 
 name=$(basename "$0" .sh)
-archive=$(dirname "$0")/classes.jsa
 java=(java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Xlog:disable -Dlog4j2.configurationFile="$peers/log4j2.xml" -cp "$libs/*")
 if [ "$name" != kafka ]; then
-  exec "${java[@]}" -XX:SharedArchiveFile="$archive" "${classes[${name#kafka-}]}" "$@"
+  exec "${java[@]}" -XX:SharedArchiveFile="$libs/classes.jsa" "${classes[${name#kafka-}]}" "$@"
 fi
 "$peers/kafka.sh" libs
 for name in "${!classes[@]}"; do ln -s "$(realpath "$0")" "$2/kafka-$name.sh"; done
-# An archive of the common classes halves the time of a start. This run finds no broker.
-printf 'default.api.timeout.ms=200\nrequest.timeout.ms=200\n' >"$2/quick.properties"
-"${java[@]}" -XX:ArchiveClassesAtExit="$2/classes.jsa" "${classes[topics]}" --bootstrap-server 127.0.0.1:1 \
-  --command-config "$2/quick.properties" --list >/dev/null 2>&1 || true

@@ -6,7 +6,6 @@
 
 import itertools
 import json
-import os
 import re
 import shutil
 import subprocess
@@ -18,10 +17,10 @@ from contextlib import suppress
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "clients"))
-from support.broker import ROOT, Broker, Results, binary  # noqa: E402
+from support import jvm  # noqa: E402
+from support.broker import Broker, Results, binary  # noqa: E402
+from support.jvm import PEERS  # noqa: E402
 
-LIBS = Path(os.environ.get("KAFKA_LIBS") or ROOT / "target" / "peers" / "kafka")
-PEERS = ROOT / "tests" / "peers"
 TOOLS = "org.apache.kafka.tools."
 NOISE = re.compile(r"SLF4J|^WARNING|StatusLogger|log4j", re.I)
 
@@ -31,10 +30,8 @@ class Wrong(Exception):
 
 
 def command(name, *arguments):
-    logging = f"-Dlog4j2.configurationFile={PEERS / 'log4j2.xml'}"
-    flags = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", logging]
     name = name if name.startswith("kafka.") else TOOLS + name
-    return ["java", *flags, "-cp", f"{LIBS}/*", name, *map(str, arguments)]
+    return [*jvm.command(name), *map(str, arguments)]
 
 
 def tool(name, *arguments, stdin="", code=0, limit=90):
@@ -431,7 +428,7 @@ def main():
     if not shutil.which("java"):
         results.skip("all of Kafka's tools", "java is not installed")
         return results.close()
-    if not (LIBS / ".complete").exists():
+    if not jvm.CLASSES.exists():
         if subprocess.run(["bash", PEERS / "kafka.sh", "libs"], check=False).returncode:
             results.skip("all of Kafka's tools", "their jars could not be fetched with Maven")
             return results.close()

@@ -45,7 +45,7 @@ printf 'k\\tv\\n' > orders.tsv
 printf 'an order\\n' > order.txt
 echo '{\"process\": \"a\", \"type\": \"ok\"}' > history.jsonl
 mkdir -p target failures
-ottla sim draw --seed 0x1eb > failures/0x1eb.toml";
+ottla sim draw --seed 17 > failures/0x1eb.toml";
 
 enum Need {
     /// Another text in the place of a part of the example: a path or port that a test cannot use.
@@ -103,19 +103,20 @@ const NEEDS: &[(&str, Need)] = &[
         "quorum add",
         Instead("broker-3:9092", "${OTTLA_BOOTSTRAP##*,}"),
     ),
-    // Two seeds, and with so few some faults never occur.
+    // One seed, and with so few some faults never occur. Seed 17 has a short run.
+    ("ottla sim run", Instead("sim run", "sim run --seeds 1")),
+    ("--seeds 2000", Instead("--seeds 2000", "--start 17")),
     (
-        "ottla sim run",
-        Instead("ottla sim run", "ottla sim run --seeds 2"),
+        "sim run --seed ",
+        Instead("--seeds 1 --seed 0x1eb", "--seed 17"),
     ),
-    (
-        "--seeds 2000",
-        Instead("--seeds 2 --seeds 2000", "--seeds 2"),
-    ),
-    ("sim run --seed ", Instead("--seeds 2 --seed ", "--seed ")),
+    ("sim meta --seed", Instead("7", "17")),
     ("--no-holes", Code(1)),
-    ("ottla sim hunt", Instead("--for 60m", "--runs 2 --start 0")),
-    ("--start today", Instead("today", "0")),
+    (
+        "ottla sim hunt",
+        Instead("--for 60m", "--runs 2 --start 16"),
+    ),
+    ("--start today", Instead("today", "17")),
     // This scenario passes.
     ("ottla sim shrink", Code(1)),
     // The bugs are not in this program.

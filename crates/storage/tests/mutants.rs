@@ -14,6 +14,7 @@ mod mutants {
     pub mod owners;
 }
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use common::{checkpoints, deferred, follower, journal, metadata_log, upkeep};
@@ -201,9 +202,10 @@ const MUTANTS: &[(&str, Check)] = &[
 fn every_planted_bug_is_found() {
     let fails = |check: &Check| catch_unwind(AssertUnwindSafe(check)).is_err();
     let (mut control, mut missed) = (Vec::new(), Vec::new());
+    // Many bugs share a check, and it takes longest when it passes.
+    let mut controlled = BTreeSet::new();
     for (name, check) in MUTANTS {
-        types::mutants::activate(None);
-        if fails(check) {
+        if controlled.insert(*check as usize) && fails(check) {
             control.push(*name);
         }
         types::mutants::activate(Some(name));

@@ -37,12 +37,13 @@ const HUNTERS: &[&str] = &[
 const ALONE: &str = "each_planted_bug_shows";
 
 /// Planted bugs that few seeds find. If the swarm misses one, a fault or a check has gone silent.
-const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,DEF-written,\
+const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,\
     FET-unsynced,GRP-02,JRN-floor,JRN-marker,OTT-i,OWN-moving-start/b,REP-01,REP-06,REP-15,SEC-f,\
     SHR-02,STO-18,STO-35,TXN-01,TXN-06,TXN-42,WIR-06,WIR-no-max";
 
 /// Planted bugs that the swarm finds late or never, and the kept scenario that finds each.
 const SCENARIO_BUGS: &[(&str, &str)] = &[
+    ("DEF-written", "sim/seeds/deferred-written.toml"),
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),
     ("OWN-8e35d6", "sim/seeds/8e35d6.toml"),

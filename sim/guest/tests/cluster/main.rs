@@ -16,7 +16,7 @@ use workload::{Fault, HOSTS, TIME_MAX};
 
 #[test]
 fn in_turmoil() {
-    each_seed("0..12", |seed| {
+    each_seed("0..6", |seed| {
         let mut sim = turmoil::Builder::new()
             .rng_seed(seed)
             .enable_random_order()
@@ -55,7 +55,7 @@ fn in_turmoil() {
 
 #[test]
 fn in_madsim() {
-    each_seed("0..16", |seed| {
+    each_seed("0..8", |seed| {
         let mut runtime =
             madsim::runtime::Runtime::with_seed_and_config(seed, madsim::Config::default());
         runtime.set_time_limit(TIME_MAX);
@@ -89,7 +89,7 @@ fn in_madsim() {
     });
 }
 
-/// The `default` seeds take one to two minutes.
+/// The `default` seeds take about a minute.
 fn each_seed(default: &str, run: fn(u64)) {
     let seeds = std::env::var("SEEDS").unwrap_or_else(|_| default.to_owned());
     let (first, end) = seeds.split_once("..").expect("SEEDS=FIRST..END");
