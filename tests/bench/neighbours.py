@@ -41,13 +41,39 @@ def nothing(nodes, ottla):
     return lambda: None
 
 
-def monitoring(nodes, ottla):
+def fill_offsets(nodes, ottla):
     ottla("topic create wide -p 100")
     with ExitStack() as stack:
         links = {it: stack.enter_context(closing(wire.Connection(it))) for it in addresses(nodes)}
         for group in (f"group-{number}" for number in range(5_000)):
             while not commit(links, group):
                 time.sleep(0.05)
+
+
+def deleting(nodes, ottla):
+    fill_offsets(nodes, ottla)
+    return partial(ottla, "topic delete wide --yes")
+
+
+def rebalancing(nodes, ottla):
+    return partial(ottla, "bench rebalance --members 1000 --protocol classic --warm-up 0s -d 1s")
+
+
+def rolling(nodes, ottla):
+    ottla("topic create many -p 1")
+    now = int(time.time() * 1e3)
+    with closing(wire.Connection(nodes.address)) as link:
+        for first in range(0, 200_000, 50):
+            for producer in range(first, first + 50):
+                link.produce("many", {0: wire.batch([b"x"], producer, 0, 0, now)}, acks=1)
+            if any(error for _ in range(50) for error, _ in link.produced()[1].values()):
+                raise SystemExit("the node has refused some of the producers")
+    ottla("topic alter many -c segment.bytes=1048576")
+    return partial(ottla, "bench produce --topic many --rate 10 --warm-up 0s -d 300ms")
+
+
+def monitoring(nodes, ottla):
+    fill_offsets(nodes, ottla)
     console = re.search(r"http://[\d.:]+", nodes.ready_lines[0])[0]
     # A call of the console's API starts a survey. Otherwise the node makes one by itself.
     return lambda: [urlopen(Request(console + path, headers={"X-Ottla-Token": "none"})).read() for path in ("/metrics", "/api/v1/overview")]
@@ -93,6 +119,9 @@ NEIGHBOURS = {
     "nothing": (1, nothing),
     "a scrape and a survey of 500,000 committed offsets": (1, monitoring),
     "the same survey asks a second node": (2, monitoring),
+    "the topic of these offsets is deleted": (1, deleting),
+    "1,000 members of a group rebalance": (1, rebalancing),
+    "a log with 200,000 producers closes a segment": (1, rolling),
     "a follower copies 720,000 tiny batches": (2, catching_up),
     "two consumers read these batches": (1, reading),
     "two clients send batches of 64 KB that the node must compress": (1, partial(compressing, 63)),

@@ -69,6 +69,7 @@ mod log_driver;
 mod replication;
 mod shard;
 mod share;
+mod slice;
 mod transactions;
 
 mod forward;

@@ -2,9 +2,8 @@
 
 use std::future::poll_fn;
 use std::task::{Poll, ready};
-use std::time::Duration;
 
-use env::{Clock, Either, Env, Spawner, race};
+use env::{Clock, Either, Env, race};
 use futures_util::future::BoxFuture;
 use types::Mono;
 
@@ -14,9 +13,6 @@ use crate::memory::Account;
 const CHECK_MS: i64 = 100;
 /// The same if it does not. A later request of the connection can change that.
 const CHECK_MS_WITHOUT_POOL: i64 = 1_000;
-
-/// How long a task computes before others go first.
-pub(crate) const SLICE: Duration = Duration::from_millis(1);
 
 pub(crate) async fn pause<E: Env>(env: &E, ms: i64) {
     if ms > 0 {
@@ -55,54 +51,6 @@ impl KeptTimer {
                 }
             }
         })
-    }
-}
-
-/// Shares a thread with other tasks during a long computation.
-pub(crate) struct TimeSlice<'a, E> {
-    env: &'a E,
-    began: Mono,
-    /// The length of the earlier slices, without the time of other tasks between them.
-    pub used: Duration,
-}
-
-impl<'a, E: Env> TimeSlice<'a, E> {
-    pub fn new(env: &'a E) -> Self {
-        TimeSlice {
-            env,
-            began: env.clock().mono(),
-            used: Duration::ZERO,
-        }
-    }
-
-    /// Runs a step that cannot pause on another thread. The wait for that thread does not count.
-    pub async fn offload<T: Send + 'static>(
-        &mut self,
-        name: &'static str,
-        step: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
-        let clock = self.env.clock().clone();
-        self.used += clock.mono().since(self.began);
-        let timed = move || {
-            let began = clock.mono();
-            (step(), clock.mono().since(began))
-        };
-        let (result, took) = self.env.spawner().offload(name, timed).await;
-        self.used += took;
-        self.began = self.env.clock().mono();
-        result
-    }
-}
-
-impl<E: Env> storage::Yield for TimeSlice<'_, E> {
-    async fn yield_if_due(&mut self) {
-        let env = self.env;
-        let used = env.clock().mono().since(self.began);
-        if used >= SLICE || env.buggify("time slice is over") {
-            self.used += used;
-            env.spawner().give_way().await;
-            self.began = env.clock().mono();
-        }
     }
 }
 

@@ -26,6 +26,9 @@ use crate::usage::UnusedSince;
 
 /// The number of offsets that a tick checks.
 const EXAMINED_MAX: usize = 10_000;
+/// The records of one step for deleted topics. All coordinators have this work at once, and producers
+/// wait for each step.
+const TOPICS_STEP_BYTES: usize = 128 * 1024;
 
 /// The regular search for expired offsets.
 #[derive(Clone, Debug)]
@@ -199,6 +202,7 @@ impl GroupCoordinator {
                 begun,
             } => self.continue_group(soft, now, to, group_id, begun, room, out),
             Deletion::Topics { to, topics, from } => {
+                *room = TOPICS_STEP_BYTES.min(*room);
                 self.continue_topics(to, topics, from, room, out)
             }
         };

@@ -120,7 +120,8 @@ pub struct SimClock(pub(crate) Handle);
 
 impl Clock for SimClock {
     fn mono(&self) -> Mono {
-        let core = self.0.lock();
+        let mut core = self.0.lock();
+        core.charge_cpu();
         Mono(core.nodes[self.0.node as usize].clock.mono(core.now))
     }
 

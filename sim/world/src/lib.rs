@@ -21,6 +21,7 @@ pub mod node;
 pub mod profile;
 
 pub mod clock;
+mod cpu;
 pub mod disk;
 pub mod entropy;
 mod env;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
+use crate::cpu::Meter;
 use crate::disk::DiskState;
 use crate::executor::{Due, ReadyQueue, Scheduler, Tasks, Timers};
 use crate::listen::{Heard, Listener};
@@ -28,6 +29,7 @@ pub(crate) struct Core {
     pub(crate) tasks: Tasks,
     pub(crate) scheduler: Scheduler,
     pub(crate) timers: Timers,
+    pub(crate) meter: Option<Meter>,
     pub(crate) nodes: Vec<NodeState>,
     pub(crate) disks: Vec<DiskState>,
     pub(crate) network: NetworkState,
@@ -52,6 +54,7 @@ impl Core {
             tasks: Tasks::default(),
             scheduler: Scheduler::new(profile.schedule, stream("schedule")),
             timers: Timers::default(),
+            meter: None,
             nodes: Vec::new(),
             disks: Vec::new(),
             network: NetworkState::new(profile.network.clone(), stream("network")),

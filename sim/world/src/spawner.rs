@@ -71,7 +71,11 @@ impl Spawner for SimSpawner {
             };
             let at = Mono(clock.mono().0 + wait);
             clock.sleep_until(at).await;
-            work()
+            let (result, took_ns) = clock.0.on_another_thread(work);
+            if took_ns > 0 {
+                clock.sleep_until(Mono(clock.mono().0 + took_ns)).await;
+            }
+            result
         }
     }
 

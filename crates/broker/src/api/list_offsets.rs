@@ -17,7 +17,8 @@ use crate::guard::{Describe, needs, with_partition};
 use crate::shard::{
     Isolation, OffsetAnswer, OffsetFound, OffsetQuery, OffsetSpec, ShardMessage, read_error,
 };
-use crate::wait::{TimeSlice, within};
+use crate::slice::TimeSlice;
+use crate::wait::within;
 
 /// How long searches wait for those of other requests. Then the client must try again.
 const PATIENCE_MS: i64 = 10_000;

@@ -10,7 +10,7 @@ use protocol::metadata_response::{
 };
 use protocol::{MetadataRequest, MetadataResponse, Str};
 use tokio::sync::SemaphorePermit;
-use types::{BrokerId, ErrorCode, Uuid};
+use types::{BrokerId, ErrorCode, Uuid, mutant};
 
 use super::Call;
 use crate::answer::Reply;
@@ -52,7 +52,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
     let is_long =
         partitions >= MANY_PARTITIONS || call.context.env.buggify("list of topics is long");
     // A request that names its topics can wait for their creation, and must not hold a permit then.
-    let (_turn, image) = match is_long && wanted.is_none() {
+    let (_turn, image) = match is_long && wanted.is_none() && !mutant!("OWN-stall/d") {
         true => (Some(take_turn(call.context).await), call.context.image()),
         false => (None, image),
     };

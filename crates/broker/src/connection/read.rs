@@ -9,13 +9,12 @@
 //! connection without a request for [`QUIET_MS`] has no read buffer.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use env::{Clock, Either, Env, Spawner, race};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use types::Mono;
+use types::{Mono, mutant};
 
 use super::{End, Peer, Pending, len, login};
 use crate::answer::{Outcome, Reply};
@@ -25,7 +24,8 @@ use crate::link::CLIENT_ID;
 use crate::memory::{Account, Grown, Held, OVER_LIMIT_MS_MAX, PRIVATE_BYTES};
 use crate::monitor::Recording;
 use crate::rejections::{Closing, Reason};
-use crate::wait::{KeptTimer, SLICE};
+use crate::slice::Slice;
+use crate::wait::KeptTimer;
 
 /// Size of the read buffer. Requests up to this size are copied out of it; larger ones are read into their own buffer.
 const AHEAD_BYTES: usize = 16 * 1024;
@@ -108,7 +108,7 @@ pub(super) async fn read_loop<E: Env>(
         return end;
     }
     // A client that sends many costly requests at once must not keep the thread.
-    let mut busy = Duration::ZERO;
+    let mut slice = Slice::default();
     loop {
         if peer.is_refused {
             return End::Refused;
@@ -126,13 +126,12 @@ pub(super) async fn read_loop<E: Env>(
         if let Some(span) = &peer.span {
             span.received();
         }
-        if busy >= SLICE {
-            busy = Duration::ZERO;
+        if !slice.lasts() && !mutant!("OWN-stall/b") {
             context.env.spawner().give_way().await;
         }
         let began = frames.clock.mono();
         let mut reply = dispatch::dispatch(&context, &mut peer, frame, &mut held).await;
-        busy += frames.clock.mono().since(began);
+        slice.spend(frames.clock.mono().since(began));
         let span = peer.span.take();
         if let Some(span) = &span {
             reply = span.follow(reply);

@@ -30,8 +30,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Clock, Disk, Env, race, watch};
-use futures_util::future::{join_all, join3};
+use env::{Clock, Disk, Env, watch};
+use futures_util::future::{FutureExt, join_all, join3};
+use futures_util::stream::{FuturesOrdered, StreamExt};
 use group::SampleGroups;
 use metadata::Image;
 use metadata::names::OFFSETS_TOPIC;
@@ -67,6 +68,8 @@ pub use crate::shard::{LogSample, ReplicaSample};
 
 /// How long a part of this node, or another node, has for an answer.
 const ANSWER_MS: i64 = 2_000;
+/// How long a coordinator has before the next one is asked.
+const TURN_MS: i64 = 2;
 
 /// Looks at a node, from the time when it listens.
 pub struct Monitor<E: Env> {
@@ -251,27 +254,20 @@ impl<E: Env> Monitor<E> {
     /// The answer of each coordinator.
     async fn groups(&self) -> Vec<Option<Vec<group::GroupSample>>> {
         let (context, env) = (&self.context, &self.context.env);
-        let partitions = coordinators::led_partitions(context, OFFSETS_TOPIC);
-        let shards = context.by_shard(partitions, |it| *it).into_iter();
-        let patience = env.clock().mono().after_ms(ANSWER_MS / 4);
-        let asked = shards.map(|(shard, partitions)| async move {
-            let mut asked = Vec::new();
-            for partition in partitions {
-                let asking =
-                    coordinators::ask_partition(context, Ok(partition), None, SampleGroups);
-                asked.push(asking.await);
-                // One at a time, or producers would wait behind all of them. The answer itself can
-                // wait for a commit. A slow shard gets the rest at once, so that it answers in time.
-                let taken = ask_shard(context, shard, nothing::<E>);
-                race(env.clock().sleep_until(patience), taken).await;
-            }
-            asked
-        });
-        let Some(asked) = within(env, ANSWER_MS, join_all(asked)).await else {
-            return vec![None];
-        };
-        let asked = asked.into_iter().flatten();
-        let answers = join_all(asked.map(|it| within(env, ANSWER_MS, it))).await;
+        let (mut asked, mut answers) = (FuturesOrdered::new(), Vec::new());
+        for partition in coordinators::led_partitions(context, OFFSETS_TOPIC) {
+            let asking = coordinators::ask_partition(context, Ok(partition), None, SampleGroups);
+            asked.push_back(within(env, ANSWER_MS, asking.flatten()));
+            // One at a time, or commits and transactions would wait behind all of them. An answer
+            // that takes longer probably waits for a commit.
+            let answered = async {
+                while let Some(answer) = asked.next().await {
+                    answers.push(answer);
+                }
+            };
+            within(env, TURN_MS, answered).await;
+        }
+        answers.extend(asked.collect::<Vec<_>>().await);
         answers.into_iter().map(|it| it?.ok()).collect()
     }
 

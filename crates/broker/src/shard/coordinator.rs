@@ -4,6 +4,7 @@
 //! [`on_topic`]. `state_machine::Runtime` runs all of them.
 
 use std::any::Any;
+use std::time::Duration;
 
 use env::{Clock, Entropy, Env};
 use group::GroupCoordinator;
@@ -275,8 +276,8 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
         work.timers.set(&mut self.alarm, runtime.deadline(), timer);
         work.slice.spend(
             match work.env.buggify("a step of a coordinator takes long") {
-                true => u64::MAX,
-                false => work.env.clock().mono().0 - now.mono.0,
+                true => Duration::MAX,
+                false => work.env.clock().mono().since(now.mono),
             },
         );
     }

@@ -4,10 +4,11 @@
 //! shard never waits for the disk. It starts a disk operation, continues with other work, and
 //! passes the result to the replica. Appends that arrive meanwhile are written by the next
 //! operation, so one sync serves many producers.
+//!
+//! A turn of a shard takes finished jobs, then messages, then requests to coordinators, then timers.
 
 mod message;
 mod requests;
-mod slice;
 mod slots;
 
 mod partition;
@@ -23,6 +24,7 @@ mod reads;
 mod repair;
 mod transactions;
 
+mod backlog;
 mod coordinator;
 
 mod open;
@@ -39,7 +41,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use ::partition::{Defect, Remedy};
-use env::{Either3, Env, Spawner, race3};
+use env::{Clock, Either3, Env, Spawner, race3};
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use storage::Logs;
@@ -59,6 +61,7 @@ pub use sample::{LogSample, ReplicaSample};
 pub(crate) use transactions::WriteMarker;
 pub(crate) use waiting::News;
 
+use backlog::Backlog;
 use checkpoints::Checkpoints;
 use compaction::Compactions;
 use coordinator::Event;
@@ -113,6 +116,7 @@ pub(crate) struct Shard<E: Env> {
     jobs: FuturesUnordered<JobFuture<E>>,
     work: Work<E>,
     parked: Parked<E::Disk>,
+    backlog: Backlog,
     stopped: Option<oneshot::Sender<bool>>,
     /// Whether every log that the stop has reached was closed cleanly.
     is_clean: bool,
@@ -149,6 +153,7 @@ impl<E: Env> Shard<E> {
             jobs: FuturesUnordered::new(),
             work: Work::new(env, logs, config),
             parked: Parked::default(),
+            backlog: Backlog::new(),
             stopped: None,
             is_clean: true,
             recovered: None,
@@ -178,7 +183,13 @@ impl<E: Env> Shard<E> {
         // Whether the last produce request came together with others.
         let mut is_crowded = false;
         loop {
-            let sleep = self.work.sleep();
+            // With a backlog, the turn begins at once.
+            let began = (!self.backlog.is_empty()).then(|| self.work.env.clock().mono());
+            let sleep = async {
+                if began.is_none() {
+                    self.work.sleep().await;
+                }
+            };
             let mut produces = 0;
             match race3(next_job(&mut self.jobs), self.mailbox.recv(), sleep).await {
                 Either3::First(job) => self.finish(job),
@@ -214,6 +225,7 @@ impl<E: Env> Shard<E> {
             if produces > 0 {
                 is_crowded = produces > 1;
             }
+            self.ask_coordinators(began);
             self.fire_timers();
             self.unpark();
             self.trim_tails();

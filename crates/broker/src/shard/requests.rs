@@ -5,7 +5,6 @@ use partition::Input;
 use types::{ErrorCode, TopicPartition};
 
 use super::Shard;
-use super::coordinator::Question;
 use super::message::{
     EpochAnswer, EpochQuery, Fetch, FetchAnswer, OffsetAnswer, OffsetFound, OffsetQuery, Produce,
     ShardMessage,
@@ -100,7 +99,7 @@ impl<E: Env> Shard<E> {
                 let rows = rows.collect();
                 let _ = reply.send(rows);
             }
-            ShardMessage::Ask(partition, question) => self.ask(&partition, question),
+            ShardMessage::Ask(partition, question) => self.ask_later(partition, question),
             ShardMessage::ReadFailed(partition, error) => {
                 if let Ok((partition, work)) = self.open_slot(&partition) {
                     partition.read_failed(work, &error);
@@ -109,22 +108,6 @@ impl<E: Env> Shard<E> {
             ShardMessage::Recovered(reply) => self.recovered = Some(reply),
             ShardMessage::Stop(reply) => self.stop(reply),
         }
-    }
-
-    fn ask(&mut self, partition: &TopicPartition, question: Box<dyn Question>) {
-        let error = match self.slots.get_mut(partition) {
-            Some(Slot::Open(hosted)) if hosted.coordinator.is_some() => {
-                return hosted.ask(&mut self.work, question);
-            }
-            Some(Slot::Opening(opening))
-                if opening.install.registration.leader == self.work.config.me =>
-            {
-                return opening.keep_question(&mut self.work, question);
-            }
-            Some(Slot::Offline(..)) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
-            _ => ErrorCode::NOT_COORDINATOR,
-        };
-        question.refuse(error);
     }
 
     /// The partition if it is open, with the shared state. Otherwise the error for the client.

@@ -15,11 +15,11 @@ use super::compaction::Step;
 use super::coordinator::ReadLog;
 use super::open::{OPENINGS_MAX, OpenLog};
 use super::recovery::Tally;
-use super::slice::Slice;
 use super::timers::{Timer, Timers};
 use crate::flight::ShardRecorder;
 use crate::log_driver::Done;
 use crate::replication::{Fetched, Fetchers};
+use crate::slice::Slice;
 use crate::wait::KeptTimer;
 
 /// The timeout of a request is meant for other replicas. The sync of the own disk gets at least this
@@ -53,6 +53,7 @@ pub(crate) struct Work<E: Env> {
     pub logs: Logs<E::Disk>,
     pub config: ShardConfig,
     pub timers: Timers,
+    /// The time of coordinators. Each part of a turn ends early when they have used a slice in it.
     pub slice: Slice,
     /// Operations to start at the end of this turn.
     pub jobs: Vec<JobFuture<E>>,

@@ -15,7 +15,7 @@ use crate::shard::{
     Budget, Fetch, FetchAnswer, FetchPartition, Isolation, News, OffsetFound, OffsetQuery,
     OffsetSpec, Reader, ShardMessage, Unsynced, read_error,
 };
-use crate::wait::TimeSlice;
+use crate::slice::TimeSlice;
 
 /// The size of a read, unless its first batch is larger.
 pub(super) const READ_BYTES: usize = 1 << 20;

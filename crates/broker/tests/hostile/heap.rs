@@ -1,5 +1,5 @@
-//! How much memory a test uses. The simulated world runs in one thread, so this is the memory of the broker and its
-//! clients.
+//! How much memory a test uses, and how often it allocates. The simulated world runs in one thread, so this is the
+//! memory of the broker and its clients.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -10,6 +10,7 @@ struct Counting;
 thread_local! {
     static HELD: Cell<isize> = const { Cell::new(0) };
     static PEAK: Cell<isize> = const { Cell::new(0) };
+    static ALLOCATED: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
 }
 
 fn count(bytes: isize) {
@@ -26,6 +27,8 @@ fn count(bytes: isize) {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);
+        let (times, bytes) = ALLOCATED.get();
+        ALLOCATED.set((times + 1, bytes + layout.size() as u64));
         // SAFETY: the caller's promises are passed on.
         unsafe { System.alloc(layout) }
     }
@@ -39,6 +42,11 @@ unsafe impl GlobalAlloc for Counting {
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
+
+/// How often this thread has allocated, and how many bytes in all.
+pub fn allocated() -> (u64, u64) {
+    ALLOCATED.get()
+}
 
 /// Begins to measure the peak, from what this thread uses now.
 pub fn begin() -> isize {

@@ -31,6 +31,7 @@ mod many_files;
 mod memory;
 #[cfg(feature = "mutants")]
 mod mutants;
+mod neighbours;
 mod open_files;
 mod opening;
 mod overload;

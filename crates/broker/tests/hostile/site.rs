@@ -174,6 +174,11 @@ impl Site {
         self.world.disk_calls(self.broker)
     }
 
+    /// From now on, the broker's work takes time.
+    pub fn meter_cpu(&mut self, used_ns: fn() -> u64) {
+        self.world.meter_cpu(self.broker, used_ns);
+    }
+
     /// Nothing completes on the broker's disk for so long.
     pub fn stall_disk(&mut self, ms: u64) {
         self.world.stall_disk(self.broker, ms * 1_000_000);

@@ -1,7 +1,7 @@
 //! Runs tasks and timers.
 //!
 //! There is one thread. Time is simulated, in nanoseconds. It advances only when no task is ready
-//! (with some seeds, also a little with each poll). The seed decides which ready task is polled
+//! (with some seeds, also a little with each poll; see also [`crate::World::meter_cpu`]). The seed decides which ready task is polled
 //! next. When a process ends, all its tasks are dropped.
 //!
 //! This module has the parts. [`crate::World`] has the loop.

@@ -227,6 +227,7 @@ impl World {
                 }
                 if let Some(polling) = core.tasks.begin_poll(key) {
                     begin_moment(core.now, core.trace.events(), node);
+                    core.start_meter(node);
                     return Ok(polling);
                 }
             }
@@ -274,6 +275,7 @@ impl World {
         let (main_ended, unwanted, tapped) = {
             let mut core = self.shared.lock();
             let core = &mut *core;
+            core.stop_meter();
             core.trace(
                 node,
                 Event::Polled {

@@ -13,7 +13,8 @@ use types::{mutant, sometimes};
 
 use crate::context::Context;
 use crate::shard::FetchAnswer;
-use crate::wait::{TimeSlice, rare_pause};
+use crate::slice::TimeSlice;
+use crate::wait::rare_pause;
 
 /// How many files a fetch reads at the same time.
 const READS_AT_ONCE: usize = 8;

@@ -16,7 +16,8 @@ use crate::backpressure::PATIENCE_MS;
 use crate::guard::with_partition;
 use crate::policy;
 use crate::shard::ShardMessage;
-use crate::wait::{TimeSlice, until};
+use crate::slice::TimeSlice;
+use crate::wait::until;
 
 /// An answer names so many invalid records at most.
 const RECORD_ERRORS_MAX: usize = 1_000;
@@ -134,7 +135,9 @@ impl<'a, E: Env> Validator<'a, E> {
         let held = call.held.bytes();
         let result = loop {
             let (env, batch, policy) = (&call.context.env, bytes.clone(), *policy);
-            let is_costly = batch.len() >= LARGE_BATCH_BYTES && runs_a_codec(&batch, &policy);
+            let is_costly = batch.len() >= LARGE_BATCH_BYTES
+                && runs_a_codec(&batch, &policy)
+                && !mutant!("OWN-stall/c");
             let check = move || records::validate(batch, &policy);
             let checked = match is_costly || env.buggify("batch is checked on another thread") {
                 true => Box::pin(self.slice.offload("validation", check)).await,

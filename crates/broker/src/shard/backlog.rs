@@ -1,0 +1,65 @@
+//! Requests to coordinators wait here, so that producers and consumers do not wait behind them.
+//!
+//! One such request can take milliseconds, and the deletion of a topic sends one to each coordinator.
+//! They keep their order among each other. Any other message can overtake them.
+
+use std::collections::VecDeque;
+
+use env::{Clock, Env};
+use types::{ErrorCode, Mono, TopicPartition, mutant};
+
+use super::Shard;
+use super::coordinator::Question;
+use super::slots::Slot;
+
+/// With more requests, the mailbox waits for them and slows its senders down.
+const BACKLOG_MAX: usize = 2_048;
+
+pub(super) type Backlog = VecDeque<(TopicPartition, Box<dyn Question>)>;
+
+impl<E: Env> Shard<E> {
+    pub(super) fn ask_later(&mut self, partition: TopicPartition, question: Box<dyn Question>) {
+        self.backlog.push_back((partition, question));
+        if self.backlog.len() > BACKLOG_MAX
+            || self.work.env.buggify("backlog of coordinators is full")
+            || mutant!("OWN-stall")
+        {
+            self.ask_oldest();
+        }
+    }
+
+    /// Serves the backlog for one slice of time. If some of it was left when the turn `began`, it gets
+    /// as much time as the turn has taken. Otherwise busy producers could make sessions expire.
+    pub(super) fn ask_coordinators(&mut self, began: Option<Mono>) {
+        let end = began.filter(|_| !mutant!("OWN-stall/e")).map(|began| {
+            let now = self.work.env.clock().mono();
+            Mono(now.0 + (now.0 - began.0))
+        });
+        while !self.backlog.is_empty() {
+            self.ask_oldest();
+            if !self.work.slice.lasts() && end.is_none_or(|end| self.work.env.clock().mono() >= end)
+            {
+                break;
+            }
+        }
+    }
+
+    fn ask_oldest(&mut self) {
+        let Some((partition, question)) = self.backlog.pop_front() else {
+            return;
+        };
+        let error = match self.slots.get_mut(&partition) {
+            Some(Slot::Open(hosted)) if hosted.coordinator.is_some() => {
+                return hosted.ask(&mut self.work, question);
+            }
+            Some(Slot::Opening(opening))
+                if opening.install.registration.leader == self.work.config.me =>
+            {
+                return opening.keep_question(&mut self.work, question);
+            }
+            Some(Slot::Offline(..)) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+            _ => ErrorCode::NOT_COORDINATOR,
+        };
+        question.refuse(error);
+    }
+}

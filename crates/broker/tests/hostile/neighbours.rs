@@ -1,0 +1,216 @@
+//! Clients do not wait for the costly requests of others.
+//!
+//! The broker has one thread here, and its allocations take simulated time.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use broker::BrokerConfig;
+use env::{Clock, Either, Env, race};
+use futures_util::future::{join, join_all};
+use protocol::offset_commit_request::OffsetCommitRequestPartition;
+use protocol::produce_request::PartitionProduceData;
+use protocol::{
+    DeleteTopicsRequest, FindCoordinatorRequest, MetadataRequest, OffsetCommitRequest, Str,
+};
+use records::{BatchBuilder, Codec};
+use types::TimestampMs;
+use world::{Profile, Schedule, SimEnv};
+
+use crate::answers::produce;
+use crate::coordinator::{commit_of, committed_in, what_is_committed};
+use crate::heap;
+use crate::site::{Heard, Site, Wire, config, frame, limits, make};
+
+/// No record may take longer.
+const STALL_MS: u128 = 50;
+
+fn used_ns() -> u64 {
+    let (times, bytes) = heap::allocated();
+    1_000 * times + 2 * bytes
+}
+
+/// A node with the topic `load` for the producer, and `orders` for its neighbours.
+fn site(partitions: i32, settings: &[(&str, &str)]) -> Site {
+    let profile = Profile {
+        schedule: Schedule::Fifo,
+        ..Profile::calm()
+    };
+    let config = BrokerConfig {
+        shards: 1,
+        ..config(limits(), settings)
+    };
+    let mut site = Site::of(profile, config);
+    site.client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        wire.create(&Str::from("load"), 1).await;
+        wire.create(&Str::from("orders"), partitions).await;
+        wire.pause(2_000).await;
+    });
+    site
+}
+
+/// Produces one record at a time until `neighbour` is done.
+fn assert_no_stall<F: Future<Output = ()> + Send + 'static>(
+    mut site: Site,
+    neighbour: impl FnOnce(SimEnv) -> F,
+) {
+    site.meter_cpu(used_ns);
+    let (slowest, in_all) = site.client(|env| {
+        let neighbour = neighbour(env.clone());
+        async move {
+            let (mut wire, record) = (Wire::connect(&env).await, produce(&Str::from("load"), 10));
+            let ms_since = |began| env.clock().mono().since(began).as_millis();
+            let (began, is_done) = (env.clock().mono(), AtomicBool::new(false));
+            let producer = async {
+                let mut slowest = 0;
+                while !is_done.load(Ordering::Relaxed) {
+                    let sent = env.clock().mono();
+                    let answer = wire.ask(&record, 9, 60_000).await.expect("an answer");
+                    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+                    slowest = slowest.max(ms_since(sent));
+                }
+                slowest
+            };
+            let neighbour = async {
+                neighbour.await;
+                is_done.store(true, Ordering::Relaxed);
+                ms_since(began)
+            };
+            join(producer, neighbour).await
+        }
+    });
+    assert!(slowest <= STALL_MS, "{slowest} of {in_all} ms");
+    assert!(
+        in_all > 2 * STALL_MS,
+        "the neighbour is too cheap: {in_all} ms"
+    );
+}
+
+/// Sends a request so many times at once, and takes the answers.
+async fn send(env: &SimEnv, request: &[u8], times: usize) {
+    let mut wire = Wire::connect(env).await;
+    assert!(wire.send(&request.repeat(times)).await);
+    for _ in 0..times {
+        assert!(matches!(wire.hear(60_000).await, Heard::Frame(_)));
+    }
+}
+
+/// A commit of all partitions of `orders` for each of 300 groups.
+fn commits() -> impl Iterator<Item = OffsetCommitRequest> {
+    (0..300).map(|number| {
+        let mut commit = commit_of(0);
+        let offsets = (0..100).map(|partition_index| OffsetCommitRequestPartition {
+            partition_index,
+            ..Default::default()
+        });
+        commit.group_id = Str::from(format!("group-{number}"));
+        commit.topics[0].partitions = offsets.collect();
+        commit
+    })
+}
+
+async fn commit(wire: &mut Wire, request: OffsetCommitRequest) {
+    let answer = wire.ask(&request, 8, 60_000).await.expect("an answer");
+    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+}
+
+fn site_with_coordinators() -> Site {
+    let mut site = site(100, &[]);
+    site.client(|env| async move {
+        let find = FindCoordinatorRequest {
+            coordinator_keys: vec![Str::from("group-0")],
+            ..Default::default()
+        };
+        let mut wire = Wire::connect(&env).await;
+        wire.ask(&find, 4, 5_000).await.expect("an answer");
+        wire.pause(2_000).await;
+    });
+    site
+}
+
+#[test]
+pub fn coordinators_get_their_share_beside_busy_producers() {
+    let mut request = produce(&Str::from("orders"), 10);
+    request.acks = 0;
+    let batch = request.topic_data[0].partition_data[0].clone();
+    let batches = (0..100).map(|index| PartitionProduceData {
+        index,
+        ..batch.clone()
+    });
+    request.topic_data[0].partition_data = batches.collect();
+    let (request, mut site) = (frame(&request, 9), site_with_coordinators());
+    site.meter_cpu(used_ns);
+    let ms = site.client(|env| async move {
+        let producers = join_all((0..12).map(|_| async {
+            let mut wire = Wire::connect(&env).await;
+            while wire.send(&request).await {}
+        }));
+        let groups = join_all(commits().take(100).map(|request| async {
+            commit(&mut Wire::connect(&env).await, request).await;
+        }));
+        let began = env.clock().mono();
+        assert!(matches!(race(groups, producers).await, Either::First(_)));
+        env.clock().mono().since(began).as_millis()
+    });
+    assert!(ms < 1_000, "{ms} ms");
+}
+
+#[test]
+pub fn coordinators_delete_the_offsets_of_a_topic() {
+    let mut site = site_with_coordinators();
+    site.client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        for request in commits() {
+            commit(&mut wire, request).await;
+        }
+    });
+    let mut asked = what_is_committed();
+    asked.groups[0].group_id = Str::from("group-0");
+    assert_no_stall(site, |env| async move {
+        let mut wire = Wire::connect(&env).await;
+        let request = DeleteTopicsRequest {
+            topic_names: vec![Str::from("orders")],
+            timeout_ms: 60_000,
+            ..Default::default()
+        };
+        wire.ask(&request, 5, 60_000).await.expect("an answer");
+        // A later request to a coordinator must not overtake the deletion.
+        let answer = wire.ask(&asked, 8, 60_000).await.expect("an answer");
+        assert_eq!(committed_in(&answer), Ok(-1));
+    });
+}
+
+#[test]
+pub fn a_client_sends_many_costly_requests_at_once() {
+    let request = frame(&make(&Str::from("orders")), 9);
+    assert_no_stall(site(500, &[]), |env| async move {
+        send(&env, &request, 200).await;
+    });
+}
+
+#[test]
+pub fn the_node_compresses_a_large_batch_again() {
+    let mut builder = BatchBuilder::new(Codec::Lz4);
+    for _ in 0..40 {
+        builder.append(TimestampMs(1_000), None, Some(&vec![0; 1 << 20]), &[]);
+    }
+    let mut request = produce(&Str::from("orders"), 0);
+    request.topic_data[0].partition_data[0].records = Some(builder.build().into());
+    assert_no_stall(site(1, &[("compression.type", "gzip")]), |env| async move {
+        let answer = Wire::connect(&env).await.ask(&request, 9, 60_000).await;
+        let answer = answer.expect("an answer");
+        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    });
+}
+
+#[test]
+pub fn a_crowd_asks_for_all_topics() {
+    let request = MetadataRequest {
+        topics: None,
+        ..Default::default()
+    };
+    let request = frame(&request, 9);
+    assert_no_stall(site(1_000, &[]), |env| async move {
+        join_all((0..100).map(|_| send(&env, &request, 1))).await;
+    });
+}
