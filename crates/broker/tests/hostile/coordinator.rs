@@ -81,8 +81,8 @@ fn the_first_request_waits_for_the_new_log() {
     });
 }
 
-async fn commit(wire: &mut Wire, offset: i64) {
-    let answer = wire.ask(&commit_of(offset), 8, 5_000).await;
+pub async fn commit(wire: &mut Wire, request: OffsetCommitRequest) {
+    let answer = wire.ask(&request, 8, 5_000).await;
     let answer = answer.expect("an answer");
     assert_eq!(answer.topics[0].partitions[0].error_code, 0);
 }
@@ -99,7 +99,7 @@ pub fn told_of_the_last_commit() -> [Result<i64, ErrorCode>; 2] {
     site.client(|env| async move {
         let mut wire = connect(&env).await;
         for offset in 0..COMMITS {
-            commit(&mut wire, offset).await;
+            commit(&mut wire, commit_of(offset)).await;
         }
         assert_eq!(committed(&mut wire).await, Ok(COMMITS - 1));
     });
@@ -130,7 +130,7 @@ pub fn told_of_a_commit_under_way() -> [Option<Result<i64, ErrorCode>>; 2] {
     let mut site = Site::new(limits(), &[("offsets.commit.timeout.ms", "60000")]);
     let mut first = site.client(|env| async move {
         let mut wire = connect(&env).await;
-        commit(&mut wire, 1).await;
+        commit(&mut wire, commit_of(1)).await;
         wire
     });
     site.stall_disk(30_000);

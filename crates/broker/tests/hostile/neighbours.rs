@@ -17,7 +17,7 @@ use types::TimestampMs;
 use world::{Profile, Schedule, SimEnv};
 
 use crate::answers::produce;
-use crate::coordinator::{commit_of, committed_in, what_is_committed};
+use crate::coordinator::{commit, commit_of, committed_in, what_is_committed};
 use crate::heap;
 use crate::site::{Heard, Site, Wire, config, frame, limits, make};
 
@@ -107,11 +107,6 @@ fn commits() -> impl Iterator<Item = OffsetCommitRequest> {
         commit.topics[0].partitions = offsets.collect();
         commit
     })
-}
-
-async fn commit(wire: &mut Wire, request: OffsetCommitRequest) {
-    let answer = wire.ask(&request, 8, 60_000).await.expect("an answer");
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
 }
 
 fn site_with_coordinators() -> Site {
