@@ -175,8 +175,7 @@ impl ProducerState {
 
     /// Writes a snapshot. Unlike Kafka's, it has the transactions whose marker is not committed.
     /// Without them, the last stable offset would pass their records after a restart.
-    #[must_use]
-    pub fn rows(&self) -> Vec<ProducerRow> {
+    pub fn rows(&self) -> impl Iterator<Item = ProducerRow> + Clone {
         let ended = self.unreplicated.values().filter(|_| !mutant!("OWN-2e6f"));
         let mut ended: Vec<_> = ended.copied().collect();
         ended.sort_unstable_by_key(|it| it.last_offset);
@@ -185,21 +184,20 @@ impl ProducerState {
         for dropped in ended {
             kept[0].first_offset = kept[0].first_offset.min(dropped.first_offset);
         }
-        let mut rows = Vec::with_capacity(kept.len() + self.producers.len());
-        rows.extend(kept.into_iter().map(CompletedTransaction::to_row));
-        for (newest, entry) in self.newest_rows().zip(self.producers.values()) {
+        let producers = self.newest_rows().zip(self.producers.values());
+        let batches = producers.flat_map(|(newest, entry)| {
             let recent = entry.recent();
             let older = recent.iter().take(recent.len().saturating_sub(1));
-            rows.extend(older.map(|span| ProducerRow {
+            let older = older.map(move |span| ProducerRow {
                 last_sequence: span.last_sequence,
                 last_offset: span.last_offset,
                 offset_delta: span.offset_delta,
                 timestamp: span.timestamp,
                 ..newest
-            }));
-            rows.push(newest);
-        }
-        rows
+            });
+            older.chain([newest])
+        });
+        (kept.into_iter().map(CompletedTransaction::to_row)).chain(batches)
     }
 
     /// The newest `rows_max` remembered batches before `start`, the oldest first. The rows say nothing
@@ -224,7 +222,7 @@ impl ProducerState {
     }
 
     /// The newest row of each producer, for DescribeProducers.
-    pub fn newest_rows(&self) -> impl Iterator<Item = ProducerRow> {
+    pub fn newest_rows(&self) -> impl Iterator<Item = ProducerRow> + Clone {
         self.producers.iter().map(|(id, entry)| {
             let newest = entry.last();
             ProducerRow {
@@ -544,7 +542,7 @@ mod tests {
             marker: Marker::Commit,
         });
         let rows = ended.map(CompletedTransaction::to_row);
-        let rows = ProducerState::from_rows(Mono::default(), rows).rows();
+        let rows = Vec::from_iter(ProducerState::from_rows(Mono::default(), rows).rows());
         assert_eq!(rows.len(), ENDED_ROWS_MAX);
         let restored = ProducerState::from_rows(Mono::default(), rows);
         assert_eq!(restored.first_unstable_offset(), Some(Offset(10)));

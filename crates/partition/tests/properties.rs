@@ -353,9 +353,8 @@ impl World {
         // A snapshot and a replay of the rest must give the same state as a full replay.
         let split = usize::from(snapshot) % (self.log.len() + 1);
         let (before, after) = self.log.split_at(split);
-        let rows = replay(before, LogState::default()).producers.rows();
-        let producers = ProducerState::from_rows(self.now, rows);
-        let epochs = replay(before, LogState::default()).epochs;
+        let LogState { epochs, producers } = replay(before, LogState::default());
+        let producers = ProducerState::from_rows(self.now, producers.rows());
         let log = replay(after, LogState { epochs, producers });
         let all = replay(&self.log, LogState::default());
         let spans = |state: &ProducerState| -> Vec<_> {

@@ -106,18 +106,20 @@ impl<D: Disk> Log<D> {
                 epochs.put_i64(entry.start.0);
             }
         }
-        let mut out = Vec::new();
-        out.put_u32(MAGIC);
-        out.put_u32(block_crc);
-        for part in [
+        let parts = [
             Bytes::from(marker.encode()),
             Bytes::from(epochs),
-            producer_snapshot::encode(&state.producers.rows()),
+            producer_snapshot::encode(state.producers.rows()),
             index.encode_offsets(),
             index.encode_times(),
             index.encode_txns(),
             index.encode_tags(self.dir.index_seed(end.chain)),
-        ] {
+        ];
+        let bytes: usize = parts.iter().map(|part| 8 + part.len()).sum();
+        let mut out = Vec::with_capacity(4 + 4 + bytes + 4);
+        out.put_u32(MAGIC);
+        out.put_u32(block_crc);
+        for part in parts {
             out.put_u64(part.len() as u64);
             out.put_slice(&part);
         }

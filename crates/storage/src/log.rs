@@ -391,7 +391,7 @@ impl<D: Disk> Log<D> {
     pub(crate) fn keep_snapshot(&mut self, at: i64, state: &LogState) {
         if !self.snapshots.has(NextOffset(at)) {
             let path = self.dir.segment_file(at, names::SNAPSHOT);
-            let contents = producer_snapshot::encode(&state.producers.rows());
+            let contents = producer_snapshot::encode(state.producers.rows());
             self.snapshots.put(NextOffset(at), path, contents);
         }
     }

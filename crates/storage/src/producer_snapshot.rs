@@ -12,12 +12,15 @@ const VERSION: i16 = 1;
 const HEAD: usize = 2 + 4;
 const ENTRY: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 
+/// There can be megabytes of rows, and producers wait meanwhile. New memory costs most of that time,
+/// so this allocates only the result.
 #[must_use]
-pub fn encode(producers: &[ProducerRow]) -> Bytes {
-    let mut out = BytesMut::with_capacity(HEAD + 4 + producers.len() * ENTRY);
+pub fn encode(producers: impl Iterator<Item = ProducerRow> + Clone) -> Bytes {
+    let count = producers.clone().count();
+    let mut out = BytesMut::with_capacity(HEAD + 4 + count * ENTRY);
     out.put_i16(VERSION);
     out.put_u32(0);
-    out.put_i32(i32::try_from(producers.len()).expect("fewer producers than 2^31"));
+    out.put_i32(i32::try_from(count).expect("fewer producers than 2^31"));
     for entry in producers {
         out.put_i64(entry.producer_id.0);
         out.put_i16(entry.producer_epoch.0);
@@ -76,7 +79,7 @@ mod tests {
             coordinator_epoch: -1,
             current_txn_first_offset: None,
         }];
-        let bytes = encode(&entries);
+        let bytes = encode(entries.into_iter());
         assert_eq!(decode(&bytes).as_deref(), Some(&entries[..]));
         for bit in 0..bytes.len() * 8 {
             let mut wrong = bytes.to_vec();
@@ -86,6 +89,6 @@ mod tests {
         for cut in 0..bytes.len() {
             assert_eq!(decode(&bytes[..cut]), None);
         }
-        assert_eq!(decode(&encode(&[])), Some(Vec::new()));
+        assert_eq!(decode(&encode(std::iter::empty())), Some(Vec::new()));
     }
 }

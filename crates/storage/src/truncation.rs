@@ -317,7 +317,7 @@ impl<D: Disk> Log<D> {
         if !state.producers.is_empty() {
             sometimes!(Uncommon: "a log starts anew with its leader's producers");
             let name = names::segment_file(end.offset.0, names::SNAPSHOT);
-            let snapshot = producer_snapshot::encode(&state.producers);
+            let snapshot = producer_snapshot::encode(state.producers.iter().copied());
             self.dir.replace(&name, snapshot).await?;
         }
         self.dir.sync().await

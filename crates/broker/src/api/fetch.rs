@@ -286,7 +286,8 @@ impl<E: Env> Poll<E> {
                 ..Default::default()
             };
             if !answer.producers.is_empty() {
-                data.ottla_producers = storage::producer_snapshot::encode(&answer.producers);
+                data.ottla_producers =
+                    storage::producer_snapshot::encode(answer.producers.iter().copied());
             }
             if let Some((LeaderEpoch(epoch), end)) = answer.diverging {
                 data.diverging_epoch = EpochEndOffset {

@@ -89,7 +89,7 @@ impl Follower {
             Step::Truncate(to) => assert_eq!(self.truncate(to).alarms, [""; 0]),
             Step::RestartAt(start) => self.restart_at(Offset(start), Vec::new()),
             Step::RestartWithProducers(start) => {
-                self.restart_at(Offset(start), self.log.state.producers.rows())
+                self.restart_at(Offset(start), self.log.state.producers.rows().collect())
             }
             Step::Stop => {
                 now(self.log.take().close()).unwrap();
@@ -211,7 +211,7 @@ impl Content {
             state.apply(Mono(0), header.leader_epoch, header.base_offset, &meta);
             from = header.next_offset().position();
         }
-        if state.epochs != log.state.epochs || state.producers.rows() != log.state.producers.rows()
+        if state.epochs != log.state.epochs || state.producers.rows().ne(log.state.producers.rows())
         {
             return Err(format!("the state is {:?}, expected {state:?}", log.state));
         }

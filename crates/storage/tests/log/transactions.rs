@@ -399,7 +399,7 @@ impl Run {
         // Kafka's snapshots have one timestamp for each producer, so the timestamps of earlier
         // batches can be lost.
         let batches = |state: &LogState| {
-            let rows = state.producers.rows().into_iter();
+            let rows = state.producers.rows();
             let timestamp = TimestampMs(0);
             rows.map(|row| ProducerRow { timestamp, ..row })
                 .collect::<Vec<_>>()
