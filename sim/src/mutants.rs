@@ -384,6 +384,8 @@ pub const MUTANTS: &[Mutant] = &[
         "producers wait behind all clients that ask for all topics"),
     bug("OWN-stall/e", "broker", &["V1"], "broker",
         "coordinators get only a millisecond of each long turn of a shard"),
+    bug("OWN-stall/f", "broker", &["V1"], "broker",
+        "transactions wait behind all requests to the group coordinators of their shard"),
     bug("OWN-throttle", "broker", &["Q1"], "broker",
         "a leader's throttle counts only a part of a batch that is larger than the limit of the fetch"),
     bug("OWN-throttle/b", "broker", &["V1"], "broker",

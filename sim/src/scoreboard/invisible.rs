@@ -60,6 +60,7 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("OWN-stall/c", Harmless("it costs time only")),
     ("OWN-stall/d", Harmless("it costs time only")),
     ("OWN-stall/e", Harmless("it costs time only")),
+    ("OWN-stall/f", Harmless("it costs time only")),
     ("OWN-throttle/b", Harmless("it costs time only")),
     ("OWN-throttle/c", Harmless("it costs time only")),
     ("OWN-throttle/d", Harmless("it costs time only")),

@@ -1,7 +1,8 @@
 //! Requests to coordinators wait here, so that producers and consumers do not wait behind them.
 //!
 //! One such request can take milliseconds, and the deletion of a topic sends one to each coordinator.
-//! They keep their order among each other. Any other message can overtake them.
+//! Requests to one kind of coordinator keep their order. The kinds take turns, so that transactions
+//! do not wait behind groups. Any other message can overtake them.
 
 use std::collections::VecDeque;
 
@@ -15,16 +16,51 @@ use super::slots::Slot;
 /// With more requests, the mailbox waits for them and slows its senders down.
 const BACKLOG_MAX: usize = 2_048;
 
-pub(super) type Backlog = VecDeque<(TopicPartition, Box<dyn Question>)>;
+type Request = (TopicPartition, Box<dyn Question>);
+
+#[derive(Default)]
+pub(super) struct Backlog {
+    /// A queue for each topic whose coordinators have requests. The first has the next turn.
+    queues: VecDeque<VecDeque<Request>>,
+}
+
+impl Backlog {
+    pub fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    fn len(&self) -> usize {
+        self.queues.iter().map(VecDeque::len).sum()
+    }
+
+    fn push(&mut self, request: Request) {
+        let is_of_kind = |queue: &&mut VecDeque<Request>| {
+            queue[0].0.topic_id == request.0.topic_id || mutant!("OWN-stall/f")
+        };
+        match self.queues.iter_mut().find(is_of_kind) {
+            Some(queue) => queue.push_back(request),
+            None => self.queues.push_back([request].into()),
+        }
+    }
+
+    fn pop(&mut self) -> Option<Request> {
+        let mut queue = self.queues.pop_front()?;
+        let request = queue.pop_front();
+        if !queue.is_empty() {
+            self.queues.push_back(queue);
+        }
+        request
+    }
+}
 
 impl<E: Env> Shard<E> {
     pub(super) fn ask_later(&mut self, partition: TopicPartition, question: Box<dyn Question>) {
-        self.backlog.push_back((partition, question));
+        self.backlog.push((partition, question));
         if self.backlog.len() > BACKLOG_MAX
             || self.work.env.buggify("backlog of coordinators is full")
             || mutant!("OWN-stall")
         {
-            self.ask_oldest();
+            self.ask_next();
         }
     }
 
@@ -36,7 +72,7 @@ impl<E: Env> Shard<E> {
             Mono(now.0 + (now.0 - began.0))
         });
         while !self.backlog.is_empty() {
-            self.ask_oldest();
+            self.ask_next();
             if !self.work.slice.lasts() && end.is_none_or(|end| self.work.env.clock().mono() >= end)
             {
                 break;
@@ -44,8 +80,8 @@ impl<E: Env> Shard<E> {
         }
     }
 
-    fn ask_oldest(&mut self) {
-        let Some((partition, question)) = self.backlog.pop_front() else {
+    fn ask_next(&mut self) {
+        let Some((partition, question)) = self.backlog.pop() else {
             return;
         };
         let error = match self.slots.get_mut(&partition) {

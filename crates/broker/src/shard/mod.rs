@@ -153,7 +153,7 @@ impl<E: Env> Shard<E> {
             jobs: FuturesUnordered::new(),
             work: Work::new(env, logs, config),
             parked: Parked::default(),
-            backlog: Backlog::new(),
+            backlog: Backlog::default(),
             stopped: None,
             is_clean: true,
             recovered: None,

@@ -71,6 +71,7 @@ const OWN: &[(&str, fn())] = &[
     ("OWN-stall/c", crate::neighbours::the_node_compresses_a_large_batch_again),
     ("OWN-stall/d", crate::neighbours::a_crowd_asks_for_all_topics),
     ("OWN-stall/e", crate::neighbours::coordinators_get_their_share_beside_busy_producers),
+    ("OWN-stall/f", crate::neighbours::transactions_do_not_wait_behind_groups),
     ("FET-files", crate::many_files::a_fetch_reads_several_files_at_a_time),
     ("FET-wide", crate::many_files::only_a_fetch_of_few_files_reads_ahead),
     ("FET-in-turn", crate::acknowledged::a_fetch_waits_for_all_shards_at_the_same_time),

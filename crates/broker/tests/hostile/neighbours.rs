@@ -10,7 +10,8 @@ use futures_util::future::{join, join_all};
 use protocol::offset_commit_request::OffsetCommitRequestPartition;
 use protocol::produce_request::PartitionProduceData;
 use protocol::{
-    DeleteTopicsRequest, FindCoordinatorRequest, MetadataRequest, OffsetCommitRequest, Str,
+    DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
+    OffsetCommitRequest, ProduceResponse, Request, Str,
 };
 use records::{BatchBuilder, Codec};
 use types::TimestampMs;
@@ -51,22 +52,36 @@ fn site(partitions: i32, settings: &[(&str, &str)]) -> Site {
 
 /// Produces one record at a time until `neighbour` is done.
 fn assert_no_stall<F: Future<Output = ()> + Send + 'static>(
+    site: Site,
+    neighbour: impl FnOnce(SimEnv) -> F,
+) {
+    let error = |it: ProduceResponse| it.responses[0].partition_responses[0].error_code;
+    assert_no_stall_of(site, (produce(&Str::from("load"), 10), 9), error, neighbour);
+}
+
+/// The same with any request.
+fn assert_no_stall_of<
+    R: Request + Send + Sync + 'static,
+    F: Future<Output = ()> + Send + 'static,
+>(
     mut site: Site,
+    (request, version): (R, i16),
+    error: fn(R::Response) -> i16,
     neighbour: impl FnOnce(SimEnv) -> F,
 ) {
     site.meter_cpu(used_ns);
     let (slowest, in_all) = site.client(|env| {
         let neighbour = neighbour(env.clone());
         async move {
-            let (mut wire, record) = (Wire::connect(&env).await, produce(&Str::from("load"), 10));
+            let mut wire = Wire::connect(&env).await;
             let ms_since = |began| env.clock().mono().since(began).as_millis();
             let (began, is_done) = (env.clock().mono(), AtomicBool::new(false));
             let producer = async {
                 let mut slowest = 0;
                 while !is_done.load(Ordering::Relaxed) {
                     let sent = env.clock().mono();
-                    let answer = wire.ask(&record, 9, 60_000).await.expect("an answer");
-                    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+                    let answer = wire.ask(&request, version, 60_000).await;
+                    assert_eq!(answer.map(error), Some(0));
                     slowest = slowest.max(ms_since(sent));
                 }
                 slowest
@@ -111,8 +126,15 @@ fn commits() -> impl Iterator<Item = OffsetCommitRequest> {
 
 fn site_with_coordinators() -> Site {
     let mut site = site(100, &[]);
+    start_coordinators(&mut site, 0);
+    site
+}
+
+/// The type is 0 for groups, and 1 for transactions.
+fn start_coordinators(site: &mut Site, key_type: i8) {
     site.client(|env| async move {
         let find = FindCoordinatorRequest {
+            key_type,
             coordinator_keys: vec![Str::from("group-0")],
             ..Default::default()
         };
@@ -120,7 +142,6 @@ fn site_with_coordinators() -> Site {
         wire.ask(&find, 4, 5_000).await.expect("an answer");
         wire.pause(2_000).await;
     });
-    site
 }
 
 #[test]
@@ -150,8 +171,7 @@ pub fn coordinators_get_their_share_beside_busy_producers() {
     assert!(ms < 1_000, "{ms} ms");
 }
 
-#[test]
-pub fn coordinators_delete_the_offsets_of_a_topic() {
+fn site_with_offsets() -> Site {
     let mut site = site_with_coordinators();
     site.client(|env| async move {
         let mut wire = Wire::connect(&env).await;
@@ -159,20 +179,40 @@ pub fn coordinators_delete_the_offsets_of_a_topic() {
             commit(&mut wire, request).await;
         }
     });
+    site
+}
+
+/// Ends when the first group has lost its offsets.
+async fn delete_orders(env: SimEnv) {
     let mut asked = what_is_committed();
     asked.groups[0].group_id = Str::from("group-0");
-    assert_no_stall(site, |env| async move {
-        let mut wire = Wire::connect(&env).await;
-        let request = DeleteTopicsRequest {
-            topic_names: vec![Str::from("orders")],
-            timeout_ms: 60_000,
-            ..Default::default()
-        };
-        wire.ask(&request, 5, 60_000).await.expect("an answer");
-        // A later request to a coordinator must not overtake the deletion.
-        let answer = wire.ask(&asked, 8, 60_000).await.expect("an answer");
-        assert_eq!(committed_in(&answer), Ok(-1));
-    });
+    let mut wire = Wire::connect(&env).await;
+    let request = DeleteTopicsRequest {
+        topic_names: vec![Str::from("orders")],
+        timeout_ms: 60_000,
+        ..Default::default()
+    };
+    wire.ask(&request, 5, 60_000).await.expect("an answer");
+    // A later request to a coordinator must not overtake the deletion.
+    let answer = wire.ask(&asked, 8, 60_000).await.expect("an answer");
+    assert_eq!(committed_in(&answer), Ok(-1));
+}
+
+#[test]
+pub fn coordinators_delete_the_offsets_of_a_topic() {
+    assert_no_stall(site_with_offsets(), delete_orders);
+}
+
+#[test]
+pub fn transactions_do_not_wait_behind_groups() {
+    let mut site = site_with_offsets();
+    start_coordinators(&mut site, 1);
+    let request = InitProducerIdRequest {
+        transactional_id: Some(Str::from("invoicer")),
+        transaction_timeout_ms: 60_000,
+        ..Default::default()
+    };
+    assert_no_stall_of(site, (request, 4), |it| it.error_code, delete_orders);
 }
 
 #[test]
