@@ -80,6 +80,7 @@ ROWS = [
     Row("produce-6-unsynced", produce, 6, durability=UNSYNCED),
     Row("produce-6-synced", produce, 6, durability=SYNCED),
     Row("consume-6", consume, 6),
+    Row("consume-100", consume, 100),
     Row("latency", end_to_end, 1, "--producer-acks all"),
 ]
 

@@ -48,6 +48,7 @@ loads() {
 start --listen localhost:0 --data one -X log.cleaner.backoff.ms=100 -X group.initial.rebalance.delay.ms=0
 loads
 run bench consume --fill 500MB --once --record-size 100
+run bench consume --fill 100MB --once -p 20 --batch 4
 bench rebalance --protocol classic
 bench rebalance --protocol consumer
 # These commands have what the load generator lacks: idempotence, the newest versions, keys, groups, and compaction.

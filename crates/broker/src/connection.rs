@@ -13,7 +13,7 @@ mod write;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use env::{Clock, Connection, Either, Env, Network, race};
@@ -24,6 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use crate::answer::Reply;
 use crate::context::Context;
 use crate::fetch_session::Sessions;
+use crate::fetch_turns::Turns;
 use crate::guard::{Identity, Throttle};
 use crate::memory::{Account, Held};
 use crate::monitor::Recording;
@@ -61,6 +62,7 @@ pub(crate) struct Peer {
     pub began_without_users: bool,
     pub throttle: Throttle,
     pub sessions: Sessions,
+    pub fetch_turns: Arc<Mutex<Turns>>,
     /// Set by the first share session of this connection.
     pub share_sessions: Option<SessionsOfConnection>,
     /// Name and version of the client's software, once ApiVersions has told them.
@@ -159,6 +161,7 @@ pub(crate) async fn serve<E: Env>(
         claims_node: false,
         listener,
         sessions: Sessions::new(context.fetch_session_slots.clone()),
+        fetch_turns: Arc::default(),
         share_sessions: None,
         is_node: false,
         software: None,

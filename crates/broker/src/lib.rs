@@ -60,6 +60,7 @@ mod coordinators;
 mod disk_watch;
 mod errands;
 mod fetch_session;
+mod fetch_turns;
 mod first_batches;
 mod policy;
 mod producer_ids;

@@ -354,6 +354,13 @@ impl<D: Disk> ReadPlan<D> {
         self.run_with(ahead, false).await
     }
 
+    /// Starts a read that its consumer will soon ask for again. It may do nothing.
+    pub fn prepare(self, ahead: &ReadAhead<D>) {
+        if let Kind::File(plan) = self.kind {
+            ahead.prepare(plan);
+        }
+    }
+
     async fn run_with(self, ahead: &ReadAhead<D>, goes_on: bool) -> Result<ReadResult, ReadError> {
         match self.kind {
             Kind::Memory(chunks) => Ok(ReadResult::new(chunks)),
@@ -502,7 +509,7 @@ impl<D: Disk> FilePlan<D> {
         self.run().await
     }
 
-    fn span(&self, index: &SegmentIndex) -> Span {
+    pub(crate) fn span(&self, index: &SegmentIndex) -> Span {
         let len = self.max_bytes.saturating_add(self.interval as usize);
         index.span(
             self.from.0 - self.row.base,

@@ -11,6 +11,9 @@
 //!
 //! Nothing is read ahead for a reader that jumps around ([`crate::read_history`]).
 //!
+//! A consumer of many files would need too many pieces. Its next reads are *prepared* instead: each
+//! starts early, exactly as it was planned, and serves one reader.
+//!
 //! If a piece is not there yet, its reader waits for it. If reading it failed, or if there was no
 //! memory for it, the reader reads the file itself.
 
@@ -24,7 +27,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::{NextOffset, Offset, mutant, sometimes};
 
 use crate::error::ReadError;
-use crate::index::SegmentIndex;
+use crate::index::{SegmentIndex, Span};
 use crate::read::{Checked, FilePlan};
 use crate::segment::ReadFile;
 
@@ -36,6 +39,8 @@ pub(crate) const AHEAD_BYTES_MAX: usize = 4 << 20;
 const DEEP_BYTES_MAX: usize = 32 << 20;
 /// How many pieces to keep after they were read, for other readers.
 const KEPT: usize = 4;
+/// Each read of a file searches the prepared ones.
+const PREPARED_MAX: usize = 256;
 /// Memory is counted in units of this size.
 const UNIT_BYTES: u32 = 1024;
 
@@ -43,6 +48,7 @@ const UNIT_BYTES: u32 = 1024;
 pub struct ReadAhead<D: Disk> {
     /// Oldest first.
     pieces: Arc<Mutex<Vec<Piece<D>>>>,
+    prepared: Arc<Mutex<Vec<Prepared<D>>>>,
     room: Arc<Semaphore>,
     /// The units of `room`, free or not.
     units: usize,
@@ -60,6 +66,16 @@ struct Piece<D: Disk> {
     is_read: bool,
     /// No reader has used it since [`ReadAhead::forget_idle`].
     is_idle: bool,
+}
+
+struct Prepared<D: Disk> {
+    file: Weak<ReadFile<D>>,
+    from: Offset,
+    reading: Reading,
+    /// It was there at the last [`ReadAhead::forget_idle`].
+    is_idle: bool,
+    /// The reader counts the memory itself.
+    _room: OwnedSemaphorePermit,
 }
 
 /// `None` if the read failed.
@@ -81,6 +97,7 @@ impl<D: Disk> Clone for ReadAhead<D> {
     fn clone(&self) -> Self {
         ReadAhead {
             pieces: Arc::clone(&self.pieces),
+            prepared: Arc::clone(&self.prepared),
             room: Arc::clone(&self.room),
             units: self.units,
             piece_bytes: self.piece_bytes,
@@ -95,19 +112,17 @@ impl<D: Disk> ReadAhead<D> {
         let units = (bytes_max / UNIT_BYTES as usize).min(Semaphore::MAX_PERMITS);
         ReadAhead {
             pieces: Arc::default(),
+            prepared: Arc::default(),
             room: Arc::new(Semaphore::new(units)),
             units,
             piece_bytes: piece_bytes.clamp(1, PIECE_BYTES_MAX),
         }
     }
 
-    /// Frees the pieces that were not used since the last call.
+    /// Frees the pieces and the prepared reads that were not used since the last call.
     pub fn forget_idle(&self) {
-        let mut pieces = self.pieces();
-        pieces.retain(|piece| !piece.is_idle);
-        for piece in &mut *pieces {
-            piece.is_idle = true;
-        }
+        (self.pieces()).retain_mut(|it| !std::mem::replace(&mut it.is_idle, true));
+        lock(&self.prepared).retain_mut(|it| !std::mem::replace(&mut it.is_idle, true));
     }
 
     /// Reads the records of the plan. If `goes_on`, it also starts to read the next pieces.
@@ -118,10 +133,17 @@ impl<D: Disk> ReadAhead<D> {
     ) -> Result<Vec<Bytes>, ReadError> {
         let index = plan.index().await?;
         let start = index.position(plan.from.0 - plan.row.base);
-        let (mut chunks, mut end) = self.take(plan, start).await;
+        let prepared = self.take_prepared(plan).await;
+        let (mut chunks, mut end) = match prepared {
+            Some(_) => Default::default(),
+            None => self.take(plan, start).await,
+        };
         let mut next = None;
         if chunks.is_empty() {
-            let read = self.read_file(plan, &index).await?;
+            let read = match prepared {
+                Some(read) => read,
+                None => read_file(plan, &index, self.piece_bytes).await?,
+            };
             if read.bytes.is_empty() {
                 return Ok(chunks);
             }
@@ -137,23 +159,46 @@ impl<D: Disk> ReadAhead<D> {
         Ok(chunks)
     }
 
-    /// Reads the records of the plan without pieces.
-    async fn read_file(
-        &self,
-        plan: &FilePlan<D>,
-        index: &SegmentIndex,
-    ) -> Result<Checked, ReadError> {
-        // The read can start in a piece that this reader has finished. The end of its first batch is not there.
-        let number = plan.first_span(index).end.saturating_sub(1) / self.piece_bytes;
-        let plan = FilePlan {
-            is_cached: is_read_again(plan, number),
-            ..plan.clone()
+    /// Starts the read of the plan, if it continues one without pieces, its file is open, and a
+    /// quarter of the memory is free.
+    pub(crate) fn prepare(&self, plan: FilePlan<D>) {
+        let (Some(index), Some(_)) = (plan.index.get().cloned(), plan.file.handle.get()) else {
+            return;
         };
-        let known_start = lock(&plan.file.history).position_of(plan.from);
-        let read = plan.run_from(known_start).await?;
-        let pieces = read.start / self.piece_bytes..read.end() / self.piece_bytes;
-        lock(&plan.file.history).add_pieces(pieces);
-        Ok(read)
+        let has_place = |all: &[Prepared<D>]| {
+            all.len() < PREPARED_MAX && !all.iter().any(|it| it.is_for(&plan))
+        };
+        if lock(&plan.file.history).position_of(plan.from).is_none()
+            || self.room.available_permits() < self.units / 4
+            || !has_place(&lock(&self.prepared))
+        {
+            return;
+        }
+        let Some(room) = self.make_room(&plan.span(&index), &mut self.pieces()) else {
+            return;
+        };
+        let (file, from, piece_bytes) = (Arc::downgrade(&plan.file), plan.from, self.piece_bytes);
+        let reading = async move { read_file(&plan, &index, piece_bytes).await.ok() };
+        let reading = reading.boxed().shared();
+        lock(&self.prepared).push(Prepared {
+            file,
+            from,
+            reading: reading.clone(),
+            is_idle: false,
+            _room: room,
+        });
+        start(reading);
+    }
+
+    /// `None` unless a prepared read has records, and they are within the limits of this plan.
+    async fn take_prepared(&self, plan: &FilePlan<D>) -> Option<Checked> {
+        let found = (lock(&self.prepared).extract_if(.., |it| it.is_for(plan))).next()?;
+        sometimes!(Rare: "a fetch finds its read prepared");
+        // Another consumer may have caused it, for example one that gets open transactions.
+        found.reading.await.filter(|read| {
+            (1..=plan.max_bytes).contains(&read.bytes.len())
+                && (read.next.end_before() <= plan.max || mutant!("FET-prepared/b"))
+        })
     }
 
     /// Starts to read the pieces that follow a read up to `end`.
@@ -229,13 +274,8 @@ impl<D: Disk> ReadAhead<D> {
         let Some((offset, span)) = index.piece(from, to, plan.row.size, plan.total) else {
             return;
         };
-        let units = (span.end - span.start).div_ceil(UNIT_BYTES);
-        let room = loop {
-            match Arc::clone(&self.room).try_acquire_many_owned(units) {
-                Ok(room) => break room,
-                Err(_) if forget_read(&mut pieces) => {}
-                Err(_) => return,
-            }
+        let Some(room) = self.make_room(&span, &mut pieces) else {
+            return;
         };
         let is_cached = is_read_again(plan, number);
         lock(&plan.file.history).add_pieces(number..number + 1);
@@ -266,8 +306,17 @@ impl<D: Disk> ReadAhead<D> {
             is_idle: false,
         });
         drop(pieces);
-        // Polled once, so that the disk starts to work.
-        let _ = reading.now_or_never();
+        start(reading);
+    }
+
+    fn make_room(&self, span: &Span, pieces: &mut Vec<Piece<D>>) -> Option<OwnedSemaphorePermit> {
+        let units = (span.end - span.start).div_ceil(UNIT_BYTES);
+        loop {
+            let room = Arc::clone(&self.room).try_acquire_many_owned(units).ok();
+            if room.is_some() || !forget_read(pieces) {
+                return room;
+            }
+        }
     }
 
     fn pieces(&self) -> MutexGuard<'_, Vec<Piece<D>>> {
@@ -285,11 +334,43 @@ impl<D: Disk> Piece<D> {
     }
 }
 
+impl<D: Disk> Prepared<D> {
+    fn is_for(&self, plan: &FilePlan<D>) -> bool {
+        self.from == plan.from
+            && (std::ptr::eq(self.file.as_ptr(), Arc::as_ptr(&plan.file))
+                || mutant!("FET-prepared"))
+    }
+}
+
+/// Reads the records of the plan without pieces.
+async fn read_file<D: Disk>(
+    plan: &FilePlan<D>,
+    index: &SegmentIndex,
+    piece_bytes: u32,
+) -> Result<Checked, ReadError> {
+    // The read can start in a piece that this reader has finished. The end of its first batch is not there.
+    let number = plan.first_span(index).end.saturating_sub(1) / piece_bytes;
+    let plan = FilePlan {
+        is_cached: is_read_again(plan, number),
+        ..plan.clone()
+    };
+    let known_start = lock(&plan.file.history).position_of(plan.from);
+    let read = plan.run_from(known_start).await?;
+    let pieces = read.start / piece_bytes..read.end() / piece_bytes;
+    lock(&plan.file.history).add_pieces(pieces);
+    Ok(read)
+}
+
 /// Whether a read in this piece should use the page cache, although its segment does not.
 fn is_read_again<D: Disk>(plan: &FilePlan<D>, number: u32) -> bool {
     plan.mode == OpenMode::Direct
         && lock(&plan.file.history).has_piece(number)
         && (plan.file.cached.get().is_some() || plan.may_keep_a_file())
+}
+
+/// Polls it once, so that the disk starts to work.
+fn start(reading: Reading) {
+    let _ = reading.now_or_never();
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

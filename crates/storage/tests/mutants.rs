@@ -69,6 +69,14 @@ const MUTANTS: &[(&str, Check)] = &[
         offsets::a_read_of_the_last_batch_expects_few_bytes,
     ),
     ("FET-pieces", offsets::pieces_that_were_read_make_room),
+    (
+        "FET-prepared",
+        offsets::a_prepared_read_serves_only_a_plan_that_it_fits,
+    ),
+    (
+        "FET-prepared/b",
+        offsets::a_prepared_read_serves_only_a_plan_that_it_fits,
+    ),
     ("JRN-claim", journal::crashes_while_the_journal_refuses),
     (
         "JRN-copy",

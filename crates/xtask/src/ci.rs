@@ -44,6 +44,7 @@ const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,
 /// Planted bugs that the swarm finds late or never, and the kept scenario that finds each.
 const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("DEF-written", "sim/seeds/deferred-written.toml"),
+    ("FET-prepared", "sim/seeds/fetch-turns.toml"),
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),
     ("OWN-8e35d6", "sim/seeds/8e35d6.toml"),

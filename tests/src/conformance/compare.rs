@@ -345,6 +345,10 @@ pub fn document(sessions: &[Session], differences: &Differences) -> String {
         }
         out.push('\n');
     }
+    out.push_str(
+        "Beyond these requests: like Kafka, the node replaces bytes that are not UTF-8. But it refuses a text that then exceeds 32,767 bytes.\n\
+         A consumer that is far behind gets [smaller answers](decisions/0078-files-take-turns.md) than its `fetch.max.bytes` allows.\n\n",
+    );
     out.push_str("## What is compared\n\n| API | Exchanges |\n|---|---|\n");
     for (api, (exchanges, _)) in &count {
         let name = match api.as_str() {

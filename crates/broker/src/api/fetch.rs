@@ -20,6 +20,7 @@ use rand_core::Rng;
 use security::quota;
 use storage::ReadAhead;
 use storage::error::ReadError;
+use storage::read::ReadPlan;
 use tokio::sync::oneshot;
 use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uuid, mutant};
 
@@ -128,6 +129,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
         deadline: session_end.map_or(deadline, |end| end.min(deadline)),
         may_wait: request.max_wait_ms > 0,
         wanted: Vec::new(),
+        turns: call.peer.fetch_turns.clone(),
         held: call.held.take(),
         span: call.peer.span.clone(),
     };
@@ -261,8 +263,13 @@ impl<E: Env> Poll<E> {
         })
     }
 
-    async fn read(self, kind: Kind, mut answers: Vec<FetchAnswer<E::Disk>>) -> FetchResponse {
-        let mut from_files = reads::from_files(&self.context, &mut answers).await;
+    async fn read(
+        self,
+        kind: Kind,
+        mut answers: Vec<FetchAnswer<E::Disk>>,
+        next_turn: Vec<ReadPlan<E::Disk>>,
+    ) -> FetchResponse {
+        let mut from_files = reads::from_files(&self.context, &mut answers, next_turn).await;
         let mut hints = LeaderHints::new(&self.context, self.listener);
         let reads_committed = matches!(
             self.reader,

@@ -295,3 +295,27 @@ fn nothing_is_read_ahead_until_a_reader_continues() {
     read(&log, &ahead, next, 3_000).unwrap();
     assert!(disk.calls() > before + 6);
 }
+
+#[test]
+fn prepared_reads_leave_memory_for_pieces() {
+    let large = LogConfig {
+        segment_bytes: 1 << 20,
+        index_interval_bytes: 100,
+        ..config()
+    };
+    // Each read counts as 1 KiB.
+    let ahead = ReadAhead::new(16 << 10, PIECE);
+    let is_prepared = |_: &usize| {
+        let disk = MemDisk::default();
+        let log = written(&disk, &large, &[99; 3]);
+        let plan = |from| {
+            log.read(Offset(from), log.log_end_offset(), 250, false)
+                .unwrap()
+        };
+        now(plan(0).run_among_many(&ahead)).unwrap();
+        let before = disk.calls();
+        plan(1).prepare(&ahead);
+        disk.calls() > before
+    };
+    assert_eq!((0..20).filter(is_prepared).count(), 13);
+}

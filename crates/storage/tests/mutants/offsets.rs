@@ -123,3 +123,33 @@ pub fn a_batch_read_ahead_of_another_partition() {
         }
     }
 }
+
+pub fn a_prepared_read_serves_only_a_plan_that_it_fits() {
+    let disk = MemDisk::default();
+    let (log, other) = (indexed(&disk, 9, 500), indexed(&MemDisk::default(), 9, 400));
+    let plan = |log: &Log<MemDisk>, from, max, bytes| {
+        log.read(Offset(from), NextOffset(max), bytes, false)
+            .unwrap()
+    };
+    let fitting = (&log, 1, 9, 3_000);
+    for ((read, from, max, bytes), room, idle, is_used) in [
+        (fitting, 10_000, 1, true),
+        (fitting, 10_000, 2, false),
+        (fitting, 2_000, 0, false),
+        ((&log, 2, 9, 3_000), 10_000, 0, false),
+        ((&log, 1, 3, 3_000), 10_000, 0, false),
+        ((&log, 1, 9, 2_000), 10_000, 0, false),
+        ((&other, 1, 9, 3_000), 10_000, 0, false),
+    ] {
+        let expected = now(plan(read, from, max, bytes).run()).unwrap();
+        let ahead = ReadAhead::new(room, 1 << 20);
+        now(plan(&log, 0, 1, 3_000).run_among_many(&ahead)).unwrap();
+        // No read has ended at offset 2, so that one is not prepared.
+        (1..=2).for_each(|from| plan(&log, from, 9, 3_000).prepare(&ahead));
+        (0..idle).for_each(|_| ahead.forget_idle());
+        let calls = disk.calls();
+        let got = now(plan(read, from, max, bytes).run_among_many(&ahead)).unwrap();
+        assert!(got == expected && got.bytes > 0);
+        assert_eq!(std::ptr::eq(read, &log) && disk.calls() == calls, is_used);
+    }
+}

@@ -4,7 +4,7 @@
 //! its next fetch.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use env::{Clock, Disk, Either3, Env, race3};
 use futures_util::FutureExt;
@@ -18,6 +18,7 @@ use super::reads::excess_max;
 use crate::api::epoch_if_known;
 use crate::context::Context;
 use crate::fetch_session::{Kind, View, Wanted};
+use crate::fetch_turns::Turns;
 use crate::guard::{Access, ClusterAction, Read, Topic, with_partition};
 use crate::memory::Held;
 use crate::monitor::Recording;
@@ -44,6 +45,7 @@ pub(super) struct Poll<E: Env> {
     pub(super) may_wait: bool,
     /// The partitions that it has asked so far.
     pub(super) wanted: Vec<Wanted>,
+    pub(super) turns: Arc<Mutex<Turns>>,
     /// Memory of the request, and then of its answer.
     pub(super) held: Held,
     pub(super) span: Option<Recording>,
@@ -105,6 +107,7 @@ impl<E: Env> Poll<E> {
             }
             answers = self.ask_again(&waiter).await;
         }
+        let mut next_turn = self.take_turns(&mut answers);
         let request_bytes = self.held.bytes();
         // Other fetches can take the spare memory while this one asks again.
         for spare in [self.held.account().memory().spare_bytes(), 0] {
@@ -115,6 +118,7 @@ impl<E: Env> Poll<E> {
                 break;
             }
             give_up(answers);
+            next_turn.clear();
             self.bytes_max = self.bytes_max.min(spare.max(BYTES_MAX_WHEN_SHORT));
             answers = self.ask_again(&waiter).await;
         }
@@ -123,7 +127,7 @@ impl<E: Env> Poll<E> {
         let needed = request_bytes + bytes(&answers) + excess_max(&answers).await;
         self.held.grow(needed).await;
         let mut held = self.held.take();
-        let response = self.read(kind, answers).await;
+        let response = self.read(kind, answers, next_turn).await;
         // A slow client must not keep the memory of what was read and dropped.
         let kept = request_bytes + super::record_bytes(&response);
         held.resize(needed.min(kept)).await;

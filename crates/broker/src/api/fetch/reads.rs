@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use env::{Disk, Env};
+use env::{Clock, Disk, Env};
 use futures_util::{StreamExt, stream};
 use protocol::fetch_response::AbortedTransaction;
 use storage::Yield;
@@ -11,8 +11,10 @@ use storage::read::{ReadPlan, ReadResult};
 use storage::transactions::AbortedPlan;
 use types::{mutant, sometimes};
 
+use super::long_poll::Poll;
 use crate::context::Context;
-use crate::shard::FetchAnswer;
+use crate::fetch_turns::{FileRead, Turn};
+use crate::shard::{FetchAnswer, Reader};
 use crate::slice::TimeSlice;
 use crate::wait::rare_pause;
 
@@ -20,16 +22,65 @@ use crate::wait::rare_pause;
 const READS_AT_ONCE: usize = 8;
 /// A fetch of more files keeps the disk busy by itself. Reading ahead would take 2 MiB for each.
 const FILES_AHEAD_MAX: usize = 16;
+/// A turn has the size of so many pieces that are read ahead.
+const TURN_PIECES: usize = 8;
 
 /// Records, and the aborted transactions among them.
 pub(super) type Read = Result<(ReadResult, Vec<AbortedTransaction>), ReadError>;
 
+impl<E: Env> Poll<E> {
+    /// Removes the plans whose [turn](crate::fetch_turns) comes later. Returns those of the next turn.
+    pub(super) fn take_turns(
+        &self,
+        answers: &mut [FetchAnswer<E::Disk>],
+    ) -> Vec<ReadPlan<E::Disk>> {
+        // Producers can wait for a follower, and its fetches are small anyway.
+        if matches!(self.reader, Reader::Follower(_)) {
+            return Vec::new();
+        }
+        let with_files = answers.iter_mut().filter_map(|answer| {
+            let plan = answer.plan.as_ref().filter(|plan| reads_file(plan))?;
+            let read = FileRead {
+                partition: self.partition_of(&self.wanted[answer.index])?,
+                bytes: plan.size_hint(),
+                is_first: plan.may_exceed_hint(),
+            };
+            Some((read, answer))
+        });
+        let (reads, answers): (Vec<_>, Vec<_>) = with_files.unzip();
+        if reads.len() < 2 {
+            return Vec::new();
+        }
+        let env = &self.context.env;
+        let turn_bytes = match env.buggify("turn has one file") {
+            true => 1,
+            false => TURN_PIECES * self.context.config.limits.read_ahead_piece_bytes as usize,
+        };
+        let mut turns = self.turns.lock().expect("no holder of this lock panics");
+        let turns = turns.assign(env.clock().mono(), &reads, turn_bytes, self.bytes_min);
+        let mut next_turn = Vec::new();
+        for (answer, turn) in answers.into_iter().zip(turns) {
+            if turn != Turn::Now {
+                sometimes!(Uncommon: "a read of a file waits for a later fetch");
+                answer.aborted = None;
+                next_turn.extend(answer.plan.take().filter(|_| turn == Turn::Next));
+            }
+        }
+        next_turn
+    }
+}
+
+fn reads_file<D: Disk>(plan: &ReadPlan<D>) -> bool {
+    plan.end_max().is_some()
+}
+
 /// Takes the plans that read files, and runs them. The keys are the indices of their answers.
+/// Then it starts the reads of the next turn.
 pub(super) async fn from_files<E: Env>(
     context: &Context<E>,
     answers: &mut [FetchAnswer<E::Disk>],
+    next_turn: Vec<ReadPlan<E::Disk>>,
 ) -> BTreeMap<usize, Read> {
-    let reads_file = |plan: &ReadPlan<E::Disk>| plan.end_max().is_some();
     let plans = answers.iter().flat_map(|it| &it.plan);
     let files = plans.filter(|plan| reads_file(plan)).count();
     if files == 0 {
@@ -38,7 +89,8 @@ pub(super) async fn from_files<E: Env>(
     sometimes!(Common: "a fetch reads several files" if files > 1);
     let (env, ahead) = (&context.env, &context.read_ahead);
     let is_wide =
-        (files > FILES_AHEAD_MAX || env.buggify("fetch has many files")) && !mutant!("FET-wide");
+        (files > FILES_AHEAD_MAX || !next_turn.is_empty() || env.buggify("fetch has many files"))
+            && !mutant!("FET-wide");
     let (mut reads, mut lacks_descriptors) = (Vec::with_capacity(files), false);
     for answer in answers {
         let Some(plan) = answer.plan.take_if(|plan| reads_file(plan)) else {
@@ -66,6 +118,11 @@ pub(super) async fn from_files<E: Env>(
         if results.len() < files {
             slice.yield_if_due().await;
         }
+    }
+    for plan in next_turn.into_iter().filter(|_| !mutant!("FET-turns/c")) {
+        // A small read from the page cache is done and checked at once.
+        slice.yield_if_due().await;
+        plan.prepare(ahead);
     }
     results
 }
