@@ -47,6 +47,7 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("FET-prepared", "sim/seeds/fetch-turns.toml"),
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),
+    ("OWN-382", "sim/seeds/382.toml"),
     ("OWN-8e35d6", "sim/seeds/8e35d6.toml"),
     ("OWN-fetch-limit", "sim/seeds/fetch-limits.toml"),
     ("OWN-passed-over", "sim/seeds/fetch-limits.toml"),
