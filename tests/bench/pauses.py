@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Shows whether the host stops this virtual machine when its cores and its disk are busy at the same time. No broker runs."""
+"""Shows whether the host stops this virtual machine when its cores and its disk are busy at the same time, and what new memory costs. No broker runs."""
 
 import argparse
+import mmap
 import os
 import sys
 import time
@@ -9,11 +10,12 @@ from multiprocessing import Pool
 from statistics import median
 
 sys.dont_write_bytecode = True
-from disk import synced_appends  # noqa: E402
+from disk import HUGE_PAGE, synced_appends  # noqa: E402
 
 SECONDS = 5
 # The scheduler of the guest causes shorter ones.
 PAUSE_SECONDS_MIN = 0.01
+NEW_MEMORY_BYTES = 2 << 30
 
 
 def spin(core):
@@ -47,12 +49,24 @@ def measure(beside):
     return text
 
 
+def new_memory():
+    """A host can take free memory away from its guest, and must then give back each page that a program touches."""
+    times = []
+    with mmap.mmap(-1, NEW_MEMORY_BYTES, mmap.MAP_PRIVATE) as memory:
+        for start in range(0, len(memory), HUGE_PAGE):
+            began = time.monotonic()
+            memory[start : start + HUGE_PAGE : mmap.PAGESIZE] = bytes(HUGE_PAGE // mmap.PAGESIZE)
+            times.append(time.monotonic() - began)
+    return f"{HUGE_PAGE / median(times) / 1e6:.0f} MB/s in the median; 2 MiB took {min(times) * 1e3:.1f} to {max(times) * 1e3:.1f} ms"
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--data", help="a folder on the disk that you want to measure")
     appends = synced_appends(parser.parse_args().data, 4 << 20)
     print("idle disk:", measure(lambda: time.sleep(0.1)))
     print("busy disk:", measure(lambda: next(appends)))
+    print("new memory:", new_memory())
 
 
 if __name__ == "__main__":
