@@ -107,6 +107,11 @@ pub(super) fn run(args: &Compare, output: Output) -> Result<Exit> {
     for warning in warnings(&[&a, &b]) {
         output::tell!("Warning: {}", output::printable(&warning));
     }
+    if differences.iter().any(|it| it.better.is_some()) {
+        output::tell!(
+            "Two single runs can differ by chance. Repeat them in turns before you trust a difference."
+        );
+    }
     Ok(Exit::Ok)
 }
 

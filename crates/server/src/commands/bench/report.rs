@@ -282,9 +282,10 @@ impl Report {
                     "{name} has only {count} samples, too few for a p99"
                 ));
             }
-            if series.missed > 1 + series.requests / 100 {
+            // Each consumer misses the same requests as the producers.
+            if series.name != "end-to-end" && series.missed > 1 + series.requests / 100 {
                 doubts.push(format!(
-                    "the rate was not reached: {} of {} requests were never sent, so the latency grows with --duration; \
+                    "the load fell behind its rate: {} of {} requests were never sent, so the latency grows with --duration; \
                      a larger --batch, --in-flight or --connections can help",
                     series.missed,
                     series.missed + series.requests

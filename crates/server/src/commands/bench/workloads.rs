@@ -32,6 +32,9 @@ pub(super) trait Workload {
 ///
 /// At a fixed rate, the latency of a request counts from the time when it was due. So a stall of the broker shows in
 /// all requests that had to wait.
+///
+/// A run lasts for --duration, and can fill a disk: at 1 GB/s, the default leaves 12 GB on each replica until it ends.
+/// For the load of one Java producer with its defaults, give --connections 1 --partitions 1 --batch 15.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -199,7 +202,7 @@ async fn start_both_ends(
 
 /// Produce, read the end, and read old records, all at the same time.
 ///
-/// This shows what consumers that are behind do to the latency of the others.
+/// This shows what consumers that are behind do to the latency of the others. Without --rate, a run can fill a disk.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -28,6 +28,9 @@ use crate::commands::bench::target::Target;
 /// have fixed positions.
 const VERSION_MAX: i16 = 8;
 
+/// The default of Java's producer.
+const IN_FLIGHT: u16 = 5;
+
 /// Adds producers that send until the run stops, `rate` records a second or as many as possible.
 pub(in crate::commands::bench) async fn start(
     run: &mut Run<'_>,
@@ -40,10 +43,18 @@ pub(in crate::commands::bench) async fn start(
     let payload = Payload::new(records, due_in_a_ms)?;
     payload.describe(run);
     let requests_per_second = rate.map(|rate| f64::from(rate) / payload.amount.records as f64);
+    // The batches of a fixed rate are small, and do not grow. Five would not cover a sync of 5 ms.
+    let in_flight = options
+        .in_flight
+        .unwrap_or(if rate.is_some() { 100 } else { IN_FLIGHT });
+    let options = &Producers {
+        in_flight: Some(in_flight),
+        ..*options
+    };
     let producers = connect(run, options, payload).await?;
     let count = producers.len();
     run.setting("connections", count);
-    run.setting("in-flight", options.in_flight);
+    run.setting("in-flight", in_flight);
     let acks = match options.acks {
         Acks::Leader => "1",
         Acks::All => "all",
@@ -73,7 +84,7 @@ pub(in crate::commands::bench) async fn fill(
     // With acks=1, consumers might not see the last records yet.
     let options = Producers {
         connections: run.target.partitions().min(4) as u32,
-        in_flight: 5,
+        in_flight: None,
         acks: Acks::All,
     };
     let rounds = bytes.div_ceil(payload.amount.bytes * run.target.partitions() as u64);
@@ -105,7 +116,7 @@ async fn connect(
             error_at: 4 + 4 + 2 + target.topic.len() + 4 + 4,
             payload: Rc::clone(&payload),
             in_flight: VecDeque::new(),
-            in_flight_max: options.in_flight.into(),
+            in_flight_max: options.in_flight.unwrap_or(IN_FLIGHT).into(),
             unsent: u64::MAX,
             pace: None,
             schedule: Rc::clone(&run.schedule),
