@@ -29,7 +29,7 @@ pub struct Consumer {
     pub topic: usize,
     /// The largest size of a partition in a response. It also decides the limit of the whole response.
     pub fetch_bytes_max: i32,
-    /// How long the broker can wait for new records, in ms.
+    /// How long the broker can wait for new records, in ms. It also decides for how many bytes.
     pub wait_ms: i32,
     /// The highest version of Fetch.
     pub version_max: i16,
@@ -42,6 +42,19 @@ pub struct Consumer {
     /// Whether it reads from any replica.
     #[serde(default)]
     pub from_followers: bool,
+}
+
+impl Consumer {
+    /// A random consumer of the first topic, for a story.
+    pub(crate) fn with_limit(rng: &mut ChaCha8Rng, fetch_bytes_max: i32) -> Consumer {
+        let drawn = consumer(rng, 1);
+        Consumer {
+            fetch_bytes_max,
+            wait_ms: drawn.wait_ms % 20,
+            version_max: drawn.version_max.max(11),
+            ..drawn
+        }
+    }
 }
 
 pub(super) const WORKLOAD: Workload = Workload {
@@ -316,7 +329,11 @@ async fn fetch(
     };
     let request = FetchRequest {
         max_wait_ms: spec.wait_ms,
-        min_bytes: 1,
+        min_bytes: if spec.wait_ms % 4 == 3 {
+            spec.fetch_bytes_max
+        } else {
+            1
+        },
         max_bytes,
         isolation_level: i8::from(spec.committed),
         session_id,

@@ -9,7 +9,8 @@ use crate::cluster::has_full_disk;
 use crate::faults::ambush::{Cue, FileKind};
 use crate::faults::kinds::{
     AfterSync, CleanRestart, DamagedEnd, DamagedEpoch, DamagedFile, DamagedReplay, DiskFullForGood,
-    FailSync, Isolate, Kill, LoseJournal, LostNames, LostSectors, NoSpaceIn, PowerLoss, SlowDisk,
+    FailSync, Isolate, Kill, KillClient, LoseJournal, LostNames, LostSectors, NoSpaceIn, PowerLoss,
+    SlowDisk,
 };
 use crate::faults::{Direction, Fault, Planned, Target};
 use crate::scenario::{Consumer, Ending, Operation, Operator, Producer, Role, Scenario, Sending};
@@ -44,6 +45,20 @@ pub(super) const STORIES: &[Story] = &[
         nodes: 1,
         suits: is_plain,
         tell: overflow_the_journal,
+    },
+    Story {
+        name: "blocked-journal",
+        about: "a log cannot settle, so the journal fills while old groups are needed",
+        nodes: 1,
+        suits: is_plain,
+        tell: block_the_journal,
+    },
+    Story {
+        name: "far-behind",
+        about: "consumers read many partitions from their files, which take turns",
+        nodes: 1,
+        suits: is_plain,
+        tell: leave_consumers_behind,
     },
     Story {
         name: "deferred-writes",
@@ -257,6 +272,69 @@ fn overflow_the_journal(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     }
 }
 
+/// A producer whose records are sent one by one.
+fn steady_producer(records: u32, value_bytes_max: u64, pause_ms_max: u64) -> Producer {
+    Producer {
+        topic: 0,
+        sending: Sending::Idempotent,
+        codec: 0,
+        keyed: true,
+        records,
+        value_bytes_max,
+        pause_ms_max,
+        linger_ms: 0,
+        in_flight: 5,
+    }
+}
+
+/// A quiet log does not learn that it has failed, so nobody restarts the node.
+fn block_the_journal(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 1, 3_000);
+    let cluster = &mut scenario.cluster;
+    (cluster.journal_bytes, cluster.segment_bytes_max) = (rng.between(1_950, 2_150) << 10, 200_000);
+    (cluster.open_files_max, cluster.second_log_dir) = (None, false);
+    (scenario.world.quick_disk, scenario.world.buggify) = (true, false);
+    scenario.consumers.clear();
+    let mut quiet = scenario.topics[0].clone();
+    (quiet.name, quiet.partitions) = (text("load-1"), 3);
+    scenario.topics.push(quiet);
+    let early = Producer {
+        topic: 1,
+        ..steady_producer(15, 50, 150)
+    };
+    scenario.producers = vec![steady_producer(800, 20, 8), early];
+    // The logs settle for the second time, after the last records of the quiet ones.
+    let (after, cue) = (AfterSync::Dropped, (Cue::Sync(FileKind::Segment), 1));
+    scenario
+        .faults
+        .push(ambush(1_000, cue, 0, FailSync { after }.into()));
+}
+
+/// The consumers start again from the first offset, and the node's new process has no batches in memory.
+fn leave_consumers_behind(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 12, 4_500);
+    let cluster = &mut scenario.cluster;
+    (cluster.shards, cluster.open_files_max) = (2, None);
+    (cluster.segment_bytes_max, cluster.queued_bytes_max) = (100_000, 20_000_000);
+    scenario.world.buggify = true;
+    scenario.producers = vec![steady_producer(1_500, 2_000, 2)];
+    let consumers = [602, 6_000, 6_000].map(|bytes| Consumer {
+        again_ppm: 500_000,
+        ..Consumer::with_limit(rng, bytes)
+    });
+    scenario.consumers = consumers.into();
+    for client in 1..=3 {
+        let down_ms = rng.between(900, 1_100);
+        plan(
+            scenario,
+            1_500,
+            Target::All,
+            KillClient { client, down_ms }.into(),
+        );
+    }
+    plan(scenario, 2_000, Target::All, Kill { down_ms: 1 }.into());
+}
+
 /// Records with keys go to eight logs, fast enough to make the journal busy.
 fn keep_the_journal_busy(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     write_steadily(scenario, 8, 2_000);
@@ -277,6 +355,16 @@ fn kill_while_writes_wait(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     keep_the_journal_busy(rng, scenario);
     (scenario.world.disk_slow, scenario.world.quick_disk) = (rng.coin(), false);
     scenario.ending = Ending::Kill;
+    // These fetch right after each acknowledgement. That starts a sync, so only some runs get them.
+    if rng.coin() {
+        (scenario.cluster.shards, scenario.cluster.fetch_sessions_max) = (2, 3);
+        let consumers = [228, 228, 60_000].map(|bytes| Consumer {
+            sessions: true,
+            wait_ms: 0,
+            ..Consumer::with_limit(rng, bytes)
+        });
+        scenario.consumers = consumers.into();
+    }
     if rng.coin() {
         // Bursts have more entries than fit into a group, and some are too large for the journal.
         let producer = &mut scenario.producers[0];
