@@ -92,6 +92,13 @@ pub struct Limits {
     pub segment_bytes_max: u32,
 }
 
+impl Limits {
+    /// A connection with a full queue of requests is not read. Only an answer shows that its client has gone.
+    pub(crate) fn fetch_wait_ms(&self, asked: i32) -> i64 {
+        i64::from(asked).min(self.connection_idle_ms_max)
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Limits {

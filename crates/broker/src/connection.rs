@@ -60,6 +60,7 @@ pub(crate) struct Peer {
     pub is_refused: bool,
     /// The login that is under way began before this node had the users.
     pub began_without_users: bool,
+    pub has_produced: bool,
     pub throttle: Throttle,
     pub sessions: Sessions,
     pub fetch_turns: Arc<Mutex<Turns>>,
@@ -156,6 +157,7 @@ pub(crate) async fn serve<E: Env>(
         identity,
         sasl: (security.sasl.as_ref()).map(|it| Box::new(Session::new(it.session_ms_max))),
         is_refused: false,
+        has_produced: false,
         began_without_users: false,
         throttle: Throttle::default(),
         claims_node: false,
@@ -177,7 +179,7 @@ pub(crate) async fn serve<E: Env>(
         context.clone(),
         reader,
         peer,
-        account,
+        account.clone(),
         replies,
         must_be_node,
     );
@@ -185,6 +187,7 @@ pub(crate) async fn serve<E: Env>(
         Either::First(end) => end,
         // Earlier requests are still answered: they were carried out, and a client without an answer would repeat them.
         Either::Second(end) if end.lets_answers_go() => {
+            account.close();
             let clock = context.env.clock();
             let deadline = clock.sleep_until(clock.mono().after_ms(LAST_ANSWERS_MS));
             match race(writing, deadline).await {

@@ -56,6 +56,10 @@ pub(crate) struct Context<E: Env> {
     pub searches: Semaphore,
     /// One permit for each list of all topics that may be made. So half of the threads stay free.
     pub listings: Semaphore,
+    /// The same for long lists of named topics. Producers ask for those, and must not wait for the others.
+    pub named_listings: Semaphore,
+    /// One permit for each huge batch that may be decompressed. So half of the threads for codecs stay free.
+    pub huge_batches: Arc<Semaphore>,
     pub first_batches: Arc<FirstBatches>,
     pub fetch_session_slots: Slots,
     /// Memory for requests and answers.

@@ -100,7 +100,7 @@ pub(crate) struct Session {
 pub(crate) struct View {
     pub metadata: NextOffset,
     pub reader: Reader,
-    pub is_claim: bool,
+    pub counts_as_copied: bool,
 }
 
 /// Limits for the sessions of all connections together.
@@ -163,8 +163,8 @@ pub(crate) struct Answered {
     pub has_records: bool,
     /// Whether it tells the reader to do something else: to truncate, or to ask another replica.
     pub redirects: bool,
-    /// See [`crate::shard::FetchAnswer::is_settled`].
-    pub is_settled: bool,
+    /// See [`crate::shard::FetchAnswer::may_rest`].
+    pub may_rest: bool,
     pub high_watermark: i64,
     pub log_start: i64,
 }
@@ -412,7 +412,7 @@ impl Session {
             cached.turn = self.next_turn;
             self.next_turn += 1;
         }
-        if must || !answered.is_settled {
+        if must || !answered.may_rest {
             self.news.awake().extend(wanted.number);
         }
         must
@@ -444,7 +444,7 @@ mod tests {
             error: ErrorCode::NONE,
             has_records: false,
             redirects: false,
-            is_settled: true,
+            may_rest: true,
             high_watermark,
             log_start: 0,
         }
@@ -463,7 +463,7 @@ mod tests {
         let view = View {
             metadata: NextOffset(metadata),
             reader,
-            is_claim: false,
+            counts_as_copied: false,
         };
         kind.session()
             .unwrap()
@@ -507,7 +507,7 @@ mod tests {
             let asked = awake(&kind, metadata, ms);
             for wanted in &asked {
                 let answered = Answered {
-                    is_settled: wanted.partition != 7,
+                    may_rest: wanted.partition != 7,
                     ..quiet(0)
                 };
                 kind.session().unwrap().must_answer(wanted, answered);

@@ -64,7 +64,10 @@ impl Turns {
             || self.has_paused(now)
             || mutant!("FET-turns")
         {
-            self.waiting.clear();
+            // Other fetches of the connection can ask for other partitions.
+            for read in reads {
+                self.waiting.remove(&read.partition);
+            }
             return turns;
         }
         let turn_bytes = turn_bytes.min(bytes / 2).max(bytes_min);
@@ -142,6 +145,7 @@ mod tests {
                 let [now, next] = fetch(&mut turns, &order, 3);
                 prop_assert!(now.len() <= 4 && now[0] == order[0] && next.len() == 3);
                 prop_assert!(promised.iter().all(|it| now.contains(it)));
+                fetch(&mut turns, &[100, 101], 3);
                 promised = next;
                 served.push(now);
             }

@@ -12,6 +12,7 @@
 //! | `guard` | logins, rights and quotas |
 //! | `backpressure` | slows down producers that are faster than their partition |
 //! | `fetch_session` | incremental fetches |
+//! | `planned_read` | runs a read that a shard has planned, and reports its errors |
 //! | `shard` | owns partitions with their replicas, logs and coordinators |
 //! | `replication`, `link` | fetches from other brokers, and ISR changes |
 //! | `coordinators`, `transactions` | requests to coordinators; verification and markers |
@@ -62,6 +63,7 @@ mod errands;
 mod fetch_session;
 mod fetch_turns;
 mod first_batches;
+mod planned_read;
 mod policy;
 mod producer_ids;
 

@@ -10,7 +10,8 @@
 //!
 //! While somebody waits for the pool, a connection that uses the pool *blocks others* ([`Account::blocks_others`]). If its
 //! client takes answers slowly, the connection is closed. If its fetch waits for records, the fetch is answered at once.
-//! A large fetch takes memory only while half of the pool stays free ([`Held::try_grow_modestly`]).
+//! A large fetch takes memory only while half of the pool stays free ([`Held::try_grow_modestly`]). All fetches together
+//! leave a quarter to other requests ([`Held::grow_for_records`]). Those of share groups count as other requests.
 //!
 //! The modules before: `connection`, `dispatch`, `api/fetch`.
 
@@ -20,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 
 use env::{Either, race};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use types::mutant;
 
 /// How long a request or an answer over the limit may take until it has left.
 pub(crate) const OVER_LIMIT_MS_MAX: i64 = 30_000;
@@ -33,10 +35,14 @@ pub(crate) struct Memory {
     pool: Arc<Semaphore>,
     /// Units of the pool, free or not.
     units: usize,
+    /// The units of the pool that the records of fetches may still take.
+    for_records: Arc<Semaphore>,
     /// One request at a time may exceed the limit.
     over_limit: Arc<Semaphore>,
     /// How many requests and answers wait for the pool.
     waiting: AtomicUsize,
+    /// How many fetches wait for `for_records`.
+    waiting_fetches: AtomicUsize,
 }
 
 impl Memory {
@@ -47,8 +53,10 @@ impl Memory {
         Arc::new(Memory {
             pool: Arc::new(Semaphore::new(units)),
             units,
+            for_records: Arc::new(Semaphore::new(share_of_records(units))),
             over_limit: Arc::new(Semaphore::new(1)),
             waiting: AtomicUsize::new(0),
+            waiting_fetches: AtomicUsize::new(0),
         })
     }
 
@@ -63,6 +71,10 @@ impl Memory {
     }
 }
 
+fn share_of_records(units: usize) -> usize {
+    units - units / 4
+}
+
 /// The memory of one connection.
 pub(crate) struct Account {
     memory: Arc<Memory>,
@@ -72,7 +84,10 @@ pub(crate) struct Account {
     private: AtomicUsize,
     /// How many of its requests and answers use the pool.
     pooled: AtomicUsize,
+    /// How many of those have records.
+    with_records: AtomicUsize,
     is_over_limit: AtomicBool,
+    is_closed: AtomicBool,
 }
 
 impl Account {
@@ -82,7 +97,9 @@ impl Account {
             other_pool: OnceLock::new(),
             private: AtomicUsize::new(0),
             pooled: AtomicUsize::new(0),
+            with_records: AtomicUsize::new(0),
             is_over_limit: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
         })
     }
 
@@ -99,14 +116,27 @@ impl Account {
         self.pooled.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether others wait for memory while this connection uses the pool.
+    /// Whether others wait for memory that this connection uses.
     pub fn blocks_others(&self) -> bool {
-        self.uses_pool() && self.memory().is_short()
+        let is_any = |count: &AtomicUsize| count.load(Ordering::Relaxed) > 0;
+        (self.uses_pool() && self.memory().is_short())
+            || (is_any(&self.with_records) && is_any(&self.memory().waiting_fetches))
     }
 
     /// Whether one of its requests or answers exceeds the limit.
     pub fn is_over_limit(&self) -> bool {
         self.is_over_limit.load(Ordering::Relaxed)
+    }
+
+    /// The client sends nothing more, and has probably gone.
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a fetch of this connection may keep its memory while it waits for records.
+    pub fn may_wait(&self) -> bool {
+        let is_closed = self.is_closed.load(Ordering::Relaxed) && !mutant!("FET-orphan");
+        !self.blocks_others() && !self.is_over_limit() && !is_closed
     }
 
     /// Takes private memory, if so much is free.
@@ -136,6 +166,7 @@ pub(crate) struct SharedHeld {
 struct Pooled {
     account: Arc<Account>,
     units: Option<OwnedSemaphorePermit>,
+    for_records: Option<OwnedSemaphorePermit>,
     over_limit: Option<OverLimit>,
 }
 
@@ -209,11 +240,7 @@ impl Held {
 
     /// Grows to `bytes` in all, if so much is free now. Never shrinks.
     pub fn try_grow(&mut self, bytes: usize) -> bool {
-        if bytes <= self.private || self.is_over_limit() {
-            return true;
-        }
-        if self.pooled.is_none() && self.account.take_private(bytes - self.private) {
-            self.private = bytes;
+        if self.try_grow_without_pool(bytes) {
             return true;
         }
         let missing = self.missing_units(bytes);
@@ -223,6 +250,16 @@ impl Held {
         let pool = self.account.memory().pool.clone();
         let units = pool.try_acquire_many_owned(missing);
         units.map(|units| self.pooled().add(units)).is_ok()
+    }
+
+    fn try_grow_without_pool(&mut self, bytes: usize) -> bool {
+        if bytes > self.private
+            && self.pooled.is_none()
+            && self.account.take_private(bytes - self.private)
+        {
+            self.private = bytes;
+        }
+        bytes <= self.private || self.is_over_limit()
     }
 
     /// As [`Held::try_grow`], but only if half of the pool stays free.
@@ -237,7 +274,7 @@ impl Held {
             return Grown::AtOnce;
         }
         let memory = self.account.memory().clone();
-        let _waiting = Waiting::new(&memory);
+        let _waiting = Waiting::new(&memory.waiting);
         let units = memory.pool.clone();
         let units = units.acquire_many_owned(self.missing_units(bytes));
         match race(units, memory.over_limit.clone().acquire_owned()).await {
@@ -256,6 +293,25 @@ impl Held {
         }
     }
 
+    /// As [`Held::grow`], for the records of a fetch. A client can leave those unread, so fetches wait for
+    /// their share of the pool in a queue of their own. Call it once.
+    pub async fn grow_for_records(&mut self, bytes: usize) {
+        if !self.try_grow_without_pool(bytes) && !mutant!("OWN-unread/b") {
+            let memory = self.account.memory().clone();
+            let units = (self.units() + self.missing_units(bytes) as usize)
+                .min(share_of_records(memory.units));
+            let (share, units) = (&memory.for_records, units as u32);
+            let mut permit = share.clone().try_acquire_many_owned(units).ok();
+            if permit.is_none() {
+                let _waiting = Waiting::new(&memory.waiting_fetches);
+                permit = share.clone().acquire_many_owned(units).await.ok();
+            }
+            self.pooled().for_records = permit;
+            self.account.with_records.fetch_add(1, Ordering::Relaxed);
+        }
+        self.grow(bytes).await;
+    }
+
     /// Grows or shrinks to `bytes`; waits if it needs more and the pool is used up.
     pub async fn resize(&mut self, bytes: usize) {
         if bytes <= self.private {
@@ -266,8 +322,9 @@ impl Held {
             if let Some(surplus) = self.bytes().checked_sub(bytes)
                 && let Some(pooled) = &mut self.pooled
             {
-                let units = pooled.units.as_mut();
-                drop(units.and_then(|units| units.split(surplus / UNIT_BYTES)));
+                for units in pooled.units.iter_mut().chain(&mut pooled.for_records) {
+                    drop(units.split(surplus / UNIT_BYTES));
+                }
                 pooled.over_limit = None;
             }
             return;
@@ -291,6 +348,7 @@ impl Held {
             Pooled {
                 account: account.clone(),
                 units: None,
+                for_records: None,
                 over_limit: None,
             }
         })
@@ -331,6 +389,9 @@ impl Pooled {
 impl Drop for Pooled {
     fn drop(&mut self) {
         self.account.pooled.fetch_sub(1, Ordering::Relaxed);
+        if self.for_records.is_some() {
+            self.account.with_records.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -341,18 +402,18 @@ impl Drop for OverLimit {
 }
 
 /// Counts a request or an answer that waits for the pool.
-struct Waiting<'a>(&'a Memory);
+struct Waiting<'a>(&'a AtomicUsize);
 
 impl Waiting<'_> {
-    fn new(memory: &Memory) -> Waiting<'_> {
-        memory.waiting.fetch_add(1, Ordering::Relaxed);
-        Waiting(memory)
+    fn new(count: &AtomicUsize) -> Waiting<'_> {
+        count.fetch_add(1, Ordering::Relaxed);
+        Waiting(count)
     }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.0.waiting.fetch_sub(1, Ordering::Relaxed);
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use env::{Clock, Env, Spawner};
-use types::Mono;
+use types::{Mono, mutant};
+
+use crate::context::Context;
 
 const SLICE: Duration = Duration::from_millis(1);
+/// A batch with more decompressed bytes can take seconds. Usual batches must not queue behind those.
+const HUGE_BATCH_BYTES: usize = 8 << 20;
 
 /// Adds up the costly steps of a task that also waits, or does other work between them.
 #[derive(Default)]
@@ -36,49 +40,63 @@ impl Slice {
 }
 
 /// Shares a thread with other tasks during one long computation.
-pub(crate) struct TimeSlice<'a, E> {
-    env: &'a E,
+pub(crate) struct TimeSlice<'a, E: Env> {
+    context: &'a Context<E>,
     began: Mono,
-    /// The length of the earlier slices, without the time of other tasks between them.
+    /// The length of the earlier slices, without the waits between them.
     pub used: Duration,
 }
 
 impl<'a, E: Env> TimeSlice<'a, E> {
-    pub fn new(env: &'a E) -> Self {
+    pub fn new(context: &'a Context<E>) -> Self {
         TimeSlice {
-            env,
-            began: env.clock().mono(),
+            context,
+            began: context.env.clock().mono(),
             used: Duration::ZERO,
         }
     }
 
-    /// Runs a step that cannot pause on another thread. The wait for that thread does not count.
-    pub async fn offload<T: Send + 'static>(
-        &mut self,
-        name: &'static str,
-        step: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
-        let clock = self.env.clock().clone();
-        self.used += clock.mono().since(self.began);
+    async fn offload<T: Send + 'static>(&mut self, step: impl FnOnce() -> T + Send + 'static) -> T {
+        let env = &self.context.env;
+        let clock = env.clock().clone();
         let timed = move || {
             let began = clock.mono();
             (step(), clock.mono().since(began))
         };
-        let (result, took) = self.env.spawner().offload(name, timed).await;
+        let (result, took) = env.spawner().offload("codec", timed).await;
         self.used += took;
-        self.began = self.env.clock().mono();
+        self.began = env.clock().mono();
         result
     }
 }
 
 impl<E: Env> storage::Yield for TimeSlice<'_, E> {
     async fn yield_if_due(&mut self) {
-        let env = self.env;
+        let env = &self.context.env;
         let used = env.clock().mono().since(self.began);
         if used >= SLICE || env.buggify("time slice is over") {
             self.used += used;
             env.spawner().give_way().await;
             self.began = env.clock().mono();
         }
+    }
+
+    async fn run_codec<T: Send + 'static>(
+        &mut self,
+        bytes_max: usize,
+        step: impl Fn(usize) -> T + Clone + Send + 'static,
+        needs_more: fn(&T) -> bool,
+    ) -> T {
+        self.used += self.context.env.clock().mono().since(self.began);
+        let (first, limit) = (step.clone(), bytes_max.min(HUGE_BATCH_BYTES));
+        let result = self.offload(move || first(limit)).await;
+        if limit == bytes_max || !needs_more(&result) {
+            return result;
+        }
+        let permit = self.context.huge_batches.clone().acquire_owned().await;
+        let permit = permit.ok().filter(|_| !mutant!("OWN-stall/h"));
+        // The step goes on if its request is dropped, so it keeps the permit.
+        let last = move || (step(bytes_max), permit);
+        self.offload(last).await.0
     }
 }

@@ -73,10 +73,10 @@ pub(crate) async fn within<E: Env, T>(
     }
 }
 
-/// The wait of a fetch: until `deadline`, or until its connection blocks others.
+/// The wait of a fetch: until `deadline`, or until its connection blocks others or is closed.
 pub(crate) async fn waited_enough<E: Env>(env: &E, account: &Account, deadline: Mono) {
     let clock = env.clock();
-    while clock.mono() < deadline && !account.blocks_others() && !account.is_over_limit() {
+    while clock.mono() < deadline && account.may_wait() {
         let check_ms = match account.uses_pool() {
             true => CHECK_MS,
             false => CHECK_MS_WITHOUT_POOL,

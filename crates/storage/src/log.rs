@@ -118,7 +118,8 @@ impl<D: Disk> Log<D> {
         self.tail.mark().offset
     }
 
-    /// The end of the records that jobs have written or deferred.
+    /// The end of the records that jobs have written or deferred. Deferred ones do not survive
+    /// `kill -9`, so only [`crate::JobOutcome`] says what `acks=1` may be told.
     #[must_use]
     pub fn written_end(&self) -> NextOffset {
         self.progress.written().mark.offset

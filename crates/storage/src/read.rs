@@ -272,6 +272,11 @@ impl<D: Disk> ReadPlan<D> {
         matches!(&self.kind, Kind::Memory(chunks) if chunks.is_empty())
     }
 
+    #[must_use]
+    pub fn reads_file(&self) -> bool {
+        matches!(self.kind, Kind::File(_))
+    }
+
     /// The end of the read, if the plan knows it. A read ends at the end of a segment.
     #[must_use]
     pub fn end_max(&self) -> Option<NextOffset> {
@@ -308,9 +313,9 @@ impl<D: Disk> ReadPlan<D> {
         ((span.end - span.start) as usize).saturating_sub(self.size_hint())
     }
 
-    /// Whether the result can be larger than [`ReadPlan::size_hint`].
+    /// Whether it takes its first batch from a file, even if that exceeds [`ReadPlan::size_hint`].
     #[must_use]
-    pub fn may_exceed_hint(&self) -> bool {
+    pub fn must_read_a_batch(&self) -> bool {
         matches!(&self.kind, Kind::File(plan) if plan.min_one)
     }
 

@@ -3,12 +3,15 @@
 //! read, and only the records of the right batch are decompressed.
 
 use std::cmp::Reverse;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use env::Disk;
-use records::{Batch, Batches, search};
-use types::{LeaderEpoch, NextOffset, Offset, TimestampMs};
+use records::compression::QUICK_BYTES_MAX;
+use records::search::{self, TimestampedOffset};
+use records::{Batch, BatchError, Batches};
+use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant};
 
 use crate::error::ReadError;
 use crate::log::{Health, Log};
@@ -26,11 +29,29 @@ pub struct TimestampOffset {
 /// Lets other tasks run between the batches of a search. To decompress them can take long.
 pub trait Yield: Send {
     fn yield_if_due(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// Runs a codec on another thread, because it cannot pause. `step` gets the most bytes that it may
+    /// decompress. While its result `needs_more`, it runs again with a higher limit, up to `bytes_max`.
+    fn run_codec<T: Send + 'static>(
+        &mut self,
+        bytes_max: usize,
+        step: impl Fn(usize) -> T + Clone + Send + 'static,
+        needs_more: fn(&T) -> bool,
+    ) -> impl Future<Output = T> + Send;
 }
 
 /// For a search that has its thread to itself.
 impl Yield for () {
     async fn yield_if_due(&mut self) {}
+
+    async fn run_codec<T: Send + 'static>(
+        &mut self,
+        bytes_max: usize,
+        step: impl Fn(usize) -> T + Clone + Send + 'static,
+        _: fn(&T) -> bool,
+    ) -> T {
+        step(bytes_max)
+    }
 }
 
 /// Searches the first record at or after a time. It has a copy of the active segment's index, which
@@ -39,8 +60,8 @@ pub struct TimePlan<D: Disk> {
     target: TimestampMs,
     from: Offset,
     max: NextOffset,
-    files: Vec<FilePlan<D>>,
-    memory: Vec<Bytes>,
+    files: VecDeque<FilePlan<D>>,
+    memory: VecDeque<Bytes>,
     decompressed_max: usize,
     /// The search for the largest timestamp can start at the last entry of the time index.
     wants_latest: bool,
@@ -141,8 +162,8 @@ impl<D: Disk> Log<D> {
             target,
             from: log_start,
             max,
-            files,
-            memory,
+            files: files.into(),
+            memory: memory.into(),
             wants_latest: false,
             decompressed_max,
         }
@@ -200,88 +221,70 @@ impl<D: Disk> TimePlan<D> {
     /// As for [`ReadPlan::run`], except damage.
     pub async fn run(self, slice: &mut impl Yield) -> Result<Option<TimestampOffset>, ReadError> {
         let (target, from, max) = (self.target, self.from, self.max);
-        let decompressed_max = self.decompressed_max;
-        let mut found = None;
-        let searched = self
-            .each_batch(slice, |batch| {
-                let first = search::first_at_or_after(batch, target, from, decompressed_max);
-                found = first
-                    .map_err(|_| undecodable(batch))?
-                    .map(|found| place(batch, found));
-                Ok(found.is_some())
-            })
-            .await;
-        match searched {
-            Err(ReadError::Faulty { from: damaged, .. }) => {
-                found = Some(TimestampOffset {
-                    timestamp: target,
-                    offset: damaged.max(from),
-                    leader_epoch: LeaderEpoch::NONE,
-                });
-            }
+        let found = match self.run_first(slice).await {
+            Err(ReadError::Faulty { from: damaged, .. }) => Some(TimestampOffset {
+                timestamp: target,
+                offset: damaged.max(from),
+                leader_epoch: LeaderEpoch::NONE,
+            }),
             other => other?,
-        }
+        };
         Ok(found.filter(|found| found.offset.is_before(max)))
     }
 
-    async fn run_max(self, slice: &mut impl Yield) -> Result<Option<TimestampOffset>, ReadError> {
-        let (from, max, decompressed_max) = (self.from, self.max, self.decompressed_max);
+    async fn run_first(
+        mut self,
+        slice: &mut impl Yield,
+    ) -> Result<Option<TimestampOffset>, ReadError> {
+        let wanted = Wanted::First(self.target, self.from);
+        while let Some(bytes) = self.next_batches().await? {
+            for batch in Batches::new(bytes).filter_map(Result::ok) {
+                let found = wanted.find(batch, self.decompressed_max, slice).await?;
+                if found.is_some() {
+                    return Ok(found);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn run_max(
+        mut self,
+        slice: &mut impl Yield,
+    ) -> Result<Option<TimestampOffset>, ReadError> {
+        let wanted = Wanted::Latest(self.from, self.max);
         let mut best: Option<TimestampOffset> = None;
-        self.each_batch(slice, |batch| {
-            let better = |timestamp| best.is_none_or(|best| timestamp > best.timestamp);
-            if !better(batch.header().max_timestamp) {
-                return Ok(false);
+        while let Some(bytes) = self.next_batches().await? {
+            slice.yield_if_due().await;
+            for batch in Batches::new(bytes).filter_map(Result::ok) {
+                let is_better = |timestamp| best.is_none_or(|best| timestamp > best.timestamp);
+                if is_better(batch.header().max_timestamp) {
+                    let found = wanted.find(batch, self.decompressed_max, slice).await?;
+                    best = found.filter(|it| is_better(it.timestamp)).or(best);
+                }
             }
-            let found = search::max_timestamp(batch, from, max, decompressed_max);
-            if let Some(found) = found.map_err(|_| undecodable(batch))?
-                && better(found.timestamp)
-            {
-                best = Some(place(batch, found));
-            }
-            Ok(false)
-        })
-        .await?;
+        }
         Ok(best)
     }
 
-    /// Calls `visit` for each batch until it returns true.
-    async fn each_batch(
-        self,
-        slice: &mut impl Yield,
-        mut visit: impl FnMut(&Batch) -> Result<bool, ReadError>,
-    ) -> Result<(), ReadError> {
-        for mut plan in self.files {
+    async fn next_batches(&mut self) -> Result<Option<Bytes>, ReadError> {
+        while let Some(plan) = self.files.front_mut() {
             let index = plan.index().await?;
             let skip = match self.wants_latest {
                 true => index.latest_before(self.max.0 - plan.row.base),
                 false => index.before_time(self.target.0),
             };
             plan.from = plan.from.max(Offset(plan.row.base + skip));
-            let end = plan.row.next.min(self.max.0);
-            while plan.from.0 < end {
-                let bytes = plan.run().await?.bytes;
-                let before = plan.from;
-                for batch in Batches::new(bytes).filter_map(Result::ok) {
-                    slice.yield_if_due().await;
-                    if visit(&batch)? {
-                        return Ok(());
-                    }
-                    plan.from = batch.header().next_offset().position();
-                }
-                if plan.from == before {
-                    break;
+            if plan.from.0 < plan.row.next.min(self.max.0) {
+                let read = plan.run().await?;
+                if !read.bytes.is_empty() && read.next > plan.from {
+                    plan.from = read.next;
+                    return Ok(Some(read.bytes));
                 }
             }
+            self.files.pop_front();
         }
-        for bytes in self.memory {
-            for batch in Batches::new(bytes).filter_map(Result::ok) {
-                slice.yield_if_due().await;
-                if visit(&batch)? {
-                    return Ok(());
-                }
-            }
-        }
-        Ok(())
+        Ok(self.memory.pop_front())
     }
 }
 
@@ -300,10 +303,8 @@ impl<D: Disk> MaxTimePlan<D> {
             && let Ok(batch) = Batch::parse(&join(read.run().await?))
         {
             // Its segment is completely after the start of the log.
-            let found = search::max_timestamp(&batch, Offset(0), self.max, self.decompressed_max);
-            whole = found
-                .map_err(|_| undecodable(&batch))?
-                .map(|found| place(&batch, found));
+            let wanted = Wanted::Latest(Offset(0), self.max);
+            whole = wanted.find(batch, self.decompressed_max, slice).await?;
         }
         if let Some(plan) = self.compacted.filter(|_| whole.is_none()) {
             return plan.run_max(slice).await;
@@ -316,20 +317,51 @@ impl<D: Disk> MaxTimePlan<D> {
     }
 }
 
-fn place(batch: &Batch, found: search::TimestampedOffset) -> TimestampOffset {
-    TimestampOffset {
-        timestamp: found.timestamp,
-        offset: found.offset,
-        leader_epoch: batch.header().leader_epoch,
-    }
+/// A record of a batch.
+#[derive(Clone, Copy)]
+enum Wanted {
+    /// The first one with this time or a later one, from this offset on.
+    First(TimestampMs, Offset),
+    /// The one with the largest time between these offsets.
+    Latest(Offset, NextOffset),
 }
 
-fn undecodable(batch: &Batch) -> ReadError {
-    let (from, to) = (batch.header().base_offset, batch.header().next_offset());
-    ReadError::Faulty {
-        from,
-        to,
-        reason: "the records cannot be unpacked",
+impl Wanted {
+    async fn find(
+        self,
+        batch: Batch,
+        decompressed_max: usize,
+        slice: &mut impl Yield,
+    ) -> Result<Option<TimestampOffset>, ReadError> {
+        slice.yield_if_due().await;
+        let header = *batch.header();
+        let quick_max = match mutant!("OWN-stall/g") {
+            true => decompressed_max,
+            false => decompressed_max.min(QUICK_BYTES_MAX),
+        };
+        let mut found = self.search(&batch, quick_max);
+        let needs_more = |it: &Result<_, _>| matches!(it, Err(BatchError::Compression(_)));
+        if needs_more(&found) {
+            let search = move |limit| self.search(&batch, limit);
+            found = slice.run_codec(decompressed_max, search, needs_more).await;
+        }
+        let found = found.map_err(|_| ReadError::Faulty {
+            from: header.base_offset,
+            to: header.next_offset(),
+            reason: "the records cannot be unpacked",
+        })?;
+        Ok(found.map(|found| TimestampOffset {
+            timestamp: found.timestamp,
+            offset: found.offset,
+            leader_epoch: header.leader_epoch,
+        }))
+    }
+
+    fn search(self, batch: &Batch, limit: usize) -> Result<Option<TimestampedOffset>, BatchError> {
+        match self {
+            Wanted::First(time, from) => search::first_at_or_after(batch, time, from, limit),
+            Wanted::Latest(from, end) => search::max_timestamp(batch, from, end, limit),
+        }
     }
 }
 

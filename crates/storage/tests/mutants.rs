@@ -93,6 +93,10 @@ const MUTANTS: &[(&str, Check)] = &[
         "JRN-new-log",
         journal::a_new_log_does_not_get_the_batches_of_a_deleted_one,
     ),
+    (
+        "JRN-tail",
+        journal::no_log_opens_if_the_two_newest_groups_are_damaged,
+    ),
     ("JRN-reuse", journal::crashes_while_the_ring_turns),
     (
         "JRN-settle",

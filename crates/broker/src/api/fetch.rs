@@ -13,13 +13,13 @@ use metadata::Image;
 use partition::Follower;
 use protocol::fetch_request::FetchTopic;
 use protocol::fetch_response::{
-    EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
+    PartitionData,
 };
 use protocol::{FetchRequest, FetchResponse, Records, Str};
 use rand_core::Rng;
 use security::quota;
 use storage::ReadAhead;
-use storage::error::ReadError;
 use storage::read::ReadPlan;
 use tokio::sync::oneshot;
 use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uuid, mutant};
@@ -31,15 +31,16 @@ use crate::answer::{Outcome, Reply};
 use crate::fetch_session::{Answered, Kind, Wanted};
 use crate::guard::needs;
 use crate::monitor::Recording;
+use crate::planned_read::Ahead;
 use crate::rejections::{Closing, Reason};
-use crate::shard::{FetchAnswer, Isolation, Reader, ShardMessage, read_error};
+use crate::shard::{FetchAnswer, Isolation, Reader};
 
 needs!(FetchRequest: Read on Topic, ClusterAction on Cluster);
 
 /// How long unused read-ahead data stays in memory, at least.
 const IDLE_MS: i64 = 5_000;
 
-/// A question, its answer, and whether that is settled.
+/// A question, its answer, and whether the partition may rest.
 type Told = (Wanted, PartitionData, bool);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest) -> Reply {
@@ -55,7 +56,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     let version = call.to.version;
     let uses_topic_ids = version >= 13;
     let arrived = call.context.env.clock().mono();
-    let (reader, is_claim) = reader(&call, &request);
+    let (reader, counts_as_copied) = reader(&call, &request);
     let is_follower = matches!(reader, Reader::Follower(_));
     if is_follower && !config.serves_nodes(listener) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED.0;
@@ -110,7 +111,8 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     };
     // Otherwise a deleted user could leave a fetch behind for days.
     let session_end = call.peer.sasl.as_ref().and_then(|it| it.end());
-    let deadline = arrived.after_ms(request.max_wait_ms.into());
+    let wait_ms_max = config.limits.fetch_wait_ms(request.max_wait_ms);
+    let deadline = arrived.after_ms(wait_ms_max);
     let quota_bytes_max = call.meter.fetch_bytes_max();
     let poll = Poll {
         context: call.context.clone(),
@@ -118,7 +120,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
         version,
         listener: call.peer.listener,
         reader,
-        is_claim,
+        counts_as_copied,
         bytes_min: usize::try_from(request.min_bytes)
             .unwrap_or(0)
             .min(quota_bytes_max),
@@ -126,8 +128,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
             .unwrap_or(0)
             .min(call.context.config.limits.fetch_bytes_max)
             .min(quota_bytes_max),
+        overdraft: if is_follower {
+            overdraft(&call.context.image(), request.max_bytes)
+        } else {
+            0
+        },
         deadline: session_end.map_or(deadline, |end| end.min(deadline)),
-        may_wait: request.max_wait_ms > 0,
+        wait_ms_max,
         wanted: Vec::new(),
         turns: call.peer.fetch_turns.clone(),
         held: call.held.take(),
@@ -163,6 +170,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
             other => other,
         }
     }))
+}
+
+/// A follower asks for less than its setting allows while it copies tiny batches. That must not keep
+/// out the large ones for which producers wait. They can have their usual quarter of the setting.
+fn overdraft(image: &Image, asked: i32) -> usize {
+    let setting = image.broker_config().replica_fetch_response_max_bytes;
+    usize::try_from(setting.saturating_sub(asked).min(setting / 4)).unwrap_or(0)
 }
 
 fn record_bytes(response: &FetchResponse) -> usize {
@@ -242,14 +256,6 @@ fn wanted(topics: Vec<FetchTopic>, is_follower: bool) -> Vec<Wanted> {
 }
 
 impl<E: Env> Poll<E> {
-    /// The name of the topic, for logs. Requests since version 13 have only its id.
-    fn topic_name(&self, wanted: &Wanted) -> String {
-        match self.context.image().topic_by_id(wanted.topic_id) {
-            Some(topic) => topic.name.to_string(),
-            None => wanted.topic.to_string(),
-        }
-    }
-
     fn partition_of(&self, wanted: &Wanted) -> Option<TopicPartition> {
         let image = self.context.image();
         let topic = if self.version >= 13 {
@@ -321,44 +327,32 @@ impl<E: Env> Poll<E> {
             .contains(&answer.error);
             data.aborted_transactions = (failed || reads_committed).then(Vec::new);
             let read = match answer.plan {
-                Some(plan) => Some(reads::with_aborted(plan.run().await, answer.aborted).await),
-                None => from_files.remove(&answer.index),
+                Some(plan) => plan.run(&self.context, Ahead::Ignore).await,
+                None => from_files.remove(&answer.index).unwrap_or(Ok(None)),
             };
-            if let Some(read) = read {
-                match read {
-                    Ok((mut read, mut aborted)) => {
-                        // The shards did not know how far a first batch in a file exceeds its limit.
-                        if bytes > 0
-                            && bytes + read.bytes > self.bytes_max
-                            && !mutant!("OWN-fetch-limit")
-                        {
-                            (read, aborted) = Default::default();
-                        }
-                        bytes += read.bytes;
-                        if let Some(deposit) = answer.deposit {
-                            deposit.settle(read.bytes);
-                        }
-                        data.records = Some(Records::from_chunks(read.chunks));
-                        if let Some(list) = &mut data.aborted_transactions {
-                            *list = aborted;
-                        }
+            match read {
+                Ok(Some((mut read, mut aborted))) => {
+                    // The shards did not know how far a first batch in a file exceeds its limit.
+                    if bytes > 0
+                        && bytes + read.bytes > self.bytes_max + self.overdraft
+                        && !mutant!("OWN-fetch-limit")
+                    {
+                        (read, aborted) = Default::default();
                     }
-                    // The segment was compacted, cut or deleted meanwhile. The next request finds out.
-                    Err(ReadError::Replaced | ReadError::Gone) => {}
-                    Err(error) => {
-                        tracing::error!(
-                            event = "read_failed",
-                            topic = self.topic_name(&wanted), partition = wanted.partition, %error,
-                            "a read failed"
-                        );
-                        if let Some(partition) = self.partition_of(&wanted) {
-                            let shard = self.context.shard_of(&partition);
-                            let found = ShardMessage::ReadFailed(partition, error.clone());
-                            let _ = self.context.shards[shard].send(found).await;
-                        }
-                        data.error_code = read_error(&error).0;
+                    bytes += read.bytes;
+                    if let Some(deposit) = answer.deposit {
+                        deposit.settle(read.bytes);
+                    }
+                    data.records = Some(Records::from_chunks(read.chunks));
+                    if let Some(list) = &mut data.aborted_transactions {
+                        list.extend(aborted.iter().map(|it| AbortedTransaction {
+                            producer_id: it.producer_id,
+                            first_offset: it.first_offset,
+                        }));
                     }
                 }
+                Ok(None) => {}
+                Err(error) => data.error_code = error.0,
             }
             if data.error_code == ErrorCode::CORRUPT_MESSAGE.0
                 && (self.partition_of(&wanted)).is_some_and(|it| self.context.has_other_copy(&it))
@@ -370,7 +364,7 @@ impl<E: Env> Poll<E> {
             if self.version <= 5 && data.error_code == ErrorCode::KAFKA_STORAGE_ERROR.0 {
                 data.error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER.0;
             }
-            out.push((wanted, data, answer.is_settled));
+            out.push((wanted, data, answer.may_rest));
         }
         if let Some(span) = &self.span {
             describe(span, &self.context.image(), &out);
@@ -403,7 +397,7 @@ fn respond(kind: Kind, answers: Vec<Told>) -> FetchResponse {
     let mut response = FetchResponse::default();
     let mut session = kind.session();
     let incremental = matches!(kind, Kind::Incremental(_));
-    for (wanted, data, is_settled) in answers {
+    for (wanted, data, may_rest) in answers {
         if let Some(session) = &mut session {
             let answered = Answered {
                 error: ErrorCode(data.error_code),
@@ -412,7 +406,7 @@ fn respond(kind: Kind, answers: Vec<Told>) -> FetchResponse {
                     .as_ref()
                     .is_some_and(|records| !records.is_empty()),
                 redirects: data.diverging_epoch.epoch >= 0 || data.preferred_read_replica >= 0,
-                is_settled,
+                may_rest,
                 high_watermark: data.high_watermark,
                 log_start: data.log_start_offset,
             };

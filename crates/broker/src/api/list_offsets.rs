@@ -99,12 +99,21 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
             && !mutant!("OWN-searches")
     };
     let searches: Vec<_> = queries.extract_if(.., is_search).collect();
-    let has_searches = !searches.is_empty();
     let (to, context) = (call.to, call.context.clone());
-    let asked = ask(&context, queries).await;
-    let answer = Box::pin(async move {
-        fill(&context.env, &mut response, &places, asked).await;
-        if has_searches {
+    // The answer must include what earlier answers acknowledge. Other clients ask at once, so that
+    // their requests wait for syncs at the same time.
+    let early = match !call.peer.has_produced || mutant!("WIR-early-end") {
+        true => Some(ask(&context, std::mem::take(&mut queries)).await),
+        false => None,
+    };
+    // A client that does not take its earlier answers must not hold a permit to search.
+    Reply::InTurn(Box::pin(async move {
+        let asked = match early {
+            Some(asked) => asked,
+            None => ask(&context, queries).await,
+        };
+        fill(&context, &mut response, &places, asked).await;
+        if !searches.is_empty() {
             run_searches(&context, &mut response, &places, searches).await;
         }
         for partition in response.topics.iter_mut().flat_map(|it| &mut it.partitions) {
@@ -118,12 +127,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
             }
         }
         to.frame(&response)
-    });
-    match has_searches {
-        // A client that does not take its earlier answers must not hold a permit.
-        true => Reply::InTurn(answer),
-        false => Reply::Later(answer),
-    }
+    }))
 }
 
 /// A search needs megabytes, which its shard copies. So searches are planned one by one.
@@ -154,7 +158,7 @@ async fn run_searches<E: Env>(
         }
         search.has_waited = true;
         let asked = ask(context, vec![search]).await;
-        fill(&context.env, response, places, asked).await;
+        fill(context, response, places, asked).await;
     }
     if mutant!("OWN-searches/c") {
         std::mem::forget(permit);
@@ -171,13 +175,13 @@ async fn ask<E: Env>(
 
 /// Puts the answers of the shards at their `places` in the response.
 async fn fill<E: Env>(
-    env: &E,
+    context: &Context<E>,
     response: &mut ListOffsetsResponse,
     places: &[(usize, usize)],
     asked: Asked<OffsetAnswer<E::Disk>, usize>,
 ) {
     let answers = asked.answers(|answer| answer.index).await;
-    let slice = &mut TimeSlice::new(env);
+    let slice = &mut TimeSlice::new(context);
     for (index, answer) in answers {
         let (topic, partition) = places[index];
         let out = &mut response.topics[topic].partitions[partition];

@@ -44,16 +44,20 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
                 Some(name) => image.topic(name),
                 None => image.topic_by_id(topic.topic_id),
             });
-            named.map(|topic| topic.partitions.len()).sum()
+            // A topic that is named twice is described once.
+            let sizes = BTreeSet::from_iter(named.map(|it| (it.id, it.partitions.len())));
+            sizes.iter().map(|it| it.1).sum()
         }
         None => image.partition_count(),
     };
     call.reserve_answer(partitions * PARTITION_BYTES).await;
     let is_long =
         partitions >= MANY_PARTITIONS || call.context.env.buggify("list of topics is long");
-    // A request that names its topics can wait for their creation, and must not hold a permit then.
-    let (_turn, image) = match is_long && wanted.is_none() && !mutant!("OWN-stall/d") {
-        true => (Some(take_turn(call.context).await), call.context.image()),
+    let (mut turn, image) = match is_long && !mutant!("OWN-stall/d") {
+        true => (
+            Some(take_turn(call.context, wanted.is_some()).await),
+            call.context.image(),
+        ),
         false => (None, image),
     };
     let suspects = call.context.suspects.at(call.context.env.clock().mono());
@@ -125,6 +129,8 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
             }
             // Versions before 4 have no say: topics are made if the broker makes any.
             let may_create = version < 4 || request.allow_auto_topic_creation;
+            // The creation of topics can take long.
+            turn.take_if(|_| !missing.is_empty());
             failed.extend(auto_create::missing_topics(&call, &image, missing, may_create).await);
             topics.extend(
                 failed
@@ -153,10 +159,13 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
     call.to.now(&response)
 }
 
-/// After a change of leaders, hundreds of clients can ask for all topics at once. Producers would
-/// wait behind all of them.
-async fn take_turn<E: Env>(context: &Context<E>) -> SemaphorePermit<'_> {
-    let turn = context.listings.acquire().await;
+/// After a change of leaders, hundreds of clients can ask for thousands of partitions at once.
+/// Producers would wait behind all of them.
+async fn take_turn<E: Env>(context: &Context<E>, is_named: bool) -> SemaphorePermit<'_> {
+    let turn = match is_named {
+        true => context.named_listings.acquire().await,
+        false => context.listings.acquire().await,
+    };
     // Otherwise each task would hand the thread to the next one in line.
     context.env.spawner().give_way().await;
     turn.expect("the permits are never closed")

@@ -37,6 +37,7 @@ use crate::wait::rare_pause;
 needs!(ProduceRequest: Write on Topic, Write on TransactionalId);
 
 pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceRequest) -> Reply {
+    call.peer.has_produced = true;
     let context = call.context;
     let image = context.image();
     let mut counted = context.counters.begin_produce(context.env.clock());
@@ -59,7 +60,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
         ..Default::default()
     };
     let began = context.env.clock().mono();
-    let mut validator = Validator::new(&context.env, began);
+    let mut validator = Validator::new(context, began);
     let (request_bytes, was_over_limit) = (call.held.bytes(), call.held.is_over_limit());
     let is_single = matches!(&request.topic_data[..], [it] if it.partition_data.len() == 1);
     let (mut accepted, mut named) = (ByShard::default(), BTreeSet::new());

@@ -42,7 +42,8 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ShareFetchReq
     let (to, context, image) = (call.to, call.context.clone(), call.context.image());
     // Otherwise a deleted user could leave a fetch behind for days.
     let session_end = call.peer.sasl.as_ref().and_then(|it| it.end());
-    let deadline = (context.env.clock().mono()).after_ms(request.max_wait_ms.into());
+    let wait_ms = context.config.limits.fetch_wait_ms(request.max_wait_ms);
+    let deadline = context.env.clock().mono().after_ms(wait_ms);
     let deadline = session_end.map_or(deadline, |end| end.min(deadline));
     let begun = match begin(&mut call, &image, &request) {
         Ok(begun) => begun,

@@ -16,6 +16,7 @@ use super::timeline::Found;
 use super::{ANSWER_MS, ask_shard};
 use crate::context::Context;
 use crate::peers::Peers;
+use crate::planned_read::Ahead;
 use crate::shard::{
     Budget, Fetch, FetchPartition, Isolation, OffsetFound, OffsetQuery, OffsetSpec, Reader,
     ShardMessage, Unsynced,
@@ -193,13 +194,9 @@ impl<E: Env> Leaders<E> {
                     isolation: Isolation::Uncommitted,
                     rack: Str::new(),
                 },
-                is_claim: false,
+                counts_as_copied: false,
                 unsynced: Unsynced::Wait,
-                budget: Budget {
-                    bytes: 1,
-                    min_one: true,
-                    reserved: 0,
-                },
+                budget: Budget::of(1),
                 partitions: vec![FetchPartition {
                     index: 0,
                     number: None,
@@ -222,9 +219,8 @@ impl<E: Env> Leaders<E> {
         let Some(plan) = answer.plan else {
             return Some((answer.error, None));
         };
-        let read = within(&self.context.env, ANSWER_MS, plan.run())
-            .await?
-            .ok()?;
+        let read = plan.run(&self.context, Ahead::Ignore);
+        let (read, _) = within(&self.context.env, ANSWER_MS, read).await?.ok()??;
         Some((answer.error, Some(Records::from_chunks(read.chunks))))
     }
 

@@ -233,6 +233,8 @@ impl<E: Env> Node<E> {
             node_slots: Arc::new(Semaphore::new(node_connections)),
             credits: Credits::new(),
             searches: Semaphore::new(SEARCHES_MAX),
+            huge_batches: Arc::new(Semaphore::new(config.shards.div_ceil(2))),
+            named_listings: Semaphore::new(config.shards.div_ceil(2)),
             listings: Semaphore::new(config.shards.div_ceil(2)),
             first_batches: shards.first_batches.clone(),
             fetch_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),

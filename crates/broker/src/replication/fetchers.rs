@@ -84,6 +84,7 @@ impl<E: Env> Fetchers<E> {
         if fetcher.partitions.insert(partition) {
             // The broker was just elected, so it is probably back.
             fetcher.failures = 0;
+            fetcher.window.narrow();
         }
         fetcher.set(partition, demand);
     }
@@ -181,6 +182,7 @@ impl<E: Env> Fetchers<E> {
             Ok(answered) => answered,
             Err(error) => {
                 fetcher.session.answered(0);
+                fetcher.window.narrow();
                 fetcher.failures = fetcher.failures.saturating_add(1);
                 if fetcher.failures == FAILURES_TO_REPORT {
                     tracing::warn!(event = "replication_failed",

@@ -15,7 +15,7 @@ pub(crate) struct Ask {
     pub at: FetchPosition,
     pub high_watermark: NextOffset,
     /// Whether the fetch may count for the ISR. If not, it names no log start.
-    pub is_claim: bool,
+    pub counts_as_copied: bool,
 }
 
 #[derive(Default)]
@@ -77,7 +77,11 @@ impl Session {
                 current_leader_epoch: ask.at.leader_epoch.0,
                 fetch_offset: ask.at.log_end.0,
                 last_fetched_epoch: ask.at.last_epoch.unwrap_or(LeaderEpoch::NONE).0,
-                log_start_offset: if ask.is_claim { ask.at.log_start.0 } else { -1 },
+                log_start_offset: if ask.counts_as_copied {
+                    ask.at.log_start.0
+                } else {
+                    -1
+                },
                 high_watermark: ask.high_watermark.0,
                 partition_max_bytes,
                 ..Default::default()
@@ -130,7 +134,7 @@ mod tests {
                 last_epoch: None,
             },
             high_watermark: NextOffset(0),
-            is_claim: true,
+            counts_as_copied: true,
         });
         session.set(partition, ask)
     }

@@ -65,6 +65,13 @@ impl Window {
         bytes.map_or(setting, |bytes| bytes.min(setting))
     }
 
+    /// The next answer can be full of batches whose size is not known yet.
+    pub fn narrow(&mut self) {
+        if !mutant!("OWN-window/c") {
+            self.bytes = self.bytes.min(FIRST_BYTES);
+        }
+    }
+
     pub fn answered(&mut self, now: Mono, load: Load) {
         // A full answer can have less than half: the leader keeps a part for partitions in sync, and
         // sends only whole batches.
@@ -76,7 +83,8 @@ impl Window {
             batches_max *= HURRY;
         }
         if load.batches > batches_max {
-            self.bytes = load.bytes / load.batches * batches_max;
+            // What the leader sends beyond the window is in large batches.
+            self.bytes = (load.bytes.min(self.bytes) * batches_max).div_ceil(load.batches);
         } else if is_full && 2 * load.batches <= batches_max {
             self.bytes *= 2;
         }
@@ -147,6 +155,18 @@ mod tests {
         }
         assert_eq!(window.bytes_max(SETTING), SETTING);
         assert!(catch_up(&mut window, 80, 1)[1] <= BATCHES_MAX);
+    }
+
+    #[test]
+    fn large_batches_beyond_the_window_do_not_open_it_for_tiny_ones() {
+        let mut window = Window::new();
+        answer(
+            &mut window,
+            1,
+            FIRST_BYTES + 2_000_000,
+            FIRST_BYTES / 80 + 2,
+        );
+        assert!(catch_up(&mut window, 80, 1)[0] <= BATCHES_MAX);
     }
 
     #[test]

@@ -18,7 +18,11 @@ use crate::first_batches::FirstBatches;
 const REPORT_MS: i64 = 60_000;
 
 impl<E: Env> Partition<E> {
-    pub fn produce(&mut self, work: &mut Work<E>, produce: Produce, mut origin: Origin) {
+    pub fn produce(&mut self, work: &mut Work<E>, mut produce: Produce, mut origin: Origin) {
+        // Later batches can have overtaken this one, and append times must not go back.
+        if produce.batch.log_append_time.is_some() && !types::mutant!("WIR-append-time") {
+            produce.batch.renew_append_time(work.now().wall.into());
+        }
         let (topic, index, header) = (self.id.topic_id, self.id.partition, produce.batch.header);
         // Damage can hide a producer's last batch, so that its retry would be stored again.
         if self.condition.is_damaged()

@@ -5,6 +5,7 @@
 //! do not wait behind groups. Any other message can overtake them.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use env::{Clock, Env};
 use types::{ErrorCode, Mono, TopicPartition, mutant};
@@ -15,6 +16,9 @@ use super::slots::Slot;
 
 /// With more requests, the mailbox waits for them and slows its senders down.
 const BACKLOG_MAX: usize = 2_048;
+
+/// A turn can also be long because its thread did other work. The backlog must not double that stall.
+const SHARE_MAX: Duration = Duration::from_millis(10);
 
 type Request = (TopicPartition, Box<dyn Question>);
 
@@ -69,7 +73,7 @@ impl<E: Env> Shard<E> {
     pub(super) fn ask_coordinators(&mut self, began: Option<Mono>) {
         let end = began.filter(|_| !mutant!("OWN-stall/e")).map(|began| {
             let now = self.work.env.clock().mono();
-            Mono(now.0 + (now.0 - began.0))
+            now.after(now.since(began).min(SHARE_MAX))
         });
         while !self.backlog.is_empty() {
             self.ask_next();

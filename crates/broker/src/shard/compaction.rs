@@ -234,11 +234,11 @@ impl<E: Env> Partition<E> {
 
     /// Reads where a pass has met damage. A read finds the damaged range, and that starts the repair.
     fn check_records(&self, work: &mut Work<E>, from: Offset) {
-        let (id, log) = (self.id, &self.driver.log);
+        let (id, fence, log) = (self.id, self.replica.fence(), &self.driver.log);
         if let Ok(plan) = log.read(from, log.log_end_offset(), 1, true) {
-            work.jobs.push(Box::pin(
-                async move { Job::Checked(id, plan.run().await.err()) },
-            ));
+            work.jobs.push(Box::pin(async move {
+                Job::Checked(id, fence, plan.run().await.err())
+            }));
         }
     }
 

@@ -253,7 +253,7 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
                 }
                 batches => {
                     if let Err(error) = &batches {
-                        host.partition.read_failed(host.work, error);
+                        host.partition.read_failed(host.work, life, error);
                     }
                     let batches = batches.map_err(|error| error.to_string());
                     runtime.replay(now, load, batches, &mut host);

@@ -59,10 +59,10 @@ impl<E: Env> Partition<E> {
             self.following.paused_until = self.throttled_until(work);
         }
         self.following.stays_out = self.stays_out_for_room(work);
-        let is_claim = !self.following.stays_out;
-        // Without a claim, the leader could not tell an empty log to start anew. It has nothing to free.
+        let counts_as_copied = !self.following.stays_out;
+        // Only a fetch that counts tells an empty log to start anew. Such a log has nothing to free.
         let is_empty = !self.replica.log_start().is_before(self.replica.log_end());
-        if self.following.paused_until.is_some() || (is_empty && !is_claim) {
+        if self.following.paused_until.is_some() || (is_empty && !counts_as_copied) {
             Demand::Paused
         } else if self.condition.is_damaged() {
             // A trial needs an answer even if there are no records, so it names no high watermark.
@@ -72,7 +72,7 @@ impl<E: Env> Partition<E> {
                 Demand::Fetch(Ask {
                     at,
                     high_watermark,
-                    is_claim,
+                    counts_as_copied,
                 })
             })
         } else if let Some(at) = self.replica.fetch_position() {
@@ -80,7 +80,7 @@ impl<E: Env> Partition<E> {
             Demand::Fetch(Ask {
                 at,
                 high_watermark,
-                is_claim,
+                counts_as_copied,
             })
         } else if self.driver.is_sound() {
             Demand::Syncing

@@ -8,6 +8,9 @@ use super::message::{Budget, FetchAnswer, FetchPartition};
 use super::partition::Partition;
 use super::work::Work;
 
+/// An overdraft has room for only some hundred of these, so they stall no follower.
+const LARGE_BATCH_BYTES: usize = 4_096;
+
 /// Earlier log ends of this leader epoch, the newest first, half of `replica.lag.time.max.ms` apart.
 ///
 /// They shift once per check. So a leader that was paused does not blame its followers for the pause.
@@ -102,6 +105,9 @@ impl<E: Env> Partition<E> {
             }
         }
         let mut answer = self.read_as_leader(wanted, Isolation::LogEnd, budget);
+        if answer.may_not_fit && answer.size_hint() == 0 && self.is_awaited(follower) {
+            answer = self.read_large_batch(wanted, budget).unwrap_or(answer);
+        }
         // An empty follower starts anew only when it gets a batch.
         let may_restart = match answer.error {
             ErrorCode::NONE => answer.plan.is_some() || wanted.last_fetched_epoch.is_some(),
@@ -129,6 +135,21 @@ impl<E: Env> Partition<E> {
             || (work.config.followers_serve
                 && (NextOffset(0)..committed).contains(&wanted.high_watermark));
         answer
+    }
+
+    /// One large batch from memory, if the overdraft has room for it.
+    fn read_large_batch(
+        &mut self,
+        wanted: &FetchPartition,
+        budget: Budget,
+    ) -> Option<FetchAnswer<E::Disk>> {
+        if budget.overdraft == 0 || types::mutant!("OWN-window/b") {
+            return None;
+        }
+        let answer = self.read_as_leader(wanted, Isolation::LogEnd, Budget::of(0));
+        let plan = &answer.plan.as_ref()?.records;
+        let sizes = LARGE_BATCH_BYTES..=(budget.bytes + budget.overdraft).min(wanted.bytes_max);
+        (!plan.reads_file() && sizes.contains(&plan.size_hint())).then_some(answer)
     }
 
     /// Whether producers wait for this follower.

@@ -12,14 +12,14 @@ use super::sample::ReplicaSample;
 use super::transactions::WriteMarker;
 use crate::backpressure::Credit;
 use crate::memory::SharedHeld;
+use crate::planned_read::PlannedRead;
 use crate::transactions::{Verification, Writer};
 use metadata::{PartitionRegistration, TopicConfig};
-use partition::{Acks, Appended, Follower};
+use partition::{Acks, Appended, Fence, Follower};
 use protocol::Str;
 use storage::error::ReadError;
-use storage::read::{ReadPlan, Rest};
+use storage::read::Rest;
 use storage::time_lookup::{MaxTimePlan, TimePlan};
-use storage::transactions::AbortedPlan;
 use tokio::sync::oneshot;
 use types::{
     BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionEpoch, TimestampMs,
@@ -67,7 +67,7 @@ pub(crate) enum ShardMessage<D: env::Disk> {
     ),
     /// A request to the coordinator of this partition.
     Ask(TopicPartition, Box<dyn Question>),
-    ReadFailed(TopicPartition, ReadError),
+    ReadFailed(TopicPartition, Fence, ReadError),
     /// Returns what recovery found, when all partitions that were installed before are open and
     /// replayed.
     Recovered(oneshot::Sender<Tally>),
@@ -145,10 +145,24 @@ pub(crate) struct Budget {
     pub min_one: bool,
     /// A follower that is catching up leaves so many bytes to partitions whose producers wait for it.
     pub reserved: usize,
+    /// Large batches of those partitions may exceed `bytes` by so much.
+    pub overdraft: usize,
 }
 
 impl Budget {
+    /// So many bytes, or one batch.
+    pub fn of(bytes: usize) -> Budget {
+        Budget {
+            bytes,
+            min_one: true,
+            ..Budget::default()
+        }
+    }
+
     pub fn spend(&mut self, bytes: usize) {
+        self.overdraft = self
+            .overdraft
+            .saturating_sub(bytes.saturating_sub(self.bytes));
         self.bytes = self.bytes.saturating_sub(bytes);
         self.min_one &= bytes == 0;
     }
@@ -158,7 +172,7 @@ impl Budget {
 pub(crate) struct Fetch<D: env::Disk> {
     pub reader: Reader,
     /// Whether the offsets say how far a follower is. False if the request has waited and looks again.
-    pub is_claim: bool,
+    pub counts_as_copied: bool,
     pub unsynced: Unsynced,
     pub budget: Budget,
     pub partitions: Vec<FetchPartition>,
@@ -210,16 +224,14 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     /// Whether the reader needs this answer at once, even without records.
     pub has_news: bool,
     /// Whether the same question would get the same answer until the partition wakes the reader.
-    pub is_settled: bool,
+    pub may_rest: bool,
     /// There are records, but the first batch may be too large for the budget.
     pub may_not_fit: bool,
     /// Why records are left for the next fetch.
     pub rest: Option<Rest>,
     /// The reader gets to the end, but acknowledged records after it are not durable yet.
     pub lacks_acknowledged: bool,
-    /// The aborted transactions in the records, for `Isolation::Committed`.
-    pub aborted: Option<AbortedPlan<D>>,
-    pub plan: Option<ReadPlan<D>>,
+    pub plan: Option<PlannedRead<D>>,
     /// For a throttled follower.
     pub deposit: Option<crate::replication::Deposit>,
 }
@@ -292,7 +304,7 @@ pub(crate) struct DeleteRecords {
 impl<D: env::Disk> FetchAnswer<D> {
     /// The bytes that are to be read. Only a large first batch can make it more.
     pub fn size_hint(&self) -> usize {
-        self.plan.as_ref().map_or(0, ReadPlan::size_hint) + size_of_val(&self.producers[..])
+        self.plan.as_ref().map_or(0, |it| it.records.size_hint()) + size_of_val(&self.producers[..])
     }
 
     /// The same without the producers. They come with each empty answer, so they must neither end
@@ -300,7 +312,7 @@ impl<D: env::Disk> FetchAnswer<D> {
     pub fn record_bytes(&self) -> usize {
         match types::mutant!("OWN-8e35d6") {
             true => self.size_hint(),
-            false => self.plan.as_ref().map_or(0, ReadPlan::size_hint),
+            false => self.plan.as_ref().map_or(0, |it| it.records.size_hint()),
         }
     }
 
@@ -325,11 +337,10 @@ impl<D: env::Disk> FetchAnswer<D> {
             preferred_replica: None,
             producers: Vec::new(),
             has_news: false,
-            is_settled: false,
+            may_rest: false,
             may_not_fit: false,
             rest: None,
             lacks_acknowledged: false,
-            aborted: None,
             plan: None,
             deposit: None,
         }

@@ -286,11 +286,11 @@ impl<E: Env> Shard<E> {
                     hosted.tell_coordinator(&mut self.work, Event::Read(read));
                 }
             }
-            Job::Checked(partition, error) => {
+            Job::Checked(partition, fence, error) => {
                 if let (Some(error), Some(Slot::Open(hosted))) =
                     (error, self.slots.get_mut(&partition))
                 {
-                    hosted.partition.read_failed(&mut self.work, &error);
+                    hosted.partition.read_failed(&mut self.work, fence, &error);
                 }
             }
             Job::Compacted(step) => self.compacted(*step),

@@ -13,6 +13,7 @@ use super::message::{
 use super::partition::Partition;
 use super::tails::Demand;
 use super::work::Work;
+use crate::planned_read::PlannedRead;
 
 impl<E: Env> Partition<E> {
     /// Plans the read for a fetch, and remembers the fetch for news.
@@ -28,7 +29,7 @@ impl<E: Env> Partition<E> {
                 FetchAnswer::failed(wanted.index, ErrorCode::KAFKA_STORAGE_ERROR)
             }
             Reader::Follower(follower) => {
-                if fetch.is_claim {
+                if fetch.counts_as_copied {
                     self.follower_fetched(work, *follower, wanted);
                 }
                 self.followers.add(&fetch.waiter, wanted.number);
@@ -59,7 +60,7 @@ impl<E: Env> Partition<E> {
         // A follower needs more than one fetch to join the ISR.
         let is_joining =
             matches!(fetch.reader, Reader::Follower(it) if !self.registration.isr.contains(&it.id));
-        answer.is_settled =
+        answer.may_rest =
             wanted.offset == end.position() && answer.high_watermark == end && !is_joining;
         answer
     }
@@ -144,14 +145,19 @@ impl<E: Env> Partition<E> {
         self.driver.is_used = true;
         match (self.driver.log).read(from, end, bytes_max, budget.min_one) {
             Ok(plan) => {
-                answer.aborted = (isolation == partition::Isolation::LastStable).then(|| {
+                let aborted = (isolation == partition::Isolation::LastStable).then(|| {
                     // Transactions that start after the read are not needed.
                     let upto = plan.end_max().map_or(end, |read| read.min(end));
                     self.driver.log.aborted_between(wanted.offset, upto)
                 });
-                let is_in_file = plan.end_max().is_some();
-                answer.may_not_fit = !budget.min_one && (is_in_file || plan.is_empty());
-                (answer.rest, answer.plan) = (plan.rest(), Some(plan));
+                answer.may_not_fit = !budget.min_one && (plan.reads_file() || plan.is_empty());
+                answer.rest = plan.rest();
+                answer.plan = Some(PlannedRead {
+                    partition: self.id,
+                    fence: self.replica.fence(),
+                    records: plan,
+                    aborted,
+                });
             }
             Err(error) => answer.error = read_error(&error),
         }

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use env::{Env, Seen};
 use metadata::PartitionRegistration;
-use partition::{Defect, FetchPosition, LeaderAnswer, Membership, Remedy, Report, Standing};
+use partition::{Defect, Fence, FetchPosition, LeaderAnswer, Membership, Remedy, Report, Standing};
 use records::Batches;
 use storage::error::ReadError;
 use types::{ErrorCode, NextOffset, TopicPartition, sometimes};
@@ -88,7 +88,10 @@ impl<E: Env> Partition<E> {
         (self.config.min_insync_replicas as usize).min(self.registration.replication_factor())
     }
 
-    pub fn read_failed(&mut self, work: &mut Work<E>, error: &ReadError) {
+    pub fn read_failed(&mut self, work: &mut Work<E>, fence: Fence, error: &ReadError) {
+        if fence != self.replica.fence() {
+            return;
+        }
         let durable = self.driver.log.durable_end();
         match *error {
             // A failed sync can drop the newest batch, and the records before it are intact then.

@@ -100,9 +100,9 @@ impl<E: Env> Shard<E> {
                 let _ = reply.send(rows);
             }
             ShardMessage::Ask(partition, question) => self.ask_later(partition, question),
-            ShardMessage::ReadFailed(partition, error) => {
+            ShardMessage::ReadFailed(partition, fence, error) => {
                 if let Ok((partition, work)) = self.open_slot(&partition) {
-                    partition.read_failed(work, &error);
+                    partition.read_failed(work, fence, &error);
                 }
             }
             ShardMessage::Recovered(reply) => self.recovered = Some(reply),

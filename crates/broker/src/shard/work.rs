@@ -39,7 +39,7 @@ pub(crate) enum Job<E: Env> {
     /// A compaction pass has a result for its log.
     Compacted(Box<Step<E>>),
     /// A read that looked for damage has ended.
-    Checked(TopicPartition, Option<storage::ReadError>),
+    Checked(TopicPartition, partition::Fence, Option<storage::ReadError>),
     Closed(TopicPartition, Result<(), StorageError>),
     Deleted(TopicPartition, Result<(), StorageError>),
 }

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use env::Env;
 use protocol::Str;
 use share::partition::AbortedTransaction;
-use storage::error::ReadError;
 use tokio::sync::oneshot;
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, mutant};
 
 use crate::context::Context;
+use crate::planned_read::Ahead;
 use crate::shard::{
     Budget, Fetch, FetchAnswer, FetchPartition, Isolation, News, OffsetFound, OffsetQuery,
     OffsetSpec, Reader, ShardMessage, Unsynced, read_error,
@@ -63,33 +63,19 @@ impl<E: Env> Log<'_, E> {
         let Some(plan) = answer.plan else {
             return Ok(Found::Nothing);
         };
-        let reading = async {
-            let read = plan.run_ahead(&self.context.read_ahead).await?;
-            let aborted = match answer.aborted {
-                Some(plan) if !mutant!("SHR-aborted") => plan.run(&read).await?,
-                _ => Vec::new(),
-            };
-            let aborted = aborted.iter().map(|it| AbortedTransaction {
-                producer_id: it.producer_id,
-                offsets: it.first_offset..it.last_offset,
-            });
-            Ok(match read.bytes {
-                0 => Found::Nothing,
-                _ => Found::Batches(read.chunks, aborted.collect()),
-            })
+        let read = plan.run(self.context, Ahead::Continue).await;
+        let Some((read, aborted)) = read.map_err(|error| self.for_client(error))? else {
+            return Ok(Found::TryAgain);
         };
-        match reading.await {
-            Ok(found) => Ok(found),
-            Err(ReadError::Replaced | ReadError::Gone) => Ok(Found::TryAgain),
-            Err(error) => {
-                tracing::error!(event = "read_failed",
-                    partition = ?self.partition, %error, "a read for a share group failed");
-                let code = read_error(&error);
-                self.send(ShardMessage::ReadFailed(self.partition, error))
-                    .await;
-                Err(self.for_client(code))
-            }
-        }
+        let aborted = aborted.iter().filter(|_| !mutant!("SHR-aborted"));
+        let aborted = aborted.map(|it| AbortedTransaction {
+            producer_id: it.producer_id,
+            offsets: it.first_offset..it.last_offset,
+        });
+        Ok(match read.bytes {
+            0 => Found::Nothing,
+            _ => Found::Batches(read.chunks, aborted.collect()),
+        })
     }
 
     /// `None` if no record has such a timestamp.
@@ -112,11 +98,9 @@ impl<E: Env> Log<'_, E> {
         let found = match only(answers).await?.found {
             OffsetFound::Error(error) => return Err(error),
             OffsetFound::Known { offset, .. } => return Ok(Some(Offset(offset))),
-            OffsetFound::Timestamp(search) => {
-                search.run(&mut TimeSlice::new(&self.context.env)).await
-            }
+            OffsetFound::Timestamp(search) => search.run(&mut TimeSlice::new(self.context)).await,
             OffsetFound::MaxTimestamp(search) => {
-                search.run(&mut TimeSlice::new(&self.context.env)).await
+                search.run(&mut TimeSlice::new(self.context)).await
             }
         };
         let found = found.map_err(|error| read_error(&error))?;
@@ -136,12 +120,11 @@ impl<E: Env> Log<'_, E> {
                 isolation: self.isolation,
                 rack: Str::new(),
             },
-            is_claim: false,
+            counts_as_copied: false,
             unsynced,
             budget: Budget {
-                bytes,
                 min_one: bytes > 0,
-                reserved: 0,
+                ..Budget::of(bytes)
             },
             partitions: vec![FetchPartition {
                 index: 0,

@@ -2,11 +2,11 @@
 
 use env::{Clock, Env, race};
 use protocol::fetch_request::FetchPartition;
-use protocol::{FetchRequest, ProduceRequest, Str};
+use protocol::{FetchRequest, ListOffsetsRequest, ProduceRequest, Str};
 use world::Profile;
 
-use crate::answers::{fetch, produce};
-use crate::site::{Site, Wire, limits};
+use crate::answers::{fetch, list_offset, produce};
+use crate::site::{Site, Wire, frame, limits};
 
 const TOPIC: &str = "orders";
 
@@ -132,4 +132,21 @@ pub fn a_fetch_that_is_woken_waits_for_no_further_sync() {
     };
     let ms = time_of_fetches(never_enough);
     assert!((100..103).contains(&ms), "{ms} ms");
+}
+
+/// Apache Kafka 4.3.1 gives the same answers.
+#[test]
+pub fn the_end_includes_what_the_answer_before_has_acknowledged() {
+    site().client(|env| async move {
+        let (mut wire, topic) = (Wire::connect(&env).await, Str::from(TOPIC));
+        let both = [
+            frame(&produce(&topic, 10), 9),
+            frame(&list_offset(&topic, -1), 7),
+        ];
+        wire.send(&both.concat()).await;
+        let stored = wire.answer::<ProduceRequest>(9, 5_000).await.unwrap();
+        let end = wire.answer::<ListOffsetsRequest>(7, 5_000).await.unwrap();
+        assert_eq!(stored.responses[0].partition_responses[0].base_offset, 1);
+        assert_eq!(end.topics[0].partitions[0].offset, 2);
+    });
 }

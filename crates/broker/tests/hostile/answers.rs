@@ -57,6 +57,20 @@ pub fn fetch(topic: &Str, bytes_max: usize) -> FetchRequest {
     }
 }
 
+pub fn list_offset(topic: &Str, timestamp: i64) -> ListOffsetsRequest {
+    let partitions = vec![ListOffsetsPartition {
+        timestamp,
+        ..Default::default()
+    }];
+    ListOffsetsRequest {
+        topics: vec![ListOffsetsTopic {
+            name: topic.clone(),
+            partitions,
+        }],
+        ..Default::default()
+    }
+}
+
 /// How many bytes of records come within `ms`.
 async fn read(wire: &mut Wire, topic: &Str, bytes_max: usize, ms: i64) -> Option<usize> {
     let answer = wire.ask(&fetch(topic, bytes_max), 12, ms).await?;
@@ -213,14 +227,7 @@ fn reads_begun(site: &mut Site, request: Vec<u8>) -> usize {
 #[test]
 pub fn few_searches_by_time_run_at_once() {
     let mut site = Site::new(limits(), &[]);
-    let topic = ListOffsetsTopic {
-        name: site.client(|env| async move { fill(&env).await }),
-        partitions: vec![ListOffsetsPartition::default()],
-    };
-    let request = ListOffsetsRequest {
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let request = list_offset(&site.client(|env| async move { fill(&env).await }), 0);
     assert_eq!(reads_begun(&mut site, frame(&request, 7)), 16);
     for (is_stuck, error) in [
         (true, ErrorCode::KAFKA_STORAGE_ERROR),
@@ -335,29 +342,41 @@ fn answers_that_nobody_takes_do_not_fill_the_memory() {
         assert!(large.expect("an answer") > 900 * KIB);
         (begun, small, env.clock().mono().since(start).as_secs())
     });
-    // Three that fit, and the one that goes on without room.
-    assert_eq!(begun, 4);
+    // A quarter of the memory stays free for producers.
+    assert_eq!(begun, 2);
     assert!(small.expect("an answer") > 1000);
     assert!(after_s < 20, "{after_s} s");
     assert!(site.refused("slow_reader") > 0);
 }
 
-#[test]
-pub fn large_answers_that_nobody_takes_leave_room_for_producers() {
+fn room_for_24_mib() -> Site {
     let limits = Limits {
         queued_request_bytes_max: 32 << 20,
         ..limits()
     };
-    let took = Site::with(narrow(), limits, &[]).client(|env| async move {
-        use env::{Clock, Env};
+    Site::with(narrow(), limits, &[])
+}
+
+#[test]
+pub fn large_answers_that_nobody_takes_leave_room_for_consumers() {
+    room_for_24_mib().client(|env| async move {
         let topic = fill(&env).await;
-        let (_, _greedy) = never_read(&env, &fetch(&topic, 4 << 20), 12).await;
-        let (mut honest, request) = (Wire::connect(&env).await, produce(&topic, 500 * KIB));
-        let start = env.clock().mono();
-        honest.ask(&request, 9, 60_000).await.expect("an answer");
-        env.clock().mono().since(start)
+        let (_, _greedy) = never_read(&env, &fetch(&topic, 4 << 20), 7).await;
+        let mut honest = Wire::connect(&env).await;
+        assert!(read(&mut honest, &topic, 500 * KIB, 500).await > Some(0));
     });
-    assert!(took.as_millis() < 500, "{took:?}");
+}
+
+#[test]
+pub fn many_answers_that_nobody_takes_leave_room_for_producers() {
+    room_for_24_mib().client(|env| async move {
+        let topic = fill(&env).await;
+        let (_, _greedy) = never_read(&env, &fetch(&topic, 4 << 20), 60).await;
+        let (mut honest, request) = (Wire::connect(&env).await, produce(&topic, 500 * KIB));
+        let deadline = env.clock().mono().after_ms(500);
+        honest.ask(&request, 9, 60_000).await.expect("an answer");
+        assert!(env.clock().mono() < deadline);
+    });
 }
 
 /// More than there is room for, and all of it is taken: one after the other is served.

@@ -1,17 +1,21 @@
 //! Producers wait for the followers of their partition. Other work of those brokers must not delay them.
 
-use protocol::{DescribeLogDirsRequest, ProduceRequest, Str};
+use protocol::{DescribeLogDirsRequest, FetchRequest, ProduceRequest, Str};
 use types::ErrorCode;
 
-use crate::answers::produce;
+use crate::answers::{fetch, produce};
 use crate::cluster::Cluster;
 
 impl Cluster {
     /// The sorted milliseconds of so many small records, with a pause after each.
     fn times_to_produce(&mut self, topic: &Str, records: usize, pause_ms: u64) -> Vec<u64> {
+        self.times_of(&produce(topic, 1), records, pause_ms)
+    }
+
+    fn times_of(&mut self, request: &ProduceRequest, records: usize, pause_ms: u64) -> Vec<u64> {
         let one = |_| {
             let began = self.now_ms();
-            let answer = self.ask(1, produce(topic, 1), 12);
+            let answer = self.ask(1, request.clone(), 12);
             assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
             let took = self.now_ms() - began;
             self.wait(pause_ms);
@@ -107,6 +111,11 @@ pub fn a_follower_asks_for_little_until_it_has_seen_large_batches() {
     for _ in 0..30 {
         cluster.ask(1, produce(&topic, 100_000), 12);
     }
+    // The batches of other partitions say nothing about this one. Some of them share its shard.
+    for number in 0..4 {
+        let other = cluster.create(&format!("other-{number}"), &[1, 2]);
+        cluster.times_of(&produce(&other, 500_000), 3, 0);
+    }
     (cluster.world).slow_disk(cluster.nodes[2], 20, 60_000_000_000);
     cluster.reassign(&topic, &[1, 2]);
     let mut copied = vec![0];
@@ -117,10 +126,42 @@ pub fn a_follower_asks_for_little_until_it_has_seen_large_batches() {
         copied.extend(logs.map(|it| it.partitions[0].partition_size / 100_000));
         copied.dedup();
     }
-    assert_eq!(
-        (&copied[..4], copied.last()),
-        (&[0, 1, 4, 11][..], Some(&30))
-    );
+    // A sample can miss a step.
+    assert!(copied[1] <= 4 && copied.len() <= 6, "{copied:?}");
+    assert_eq!(copied.last(), Some(&30));
+}
+
+/// The fetch is that of a follower whose window has closed. Its first partition is catching up.
+#[test]
+pub fn a_large_batch_that_producers_wait_for_passes_a_small_window() {
+    let mut cluster = Cluster::new(&[]);
+    let mut topics = vec![cluster.create("moved", &[1])];
+    cluster.fill(&topics[0], 1);
+    for (number, bytes) in [100, 900_000, 900_000, 900_000].into_iter().enumerate() {
+        let topic = cluster.create(&format!("in-sync-{number}"), &[1, 2]);
+        cluster.ask(1, produce(&topic, bytes), 12);
+        topics.push(topic);
+    }
+    cluster.descriptors[2].stick(true);
+    cluster.reassign(&topics[0], &[1, 2]);
+    cluster.wait(100);
+    let request = FetchRequest {
+        replica_id: 2,
+        topics: topics
+            .iter()
+            .flat_map(|it| fetch(it, 1 << 20).topics)
+            .collect(),
+        ..fetch(&topics[0], 10)
+    };
+    let answer = cluster.ask(1, request, 12);
+    let records = answer
+        .responses
+        .iter()
+        .flat_map(|it| &it.partitions[0].records);
+    let mut kb = Vec::from_iter(records.map(|it| it.len().div_ceil(1_000)));
+    kb[2..].sort_unstable();
+    // A quarter of `replica.fetch.response.max.bytes` has room for two.
+    assert_eq!(kb, [11, 0, 0, 901, 901]);
 }
 
 /// Even a calm world delays one message in ten thousand for long. So one of four schedules is enough.

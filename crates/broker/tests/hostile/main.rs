@@ -6,6 +6,7 @@ extern crate ottla_broker as broker;
 
 mod cluster;
 mod heap;
+mod long_polls;
 mod machine;
 mod nodes;
 mod secured;

@@ -45,7 +45,7 @@ fn filled(open_files: OpenFiles) -> Site {
 }
 
 /// A fetch without a session, for one batch of each partition. A turn has room for nine.
-fn fetch_of(partitions: i32) -> FetchRequest {
+pub fn fetch_of(partitions: i32) -> FetchRequest {
     let mut request = FetchRequest {
         max_bytes: 1 << 20,
         ..fetch(&Str::from("orders"), 8_000)

@@ -11,16 +11,16 @@ use protocol::offset_commit_request::OffsetCommitRequestPartition;
 use protocol::produce_request::PartitionProduceData;
 use protocol::{
     DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
-    OffsetCommitRequest, ProduceResponse, Request, Str,
+    OffsetCommitRequest, ProduceRequest, ProduceResponse, Request, Str,
 };
 use records::{BatchBuilder, Codec};
 use types::TimestampMs;
 use world::{Profile, Schedule, SimEnv};
 
-use crate::answers::produce;
+use crate::answers::{list_offset, produce};
 use crate::coordinator::{commit, commit_of, committed_in, what_is_committed};
 use crate::heap;
-use crate::site::{Heard, Site, Wire, config, frame, limits, make};
+use crate::site::{Heard, Site, Wire, config, frame, limits, make, pause};
 
 /// No record may take longer.
 const STALL_MS: u128 = 50;
@@ -223,29 +223,105 @@ pub fn a_client_sends_many_costly_requests_at_once() {
     });
 }
 
-#[test]
-pub fn the_node_compresses_a_large_batch_again() {
-    let mut builder = BatchBuilder::new(Codec::Lz4);
+/// A batch of some kilobytes, with 40 MiB of records.
+fn dense_batch() -> ProduceRequest {
+    let mut builder = BatchBuilder::new(Codec::Zstd);
     for _ in 0..40 {
         builder.append(TimestampMs(1_000), None, Some(&vec![0; 1 << 20]), &[]);
     }
     let mut request = produce(&Str::from("orders"), 0);
     request.topic_data[0].partition_data[0].records = Some(builder.build().into());
+    request
+}
+
+/// Returns the offset and the append time.
+async fn append(env: SimEnv, request: ProduceRequest) -> (i64, i64) {
+    let answer = Wire::connect(&env).await.ask(&request, 9, 60_000).await;
+    let answer = &answer.expect("an answer").responses[0].partition_responses[0];
+    assert_eq!(answer.error_code, 0);
+    (answer.base_offset, answer.log_append_time_ms)
+}
+
+#[test]
+pub fn the_node_compresses_a_large_batch_again() {
     assert_no_stall(site(1, &[("compression.type", "gzip")]), |env| async move {
-        let answer = Wire::connect(&env).await.ask(&request, 9, 60_000).await;
-        let answer = answer.expect("an answer");
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        append(env, dense_batch()).await;
+    });
+}
+
+/// A simulated node has any number of other threads, so only the permits make the batches take turns.
+#[test]
+pub fn huge_batches_take_turns() {
+    let (mut site, request) = (site(1, &[("compression.type", "lz4")]), dense_batch());
+    site.meter_cpu(used_ns);
+    site.client(|env| async move {
+        let began = env.clock().mono();
+        let times = join_all((0..3).map(|_| async {
+            append(env.clone(), request.clone()).await;
+            env.clock().mono().since(began)
+        }));
+        let mut times = times.await;
+        times.sort_unstable();
+        assert!(times[2] > 2 * times[0], "{times:?}");
+    });
+}
+
+/// Apache Kafka 4.3.1 keeps the append times of a partition in order, too.
+#[test]
+pub fn a_batch_that_is_overtaken_gets_the_later_append_time() {
+    let mut site = site(
+        1,
+        &[
+            ("compression.type", "lz4"),
+            ("log.message.timestamp.type", "LogAppendTime"),
+        ],
+    );
+    site.meter_cpu(used_ns);
+    site.client(|env| async move {
+        let topic = Str::from("orders");
+        let small = async {
+            pause(&env, 30).await;
+            append(env.clone(), produce(&topic, 10)).await
+        };
+        let (large, small) = join(append(env.clone(), dense_batch()), small).await;
+        assert!(
+            small.0 < large.0 && small.1 <= large.1,
+            "{small:?} {large:?}"
+        );
+        let found = search(&env, large.1).await;
+        assert_eq!(found, large);
+    });
+}
+
+/// The first offset of `orders` with this time or a later one, and its time.
+async fn search(env: &SimEnv, timestamp: i64) -> (i64, i64) {
+    let request = list_offset(&Str::from("orders"), timestamp);
+    let answer = Wire::connect(env).await.ask(&request, 7, 60_000).await;
+    let found = &answer.expect("an answer").topics[0].partitions[0];
+    (found.offset, found.timestamp)
+}
+
+#[test]
+pub fn a_search_by_time_meets_a_large_batch() {
+    let mut site = site(1, &[]);
+    site.client(|env| append(env, dense_batch()));
+    assert_no_stall(site, |env| async move {
+        for timestamp in [999, -3] {
+            assert_eq!(search(&env, timestamp).await, (0, 1_000));
+        }
     });
 }
 
 #[test]
-pub fn a_crowd_asks_for_all_topics() {
-    let request = MetadataRequest {
+pub fn a_crowd_asks_for_many_partitions() {
+    let all = MetadataRequest {
         topics: None,
         ..Default::default()
     };
-    let request = frame(&request, 9);
-    assert_no_stall(site(1_000, &[]), |env| async move {
-        join_all((0..100).map(|_| send(&env, &request, 1))).await;
-    });
+    for request in [all, make(&Str::from("orders"))] {
+        let request = frame(&request, 9);
+        assert_no_stall(site(1_000, &[]), |env| async move {
+            join_all((0..100).map(|_| send(&env, &request, 1))).await;
+        });
+    }
 }

@@ -275,15 +275,15 @@ impl File for TokioFile {
                     len = len.next_multiple_of(OpenMode::ALIGNMENT);
                 }
             }
-            let mut block = shared.buffers.take(len, file.direct);
-            let mut filled = 0;
+            let mut begun = None;
             if !file.direct
                 && len <= shared.options.inline_read_bytes_max
                 && file.nowait.load(Ordering::Relaxed)
             {
+                let mut block = shared.buffers.take(len, false);
                 match file.read_cached(offset, &mut block)? {
                     Ok(filled) => return Ok(block.freeze(filled)),
-                    Err(so_far) => filled = so_far,
+                    Err(filled) => begun = Some((block, filled)),
                 }
             }
             let is_large = file.direct && len >= LARGE_READ_BYTES;
@@ -291,8 +291,11 @@ impl File for TokioFile {
                 true => &file.volume.readers.large,
                 false => &file.volume.readers.other,
             };
-            let file = Arc::clone(file);
+            let (file, buffers) = (Arc::clone(file), Arc::clone(&shared.buffers));
             let read = move || {
+                // New memory can take milliseconds, so the caller's thread does not get it.
+                let (mut block, filled) =
+                    begun.unwrap_or_else(|| (buffers.take(len, file.direct), 0));
                 if is_large {
                     file.volume.readers.note_large_read(len, Instant::now());
                 }

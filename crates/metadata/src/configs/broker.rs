@@ -110,7 +110,11 @@ impl BrokerConfig {
             telemetry_max_bytes: int("telemetry.max.bytes"),
             socket_request_max_bytes: int("socket.request.max.bytes"),
             queued_max_request_bytes: u64::try_from(long("queued.max.request.bytes")).ok(),
-            connections_max_idle_ms: long("connections.max.idle.ms"),
+            // As in Kafka, a negative time means no limit.
+            connections_max_idle_ms: match long("connections.max.idle.ms") {
+                ..0 => i64::MAX,
+                ms => ms,
+            },
             max_connections: int("max.connections"),
             max_connections_per_ip: int("max.connections.per.ip"),
             max_incremental_fetch_session_cache_slots: int(

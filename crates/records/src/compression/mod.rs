@@ -125,6 +125,10 @@ pub fn compress(codec: Codec, level: Option<i32>, data: &[u8]) -> Bytes {
     }
 }
 
+/// A codec cannot pause. With more decompressed bytes, it must not share a thread with other clients.
+/// The compressed size says little: 4 KB can hold 128 MiB.
+pub const QUICK_BYTES_MAX: usize = 512 << 10;
+
 /// Decompresses `data` to at most `limit` bytes. In addition, LZ4 needs up to 4 MiB of memory and
 /// Zstandard 8 MiB.
 pub fn decompress(codec: Codec, data: &[u8], limit: usize) -> Result<Bytes, CompressionError> {

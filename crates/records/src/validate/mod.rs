@@ -50,6 +50,19 @@ pub struct Validated {
     pub log_append_time: Option<TimestampMs>,
 }
 
+impl Validated {
+    /// Sets the append time anew. A batch with the times of its producer stays as it is.
+    pub fn renew_append_time(&mut self, now: TimestampMs) {
+        if self.log_append_time.is_some_and(|it| it != now) {
+            // Validation has made these bytes, so this is no copy.
+            let mut bytes = BytesMut::from(std::mem::take(&mut self.bytes));
+            set_log_append_time(&mut bytes, now);
+            self.header = BatchHeader::parse(&bytes).expect("only its time has changed");
+            (self.bytes, self.log_append_time) = (bytes.freeze(), Some(now));
+        }
+    }
+}
+
 /// Validates the records of one partition in a Produce request.
 ///
 /// **Errors**: a [`Rejection`] with Kafka's error code.

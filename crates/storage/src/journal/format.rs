@@ -111,15 +111,20 @@ impl Group {
         Bytes::from_owner(buffer).slice(..len)
     }
 
-    /// The group at the start of `bytes`, with its entries, if it is complete.
-    pub(super) fn decode(id: Uuid, bytes: &Bytes) -> Option<(Group, Bytes)> {
+    /// The header at the start of `bytes`, and the end of its entries. Both may be damaged.
+    pub(super) fn header(id: Uuid, bytes: &[u8]) -> Option<(Group, usize)> {
         let mut header = bytes.get(..HEADER)?.strip_prefix(&id.0)?;
         let group = Group {
             position: header.get_u64(),
             settled: header.get_u64(),
             stride: header.get_u32(),
         };
-        let end = HEADER + header.get_u32() as usize;
+        Some((group, HEADER + header.get_u32() as usize))
+    }
+
+    /// The group at the start of `bytes`, with its entries, if it is complete.
+    pub(super) fn decode(id: Uuid, bytes: &Bytes) -> Option<(Group, Bytes)> {
+        let (group, end) = Group::header(id, bytes)?;
         let (body, rest) = bytes.split_at_checked(end)?;
         rest.starts_with(&records::crc32c(body).to_be_bytes())
             .then(|| (group, bytes.slice(HEADER..end)))

@@ -300,6 +300,17 @@ impl Content {
                 entries.push(Entry::decode(&mut rest)?);
             }
         }
-        Some(entries)
+        // The group at `position` may be torn. But a later one began only when that one was durable.
+        let is_lost = self.has_header_after(id, position, newest.stride) && !mutant!("JRN-tail");
+        (!is_lost).then_some(entries)
+    }
+
+    /// No checksum proves the header of a damaged group, so both copies must agree.
+    fn has_header_after(&self, id: Uuid, position: u64, stride: u32) -> bool {
+        let header = |at| Group::header(id, self.bytes.get(at..)?);
+        (0..self.bytes.len()).step_by(BLOCK as usize).any(|at| {
+            header(at).is_some_and(|it| it.0.position > position)
+                && header(at) == header(at + stride as usize)
+        })
     }
 }

@@ -404,3 +404,25 @@ pub fn zeros_for_later_groups_replace_no_earlier_one() {
     }
     assert_complete(&node.lose_power(), &story);
 }
+
+/// Each group has one block. Only the newest can be torn, because a group is synced before the next begins.
+pub fn no_log_opens_if_the_two_newest_groups_are_damaged() {
+    let (mut node, story) = (Node::start(empty()), &mut Story::default());
+    let mut log = node.open(0, story);
+    for _ in 0..3 {
+        node.commit(&mut log, 300, story);
+    }
+    let (position, records) = (16, 300);
+    let both = |group| [0, STRIDE].map(|ring| ring + group * BLOCK + records);
+    for (places, opens) in [
+        (vec![2 * BLOCK + position], true),
+        (both(2).to_vec(), true),
+        ([both(1), both(2)].concat(), false),
+    ] {
+        let disk = node.lose_power();
+        disk.damage(&journals(&disk)[0], |bytes| {
+            places.iter().for_each(|at| bytes[*at] ^= 1);
+        });
+        assert_eq!(Node::start(disk).try_open(0).is_ok(), opens, "{places:?}");
+    }
+}

@@ -282,6 +282,11 @@ fn no_log_opens_if_each_copy_of_the_newest_group_has_another_bad_block() {
 }
 
 #[test]
+fn no_log_opens_if_the_two_newest_groups_are_damaged() {
+    journal::no_log_opens_if_the_two_newest_groups_are_damaged();
+}
+
+#[test]
 fn no_log_opens_without_the_whole_journal() {
     journal::no_log_opens_without_the_whole_journal();
 }

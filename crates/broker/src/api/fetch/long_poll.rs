@@ -1,7 +1,7 @@
 //! Long poll: the shards say what there is and remember the fetch (weakly); when one of its partitions moves, the
 //! fetch asks again, until there are `min_bytes`, or something other than records to tell, or `max_wait_ms` are
-//! over. It waits no longer if its connection blocks others that wait for memory, or if a follower sends
-//! its next fetch.
+//! over. It waits no longer if its connection blocks others that wait for memory, if its client has closed
+//! the connection, or if a follower sends its next fetch.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -25,11 +25,18 @@ use crate::monitor::Recording;
 use crate::shard::{
     Budget, Fetch, FetchAnswer, FetchPartition, News, Reader, ShardMessage, Unsynced,
 };
-use crate::wait::{rare_pause, waited_enough};
+use crate::wait::{pause, rare_pause, waited_enough};
 
 /// Most bytes that are read for a fetch while half of the memory is in use. So answers that nobody
 /// takes leave room for others, and slow clients can take so much in time.
 const BYTES_MAX_WHEN_SHORT: usize = 1024 * 1024;
+
+/// A fetch that waits for `min_bytes` asks all its partitions when one has news. So it pauses in between,
+/// for a millisecond longer each time that it has asked so many.
+const PARTITIONS_PER_PAUSE_MS: usize = 250;
+/// A pause takes at most a second, and a twentieth of `max_wait_ms`.
+const PAUSE_MS_MAX: i64 = 1_000;
+const PAUSES_MIN: i64 = 20;
 
 /// A fetch that may wait.
 pub(super) struct Poll<E: Env> {
@@ -38,11 +45,13 @@ pub(super) struct Poll<E: Env> {
     pub(super) version: i16,
     pub(super) listener: usize,
     pub(super) reader: Reader,
-    pub(super) is_claim: bool,
+    pub(super) counts_as_copied: bool,
     pub(super) bytes_min: usize,
     pub(super) bytes_max: usize,
+    /// See [`Budget::overdraft`].
+    pub(super) overdraft: usize,
     pub(super) deadline: Mono,
-    pub(super) may_wait: bool,
+    pub(super) wait_ms_max: i64,
     /// The partitions that it has asked so far.
     pub(super) wanted: Vec<Wanted>,
     pub(super) turns: Arc<Mutex<Turns>>,
@@ -84,21 +93,40 @@ impl<E: Env> Poll<E> {
         rare_pause(&self.context.env, "fetch reaches its shards late", 10).await;
         let (waiter, has_partitions) = self.choose_partitions(&mut kind);
         let mut answers = self.ask_first(&waiter).await;
+        let mut asked_in_vain = 0;
         loop {
             let urgent = answers
                 .iter()
                 .any(|a| !a.error.is_none() || a.diverging.is_some() || a.has_news);
             let ready = answers.iter().map(FetchAnswer::bytes_ready);
             let is_enough = ready.fold(0, usize::saturating_add) >= self.bytes_min;
-            if !self.may_wait || !has_partitions || urgent || is_enough {
+            if self.wait_ms_max <= 0 || !has_partitions || urgent || is_enough {
                 break;
             }
             let enough = waited_enough(&self.context.env, self.held.account(), self.deadline);
+            let pause_ms = (asked_in_vain / PARTITIONS_PER_PAUSE_MS) as i64;
+            let pause_ms = pause_ms
+                .min(self.wait_ms_max / PAUSES_MIN)
+                .min(PAUSE_MS_MAX);
+            let news = async {
+                pause(&self.context.env, pause_ms).await;
+                waiter.arrived.notified().await;
+            };
             // News come last. They can arrive without a pause, and without records for this reader.
-            let woken = race3(&mut superseded, enough, waiter.arrived.notified()).await;
+            let woken = race3(&mut superseded, enough, news).await;
             if !matches!(woken, Either3::Third(())) {
-                // The last look is what the client gets, however little.
-                break;
+                if pause_ms == 0 {
+                    // The last look is what the client gets, however little.
+                    break;
+                }
+                // Records can have come during the pause.
+                self.wait_ms_max = 0;
+            }
+            if self.bytes_min > 1 && !mutant!("FET-restless") {
+                asked_in_vain += self.wanted.len();
+                if self.context.env.buggify("fetch has often asked in vain") {
+                    asked_in_vain += 20 * PARTITIONS_PER_PAUSE_MS;
+                }
             }
             give_up(answers);
             if let Some(session) = kind.session() {
@@ -125,11 +153,17 @@ impl<E: Env> Poll<E> {
         drop(waiter);
         rare_pause(&self.context.env, "fetch reads late", 10).await;
         let needed = request_bytes + bytes(&answers) + excess_max(&answers).await;
-        self.held.grow(needed).await;
+        if needed > request_bytes {
+            self.held.grow_for_records(needed).await;
+        }
         let mut held = self.held.take();
         let response = self.read(kind, answers, next_turn).await;
         // A slow client must not keep the memory of what was read and dropped.
         let kept = request_bytes + super::record_bytes(&response);
+        debug_assert!(
+            kept <= needed,
+            "a fetch has counted the memory of its records"
+        );
         held.resize(needed.min(kept)).await;
         (response, held)
     }
@@ -147,7 +181,7 @@ impl<E: Env> Poll<E> {
         let view = View {
             metadata: self.context.image().position().0,
             reader: self.reader.clone(),
-            is_claim: self.is_claim,
+            counts_as_copied: self.counts_as_copied,
         };
         self.wanted = session.take_awake(view, self.context.env.clock().mono());
         (session.news.clone(), !session.is_empty())
@@ -261,9 +295,9 @@ impl<E: Env> Poll<E> {
             asked.rotate_left(at);
         }
         let mut budget = Budget {
-            bytes: self.bytes_max,
-            min_one: true,
             reserved: self.bytes_max / 4,
+            overdraft: self.overdraft,
+            ..Budget::of(self.bytes_max)
         };
         for (shard, partitions) in self.context.by_shard(asked, |p| p.partition) {
             let (reply, answer) = oneshot::channel();
@@ -279,7 +313,7 @@ impl<E: Env> Poll<E> {
             };
             let message = ShardMessage::Fetch(Fetch {
                 reader: self.reader.clone(),
-                is_claim: self.is_claim && matches!(question, Question::First(_)),
+                counts_as_copied: self.counts_as_copied && matches!(question, Question::First(_)),
                 unsynced,
                 budget,
                 partitions,

@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 
 use env::{Clock, Disk, Env};
 use futures_util::{StreamExt, stream};
-use protocol::fetch_response::AbortedTransaction;
 use storage::Yield;
-use storage::error::ReadError;
-use storage::read::{ReadPlan, ReadResult};
-use storage::transactions::AbortedPlan;
+use storage::read::ReadPlan;
 use types::{mutant, sometimes};
 
 use super::long_poll::Poll;
 use crate::context::Context;
 use crate::fetch_turns::{FileRead, Turn};
+use crate::planned_read::{Ahead, Read};
 use crate::shard::{FetchAnswer, Reader};
 use crate::slice::TimeSlice;
 use crate::wait::rare_pause;
@@ -24,9 +22,6 @@ const READS_AT_ONCE: usize = 8;
 const FILES_AHEAD_MAX: usize = 16;
 /// A turn has the size of so many pieces that are read ahead.
 const TURN_PIECES: usize = 8;
-
-/// Records, and the aborted transactions among them.
-pub(super) type Read = Result<(ReadResult, Vec<AbortedTransaction>), ReadError>;
 
 impl<E: Env> Poll<E> {
     /// Removes the plans whose [turn](crate::fetch_turns) comes later. Returns those of the next turn.
@@ -39,11 +34,11 @@ impl<E: Env> Poll<E> {
             return Vec::new();
         }
         let with_files = answers.iter_mut().filter_map(|answer| {
-            let plan = answer.plan.as_ref().filter(|plan| reads_file(plan))?;
+            let plan = answer.plan.as_ref().filter(|it| it.records.reads_file())?;
             let read = FileRead {
-                partition: self.partition_of(&self.wanted[answer.index])?,
-                bytes: plan.size_hint(),
-                is_first: plan.may_exceed_hint(),
+                partition: plan.partition,
+                bytes: plan.records.size_hint(),
+                is_first: plan.records.must_read_a_batch(),
             };
             Some((read, answer))
         });
@@ -62,16 +57,12 @@ impl<E: Env> Poll<E> {
         for (answer, turn) in answers.into_iter().zip(turns) {
             if turn != Turn::Now {
                 sometimes!(Uncommon: "a read of a file waits for a later fetch");
-                answer.aborted = None;
-                next_turn.extend(answer.plan.take().filter(|_| turn == Turn::Next));
+                let plan = answer.plan.take().filter(|_| turn == Turn::Next);
+                next_turn.extend(plan.map(|it| it.records));
             }
         }
         next_turn
     }
-}
-
-fn reads_file<D: Disk>(plan: &ReadPlan<D>) -> bool {
-    plan.end_max().is_some()
 }
 
 /// Takes the plans that read files, and runs them. The keys are the indices of their answers.
@@ -82,36 +73,33 @@ pub(super) async fn from_files<E: Env>(
     next_turn: Vec<ReadPlan<E::Disk>>,
 ) -> BTreeMap<usize, Read> {
     let plans = answers.iter().flat_map(|it| &it.plan);
-    let files = plans.filter(|plan| reads_file(plan)).count();
+    let files = plans.filter(|it| it.records.reads_file()).count();
     if files == 0 {
         return BTreeMap::new();
     }
     sometimes!(Common: "a fetch reads several files" if files > 1);
-    let (env, ahead) = (&context.env, &context.read_ahead);
+    let env = &context.env;
     let is_wide =
         (files > FILES_AHEAD_MAX || !next_turn.is_empty() || env.buggify("fetch has many files"))
             && !mutant!("FET-wide");
+    let ahead = if is_wide { Ahead::Use } else { Ahead::Continue };
     let (mut reads, mut lacks_descriptors) = (Vec::with_capacity(files), false);
     for answer in answers {
-        let Some(plan) = answer.plan.take_if(|plan| reads_file(plan)) else {
+        let Some(plan) = answer.plan.take_if(|it| it.records.reads_file()) else {
             continue;
         };
-        lacks_descriptors |= plan.lacks_descriptor();
-        let (index, aborted) = (answer.index, answer.aborted.take());
+        lacks_descriptors |= plan.records.lacks_descriptor();
+        let index = answer.index;
         reads.push(async move {
             rare_pause(env, "read of a file is late", 20).await;
-            let read = match is_wide {
-                true => plan.run_among_many(ahead).await,
-                false => plan.run_ahead(ahead).await,
-            };
-            (index, with_aborted(read, aborted).await)
+            (index, plan.run(context, ahead).await)
         });
     }
     // The logs need the last descriptors for their writes.
     let is_in_turn = lacks_descriptors || mutant!("FET-files");
     let at_once = if is_in_turn { 1 } else { READS_AT_ONCE };
     let mut reads = stream::iter(reads).buffer_unordered(at_once);
-    let (mut results, mut slice) = (BTreeMap::new(), TimeSlice::new(env));
+    let (mut results, mut slice) = (BTreeMap::new(), TimeSlice::new(context));
     while let Some((index, read)) = reads.next().await {
         results.insert(index, read);
         // The check of one read takes milliseconds if its batches are tiny.
@@ -122,36 +110,17 @@ pub(super) async fn from_files<E: Env>(
     for plan in next_turn.into_iter().filter(|_| !mutant!("FET-turns/c")) {
         // A small read from the page cache is done and checked at once.
         slice.yield_if_due().await;
-        plan.prepare(ahead);
+        plan.prepare(&context.read_ahead);
     }
     results
-}
-
-/// Adds the aborted transactions. Without that list, a `read_committed` consumer would see aborted
-/// records, so an error of either makes both fail.
-pub(super) async fn with_aborted<D: Disk>(
-    read: Result<ReadResult, ReadError>,
-    aborted: Option<AbortedPlan<D>>,
-) -> Read {
-    let read = read?;
-    let Some(aborted) = aborted else {
-        return Ok((read, Vec::new()));
-    };
-    let aborted = aborted.run(&read).await?;
-    let aborted = aborted.iter().map(|entry| AbortedTransaction {
-        producer_id: entry.producer_id,
-        first_offset: entry.first_offset,
-    });
-    let aborted = aborted.collect();
-    Ok((read, aborted))
 }
 
 /// How much more memory the reads can need than their plans say. The first one can keep its excess.
 /// The others run a few at a time, and each frees most of its excess.
 pub(super) async fn excess_max<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
     let (mut kept, mut freed, mut largest) = (0, 0, 0);
-    for plan in answers.iter().flat_map(|it| &it.plan) {
-        match plan.may_exceed_hint() {
+    for plan in answers.iter().flat_map(|it| &it.plan).map(|it| &it.records) {
+        match plan.must_read_a_batch() {
             true if !mutant!("OWN-first-batch") => kept += plan.excess_max().await,
             false if !mutant!("OWN-later-batch") => {
                 let excess = plan.excess_max().await;

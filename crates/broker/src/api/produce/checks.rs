@@ -6,13 +6,15 @@ use bytes::Bytes;
 use env::{Either, Env, race};
 use metadata::TopicImage;
 use partition::Acks;
-use records::validate::{ProducePolicy, runs_a_codec};
+use records::compression::QUICK_BYTES_MAX;
+use records::validate::{ProducePolicy, RejectReason, Rejection, runs_a_codec};
 use records::{BatchHeader, Validated};
 use storage::Yield;
 use types::{ErrorCode, Mono, PartitionIndex, TopicPartition, Uuid, mutant};
 
 use crate::api::Call;
 use crate::backpressure::PATIENCE_MS;
+use crate::context::Context;
 use crate::guard::with_partition;
 use crate::policy;
 use crate::shard::ShardMessage;
@@ -94,7 +96,7 @@ pub(super) fn admit<E: Env>(
 
 /// Validates the batches of one request. A batch of some kilobytes can have a hundred megabytes of
 /// records, so the size of the request limits neither the memory nor the time that this takes.
-pub(super) struct Validator<'a, E> {
+pub(super) struct Validator<'a, E: Env> {
     slice: TimeSlice<'a, E>,
     /// The end of waits for memory.
     deadline: Mono,
@@ -104,9 +106,9 @@ pub(super) struct Validator<'a, E> {
 }
 
 impl<'a, E: Env> Validator<'a, E> {
-    pub fn new(env: &'a E, began: Mono) -> Self {
+    pub fn new(context: &'a Context<E>, began: Mono) -> Self {
         Validator {
-            slice: TimeSlice::new(env),
+            slice: TimeSlice::new(context),
             deadline: began.after_ms(PATIENCE_MS),
             growth: 0,
             record_errors: 0,
@@ -134,14 +136,16 @@ impl<'a, E: Env> Validator<'a, E> {
         }
         let held = call.held.bytes();
         let result = loop {
-            let (env, batch, policy) = (&call.context.env, bytes.clone(), *policy);
-            let is_costly = batch.len() >= LARGE_BATCH_BYTES
-                && runs_a_codec(&batch, &policy)
-                && !mutant!("OWN-stall/c");
-            let check = move || records::validate(batch, &policy);
-            let checked = match is_costly || env.buggify("batch is checked on another thread") {
-                true => Box::pin(self.slice.offload("validation", check)).await,
-                false => check(),
+            let (env, policy) = (&call.context.env, *policy);
+            let is_forced = env.buggify("batch is checked on another thread");
+            let checked = match validate_quickly(bytes, &policy).filter(|_| !is_forced) {
+                Some(checked) => checked,
+                None => {
+                    let batch = bytes.clone();
+                    let check = move |limit| validate_within(&batch, &policy, limit);
+                    let limit = policy.max_decompressed_bytes;
+                    Box::pin(self.slice.run_codec(limit, check, has_codec_failed)).await
+                }
             };
             let batch = match checked {
                 Ok(batch) => batch,
@@ -165,7 +169,7 @@ impl<'a, E: Env> Validator<'a, E> {
         result
     }
 
-    fn refusal(&mut self, rejection: records::Rejection) -> Refusal {
+    fn refusal(&mut self, rejection: Rejection) -> Refusal {
         let errors = rejection.record_errors.iter();
         let errors = errors.take(RECORD_ERRORS_MAX - self.record_errors);
         self.record_errors += errors.len();
@@ -176,4 +180,29 @@ impl<'a, E: Env> Validator<'a, E> {
             ..Refusal::new(rejection.error, rejection.message)
         }
     }
+}
+
+type Checked = Result<Validated, Rejection>;
+
+/// `None` if a codec may need long for the batch.
+fn validate_quickly(bytes: &Bytes, policy: &ProducePolicy) -> Option<Checked> {
+    if mutant!("OWN-stall/c") {
+        return Some(validate_within(bytes, policy, usize::MAX));
+    }
+    if bytes.len() >= LARGE_BATCH_BYTES && runs_a_codec(bytes, policy) {
+        return None;
+    }
+    Some(validate_within(bytes, policy, QUICK_BYTES_MAX)).filter(|it| !has_codec_failed(it))
+}
+
+fn validate_within(bytes: &Bytes, policy: &ProducePolicy, decompressed_max: usize) -> Checked {
+    let policy = ProducePolicy {
+        max_decompressed_bytes: policy.max_decompressed_bytes.min(decompressed_max),
+        ..*policy
+    };
+    records::validate(bytes.clone(), &policy)
+}
+
+fn has_codec_failed(checked: &Checked) -> bool {
+    matches!(checked, Err(it) if it.reason == RejectReason::Compression)
 }

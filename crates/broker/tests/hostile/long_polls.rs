@@ -1,0 +1,66 @@
+//! Fetches that wait for more records than come.
+
+use protocol::{FetchRequest, Records, Str};
+
+use crate::answers::produce;
+use crate::heap;
+use crate::many_files::fetch_of;
+use crate::site::{Site, Wire, await_a_record, frame, limits};
+
+/// A producer sends 100 records to one of 500 partitions, while a fetch of so many partitions waits.
+/// Returns the bytes that were allocated meanwhile.
+fn cost_beside_a_fetch_of(partitions: i32) -> u64 {
+    let request = FetchRequest {
+        min_bytes: 1 << 20,
+        max_wait_ms: 600,
+        ..fetch_of(partitions)
+    };
+    Site::new(limits(), &[]).client(|env| async move {
+        let (mut producer, topic) = (Wire::connect(&env).await, Str::from("orders"));
+        producer.create(&topic, 500).await;
+        producer.pause(5_000).await;
+        let mut consumer = Wire::connect(&env).await;
+        consumer.send(&frame(&request, 12)).await;
+        let (_, before) = heap::allocated();
+        for _ in 0..100 {
+            producer.ask(&produce(&topic, 2), 9, 5_000).await.unwrap();
+        }
+        let cost = heap::allocated().1 - before;
+        let answer = consumer.answer::<FetchRequest>(12, 600).await.unwrap();
+        let records = answer.responses[0].partitions[0].records.as_ref();
+        assert_eq!(records.map(Records::len), Some(100 * 70));
+        cost
+    })
+}
+
+#[test]
+pub fn a_fetch_does_not_ask_many_partitions_after_each_record() {
+    let (one, many) = (cost_beside_a_fetch_of(1), cost_beside_a_fetch_of(500));
+    assert!(many < 8 * one, "{one} and {many} bytes");
+}
+
+#[test]
+pub fn a_fetch_stops_waiting_when_its_client_closes_the_connection() {
+    Site::new(limits(), &[]).client(|env| async move {
+        let (mut wire, topic) = (Wire::connect(&env).await, Str::from("orders"));
+        wire.create(&topic, 1).await;
+        wire.pause(1_000).await;
+        wire.send(&frame(&await_a_record(&topic, 50_000), 12)).await;
+        wire.pause(100).await;
+        wire.finish().await;
+        assert!(wire.answer::<FetchRequest>(12, 2_000).await.is_some());
+    });
+}
+
+#[test]
+fn a_full_queue_of_fetches_waits_no_longer_than_an_idle_connection() {
+    Site::new(limits(), &[]).client(|env| async move {
+        let (mut wire, topic) = (Wire::connect(&env).await, Str::from("orders"));
+        wire.create(&topic, 1).await;
+        wire.pause(1_000).await;
+        wire.send(&frame(&await_a_record(&topic, i32::MAX), 12).repeat(100))
+            .await;
+        let ms = limits().connection_idle_ms_max + 1_000;
+        assert!(wire.answer::<FetchRequest>(12, ms).await.is_some());
+    });
+}
