@@ -38,13 +38,14 @@ const ALONE: &str = "each_planted_bug_shows";
 
 /// Planted bugs that few seeds find. If the swarm misses one, a fault or a check has gone silent.
 const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,\
-    FET-unsynced,GRP-02,JRN-floor,JRN-marker,OTT-i,OWN-moving-start/b,REP-01,REP-06,REP-15,SEC-f,\
+    GRP-02,JRN-floor,JRN-marker,OTT-i,OWN-moving-start/b,REP-01,REP-06,REP-15,SEC-f,\
     SHR-02,STO-18,STO-35,TXN-01,TXN-06,TXN-42,WIR-06,WIR-no-max";
 
 /// Planted bugs that the swarm finds late or never, and the kept scenario that finds each.
 const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("DEF-written", "sim/seeds/deferred-written.toml"),
     ("FET-prepared", "sim/seeds/fetch-turns.toml"),
+    ("FET-unsynced", "sim/seeds/fetch-unsynced.toml"),
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),
     ("OWN-382", "sim/seeds/382.toml"),

@@ -276,7 +276,9 @@ fn change_rights(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     match rng.below(4) {
         // Less than one batch in a second.
         0 => tenants.bytes_per_second = rng.between(400, 550),
-        1 | 2 => {}
+        1 => {}
+        // Users stay connected beyond the end of their sessions.
+        2 => tenants.session_ms = Some(1_500),
         _ => {
             let key = "metadata.log.max.record.bytes.between.snapshots";
             set(scenario, key, rng.between(1_000, 3_000));

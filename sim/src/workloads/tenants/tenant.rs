@@ -123,7 +123,10 @@ impl Tenant<'_> {
                         .spec
                         .session_ms
                         .filter(|ms| *ms < 3_000 && !client.history.is_draining());
-                    client.sleep_ms(short_ms? * 8 / 7).await;
+                    // By then the session has ended even by the slowest clock.
+                    let ms = short_ms? as f64 * CLOCK_RATIO_MAX * 1.05;
+                    client.sleep_ms(ms as u64).await;
+                    self.list_topics(visit).await?;
                 }
                 7..19 => self.write(visit).await?,
                 _ => self.read(visit).await?,
