@@ -91,6 +91,17 @@ fn the_counts_are_those_of_the_cluster() {
 }
 
 #[test]
+fn a_run_can_end_after_a_number_of_records() {
+    let node = Node::start();
+    ask(&node, "topic create load -p 7").expect(0);
+    for rate in ["--throughput -1", "--rate 5000"] {
+        let line = format!("bench produce --topic load --num-records 695 --batch 10 {rate}");
+        assert_eq!(count(&ask(&node, &line).json(), "produce", "records"), 700);
+    }
+    assert_eq!(ends(&node, "load"), [200; 7]);
+}
+
+#[test]
 fn transactions_are_committed() {
     let node = Node::start();
     ask(&node, "topic create load -p 2").expect(0);

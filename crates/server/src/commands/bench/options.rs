@@ -112,6 +112,18 @@ fn duration(text: &str) -> Result<Duration, String> {
     when::duration_ms(text).map(|ms| Duration::from_millis(ms.unsigned_abs()))
 }
 
+/// Records per second. `None` is as many as possible.
+pub(super) type Rate = Option<u32>;
+
+/// Kafka's tool takes -1 for no limit.
+pub(super) fn rate(text: &str) -> Result<Rate, &'static str> {
+    match text.parse() {
+        Ok(rate @ 1..) => Ok(Some(rate)),
+        _ if text == "-1" => Ok(None),
+        _ => Err("write a number of records above zero, or -1 for as many as possible"),
+    }
+}
+
 fn record_count(text: &str) -> Result<u32, &'static str> {
     let count = text.parse().ok().filter(|count| *count > 0);
     count.ok_or("write a number of records above zero, not a size in bytes")

@@ -68,6 +68,8 @@ pub(super) struct Run<'a> {
     /// That of the clients which are added next.
     pub schedule: Rc<Schedule>,
     pub report: Report,
+    /// Clients that end by themselves can pause for so long between their requests.
+    pub longest_pause: Duration,
     signals: Signals,
     clients: JoinSet<Result<()>>,
     recorders: Vec<Rc<Recorder>>,
@@ -117,6 +119,7 @@ impl<'a> Run<'a> {
             common,
             schedule: Rc::default(),
             report,
+            longest_pause: Duration::ZERO,
             signals,
             clients: JoinSet::new(),
             recorders: Vec::new(),
@@ -292,7 +295,7 @@ impl<'a> Run<'a> {
         let answers = self.recorders.iter().map(|it| it.last_answer());
         let last_answer = answers.fold(phase.began, Instant::max);
         let timeout = self.target.options.timeout;
-        if phase.length.is_none() && now - last_answer > timeout {
+        if phase.length.is_none() && now - last_answer > timeout + self.longest_pause {
             return Err(silence("the broker", timeout).into());
         }
         let texts = self.recorders.iter().map(|it| it.close_interval(now));

@@ -9,7 +9,7 @@ use clap::{Args, value_parser};
 use super::load::arrivals::Arrivals;
 use super::load::payload::Payload;
 use super::load::{consume, idle, produce, rebalance, transactions};
-use super::options::{CONNECTIONS_MAX, Common, Producers, Records, size};
+use super::options::{CONNECTIONS_MAX, Common, Producers, Rate, Records, rate, size};
 use super::run::Run;
 use crate::exit::Failure;
 
@@ -33,7 +33,7 @@ pub(super) trait Workload {
 /// At a fixed rate, the latency of a request counts from the time when it was due. So a stall of the broker shows in
 /// all requests that had to wait.
 ///
-/// A run lasts for --duration, and can fill a disk: at 1 GB/s, the default leaves 12 GB on each replica until it ends.
+/// Without --num-records, a run can fill a disk: at 1 GB/s, the default leaves 12 GB on each replica until it ends.
 /// For the load of one Java producer with its defaults, give --connections 1 --partitions 1 --batch 15.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -45,8 +45,11 @@ Examples:
 Replaces: kafka-producer-perf-test.sh")]
 pub(super) struct Produce {
     /// Records per second, of all connections together [default: as many as possible].
-    #[arg(long, alias = "throughput", value_name = "N", value_parser = value_parser!(u32).range(1..))]
-    rate: Option<u32>,
+    #[arg(long, alias = "throughput", value_name = "N", value_parser = rate, allow_negative_numbers = true)]
+    rate: Option<Rate>,
+    /// End after so many records, rounded up to whole batches. All are measured, without a warm-up.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..), conflicts_with_all = ["duration", "warm_up"])]
+    num_records: Option<u64>,
     #[command(flatten)]
     producers: Producers,
     #[command(flatten)]
@@ -63,8 +66,15 @@ impl Workload for Produce {
     }
 
     async fn measure(&self, run: &mut Run<'_>) -> Result<()> {
-        produce::start(run, &self.producers, &self.records, self.rate, None).await?;
-        run.for_duration().await
+        let limits = produce::Limits {
+            rate: self.rate.flatten(),
+            records: self.num_records,
+        };
+        produce::start(run, &self.producers, &self.records, limits, None).await?;
+        match self.num_records {
+            Some(_) => run.until_the_end().await,
+            None => run.for_duration().await,
+        }
     }
 }
 
@@ -196,7 +206,14 @@ async fn start_both_ends(
     let offsets = run.target.offsets().await?;
     let recorder = run.recorder("end-to-end");
     let arrivals = Rc::new(Arrivals::new(recorder, consumers.into(), offsets.len()));
-    produce::start(run, producers, records, rate, Some(&arrivals)).await?;
+    produce::start(
+        run,
+        producers,
+        records,
+        produce::Limits::of_rate(rate),
+        Some(&arrivals),
+    )
+    .await?;
     consume::start_at_the_end(run, consumers, &offsets, &arrivals).await
 }
 
@@ -318,7 +335,8 @@ impl Workload for Connections {
 
     async fn measure(&self, run: &mut Run<'_>) -> Result<()> {
         let links = idle::open(run, self.idle).await?;
-        produce::start(run, &self.producers, &self.records, self.rate, None).await?;
+        let limits = produce::Limits::of_rate(self.rate);
+        produce::start(run, &self.producers, &self.records, limits, None).await?;
         run.for_duration().await?;
         run.interruptible(idle::check(links)).await
     }

@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use bytes::{Buf as _, Bytes};
@@ -18,7 +18,7 @@ use super::arrivals::{Arrivals, Writing};
 use super::payload::Payload;
 use super::{ms, some_at_a_time};
 use crate::commands::bench::link::Link;
-use crate::commands::bench::options::{self, Acks, Producers};
+use crate::commands::bench::options::{self, Acks, Producers, Rate};
 use crate::commands::bench::pace::Pace;
 use crate::commands::bench::recorder::Recorder;
 use crate::commands::bench::run::{Run, Schedule};
@@ -31,18 +31,41 @@ const VERSION_MAX: i16 = 8;
 /// The default of Java's producer.
 const IN_FLIGHT: u16 = 5;
 
-/// Adds producers that send until the run stops, `rate` records a second or as many as possible.
+/// How much all producers send together.
+pub(in crate::commands::bench) struct Limits {
+    pub rate: Rate,
+    /// Without it, they send until the run stops.
+    pub records: Option<u64>,
+}
+
+impl Limits {
+    pub fn of_rate(rate: Rate) -> Limits {
+        Limits {
+            rate,
+            records: None,
+        }
+    }
+}
+
+/// Adds producers to the run.
 pub(in crate::commands::bench) async fn start(
     run: &mut Run<'_>,
     options: &Producers,
     records: &options::Records,
-    rate: Option<u32>,
+    limits: Limits,
     arrivals: Option<&Rc<Arrivals>>,
 ) -> Result<()> {
+    let rate = limits.rate;
     let due_in_a_ms = rate.map(|rate| (rate / 1000 / options.connections).max(1).into());
-    let payload = Payload::new(records, due_in_a_ms)?;
+    let payload = Payload::new(records, due_in_a_ms.into_iter().chain(limits.records).min())?;
     payload.describe(run);
     let requests_per_second = rate.map(|rate| f64::from(rate) / payload.amount.records as f64);
+    if let Some(per_second) = requests_per_second.filter(|_| limits.records.is_some()) {
+        // Connections with unequal shares do not take even turns.
+        run.longest_pause =
+            Duration::from_secs_f64(f64::from(options.connections.min(4)) / per_second);
+    }
+    let requests = limits.records.map(|it| it.div_ceil(payload.amount.records));
     // The batches of a fixed rate are small, and do not grow. Five would not cover a sync of 5 ms.
     let in_flight = options
         .in_flight
@@ -51,7 +74,11 @@ pub(in crate::commands::bench) async fn start(
         in_flight: Some(in_flight),
         ..*options
     };
-    let producers = connect(run, options, payload).await?;
+    let mut producers = connect(run, options, payload).await?;
+    if let Some(requests) = requests {
+        run.setting("requests", requests);
+        divide(requests, &mut producers);
+    }
     let count = producers.len();
     run.setting("connections", count);
     run.setting("in-flight", in_flight);
@@ -73,6 +100,16 @@ pub(in crate::commands::bench) async fn start(
         run.spawn(producer.run());
     }
     Ok(())
+}
+
+/// Gives each producer its part of the requests, by its number of partitions.
+fn divide(mut requests: u64, producers: &mut [Producer]) {
+    let mut served: u128 = producers.iter().map(|it| it.heads.len() as u128).sum();
+    for producer in producers {
+        let own = producer.heads.len() as u128;
+        producer.unsent = (u128::from(requests) * own).div_ceil(served) as u64;
+        (requests, served) = (requests - producer.unsent, served - own);
+    }
 }
 
 /// Produces at least `bytes`, the same amount to each partition.
@@ -191,7 +228,8 @@ impl Producer {
                     self.acknowledge(response?)?;
                     continue;
                 }
-                let has_room = is_sending && self.in_flight.len() < self.in_flight_max;
+                let has_room =
+                    is_sending && self.unsent > 0 && self.in_flight.len() < self.in_flight_max;
                 let Some(pace) = self.pace.as_mut().filter(|_| has_room) else {
                     return Poll::Pending;
                 };
@@ -203,7 +241,8 @@ impl Producer {
         })
         .await?;
         if let Some((pace, stop)) = self.pace.zip(schedule.stop.get()) {
-            let missed = pace.missed(start, stop);
+            let (count, oldest) = pace.missed(start, stop);
+            let missed = (count.min(self.unsent), oldest);
             self.recorder.record_missed(missed);
             self.writing.inspect(|writing| writing.missed(missed));
         }
