@@ -3,6 +3,7 @@
 
 import json
 import re
+import socket
 import struct
 import sys
 import tempfile
@@ -11,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 from urllib.request import Request, urlopen
 
 sys.dont_write_bytecode = True
@@ -114,32 +116,57 @@ def listing(nodes, ottla):
     return lambda: list(ThreadPoolExecutor(200).map(list_all_topics, [nodes.address] * 200))
 
 
-# With the number of nodes.
+def not_reading(nodes, ottla):
+    ottla("topic create bait -p 1")
+    ottla("bench produce --topic bait --num-records 20000")
+    fetch = struct.pack(">hhihiiiibi", wire.FETCH, 4, 0, -1, -1, 0, 1, 1 << 20, 0, 1) + wire.string("bait") + struct.pack(">iiqi", 1, 0, 0, 1 << 20)
+
+    def attack():
+        with ExitStack() as stack:
+            for _ in range(600):
+                link = stack.enter_context(socket.create_connection(("127.0.0.1", nodes.port), source_address=("127.0.0.2", 0)))
+                # The buffers of the sockets take the first answers.
+                link.sendall((struct.pack(">i", len(fetch)) + fetch) * 20)
+            time.sleep(10)
+
+    return attack
+
+
+class Case(NamedTuple):
+    nodes: int
+    prepare: object
+    load: str = "produce --rate 500 --record-size 100"
+    settings: tuple = ()
+
+
 NEIGHBOURS = {
-    "nothing": (1, nothing),
-    "a scrape and a survey of 500,000 committed offsets": (1, monitoring),
-    "the same survey asks a second node": (2, monitoring),
-    "the topic of these offsets is deleted": (1, deleting),
-    "1,000 members of a group rebalance": (1, rebalancing),
-    "a log with 200,000 producers closes a segment": (1, rolling),
-    "a follower copies 720,000 tiny batches": (2, catching_up),
-    "two consumers read these batches": (1, reading),
-    "two clients send batches of 64 KB that the node must compress": (1, partial(compressing, 63)),
-    "the same with 800 KB": (1, partial(compressing, 800)),
-    "200 clients ask for the metadata of 8,000 partitions": (1, listing),
+    "nothing": Case(1, nothing),
+    "a scrape and a survey of 500,000 committed offsets": Case(1, monitoring),
+    "the same survey asks a second node": Case(2, monitoring),
+    "the topic of these offsets is deleted": Case(1, deleting),
+    "1,000 members of a group rebalance": Case(1, rebalancing),
+    "a log with 200,000 producers closes a segment": Case(1, rolling),
+    "a follower copies 720,000 tiny batches": Case(2, catching_up),
+    "two consumers read these batches": Case(1, reading),
+    "two clients send batches of 64 KB that the node must compress": Case(1, partial(compressing, 63)),
+    "the same with 800 KB": Case(1, partial(compressing, 800)),
+    "200 clients ask for the metadata of 8,000 partitions": Case(1, listing),
+    "600 connections of another machine take no answers, and the load has a consumer": Case(
+        1, not_reading, "e2e --rate 3000 --batch 60", (f"-Xqueued.max.request.bytes={128 << 20}",)
+    ),
 }
 
 
-def measure(args, count, prepare, program):
+def measure(args, case, program):
     """The latency of the load on new nodes, in ms."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
-        nodes = Ottla("Ottla", folder, count, args.port).start(stack, program)
+        nodes = Ottla("Ottla", folder, case.nodes, args.port).start(stack, program, *case.settings)
         ottla = partial(nodes.ask, args.ottla)
-        ottla(f"topic create load -p 4 -r {count}")
-        disturb = prepare(nodes, ottla)
+        ottla(f"topic create load -p 4 -r {case.nodes}")
+        disturb = case.prepare(nodes, ottla)
         wait_for_the_disk(folder)
-        words = "bench produce --topic load --rate 500 --record-size 100 --in-flight 100 --warm-up 1s -d 3s --output json"
+        words = f"bench {case.load} --topic load --in-flight 100 --warm-up 1s -d 3s --output json"
         load = stack.enter_context(ThreadPoolExecutor(1)).submit(ottla, words)
         time.sleep(1.3)
         disturb()
@@ -152,7 +179,7 @@ def main():
     parser.add_argument("--turns", type=int, default=3, help="(default: 3)")
     parser.add_argument("--only", default="", metavar="WORDS", help="the cases whose names have these words")
     args = parser.parse_args()
-    measures = {name: partial(measure, args, *case) for name, case in NEIGHBOURS.items() if args.only in name}
+    measures = {name: partial(measure, args, case) for name, case in NEIGHBOURS.items() if args.only in name}
     if not measures:
         raise SystemExit("--only matches none of these:\n" + "\n".join(NEIGHBOURS))
     print_stalls(args, measures)

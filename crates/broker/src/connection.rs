@@ -169,7 +169,7 @@ pub(crate) async fn serve<E: Env>(
         software: None,
         span: None,
     };
-    let account = Account::new(&context.memory);
+    let account = Account::new(&context.memory, addr.ip());
     // Boxed, because the queue reserves room for dozens of answers, and most connections never have more than one.
     let (replies, queue) = mpsc::channel::<Box<Pending>>(context.config.limits.in_flight_max);
     let clock = context.env.clock().clone();

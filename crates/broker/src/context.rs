@@ -13,6 +13,7 @@ use types::{ErrorCode, TopicPartition};
 use crate::backpressure::Credits;
 use crate::config::BrokerConfig;
 use crate::connection::Peer;
+use crate::fair_semaphore::FairSemaphore;
 use crate::fetch_session::Slots;
 use crate::first_batches::FirstBatches;
 use crate::flight::FlightRecorder;
@@ -53,13 +54,13 @@ pub(crate) struct Context<E: Env> {
     pub connection_slots: Arc<Semaphore>,
     pub credits: Credits,
     /// One permit for each search by time that may run.
-    pub searches: Semaphore,
+    pub searches: Arc<FairSemaphore>,
     /// One permit for each list of all topics that may be made. So half of the threads stay free.
     pub listings: Semaphore,
     /// The same for long lists of named topics. Producers ask for those, and must not wait for the others.
     pub named_listings: Semaphore,
-    /// One permit for each huge batch that may be decompressed. So half of the threads for codecs stay free.
-    pub huge_batches: Arc<Semaphore>,
+    /// One permit for each huge batch that may be decompressed.
+    pub huge_batches: Arc<FairSemaphore>,
     pub first_batches: Arc<FirstBatches>,
     pub fetch_session_slots: Slots,
     /// Memory for requests and answers.

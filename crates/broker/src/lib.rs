@@ -11,6 +11,7 @@
 //! | `api` | one file for each API |
 //! | `guard` | logins, rights and quotas |
 //! | `backpressure` | slows down producers that are faster than their partition |
+//! | `memory`, `fair_semaphore` | limit the memory for clients, and what one machine gets of it |
 //! | `fetch_session` | incremental fetches |
 //! | `planned_read` | runs a read that a shard has planned, and reports its errors |
 //! | `shard` | owns partitions with their replicas, logs and coordinators |
@@ -35,6 +36,7 @@ pub mod flight;
 pub mod monitor;
 pub mod node;
 
+mod fair_semaphore;
 mod guard;
 mod lanes;
 mod link;

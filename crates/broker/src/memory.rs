@@ -11,17 +11,20 @@
 //! While somebody waits for the pool, a connection that uses the pool *blocks others* ([`Account::blocks_others`]). If its
 //! client takes answers slowly, the connection is closed. If its fetch waits for records, the fetch is answered at once.
 //! A large fetch takes memory only while half of the pool stays free ([`Held::try_grow_modestly`]). All fetches together
-//! leave a quarter to other requests ([`Held::grow_for_records`]). Those of share groups count as other requests.
+//! leave a quarter to other requests ([`Held::grow_for_records`]). Those of one machine leave an eighth more to other machines.
 //!
 //! The modules before: `connection`, `dispatch`, `api/fetch`.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use env::{Either, race};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::mutant;
+
+use crate::fair_semaphore::{FairSemaphore, Permits, Waiters};
 
 /// How long a request or an answer over the limit may take until it has left.
 pub(crate) const OVER_LIMIT_MS_MAX: i64 = 30_000;
@@ -36,13 +39,11 @@ pub(crate) struct Memory {
     /// Units of the pool, free or not.
     units: usize,
     /// The units of the pool that the records of fetches may still take.
-    for_records: Arc<Semaphore>,
+    for_records: Arc<FairSemaphore>,
     /// One request at a time may exceed the limit.
     over_limit: Arc<Semaphore>,
-    /// How many requests and answers wait for the pool.
-    waiting: AtomicUsize,
-    /// How many fetches wait for `for_records`.
-    waiting_fetches: AtomicUsize,
+    /// The requests and answers that wait for the pool.
+    waiting: Waiters,
 }
 
 impl Memory {
@@ -50,13 +51,13 @@ impl Memory {
     pub fn new(bytes: usize) -> Arc<Memory> {
         let units_max = Semaphore::MAX_PERMITS.min(u32::MAX as usize);
         let units = (bytes / UNIT_BYTES).clamp(1, units_max);
+        let eighths = |count: u64| (units as u64 * count).div_ceil(8) as u32;
         Arc::new(Memory {
             pool: Arc::new(Semaphore::new(units)),
             units,
-            for_records: Arc::new(Semaphore::new(share_of_records(units))),
+            for_records: FairSemaphore::new(eighths(6), eighths(5)),
             over_limit: Arc::new(Semaphore::new(1)),
-            waiting: AtomicUsize::new(0),
-            waiting_fetches: AtomicUsize::new(0),
+            waiting: Waiters::default(),
         })
     }
 
@@ -67,12 +68,8 @@ impl Memory {
 
     /// Whether a request or an answer waits for the pool.
     pub fn is_short(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0
+        self.waiting.any()
     }
-}
-
-fn share_of_records(units: usize) -> usize {
-    units - units / 4
 }
 
 /// The memory of one connection.
@@ -80,6 +77,7 @@ pub(crate) struct Account {
     memory: Arc<Memory>,
     /// Replaces `memory` if the connection comes from another node.
     other_pool: OnceLock<Arc<Memory>>,
+    client: IpAddr,
     /// Used bytes of [`PRIVATE_BYTES`].
     private: AtomicUsize,
     /// How many of its requests and answers use the pool.
@@ -91,10 +89,11 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    pub fn new(memory: &Arc<Memory>) -> Arc<Account> {
+    pub fn new(memory: &Arc<Memory>, client: IpAddr) -> Arc<Account> {
         Arc::new(Account {
             memory: memory.clone(),
             other_pool: OnceLock::new(),
+            client,
             private: AtomicUsize::new(0),
             pooled: AtomicUsize::new(0),
             with_records: AtomicUsize::new(0),
@@ -118,9 +117,9 @@ impl Account {
 
     /// Whether others wait for memory that this connection uses.
     pub fn blocks_others(&self) -> bool {
-        let is_any = |count: &AtomicUsize| count.load(Ordering::Relaxed) > 0;
+        let has_records = self.with_records.load(Ordering::Relaxed) > 0;
         (self.uses_pool() && self.memory().is_short())
-            || (is_any(&self.with_records) && is_any(&self.memory().waiting_fetches))
+            || (has_records && self.memory().for_records.has_waiters_behind(self.client))
     }
 
     /// Whether one of its requests or answers exceeds the limit.
@@ -166,7 +165,7 @@ pub(crate) struct SharedHeld {
 struct Pooled {
     account: Arc<Account>,
     units: Option<OwnedSemaphorePermit>,
-    for_records: Option<OwnedSemaphorePermit>,
+    for_records: Option<Permits>,
     over_limit: Option<OverLimit>,
 }
 
@@ -274,7 +273,7 @@ impl Held {
             return Grown::AtOnce;
         }
         let memory = self.account.memory().clone();
-        let _waiting = Waiting::new(&memory.waiting);
+        let _waiting = memory.waiting.add();
         let units = memory.pool.clone();
         let units = units.acquire_many_owned(self.missing_units(bytes));
         match race(units, memory.over_limit.clone().acquire_owned()).await {
@@ -294,22 +293,46 @@ impl Held {
     }
 
     /// As [`Held::grow`], for the records of a fetch. A client can leave those unread, so fetches wait for
-    /// their share of the pool in a queue of their own. Call it once.
+    /// their share of the pool in a queue of their own. To wait, a fetch gives its share back. So it must
+    /// have no records yet.
     pub async fn grow_for_records(&mut self, bytes: usize) {
-        if !self.try_grow_without_pool(bytes) && !mutant!("OWN-unread/b") {
-            let memory = self.account.memory().clone();
-            let units = (self.units() + self.missing_units(bytes) as usize)
-                .min(share_of_records(memory.units));
-            let (share, units) = (&memory.for_records, units as u32);
-            let mut permit = share.clone().try_acquire_many_owned(units).ok();
-            if permit.is_none() {
-                let _waiting = Waiting::new(&memory.waiting_fetches);
-                permit = share.clone().acquire_many_owned(units).await.ok();
+        if !self.try_grow_for_records(bytes) && !mutant!("OWN-unread/b") {
+            // Otherwise two fetches could each wait for the permits of the other.
+            if let Some(permits) = self.record_permits() {
+                permits.shrink_to(0);
             }
-            self.pooled().for_records = permit;
-            self.account.with_records.fetch_add(1, Ordering::Relaxed);
+            let (count, account) = (self.missing_record_permits(bytes), &self.account);
+            let permits = (account.memory().for_records)
+                .acquire(account.client, count)
+                .await;
+            self.pooled().add_for_records(permits);
         }
         self.grow(bytes).await;
+    }
+
+    /// As [`Held::try_grow`], within the share of fetches.
+    pub fn try_grow_for_records(&mut self, bytes: usize) -> bool {
+        if self.try_grow_without_pool(bytes) {
+            return true;
+        }
+        let (count, account) = (self.missing_record_permits(bytes), &self.account);
+        let permits = (account.memory().for_records).try_acquire(account.client, count);
+        let Some(permits) = permits.filter(|_| self.try_grow(bytes)) else {
+            return false;
+        };
+        self.pooled().add_for_records(permits);
+        true
+    }
+
+    fn record_permits(&mut self) -> Option<&mut Permits> {
+        self.pooled.as_mut()?.for_records.as_mut()
+    }
+
+    /// A fetch that is larger than the part of its machine needs that whole part.
+    fn missing_record_permits(&mut self, bytes: usize) -> u32 {
+        let units = self.units() as u32 + self.missing_units(bytes);
+        let wanted = units.min(self.account.memory().for_records.machine_permits());
+        wanted.saturating_sub(self.record_permits().map_or(0, |it| it.count()))
     }
 
     /// Grows or shrinks to `bytes`; waits if it needs more and the pool is used up.
@@ -322,9 +345,7 @@ impl Held {
             if let Some(surplus) = self.bytes().checked_sub(bytes)
                 && let Some(pooled) = &mut self.pooled
             {
-                for units in pooled.units.iter_mut().chain(&mut pooled.for_records) {
-                    drop(units.split(surplus / UNIT_BYTES));
-                }
+                pooled.release(surplus / UNIT_BYTES);
                 pooled.over_limit = None;
             }
             return;
@@ -365,7 +386,7 @@ impl fmt::Debug for Held {
 #[cfg(test)]
 impl Default for Held {
     fn default() -> Held {
-        Held::new(&Account::new(&Memory::new(0)))
+        Held::new(&Account::new(&Memory::new(0), [0; 4].into()))
     }
 }
 
@@ -382,6 +403,25 @@ impl Pooled {
         match &mut self.units {
             Some(units) => units.merge(more),
             None => self.units = Some(more),
+        }
+    }
+
+    fn add_for_records(&mut self, more: Permits) {
+        match &mut self.for_records {
+            Some(permits) => permits.merge(more),
+            None => {
+                self.account.with_records.fetch_add(1, Ordering::Relaxed);
+                self.for_records = Some(more);
+            }
+        }
+    }
+
+    fn release(&mut self, count: usize) {
+        if let Some(units) = &mut self.units {
+            drop(units.split(count));
+            if let Some(permits) = &mut self.for_records {
+                permits.shrink_to(units.num_permits());
+            }
         }
     }
 }
@@ -401,22 +441,6 @@ impl Drop for OverLimit {
     }
 }
 
-/// Counts a request or an answer that waits for the pool.
-struct Waiting<'a>(&'a AtomicUsize);
-
-impl Waiting<'_> {
-    fn new(count: &AtomicUsize) -> Waiting<'_> {
-        count.fetch_add(1, Ordering::Relaxed);
-        Waiting(count)
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
@@ -426,8 +450,12 @@ mod tests {
     const PRIVATE: usize = PRIVATE_BYTES;
     const POOL: usize = 10 * PRIVATE;
 
+    fn account(memory: &Arc<Memory>) -> Arc<Account> {
+        Account::new(memory, [10, 0, 0, 1].into())
+    }
+
     fn held(memory: &Arc<Memory>) -> Held {
-        Held::new(&Account::new(memory))
+        Held::new(&account(memory))
     }
 
     fn grow(held: &mut Held, bytes: usize) -> Option<Grown> {
@@ -437,11 +465,11 @@ mod tests {
     #[test]
     fn the_growth_of_batches_is_free_before_their_answer_leaves() {
         let memory = Memory::new(1 << 20);
-        let mut held = Held::new(&Account::new(&memory));
+        let mut held = Held::new(&account(&memory));
         assert!(held.try_grow(1 << 20));
         let (answer, batches) = held.share(1 << 18, false);
         assert_eq!(memory.pool.available_permits(), 0);
-        let mut other = Held::new(&Account::new(&memory));
+        let mut other = Held::new(&account(&memory));
         let grown = futures_util::FutureExt::now_or_never(other.grow(1 << 20));
         assert_eq!(grown, Some(Grown::OverLimit));
         let (_answer, over_limit) = other.share(0, false);
@@ -472,7 +500,7 @@ mod tests {
         let (mut greedy, mut more) = (held(&memory), held(&memory));
         assert_eq!(grow(&mut greedy, 1 << 20), Some(Grown::AtOnce), "all of it");
         assert_eq!(grow(&mut more, 1 << 20), Some(Grown::OverLimit));
-        let account = Account::new(&memory);
+        let account = account(&memory);
         let (mut first, mut second) = (Held::new(&account), Held::new(&account));
         assert_eq!(grow(&mut first, PRIVATE / 2), Some(Grown::AtOnce));
         assert_eq!(grow(&mut second, PRIVATE / 2), Some(Grown::AtOnce));
@@ -497,6 +525,30 @@ mod tests {
         drop(large);
         assert_eq!(waiting.now_or_never(), Some(Grown::Waited));
         assert!(!memory.is_short());
+    }
+
+    /// That is how a share fetch fills its basket.
+    #[test]
+    fn records_that_come_in_steps_get_five_eighths() {
+        let memory = Memory::new(8 * POOL);
+        let (mut a, mut b) = (held(&memory), held(&memory));
+        assert!(a.try_grow_for_records(POOL) && a.try_grow_for_records(3 * POOL));
+        assert!(b.try_grow_for_records(2 * POOL));
+        assert!(!b.try_grow_for_records(2 * POOL + 1));
+        a.resize(2 * POOL).now_or_never().expect("less");
+        assert!(b.try_grow_for_records(3 * POOL));
+        assert!(held(&memory).try_grow(3 * POOL));
+    }
+
+    #[test]
+    fn fetches_that_both_need_more_do_not_block_each_other() {
+        let memory = Memory::new(8 * POOL);
+        let (mut a, mut b) = (held(&memory), held(&memory));
+        assert!(a.try_grow_for_records(2 * POOL) && b.try_grow_for_records(2 * POOL));
+        let [mut a, mut b] = [&mut a, &mut b].map(|it| it.grow_for_records(4 * POOL).boxed());
+        assert!(a.as_mut().now_or_never().is_none());
+        assert!(b.as_mut().now_or_never().is_none());
+        assert!(a.now_or_never().is_some());
     }
 
     #[test]

@@ -1,15 +1,28 @@
 //! Limits how long a task computes before others go first.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use env::{Clock, Env, Spawner};
 use types::{Mono, mutant};
 
+use crate::config::Limits;
 use crate::context::Context;
+use crate::fair_semaphore::NO_CLIENT;
 
 const SLICE: Duration = Duration::from_millis(1);
 /// A batch with more decompressed bytes can take seconds. Usual batches must not queue behind those.
 const HUGE_BATCH_BYTES: usize = 8 << 20;
+/// A huge batch needs its records, the codec's window, and the result of another codec.
+const HUGE_BATCH_COPIES: usize = 3;
+
+/// How many huge batches checks and searches may decompress at once. They leave half of the threads
+/// for codecs free, and need at most as much memory again as all requests, unless one alone needs more.
+pub(crate) fn huge_batches_max(limits: &Limits, shards: usize) -> u32 {
+    let bytes = limits.decompressed_bytes_max.max(1);
+    let fitting = limits.queued_request_bytes_max / HUGE_BATCH_COPIES / bytes;
+    fitting.min(shards.div_ceil(2)).max(1) as u32
+}
 
 /// Adds up the costly steps of a task that also waits, or does other work between them.
 #[derive(Default)]
@@ -42,6 +55,7 @@ impl Slice {
 /// Shares a thread with other tasks during one long computation.
 pub(crate) struct TimeSlice<'a, E: Env> {
     context: &'a Context<E>,
+    client: IpAddr,
     began: Mono,
     /// The length of the earlier slices, without the waits between them.
     pub used: Duration,
@@ -49,8 +63,14 @@ pub(crate) struct TimeSlice<'a, E: Env> {
 
 impl<'a, E: Env> TimeSlice<'a, E> {
     pub fn new(context: &'a Context<E>) -> Self {
+        TimeSlice::of_client(context, NO_CLIENT)
+    }
+
+    /// The huge batches of its machine take turns with those of others.
+    pub fn of_client(context: &'a Context<E>, client: IpAddr) -> Self {
         TimeSlice {
             context,
+            client,
             began: context.env.clock().mono(),
             used: Duration::ZERO,
         }
@@ -93,10 +113,28 @@ impl<E: Env> storage::Yield for TimeSlice<'_, E> {
         if limit == bytes_max || !needs_more(&result) {
             return result;
         }
-        let permit = self.context.huge_batches.clone().acquire_owned().await;
-        let permit = permit.ok().filter(|_| !mutant!("OWN-stall/h"));
+        let permit = self.context.huge_batches.acquire(self.client, 1).await;
+        let permit = Some(permit).filter(|_| !mutant!("OWN-stall/h"));
         // The step goes on if its request is dropped, so it keeps the permit.
         let last = move || (step(bytes_max), permit);
         self.offload(last).await.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cores_and_memory_limit_huge_batches() {
+        for (mib, shards, batches) in [(100, 16, 1), (1_000, 16, 3), (9_000, 16, 8), (9_000, 1, 1)]
+        {
+            let limits = Limits {
+                queued_request_bytes_max: mib << 20,
+                decompressed_bytes_max: 100 << 20,
+                ..Limits::default()
+            };
+            assert_eq!(huge_batches_max(&limits, shards), batches);
+        }
     }
 }

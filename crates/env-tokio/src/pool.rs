@@ -1,6 +1,6 @@
 //! A few threads with a bounded queue, for work that blocks.
 //!
-//! A thread is started when there is work and no idle thread, and lives as long as the pool. Tokio's own blocking pool is not
+//! A thread is started when there is work and no idle thread, and [`Pool::release_unused`] ends it. Tokio's own blocking pool is not
 //! used: it grows to hundreds of threads, its queue is unbounded, and each call costs more
 //! (docs/decisions/0003-disk-threads.md).
 
@@ -36,6 +36,10 @@ struct State {
     queue: VecDeque<Job>,
     threads: usize,
     idle: usize,
+    /// The fewest idle threads since [`Pool::release_unused`]. So many were not needed.
+    unused: usize,
+    /// So many threads end when they find the queue empty.
+    surplus: usize,
     running: usize,
     /// No job starts while another one runs.
     is_serial: bool,
@@ -104,6 +108,16 @@ impl Pool {
         }
     }
 
+    /// Ends the threads that were not needed since the last call, because the allocator keeps half a
+    /// megabyte for each. One stays, in case the system refuses a new one.
+    pub(crate) fn release_unused(&self) {
+        let shared = &self.owner.0;
+        let mut state = shared.lock();
+        state.surplus = state.unused.min(state.idle.saturating_sub(1));
+        state.unused = state.idle - state.surplus;
+        (0..state.surplus).for_each(|_| shared.work.notify_one());
+    }
+
     #[cfg(test)]
     pub(crate) fn is_serial(&self) -> bool {
         self.owner.0.lock().is_serial
@@ -116,11 +130,10 @@ impl Pool {
         state.queue.push_back(job);
         if state.idle < state.queue.len() && state.threads < shared.threads_max {
             state.threads += 1;
-            let number = state.threads;
             drop(state);
             let shared = Arc::clone(shared);
             let started = std::thread::Builder::new()
-                .name(format!("{}-{number}", shared.name))
+                .name(shared.name.to_owned())
                 .spawn({
                     let shared = Arc::clone(&shared);
                     move || shared.serve()
@@ -159,6 +172,10 @@ impl Shared {
                 state.running -= 1;
             } else if state.closed {
                 return;
+            } else if state.surplus > 0 && state.queue.is_empty() {
+                state.surplus -= 1;
+                state.threads -= 1;
+                return;
             } else {
                 state.idle += 1;
                 state = self
@@ -166,6 +183,7 @@ impl Shared {
                     .wait(state)
                     .unwrap_or_else(PoisonError::into_inner);
                 state.idle -= 1;
+                state.unused = state.unused.min(state.idle);
             }
         }
     }
@@ -181,8 +199,8 @@ impl Drop for Owner {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::sync::mpsc;
-    use std::time::Duration;
+    use std::sync::{Barrier, mpsc};
+    use std::time::{Duration, Instant};
 
     use super::*;
 
@@ -209,6 +227,31 @@ mod tests {
         assert_eq!(sum, (0..200).sum::<i32>());
         let peak = peak.load(Ordering::SeqCst);
         assert!((2..=3).contains(&peak), "{peak} threads at once");
+    }
+
+    #[test]
+    fn unused_threads_end_and_others_start_when_they_are_needed() {
+        let pool = Pool::new("test", 4, 4);
+        let rests_with = |threads| {
+            let is_so = |state: &State| (state.threads, state.idle) == (threads, threads);
+            let began = Instant::now();
+            while !is_so(&pool.owner.0.lock()) {
+                assert!(began.elapsed() < Duration::from_secs(300), "it hangs");
+                std::thread::yield_now();
+            }
+        };
+        for _ in 0..2 {
+            let all = Arc::new(Barrier::new(5));
+            for all in vec![all.clone(); 4] {
+                pool.push(Box::new(move || _ = all.wait()));
+            }
+            all.wait();
+            rests_with(4);
+            pool.release_unused();
+            assert_eq!(pool.owner.0.lock().unused, 4, "all were needed, and stay");
+            pool.release_unused();
+            rests_with(1);
+        }
     }
 
     #[tokio::test]

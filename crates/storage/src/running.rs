@@ -1,6 +1,7 @@
 //! The running disk operations of a log: at most one job, one sync, and upkeep. A job that does
 //! more than write runs alone.
 
+use crate::journal::{Announcer, Handover};
 use crate::state::Mark;
 
 #[derive(Default)]
@@ -8,6 +9,7 @@ pub(crate) struct Running {
     job: Option<Job>,
     /// The end of the running sync.
     sync: Option<Mark>,
+    pub(crate) announcer: Announcer,
     has_upkeep: bool,
     /// A job that runs alone waits for the sync, so no other sync may start.
     is_alone_wanted: bool,
@@ -74,13 +76,15 @@ impl Running {
         job == Job::Alone
     }
 
-    pub(crate) fn start_sync(&mut self, upto: Mark) {
+    pub(crate) fn start_sync(&mut self, upto: Mark) -> Handover {
         self.sync = Some(upto);
+        self.announcer.start_sync()
     }
 
     /// # Panics
     /// If this sync is not running.
     pub(crate) fn finish_sync(&mut self, upto: Mark) {
         assert_eq!(self.sync.take(), Some(upto), "a sync was started");
+        self.announcer.finish_sync();
     }
 }

@@ -18,11 +18,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::Disk;
 use futures_util::future::BoxFuture;
-use types::mutant;
+use types::{NextOffset, mutant};
 
 use crate::claims::{Claim, DIGESTS_MAX, SECTOR};
 use crate::job::{Failure, JobOutcome, Syncing, is_full};
-use crate::journal::{AWAITED_ENTRY_BYTES_MAX, ENTRY_BYTES_MAX, Entry, OpenFiles};
+use crate::journal::{Entry, Handover, OpenFiles};
 use crate::log::{Health, Log};
 use crate::state::Mark;
 use crate::tail::JOB_BYTES_MAX;
@@ -70,7 +70,8 @@ impl<D: Disk> Log<D> {
             return None;
         }
         let data = Some(writer.file.clone());
-        let sync = match self.sync_by_journal(durable, written, is_awaited) {
+        let handover = self.running.start_sync(written);
+        let sync = match self.sync_by_journal(durable, written, is_awaited, handover) {
             Some(sync) => sync,
             None => Box::pin(sync_files(
                 written,
@@ -83,8 +84,18 @@ impl<D: Disk> Log<D> {
                 },
             )),
         };
-        self.running.start_sync(written);
         Some(sync)
+    }
+
+    /// Clients wait for the records before `awaited`. If the journal will get those right after the
+    /// running sync, it learns that now. Call it whenever a job or a sync could start.
+    pub fn announce_sync(&mut self, awaited: NextOffset) {
+        let from = self.start_of_next_sync();
+        let is_coming = awaited > from.offset
+            && !self.write_files.has_large_writes()
+            && self.fits_journal(from, self.tail.mark(), true)
+            && self.can_write_plainly();
+        self.running.announcer.announce(is_coming);
     }
 
     /// Drops written batches from memory, except those that the next sync may give to the journal.
@@ -102,10 +113,7 @@ impl<D: Disk> Log<D> {
 
     /// Whether the batches between the marks are few enough for an entry.
     pub(crate) fn fits_journal(&self, from: Mark, to: Mark, is_awaited: bool) -> bool {
-        let most = match is_awaited && !self.write_files.has_large_writes() {
-            true => AWAITED_ENTRY_BYTES_MAX,
-            false => ENTRY_BYTES_MAX,
-        };
+        let most = self.write_files.entry_bytes_max(is_awaited);
         from.segment == to.segment && (1..=most).contains(&(to.position - from.position))
     }
 
@@ -124,6 +132,7 @@ impl<D: Disk> Log<D> {
         from: Mark,
         to: Mark,
         is_awaited: bool,
+        handover: Handover,
     ) -> Option<BoxFuture<'static, SyncDone<D>>> {
         let (journal, partition) = (self.dir.journal()?, self.identity().topic_partition());
         if self.housekeeping.is_dir_changed() || !journal.is_open() {
@@ -150,6 +159,7 @@ impl<D: Disk> Log<D> {
             deferred: dir.deferred().clone(),
             dir: Arc::downgrade(&dir),
         });
+        let batches = batches.map(|batches| (batches, handover));
         Some(Box::pin(async move {
             let (identity, name) = (dir.identity(), dir.path().file_name().unwrap_or_default());
             let entry = Entry {
@@ -160,7 +170,11 @@ impl<D: Disk> Log<D> {
             };
             let journal = dir.journal().expect("it is open");
             let synced = match batches {
-                Some(batches) => journal.commit(partition, entry, batches, files).await,
+                Some((batches, handover)) => {
+                    journal
+                        .commit(partition, entry, batches, files, handover)
+                        .await
+                }
                 None => journal.settle_with(partition, files).await,
             };
             SyncDone {

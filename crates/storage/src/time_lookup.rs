@@ -248,7 +248,42 @@ impl<D: Disk> TimePlan<D> {
         Ok(None)
     }
 
+    /// Times mostly rise, so each batch beats the one before. Their headers can show that, and only
+    /// the best one is decompressed.
     async fn run_max(
+        mut self,
+        slice: &mut impl Yield,
+    ) -> Result<Option<TimestampOffset>, ReadError> {
+        let wanted = Wanted::Latest(self.from, self.max);
+        let all = (self.files.clone(), self.memory.clone());
+        let (mut best_cut, mut best_whole) = (None, None::<Batch>);
+        while let Some(bytes) = self.next_batches().await? {
+            slice.yield_if_due().await;
+            for batch in Batches::new(bytes).filter_map(Result::ok) {
+                let header = batch.header();
+                let beats = |it: &Batch| header.max_timestamp > it.header().max_timestamp;
+                if header.base_offset < self.from || header.next_offset() > self.max {
+                    let found = wanted.find(batch, self.decompressed_max, slice).await?;
+                    best_cut = latest([best_cut, found]);
+                } else if header.records_count > 0 && best_whole.as_ref().is_none_or(beats) {
+                    best_whole = Some(batch);
+                }
+            }
+        }
+        let Some(batch) = best_whole else {
+            return Ok(best_cut);
+        };
+        let stated = batch.header().max_timestamp;
+        let found = wanted.find(batch, self.decompressed_max, slice).await?;
+        if found.is_some_and(|it| it.timestamp >= stated) && !mutant!("OWN-searches/d") {
+            return Ok(latest([best_cut, found]));
+        }
+        (self.files, self.memory) = all;
+        self.run_max_by_records(slice).await
+    }
+
+    /// For batches whose headers overstate their times.
+    async fn run_max_by_records(
         mut self,
         slice: &mut impl Yield,
     ) -> Result<Option<TimestampOffset>, ReadError> {
@@ -257,10 +292,9 @@ impl<D: Disk> TimePlan<D> {
         while let Some(bytes) = self.next_batches().await? {
             slice.yield_if_due().await;
             for batch in Batches::new(bytes).filter_map(Result::ok) {
-                let is_better = |timestamp| best.is_none_or(|best| timestamp > best.timestamp);
-                if is_better(batch.header().max_timestamp) {
+                if best.is_none_or(|best| batch.header().max_timestamp > best.timestamp) {
                     let found = wanted.find(batch, self.decompressed_max, slice).await?;
-                    best = found.filter(|it| is_better(it.timestamp)).or(best);
+                    best = latest([best, found]);
                 }
             }
         }
@@ -309,12 +343,13 @@ impl<D: Disk> MaxTimePlan<D> {
         if let Some(plan) = self.compacted.filter(|_| whole.is_none()) {
             return plan.run_max(slice).await;
         }
-        let all = [cut, whole, self.unfinished.run_max(slice).await?];
-        Ok(all
-            .into_iter()
-            .flatten()
-            .min_by_key(|it| (Reverse(it.timestamp), it.offset)))
+        Ok(latest([cut, whole, self.unfinished.run_max(slice).await?]))
     }
+}
+
+/// The first record with the largest time.
+fn latest(found: impl IntoIterator<Item = Option<TimestampOffset>>) -> Option<TimestampOffset> {
+    (found.into_iter().flatten()).min_by_key(|it| (Reverse(it.timestamp), it.offset))
 }
 
 /// A record of a batch.

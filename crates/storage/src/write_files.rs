@@ -9,6 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::config::LogConfig;
 use crate::file_budget::FileBudget;
 use crate::job::Writer;
+use crate::journal::{AWAITED_ENTRY_BYTES_MAX, ENTRY_BYTES_MAX, STRAY_ENTRY_BYTES_MAX};
 use crate::write_sizes::Sizes;
 
 pub(crate) struct WriteFiles<D: Disk> {
@@ -73,6 +74,17 @@ impl<D: Disk> WriteFiles<D> {
         match self.sizes.with(bytes, config.direct_bytes_min).are_large {
             true => config.mode,
             false => OpenMode::Buffered,
+        }
+    }
+
+    /// How many bytes an entry of the journal may have.
+    pub(crate) fn entry_bytes_max(&self, is_awaited: bool) -> u32 {
+        if self.sizes.average > Some(ENTRY_BYTES_MAX as usize) {
+            STRAY_ENTRY_BYTES_MAX
+        } else if is_awaited && !self.sizes.are_large {
+            AWAITED_ENTRY_BYTES_MAX
+        } else {
+            ENTRY_BYTES_MAX
         }
     }
 

@@ -16,7 +16,7 @@ pub(crate) fn counted(bytes: usize, batches: usize) -> usize {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sizes {
     /// `None` before the first write.
-    average: Option<usize>,
+    pub(crate) average: Option<usize>,
     pub(crate) are_large: bool,
 }
 

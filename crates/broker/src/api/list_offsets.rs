@@ -2,6 +2,7 @@
 //! timestamp.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use env::Env;
 use protocol::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -99,7 +100,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
             && !mutant!("OWN-searches")
     };
     let searches: Vec<_> = queries.extract_if(.., is_search).collect();
-    let (to, context) = (call.to, call.context.clone());
+    let (to, context, client) = (call.to, call.context.clone(), call.peer.addr.ip());
     // The answer must include what earlier answers acknowledge. Other clients ask at once, so that
     // their requests wait for syncs at the same time.
     let early = match !call.peer.has_produced || mutant!("WIR-early-end") {
@@ -112,9 +113,9 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
             Some(asked) => asked,
             None => ask(&context, queries).await,
         };
-        fill(&context, &mut response, &places, asked).await;
+        fill(&context, client, &mut response, &places, asked).await;
         if !searches.is_empty() {
-            run_searches(&context, &mut response, &places, searches).await;
+            run_searches(&context, client, &mut response, &places, searches).await;
         }
         for partition in response.topics.iter_mut().flat_map(|it| &mut it.partitions) {
             if version < 4 {
@@ -133,6 +134,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
 /// A search needs megabytes, which its shard copies. So searches are planned one by one.
 async fn run_searches<E: Env>(
     context: &Context<E>,
+    client: IpAddr,
     response: &mut ListOffsetsResponse,
     places: &[(usize, usize)],
     searches: Vec<OffsetQuery>,
@@ -148,7 +150,8 @@ async fn run_searches<E: Env>(
     if !mutant!("OWN-searches/b") {
         ask(context, ends).await.answers(|it| it.index).await;
     }
-    let permit = within(&context.env, PATIENCE_MS, context.searches.acquire()).await;
+    let permit = context.searches.acquire(client, 1);
+    let permit = within(&context.env, PATIENCE_MS, permit).await;
     for mut search in searches {
         if permit.is_none() {
             let (topic, partition) = places[search.index];
@@ -158,7 +161,7 @@ async fn run_searches<E: Env>(
         }
         search.has_waited = true;
         let asked = ask(context, vec![search]).await;
-        fill(context, response, places, asked).await;
+        fill(context, client, response, places, asked).await;
     }
     if mutant!("OWN-searches/c") {
         std::mem::forget(permit);
@@ -176,12 +179,13 @@ async fn ask<E: Env>(
 /// Puts the answers of the shards at their `places` in the response.
 async fn fill<E: Env>(
     context: &Context<E>,
+    client: IpAddr,
     response: &mut ListOffsetsResponse,
     places: &[(usize, usize)],
     asked: Asked<OffsetAnswer<E::Disk>, usize>,
 ) {
     let answers = asked.answers(|answer| answer.index).await;
-    let slice = &mut TimeSlice::new(context);
+    let slice = &mut TimeSlice::of_client(context, client);
     for (index, answer) in answers {
         let (topic, partition) = places[index];
         let out = &mut response.topics[topic].partitions[partition];

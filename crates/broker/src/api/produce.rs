@@ -60,7 +60,7 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
         ..Default::default()
     };
     let began = context.env.clock().mono();
-    let mut validator = Validator::new(context, began);
+    let mut validator = Validator::new(context, call.peer.addr.ip(), began);
     let (request_bytes, was_over_limit) = (call.held.bytes(), call.held.is_over_limit());
     let is_single = matches!(&request.topic_data[..], [it] if it.partition_data.len() == 1);
     let (mut accepted, mut named) = (ByShard::default(), BTreeSet::new());

@@ -104,7 +104,7 @@ async fn log_in<E: Env>(
     replies: &mpsc::Sender<Box<Pending>>,
 ) -> Result<(), End> {
     let configured = context.sasl_of(peer).map_or(0, |it| it.message_bytes_max);
-    let as_stranger = Account::new(&context.guard.login_memory);
+    let as_stranger = Account::new(&context.guard.login_memory, peer.addr.ip());
     for _ in 0..REQUESTS_MAX {
         let Some(session) = peer.sasl.as_deref().filter(|it| !it.is_open()) else {
             return Ok(());

@@ -248,6 +248,7 @@ impl<E: Env> LogDriver<E> {
             self.gathering.sync_started();
             jobs.push(Box::pin(async move { done(Done::Sync(sync.await)) }));
         }
+        self.log.announce_sync(self.syncs.awaited_end());
     }
 
     /// Closes the log's files, unless they were used since the last call. Returns the number of

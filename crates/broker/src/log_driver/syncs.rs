@@ -63,6 +63,10 @@ impl Syncs {
         self.is_awaited(durable) || self.overdue > durable || self.put_off.is_some_and(enough)
     }
 
+    pub fn awaited_end(&self) -> NextOffset {
+        self.urgent
+    }
+
     pub fn is_awaited(&self, durable: NextOffset) -> bool {
         self.urgent > durable
     }

@@ -23,6 +23,7 @@ use crate::config::{BrokerConfig, ListenerConfig, Roles};
 use crate::context::Context;
 use crate::disk_watch::DiskWatch;
 use crate::errands::{Errands, run_errands};
+use crate::fair_semaphore::FairSemaphore;
 use crate::fetch_session::Slots;
 use crate::forward::ControllerHandle;
 use crate::guard::Guard;
@@ -43,11 +44,12 @@ use crate::replication::{Replication, send_isr_changes};
 use crate::shard::{Tally, log_recovery};
 use crate::share::dead_letters::DeadLetterSender;
 use crate::share::state::StateLanes;
+use crate::slice::huge_batches_max;
 use crate::surplus::SurplusReports;
 use crate::wait::{pause, within};
 
 /// How many searches by time run at once. Each needs some megabytes.
-const SEARCHES_MAX: usize = 16;
+const SEARCHES_MAX: u32 = 16;
 
 /// Fetch sessions can use one eighth of the memory limit for clients, and so can reading ahead.
 const SESSIONS_PART: usize = 8;
@@ -208,6 +210,7 @@ impl<E: Env> Node<E> {
         let session_bytes = bytes / SESSIONS_PART;
         let ahead_bytes =
             (bytes / READ_AHEAD_PART).min(READ_AHEAD_SHARD_BYTES_MAX * config.shards.clamp(2, 8));
+        let huge_batches = huge_batches_max(limits, config.shards);
         let registration = (!is_broker && endpoint.is_some()).then_some(incarnation_id);
         let rejections = Arc::new(Rejections::new());
         let context = Arc::new(Context {
@@ -232,8 +235,8 @@ impl<E: Env> Node<E> {
             connection_slots: Arc::new(Semaphore::new(connections)),
             node_slots: Arc::new(Semaphore::new(node_connections)),
             credits: Credits::new(),
-            searches: Semaphore::new(SEARCHES_MAX),
-            huge_batches: Arc::new(Semaphore::new(config.shards.div_ceil(2))),
+            searches: FairSemaphore::new(SEARCHES_MAX, SEARCHES_MAX * 3 / 4),
+            huge_batches: FairSemaphore::new(huge_batches, huge_batches),
             named_listings: Semaphore::new(config.shards.div_ceil(2)),
             listings: Semaphore::new(config.shards.div_ceil(2)),
             first_batches: shards.first_batches.clone(),

@@ -157,7 +157,7 @@ impl Content {
         }
         let used = self.request_bytes + self.bytes;
         let most = read.bytes().min(self.demand.bytes_max).max(first);
-        if self.held.try_grow(used + most) {
+        if self.held.try_grow_for_records(used + most) || mutant!("OWN-unread/c") {
             return Some(most);
         }
         self.missing_bytes = (self.bytes == 0).then_some(used + most);

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use types::{ErrorCode, LeaderEpoch, NextOffset, Offset, TopicPartition, mutant};
 
 use crate::context::Context;
+use crate::fair_semaphore::NO_CLIENT;
 use crate::planned_read::Ahead;
 use crate::shard::{
     Budget, Fetch, FetchAnswer, FetchPartition, Isolation, News, OffsetFound, OffsetQuery,
@@ -81,7 +82,7 @@ impl<E: Env> Log<'_, E> {
     /// `None` if no record has such a timestamp.
     pub async fn offset_of(&self, spec: OffsetSpec) -> Result<Option<Offset>, ErrorCode> {
         let _permit = match spec {
-            OffsetSpec::At(_) => self.context.searches.acquire().await.ok(),
+            OffsetSpec::At(_) => Some(self.context.searches.acquire(NO_CLIENT, 1).await),
             _ => None,
         };
         let query = OffsetQuery {

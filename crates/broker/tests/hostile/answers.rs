@@ -12,13 +12,16 @@ use protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::{
     ApiKey, DescribeConfigsRequest, DescribeGroupsRequest, DescribeProducersRequest,
     DescribeTransactionsRequest, FetchRequest, FindCoordinatorRequest, ListOffsetsRequest,
-    OffsetFetchRequest, ProduceRequest, Records, Str,
+    OffsetFetchRequest, ProduceRequest, Records, ShareFetchRequest, ShareGroupHeartbeatRequest,
+    Str, share_fetch_request,
 };
 use records::{BatchBuilder, Codec};
 use types::{ErrorCode, TimestampMs};
 use world::SimEnv;
 
-use crate::site::{Heard, Receiving, Sending, Site, Wire, frame, head, limits, narrow, pause};
+use crate::site::{
+    Heard, Receiving, Sending, Site, Wire, frame, head, limits, make, narrow, pause,
+};
 
 const KIB: usize = 1024;
 
@@ -208,11 +211,11 @@ pub fn a_batch_above_the_limit_of_its_fetch_counts_as_memory() {
     assert!((10..=40).contains(&begun), "{begun}");
 }
 
-/// Sends a request on 40 connections. Returns how many of them wait for a file that does not open.
-fn reads_begun(site: &mut Site, request: Vec<u8>) -> usize {
+/// Sends a request on 40 connections of a new machine. Returns how many of them wait for a file that does not open.
+fn reads_begun(site: &mut Site, host: &str, request: Vec<u8>) -> usize {
     let (files, before) = (site.descriptors.clone(), site.descriptors.open());
     files.stick(true);
-    site.client(|env| async move {
+    site.client_at(host, |env| async move {
         let mut wires = Vec::new();
         for _ in 0..40 {
             let mut wire = Wire::connect(&env).await;
@@ -228,7 +231,8 @@ fn reads_begun(site: &mut Site, request: Vec<u8>) -> usize {
 pub fn few_searches_by_time_run_at_once() {
     let mut site = Site::new(limits(), &[]);
     let request = list_offset(&site.client(|env| async move { fill(&env).await }), 0);
-    assert_eq!(reads_begun(&mut site, frame(&request, 7)), 16);
+    let begun = ["a", "b", "c"].map(|host| reads_begun(&mut site, host, frame(&request, 7)));
+    assert_eq!(begun, [12, 4, 0]);
     for (is_stuck, error) in [
         (true, ErrorCode::KAFKA_STORAGE_ERROR),
         (false, ErrorCode::NONE),
@@ -294,7 +298,7 @@ pub fn a_batch_that_is_read_and_dropped_counts_as_memory() {
             wire.ask(&record, 9, 5_000).await.expect("an answer");
         }
     });
-    let begun = reads_begun(&mut site, frame(&request, 12));
+    let begun = reads_begun(&mut site, "greedy", frame(&request, 12));
     assert!((4..=10).contains(&begun), "{begun}");
 }
 
@@ -361,9 +365,78 @@ fn room_for_24_mib() -> Site {
 pub fn large_answers_that_nobody_takes_leave_room_for_consumers() {
     room_for_24_mib().client(|env| async move {
         let topic = fill(&env).await;
-        let (_, _greedy) = never_read(&env, &fetch(&topic, 4 << 20), 7).await;
+        let (_, _greedy) = never_read(&env, &fetch(&topic, 4 << 20), 6).await;
         let mut honest = Wire::connect(&env).await;
         assert!(read(&mut honest, &topic, 500 * KIB, 500).await > Some(0));
+    });
+}
+
+#[test]
+pub fn machines_that_take_no_answers_do_not_starve_the_consumers_of_others() {
+    // Two machines use all memory for records, until some of their connections are closed.
+    for (hosts, ms) in [(&["a"][..], 300), (&["a", "b"], 4_500)] {
+        let mut site = room_for_24_mib();
+        let topic = site.client(|env| async move { fill(&env).await });
+        let _greedy = Vec::from_iter(hosts.iter().map(|host| {
+            let request = fetch(&topic, 1 << 20);
+            site.client_at(
+                host,
+                |env| async move { never_read(&env, &request, 200).await },
+            )
+        }));
+        site.client(|env| async move {
+            let mut honest = Wire::connect(&env).await;
+            for _ in 0..3 {
+                assert!(read(&mut honest, &topic, 500 * KIB, ms).await > Some(0));
+            }
+        });
+    }
+}
+
+#[test]
+pub fn a_share_fetch_waits_for_memory_like_other_fetches() {
+    room_for_24_mib().client(|env| async move {
+        let (topic, mut wire) = (fill(&env).await, Wire::connect(&env).await);
+        let find = FindCoordinatorRequest {
+            coordinator_keys: vec![Str::from("workers")],
+            ..Default::default()
+        };
+        let join = ShareGroupHeartbeatRequest {
+            group_id: Str::from("workers"),
+            member_id: Str::from("worker"),
+            subscribed_topic_names: Some(vec![topic.clone()]),
+            ..Default::default()
+        };
+        wire.ask(&find, 4, 5_000).await.expect("an answer");
+        wire.pause(2_000).await;
+        assert_eq!(wire.ask(&join, 1, 5_000).await.unwrap().error_code, 0);
+        wire.pause(2_000).await;
+        let request = ShareFetchRequest {
+            group_id: Some(join.group_id),
+            member_id: Some(join.member_id),
+            max_wait_ms: 10_000,
+            max_records: 1,
+            topics: vec![share_fetch_request::FetchTopic {
+                topic_id: wire.ask(&make(&topic), 12, 5_000).await.unwrap().topics[0].topic_id,
+                partitions: vec![Default::default()],
+            }],
+            ..Default::default()
+        };
+        wire.send(&frame(&request, 2)).await;
+        let (_, greedy) = never_read(&env, &fetch(&topic, 1 << 20), 20).await;
+        let record = produce(&topic, 100 * KIB);
+        Wire::connect(&env)
+            .await
+            .ask(&record, 9, 200)
+            .await
+            .expect("an answer");
+        assert!(wire.answer::<ShareFetchRequest>(2, 200).await.is_none());
+        drop(greedy);
+        let answer = wire
+            .answer::<ShareFetchRequest>(2, 1_000)
+            .await
+            .expect("an answer");
+        assert_eq!(answer.responses[0].partitions[0].acquired_records.len(), 1);
     });
 }
 

@@ -1,5 +1,7 @@
-//! Many producers write to one partition on a slow disk.
+//! Many producers write to few partitions on a slow disk.
 
+use broker::Limits;
+use env::{Clock, Env};
 use futures_util::future::join_all;
 use protocol::{ProduceRequest, Str};
 use world::Profile;
@@ -77,4 +79,36 @@ fn a_topic_that_only_replicates_does_not_wait_for_its_flush() {
     site.client(|env| async move { pause(&env, 1_000).await });
     let fast = answered_within(&mut site, 10, |_| -1).len();
     assert!(fast >= PRODUCERS * 9 / 10, "{fast} fast answers");
+}
+
+/// Syncs differ much in length, so this counts them: each ends with a burst of answers.
+#[test]
+pub fn busy_logs_get_each_sync_of_the_journal() {
+    let mut profile = Profile::calm();
+    (profile.disk.write_ns, profile.disk.sync_ns) = (MS / 100, 10 * MS);
+    let limits = Limits {
+        journal_bytes: 16 << 20,
+        ..limits()
+    };
+    let answered = Site::with(profile, limits, &[]).client(|env| async move {
+        let (env, topic) = (&env, &Str::from("orders"));
+        Wire::connect(env).await.create(topic, 4).await;
+        let producers = (0..4_000).map(|number| async move {
+            pause(env, number.into()).await;
+            let (mut wire, mut request) = (Wire::connect(env).await, produce(topic, 100));
+            request.topic_data[0].partition_data[0].index = number % 4;
+            wire.ask(&request, 9, 60_000).await.expect("an answer");
+            env.clock().mono()
+        });
+        join_all(producers).await
+    });
+    let [of_all, of_one] = [1, 4].map(|step| {
+        let mut times = Vec::from_iter(answered.iter().step_by(step));
+        times.sort_unstable();
+        times.chunk_by(|a, b| **b < a.after_ms(3)).count()
+    });
+    assert!(
+        of_all > 20 && of_one > of_all * 3 / 4,
+        "{of_one} of {of_all}"
+    );
 }

@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use broker::BrokerConfig;
 use env::{Clock, Either, Env, race};
 use futures_util::future::{join, join_all};
+use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::offset_commit_request::OffsetCommitRequestPartition;
 use protocol::produce_request::PartitionProduceData;
 use protocol::{
-    DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
-    OffsetCommitRequest, ProduceRequest, ProduceResponse, Request, Str,
+    DeleteRecordsRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest,
+    MetadataRequest, OffsetCommitRequest, ProduceRequest, ProduceResponse, Request, Str,
 };
 use records::{BatchBuilder, Codec};
 use types::TimestampMs;
@@ -309,6 +310,49 @@ pub fn a_search_by_time_meets_a_large_batch() {
         for timestamp in [999, -3] {
             assert_eq!(search(&env, timestamp).await, (0, 1_000));
         }
+    });
+}
+
+/// The largest time of that segment can be of a deleted record, so the index does not help.
+#[test]
+pub fn a_search_for_the_largest_time_in_a_cut_segment_decompresses_one_batch() {
+    site(1, &[]).client(|env| async move {
+        let name = Str::from("orders");
+        for time in (1_000..1_040).chain([1_039, 5]) {
+            let (mut builder, mut request) = (BatchBuilder::new(Codec::Zstd), produce(&name, 0));
+            builder.append(TimestampMs(time), None, Some(&vec![0; 1 << 20]), &[]);
+            request.topic_data[0].partition_data[0].records = Some(builder.build().into());
+            append(env.clone(), request).await;
+        }
+        let partitions = vec![DeleteRecordsPartition {
+            partition_index: 0,
+            offset: 1,
+        }];
+        let deletion = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic { name, partitions }],
+            timeout_ms: 5_000,
+        };
+        Wire::connect(&env)
+            .await
+            .ask(&deletion, 2, 5_000)
+            .await
+            .expect("an answer");
+        let before = heap::allocated().1;
+        assert_eq!(search(&env, -3).await, (39, 1_039));
+        let mib = (heap::allocated().1 - before) >> 20;
+        assert!(mib < 10, "{mib} MiB");
+
+        let mut builder = BatchBuilder::new(Codec::Zstd);
+        builder.append(TimestampMs(7), None, None, &[]);
+        // Its header overstates the largest time, and has a checksum that fits.
+        let mut batch = builder.build().to_vec();
+        batch[35..43].copy_from_slice(&5_000_i64.to_be_bytes());
+        let crc = records::crc32c(&batch[21..]);
+        batch[17..21].copy_from_slice(&crc.to_be_bytes());
+        let mut request = produce(&Str::from("orders"), 0);
+        request.topic_data[0].partition_data[0].records = Some(bytes::Bytes::from(batch).into());
+        append(env.clone(), request).await;
+        assert_eq!(search(&env, -3).await, (39, 1_039));
     });
 }
 

@@ -131,6 +131,16 @@ impl Site {
         self.run(self.client, body)
     }
 
+    /// The same on a machine of its own.
+    pub fn client_at<F, T>(&mut self, host: &str, body: impl FnOnce(SimEnv) -> F) -> T
+    where
+        F: Future<Output = T> + Send + 'static,
+        T: Send + 'static,
+    {
+        let node = self.world.start_node(host, |_| std::future::pending());
+        self.run(node, body)
+    }
+
     /// Runs something beside the broker, on its machine.
     pub fn on_broker<F, T>(&mut self, body: impl FnOnce(SimEnv) -> F) -> T
     where

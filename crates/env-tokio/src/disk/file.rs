@@ -120,18 +120,20 @@ impl OpenFile {
         Ok(u64::try_from(stat.st_size).expect("a file's size is not negative"))
     }
 
-    /// Fills `block`, starting after `filled` bytes. Returns how many bytes are filled. Stops at
-    /// the end of the file.
-    fn read_blocking(
+    /// Fills `block`, starting after `filled` bytes, with up to `step` at a time. Returns how many bytes
+    /// are filled. Stops at the end of the file.
+    pub(super) fn read_blocking(
         &self,
         offset: u64,
         block: &mut Block,
         mut filled: usize,
+        step: usize,
     ) -> io::Result<usize> {
         let room = block.as_mut();
         while filled < room.len() {
             let at = offset.saturating_add(filled as u64);
-            match rustix::io::pread(self.fd(), &mut room[filled..], at) {
+            let end = room.len().min(filled + step);
+            match rustix::io::pread(self.fd(), &mut room[filled..end], at) {
                 Ok(0) => break,
                 Ok(n) => filled += n,
                 Err(Errno::INTR) => continue,
@@ -296,10 +298,11 @@ impl File for TokioFile {
                 // New memory can take milliseconds, so the caller's thread does not get it.
                 let (mut block, filled) =
                     begun.unwrap_or_else(|| (buffers.take(len, file.direct), 0));
-                if is_large {
-                    file.volume.readers.note_large_read(len, Instant::now());
-                }
-                let filled = file.read_blocking(offset, &mut block, filled)?;
+                let step = match is_large {
+                    true => file.volume.readers.note_large_read(len, Instant::now()),
+                    false => len,
+                };
+                let filled = file.read_blocking(offset, &mut block, filled, step)?;
                 Ok(block.freeze(filled))
             };
             threads.run(read).await

@@ -13,6 +13,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use env::OpenMode;
 
 const HUGE_PAGE: usize = 2 << 20;
+/// A virtual machine can need tens of milliseconds for a new page. So the first pages are kept for
+/// many intervals, and only the others for one.
+const FIRST_PAGES: usize = 16;
+const AGE_MAX: u8 = 12;
 
 /// An address range of a fixed size. Only pages with a slot, or that had one lately, take memory.
 #[derive(Debug)]
@@ -46,10 +50,8 @@ struct State {
 enum Page {
     /// It takes no memory.
     Absent,
-    /// A slot was taken from it since the last [`HugePages::release_unused`].
-    Used,
-    /// It takes memory, and can still have older slots.
-    Idle,
+    /// It takes memory. So many calls of [`HugePages::release_unused`] came after its newest slot.
+    Present { age: u8 },
 }
 
 /// A buffer that is aligned for direct I/O. It can contain old data.
@@ -80,7 +82,7 @@ impl HugePages {
         Some(Slot { region, bytes })
     }
 
-    /// Frees the huge pages that have no slot, and got none since the last call.
+    /// Frees the huge pages that have no slot, and got none for a while.
     pub(super) fn release_unused(&self) {
         if let Some(Some(region)) = self.region.get() {
             (0..self.bytes / HUGE_PAGE).for_each(|page| region.release_if_unused(page));
@@ -114,9 +116,10 @@ impl Region {
 
     fn release_if_unused(&self, page: usize) {
         let (mut state, start) = (self.lock(), page * HUGE_PAGE);
+        let age_max = if page < FIRST_PAGES { AGE_MAX } else { 1 };
         state.pages[page] = match state.pages[page] {
-            Page::Used => Page::Idle,
-            Page::Idle if state.is_free(start..start + HUGE_PAGE) => {
+            Page::Present { age } if age < age_max => Page::Present { age: age + 1 },
+            Page::Present { .. } if state.is_free(start..start + HUGE_PAGE) => {
                 // SAFETY: the page is in the mapping. No slot has it, and the lock keeps it so.
                 unsafe {
                     libc::madvise(self.address(start).cast(), HUGE_PAGE, libc::MADV_DONTNEED)
@@ -155,7 +158,8 @@ impl State {
         if self.free[at].is_empty() {
             self.free.remove(at);
         }
-        self.pages[taken.start / HUGE_PAGE..taken.end.div_ceil(HUGE_PAGE)].fill(Page::Used);
+        self.pages[taken.start / HUGE_PAGE..taken.end.div_ceil(HUGE_PAGE)]
+            .fill(Page::Present { age: 0 });
         Some(taken)
     }
 
@@ -229,7 +233,7 @@ mod tests {
                     prop_assert!(slot.as_ref().as_ptr().addr().is_multiple_of(OpenMode::ALIGNMENT));
                     slots.push((slot, byte));
                 }
-                pages.release_unused();
+                (0..AGE_MAX).for_each(|_| pages.release_unused());
                 if let Some(dropped) = dropped.filter(|_| !slots.is_empty()) {
                     let (slot, byte) = slots.remove(dropped.index(slots.len()));
                     prop_assert!(has_only(&slot, byte));
@@ -254,16 +258,18 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_freed_after_a_whole_interval_without_a_new_slot() {
-        let pages = HugePages::new(2 * HUGE_PAGE);
-        let next_has = |byte| has_only(&pages.take(HUGE_PAGE).unwrap(), byte);
-        let kept = filled(&pages, HUGE_PAGE, 1).unwrap();
-        drop(filled(&pages, HUGE_PAGE, 2));
-        for _ in 0..2 {
-            pages.release_unused();
-            assert!(next_has(2));
+    fn a_page_is_freed_after_its_intervals_without_a_new_slot() {
+        for (page, intervals) in [(1, AGE_MAX), (FIRST_PAGES, 1)] {
+            let pages = HugePages::new((page + 1) * HUGE_PAGE);
+            let next_has = |byte| has_only(&pages.take(HUGE_PAGE).unwrap(), byte);
+            let kept = filled(&pages, page * HUGE_PAGE, 1).unwrap();
+            drop(filled(&pages, HUGE_PAGE, 2));
+            for _ in 0..2 {
+                (0..intervals).for_each(|_| pages.release_unused());
+                assert!(next_has(2));
+            }
+            (0..=intervals).for_each(|_| pages.release_unused());
+            assert!(next_has(0) && has_only(&kept, 1));
         }
-        (0..2).for_each(|_| pages.release_unused());
-        assert!(next_has(0) && has_only(&kept, 1));
     }
 }

@@ -44,8 +44,10 @@ const RELEASE: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskOptions {
     /// Threads for directories, and for opening and closing files. Each file system has as many for writes
-    /// that are large or `Direct`, and twice as many for reads.
+    /// that are large or `Direct`.
     pub threads_max: usize,
+    /// Each file system has so many threads for large `Direct` reads, and as many for other reads.
+    pub read_threads_max: usize,
     /// How many operations can wait for these threads. Others wait until there is room.
     pub queue_max: usize,
     /// Threads for syncs, for each file system.
@@ -66,9 +68,10 @@ pub struct DiskOptions {
 impl Default for DiskOptions {
     fn default() -> Self {
         DiskOptions {
-            threads_max: 4,
+            threads_max: 16,
+            read_threads_max: 4,
             queue_max: 1024,
-            sync_threads_max: 8,
+            sync_threads_max: 32,
             inline_write_bytes_max: 256 << 10,
             inline_read_bytes_max: 256 << 10,
             syncfs_files_min: Some(32),
@@ -113,13 +116,13 @@ impl TokioDisk {
         }
     }
 
-    /// Frees unused memory of buffers from time to time, until the disk is dropped.
+    /// Frees unused buffers and threads from time to time, until the disk is dropped.
     pub(crate) fn release_memory(&self) -> impl Future<Output = ()> + Send + 'static {
-        let buffers = Arc::downgrade(&self.shared.buffers);
+        let shared = Arc::downgrade(&self.shared);
         async move {
-            while let Some(buffers) = buffers.upgrade() {
-                buffers.release_unused();
-                drop(buffers);
+            while let Some(shared) = shared.upgrade() {
+                shared.release_unused();
+                drop(shared);
                 tokio::time::sleep(RELEASE).await;
             }
         }
@@ -138,6 +141,15 @@ impl TokioDisk {
 }
 
 impl Shared {
+    fn release_unused(&self) {
+        self.buffers.release_unused();
+        self.pool.release_unused();
+        // Its holder can wait for a disk.
+        if let Ok(volumes) = self.volumes.try_lock() {
+            volumes.values().for_each(|it| it.release_unused_threads());
+        }
+    }
+
     fn open(shared: &Arc<Shared>, path: &Path, options: OpenOptions) -> io::Result<TokioFile> {
         let mut flags = OFlags::CLOEXEC | OFlags::NOCTTY;
         flags |= if options.write {

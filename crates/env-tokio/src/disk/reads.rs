@@ -1,7 +1,8 @@
 //! Keeps the reads of old records from filling the queue of a busy device.
 //!
 //! A sync is several operations of the device in a row, and each waits for the reads before it. So
-//! while syncs are slow, large direct reads run one at a time. But consumers and followers must
+//! while syncs are slow, large direct reads run one at a time, and on a slow device in
+//! steps (docs/decisions/0081-cloud-disks.md). But consumers and followers must
 //! catch up, so this ends when they read too little (docs/decisions/0062-stalls.md).
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,6 +20,8 @@ const BUSY: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Reads run one at a time only while they have so many times the rate of writes.
 const LEAD: u64 = 2;
+/// A step of such a read has what the device can move in this time.
+const STEP: Duration = Duration::from_millis(3);
 
 /// The threads that read from one file system.
 #[derive(Debug)]
@@ -40,13 +43,15 @@ struct Load {
     read: u64,
     /// Whether these had less than their [`LEAD`] in the interval before.
     are_reads_behind: bool,
+    /// What the device has moved in a [`STEP`] of its best interval. `None` before the first one.
+    step_bytes: Option<usize>,
 }
 
 impl Readers {
     pub(super) fn new(options: &DiskOptions, now: Instant) -> Readers {
         Readers {
-            large: Pool::new("ottla-stream", options.threads_max, options.queue_max),
-            other: Pool::new("ottla-read", options.threads_max, options.queue_max),
+            large: Pool::new("ottla-stream", options.read_threads_max, options.queue_max),
+            other: Pool::new("ottla-read", options.read_threads_max, options.queue_max),
             slow_sync: options.slow_sync,
             written: AtomicU64::new(0),
             load: Mutex::new(Load {
@@ -54,6 +59,7 @@ impl Readers {
                 interval_start: now,
                 read: 0,
                 are_reads_behind: false,
+                step_bytes: None,
             }),
         }
     }
@@ -68,18 +74,27 @@ impl Readers {
         }
     }
 
-    /// Counts a read that starts, and decides whether the next one waits for it.
-    pub(super) fn note_large_read(&self, bytes: usize, now: Instant) {
+    /// Counts a read that starts, and decides whether the next one waits for it. Returns how many of
+    /// its bytes the device may get at once.
+    pub(super) fn note_large_read(&self, bytes: usize, now: Instant) -> usize {
         let mut load = self.lock();
         let elapsed = now.saturating_duration_since(load.interval_start);
         if elapsed >= INTERVAL {
             let written = self.written.swap(0, Ordering::Relaxed);
             // After a long time without reads, their rate says nothing.
-            load.are_reads_behind = load.read / LEAD < written && elapsed < 10 * INTERVAL;
+            let is_recent = elapsed < 10 * INTERVAL;
+            load.are_reads_behind = load.read / LEAD < written && is_recent;
+            let moved = (load.read + written) as f64 * STEP.div_duration_f64(elapsed);
+            load.step_bytes = load.step_bytes.max(is_recent.then_some(moved as usize));
             (load.interval_start, load.read) = (now, 0);
         }
         load.read += bytes as u64;
-        (self.large).set_serial(now < load.busy_until && !load.are_reads_behind);
+        let is_serial = now < load.busy_until && !load.are_reads_behind;
+        self.large.set_serial(is_serial);
+        let step = load.step_bytes.filter(|_| is_serial);
+        step.map_or(bytes, |it| {
+            (it / LARGE_READ_BYTES).max(1) * LARGE_READ_BYTES
+        })
     }
 
     /// The bytes that were written and read in this interval, and until when the device is busy.
@@ -136,6 +151,23 @@ mod tests {
         assert!(device.is_serial(31, MIB));
         assert!(device.is_serial(1_000, MIB));
         assert!(!device.is_serial(1_100, MIB));
+    }
+
+    #[test]
+    fn the_steps_of_serial_reads_follow_the_best_rate_of_the_device() {
+        let device = Device::new();
+        device.sync(0, 20);
+        // Each step follows from the bytes of the lines before. The last read is not serial.
+        for (ms, mib, step_kib) in [
+            (50, 30, 30 << 10),
+            (250, 100, 256),
+            (500, 1, 1024),
+            (750, 1, 1024),
+            (1_100, 9, 9 << 10),
+        ] {
+            let step = device.0.note_large_read(mib * MIB, device.at(ms));
+            assert_eq!(step >> 10, step_kib, "{ms}");
+        }
     }
 
     #[test]

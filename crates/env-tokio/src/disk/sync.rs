@@ -117,6 +117,13 @@ impl Volume {
             .is_some_and(|syncfs| syncfs.trusted.load(Ordering::Acquire))
     }
 
+    pub(super) fn release_unused_threads(&self) {
+        let Readers { large, other, .. } = &self.readers;
+        for pool in [&self.pool, &self.writers, large, other] {
+            pool.release_unused();
+        }
+    }
+
     fn enqueue(self: &Arc<Self>, file: Arc<OpenFile>) {
         self.lock().push_back(file);
         let volume = Arc::clone(self);

@@ -422,3 +422,25 @@ async fn the_readers_hear_of_writes_slow_syncs_and_large_direct_reads() {
     direct.read_at(0, 4096).await.unwrap();
     assert_eq!(readers.counts().1, LEN as u64);
 }
+
+#[tokio::test]
+async fn a_read_in_steps_gets_all_bytes() {
+    let (scratch, disk) = (
+        Scratch::new("steps"),
+        TokioDisk::new(DiskOptions::default()),
+    );
+    let file = disk
+        .open(&scratch.0.join("file"), OpenOptions::CREATE)
+        .await
+        .unwrap();
+    let content: Bytes = (0..10_000).map(|at| (at % 251) as u8).collect();
+    file.write_at(0, vec![content.clone()]).await.unwrap();
+    for len in [9_000, 20_000] {
+        let mut block = disk.shared.buffers.take(len, false);
+        let filled = file
+            .open_file()
+            .read_blocking(0, &mut block, 0, 4096)
+            .unwrap();
+        assert!(block.freeze(filled) == content[..len.min(content.len())]);
+    }
+}

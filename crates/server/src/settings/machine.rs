@@ -77,8 +77,8 @@ pub(crate) fn default_of(key: &str, machine: Machine) -> Option<(u64, String)> {
             Some((share.clamp(low, high), how))
         }
         "ottla.disk.threads" => {
-            let how = "default: two for each core, but 4 to 64".to_owned();
-            Some(((2 * machine.cores as u64).clamp(4, 64), how))
+            let how = "default: two for each core, but 16 to 64".to_owned();
+            Some(((2 * machine.cores as u64).clamp(16, 64), how))
         }
         // Each shard gets an equal part, and consumers may read a record only after its commit.
         "ottla.log.cache.bytes" => {

@@ -149,6 +149,8 @@ pub(crate) fn disk_options(config: &BrokerConfig) -> DiskOptions {
     let threads = usize::try_from(image.broker_config().disk_threads).unwrap_or(1);
     DiskOptions {
         threads_max: threads,
+        // A sync waits for the megabytes of all running reads.
+        read_threads_max: threads.min((2 * config.shards).max(4)),
         sync_threads_max: 2 * threads,
         ..DiskOptions::default()
     }
@@ -337,6 +339,27 @@ mod tests {
         let set = broker_config(&set, 2).unwrap();
         assert_eq!(set.limits.open_files.connections, 7);
         assert_eq!(set.limits.queued_request_bytes_max, 123_456);
+    }
+
+    #[test]
+    fn a_small_machine_has_many_writes_under_way_and_few_reads() {
+        let threads = |pairs, cores| {
+            let disk = disk_options(&broker_config(&settings(pairs), cores).unwrap());
+            [
+                disk.threads_max,
+                disk.sync_threads_max,
+                disk.read_threads_max,
+            ]
+        };
+        assert_eq!(threads(&[], 1), [16, 32, 4]);
+        assert_eq!(threads(&[], 16), [32, 64, 32]);
+        assert_eq!(threads(&[("ottla.disk.threads", "2")], 16), [2, 4, 2]);
+    }
+
+    #[test]
+    fn an_idle_time_of_minus_one_is_no_limit() {
+        let config = broker_config(&settings(&[("connections.max.idle.ms", "-1")]), 2).unwrap();
+        assert!(config.limits.connection_idle_ms_max > 365 * 24 * 3_600_000);
     }
 
     #[test]

@@ -23,6 +23,7 @@ mod format;
 mod memory;
 mod replay;
 mod settling;
+mod successor;
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,6 +41,8 @@ pub(crate) use self::files::OpenFiles;
 pub(crate) use self::format::Entry;
 use self::format::file_name;
 pub(crate) use self::memory::Memory;
+use self::successor::Successor;
+pub(crate) use self::successor::{Announcer, Handover};
 pub use self::writer::Writer;
 use crate::job::Failure;
 use crate::names::{JOURNAL_MARKER_PREFIX, JOURNAL_PREFIX};
@@ -49,6 +52,8 @@ pub(crate) const ENTRY_BYTES_MAX: u32 = 32 << 10;
 /// The limit for a log with small writes, if a client waits. A sync of the log's own files takes
 /// longer, so more arrives meanwhile, and the log would not get back below the other limit.
 pub(crate) const AWAITED_ENTRY_BYTES_MAX: u32 = 128 << 10;
+/// The limit for a log whose usual write is too large. Its next write would wait for the deferred one.
+pub(crate) const STRAY_ENTRY_BYTES_MAX: u32 = 8 << 10;
 
 /// The claims of a new log are numbered from above the result. Logs that were created in different
 /// milliseconds have billions of numbers between them, whichever way the clock has moved.
@@ -116,11 +121,16 @@ struct Queued {
     len: usize,
     /// Without an answer, the log syncs its own files.
     durable: oneshot::Sender<()>,
+    successor: Successor,
 }
 
 impl State {
     fn is_large(&self, bytes: usize) -> bool {
         self.limits.is_some_and(|limits| bytes > limits.log_bytes)
+    }
+
+    fn queued_bytes(&self) -> usize {
+        self.queue.iter().map(|it| it.len).sum()
     }
 
     /// The log settles with these files from now on.
@@ -206,6 +216,7 @@ impl Journal {
         entry: Entry<&str>,
         batches: Vec<Bytes>,
         files: Arc<dyn LogFiles>,
+        handover: Handover,
     ) -> Result<(), Failure> {
         let batch_bytes = batches.iter().map(Bytes::len).sum();
         let header = entry.header(batch_bytes);
@@ -227,10 +238,12 @@ impl Journal {
                     batches,
                     len,
                     durable,
+                    successor: handover.successor,
                 });
                 written
             })
         };
+        drop(handover.announcement);
         self.wake.notify_one();
         if let Some(written) = written
             && written.await.is_ok()

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use env::{Clock, Disk, Either, File, OpenMode, OpenOptions, SyncKind, race};
@@ -40,6 +41,12 @@ const DIRECT_GROUP_BYTES_MIN: u64 = 64 << 10;
 const ZEROS_MAX: u64 = 512 << 10;
 /// A log with more bytes of entries settles before the others.
 const LOG_BYTES_MAX: u64 = 512 << 10;
+/// After a faster group, the next sync costs a log less than all others would lose by waiting for it.
+const SLOW_GROUP: Duration = Duration::from_micros(500);
+/// With more in the queue, the disk has enough to do.
+const SHORT_QUEUE_BYTES_MAX: usize = 128 << 10;
+/// The shard of a log can be busy with other work.
+const SUCCESSOR_MS_MAX: i64 = 1;
 
 pub struct Writer<D: Disk, C> {
     pub(super) journal: Arc<Journal>,
@@ -150,17 +157,40 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         if entries.is_empty() {
             return true;
         }
+        let began = self.clock.mono();
         match self.append(rings, &entries).await {
-            Ok(is_durable) => {
-                for entry in entries.into_iter().filter(|_| is_durable) {
-                    let _ = entry.durable.send(());
-                }
+            Ok(false) => true,
+            Ok(true) => {
+                self.answer(entries, self.clock.mono().since(began)).await;
                 true
             }
             Err(error) => {
                 tracing::warn!(event = "journal_paused", %error,
                     "cannot write the journal: logs sync their own files for now, which is slower");
                 false
+            }
+        }
+    }
+
+    /// Tells the logs that their group is durable. On a slow disk, it then waits for their
+    /// [next entries](super::successor).
+    async fn answer(&self, entries: Vec<Queued>, took: Duration) {
+        let is_worth_waiting = took >= SLOW_GROUP
+            && self.journal.lock().queued_bytes() <= SHORT_QUEUE_BYTES_MAX
+            && !mutant!("JRN-hasty");
+        let mut successors = Vec::new();
+        for entry in entries {
+            let _ = entry.durable.send(());
+            successors.extend(is_worth_waiting.then_some(entry.successor));
+        }
+        if is_worth_waiting {
+            let arrivals = async {
+                for successor in successors {
+                    successor.arrival().await;
+                }
+            };
+            if let Either::Second(()) = race(arrivals, self.pause(SUCCESSOR_MS_MAX)).await {
+                sometimes!(Uncommon: "an announced entry misses its group");
             }
         }
     }

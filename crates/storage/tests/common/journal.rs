@@ -31,11 +31,16 @@ const FAILED_SYNCS: Fail = Fail {
 
 /// Its time stands still until a test moves it, so no log settles because of its age.
 #[derive(Clone)]
-struct Stopped(watch::Receiver<Mono>);
+struct Stopped {
+    time: watch::Receiver<Mono>,
+    /// Each call of this disk takes a millisecond.
+    slow_disk: Option<MemDisk>,
+}
 
 impl Clock for Stopped {
     fn mono(&self) -> Mono {
-        *self.0.borrow()
+        let calls = self.slow_disk.as_ref().map_or(0, MemDisk::calls);
+        self.time.borrow().after_ms(calls as i64)
     }
 
     fn wall(&self) -> Wall {
@@ -43,7 +48,8 @@ impl Clock for Stopped {
     }
 
     fn sleep_until(&self, at: Mono) -> impl Future<Output = ()> + Send + 'static {
-        let mut time = self.0.clone();
+        let (mut time, wait) = (self.time.clone(), at.since(self.mono()));
+        let at = time.borrow().after(wait);
         async move { time.wait_for(|now| at <= *now).map(drop).await }
     }
 }
@@ -64,11 +70,19 @@ impl Node {
     }
 
     pub fn start_with(disk: MemDisk, journal_bytes: u64) -> Node {
+        Node::new(disk, journal_bytes, false)
+    }
+
+    pub fn new(disk: MemDisk, journal_bytes: u64, is_slow: bool) -> Node {
         let logs = Logs::new(disk.clone(), "/data".into(), 1000);
         let id = Uuid(u128::from(disk.calls()).to_be_bytes());
         let (stop, mut stopped) = watch::channel(());
         let (time, clock) = watch::channel(Mono(0));
-        let writer = logs.journal_writer(0, Stopped(clock), id, journal_bytes, OpenMode::Direct);
+        let clock = Stopped {
+            time: clock,
+            slow_disk: is_slow.then(|| disk.clone()),
+        };
+        let writer = logs.journal_writer(0, clock, id, journal_bytes, OpenMode::Direct);
         let writer = writer
             .run(async move { stopped.changed().map(drop).await })
             .boxed();

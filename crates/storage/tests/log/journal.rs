@@ -78,6 +78,66 @@ fn many_small_batches_use_the_journal_if_somebody_waits() {
 }
 
 #[test]
+fn a_log_with_large_writes_gives_the_journal_only_tiny_ones() {
+    for (usual, bytes, syncs) in [(70_000, 100, 1), (70_000, 16_000, 2), (20_000, 16_000, 1)] {
+        let (mut node, story) = (Node::start_with(empty(), 2 << 20), &mut Story::default());
+        let mut log = node.open(0, story);
+        log.set_config(LogConfig::default());
+        for size in [[70_000; 20], [usual; 20]].concat() {
+            node.write(&mut log, size, story);
+        }
+        common::flush(&mut log, true);
+        let before = node.disk.op_count();
+        node.commit(&mut log, bytes, story);
+        assert_eq!(syncs_since(&node, before), syncs, "{bytes}");
+    }
+}
+
+/// One log announces an entry of `bytes` during its sync, and a second log gives one afterwards.
+/// Returns whether that one is durable after `then`.
+fn is_served(is_slow: bool, bytes: usize, then: fn(&mut Node, &mut common::Log<MemDisk>)) -> bool {
+    let (mut node, story) = (Node::new(empty(), 2 << 20, is_slow), &mut Story::default());
+    let [mut busy, mut other] = [0, 1].map(|it| node.open(it, story));
+    busy.set_config(LogConfig::default());
+    for _ in 0..2 {
+        node.commit(&mut busy, 100, story);
+    }
+    node.write(&mut busy, 100, story);
+    let mut sync = busy.start_sync(true).unwrap();
+    assert!((&mut sync).now_or_never().is_none());
+    node.append(&mut busy, bytes, story);
+    busy.announce_sync(NextOffset(5));
+    node.run_writer();
+    busy.finish_sync(now(sync));
+
+    node.write(&mut other, 100, story);
+    let mut sync = other.start_sync(true).unwrap();
+    assert!((&mut sync).now_or_never().is_none());
+    node.run_writer();
+    then(&mut node, &mut busy);
+    node.run_writer();
+    sync.now_or_never().is_some()
+}
+
+#[test]
+fn a_slow_journal_waits_a_millisecond_for_an_announced_entry() {
+    assert!(!is_served(true, 100, |_, _| {}));
+    assert!(is_served(true, 100, |node, _| node.pass_ms(1)));
+    assert!(is_served(true, 100, |node, log| {
+        let before = node.disk.op_count();
+        node.commit(log, 100, &mut Story::default());
+        assert_eq!(syncs_since(node, before), 1);
+    }));
+}
+
+#[test]
+fn the_journal_does_not_wait_without_need() {
+    assert!(is_served(false, 100, |_, _| {}), "a fast disk");
+    assert!(is_served(true, 200_000, |_, _| {}), "too large");
+    assert!(is_served(true, 100, |_, log| log.announce_sync(NextOffset(0))));
+}
+
+#[test]
 fn entries_that_do_not_fit_wait_for_the_next_group() {
     let (mut node, story) = (Node::start_with(empty(), 256 << 10), &mut Story::default());
     let mut logs: Vec<_> = (0..8).map(|it| node.open(it, story)).collect();

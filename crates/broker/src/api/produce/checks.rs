@@ -1,5 +1,6 @@
 //! The checks of a batch that need no state of its partition.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -106,9 +107,9 @@ pub(super) struct Validator<'a, E: Env> {
 }
 
 impl<'a, E: Env> Validator<'a, E> {
-    pub fn new(context: &'a Context<E>, began: Mono) -> Self {
+    pub fn new(context: &'a Context<E>, client: IpAddr, began: Mono) -> Self {
         Validator {
-            slice: TimeSlice::new(context),
+            slice: TimeSlice::of_client(context, client),
             deadline: began.after_ms(PATIENCE_MS),
             growth: 0,
             record_errors: 0,

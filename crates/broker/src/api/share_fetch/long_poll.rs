@@ -99,7 +99,10 @@ impl<E: Env> Poll<E> {
             let content = basket.lock().take().expect("only this takes it");
             self.held = content.held;
             match content.missing_bytes {
-                Some(bytes) if content.parts.is_empty() => drop(self.held.grow(bytes).await),
+                Some(bytes) if content.parts.is_empty() => {
+                    self.held.resize(request_bytes).await;
+                    self.held.grow_for_records(bytes).await;
+                }
                 _ => {
                     // This frees what was reserved and not used. It never has to wait.
                     if !self.held.is_over_limit() {
