@@ -10,6 +10,8 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+from network import Network
+
 DIST = Path(__file__).resolve().parents[2] / f"target/{platform.machine()}-unknown-linux-gnu/dist/ottla"
 KAFKA_SCRIPT = Path(__file__).resolve().parents[1] / "peers" / "kafka.sh"
 # The options of Kafka's start script.
@@ -59,7 +61,7 @@ def free_ports(count, lowest):
     def is_free(port):
         with socket.socket() as probe:
             try:
-                probe.bind(("127.0.0.1", port))
+                probe.bind(("", port))
             except OSError:
                 return False
             return True
@@ -90,12 +92,12 @@ class Brokers:
 
     is_kafka = False
 
-    def __init__(self, name, folder, nodes, lowest_port):
-        self.name, self.folder, self.nodes = name, folder / name, nodes
+    def __init__(self, name, folder, nodes, lowest_port, network=Network()):
+        self.name, self.folder, self.nodes, self.network = name, folder / name, nodes, network
         self.folder.mkdir()
         # Kafka's controllers take every second port.
         self.port = free_ports(2 * nodes, lowest_port)
-        self.address = f"127.0.0.1:{self.port}"
+        self.address = f"{network.advertise}:{self.port}"
         self.pids = []
         self.start_seconds = None
 
@@ -110,7 +112,7 @@ class Brokers:
         return row.durability.ottla
 
     def command(self, program, words, *more):
-        return [program, *words.split(), *more, "-b", self.address, "--timeout", "60s"]
+        return [program, *words.split(), *more, "-b", self.address, *self.network.client_options(), "--timeout", "60s"]
 
     def ask(self, *words, input=""):
         """Runs a `command`, and returns its output."""
@@ -141,11 +143,12 @@ class Brokers:
 
 class Ottla(Brokers):
     def start(self, stack, program, *settings):
-        voters = ",".join(f"{id}@127.0.0.1:{self.port + 2 * id - 2}" for id in range(1, self.nodes + 1))
+        voters = ",".join(f"{id}@{self.network.advertise}:{self.port + 2 * id - 2}" for id in range(1, self.nodes + 1))
         began, processes = time.monotonic(), []
         for id in range(1, self.nodes + 1):
             command = [program, "serve", f"--node-id={id}", "--data", self.folder / f"data-{id}"]
             command += ["-Xcluster.id=MkU3OEVBNTcwNTJENDM2Qk", f"-Xcontroller.quorum.voters={voters}"]
+            command += [f"-X{it}" for it in [*self.listeners(id), *self.network.broker_settings()]]
             # As tests/peers/kafka.sh sets them.
             command += ["-Xgroup.initial.rebalance.delay.ms=0", "-Xgroup.consumer.assignment.interval.ms=0", *settings]
             processes.append(self.launch(stack, id, command))
@@ -157,6 +160,10 @@ class Ottla(Brokers):
         self.start_seconds = time.monotonic() - began
         self.processes, self.pids = processes, [process.pid for process in processes]
         return self
+
+    def listeners(self, id):
+        hosts = {"listeners": self.network.listen, "advertised.listeners": self.network.advertise}
+        return [f"{key}={self.network.protocol}://{host}:{self.port + 2 * id - 2}" for key, host in hosts.items()]
 
     def launch(self, stack, id, command):
         with open(self.folder / f"{id}.log", "a") as log:
@@ -183,9 +190,14 @@ class Kafka(Brokers):
             "add.partitions.to.txn.retry.backoff.ms=1",
             f"offsets.topic.replication.factor={min(self.nodes, 3)}",
             f"transaction.state.log.replication.factor={min(self.nodes, 3)}",
+            *self.network.broker_settings(),
         ]
+        if self.network.listen != self.network.advertise:
+            # Kafka's small fixed buffers would limit it. With -1, the kernel sizes them, as it does for Ottla.
+            settings += [f"{it}.buffer.bytes=-1" for it in ("socket.send", "socket.receive", "replica.socket.receive")]
         stack.callback(subprocess.run, [KAFKA_SCRIPT, "stop", self.folder], check=False)
         environment = {**os.environ, "HEAP": "1g", "JVM": JVM, "EXTRA": "\n".join(settings)}
+        environment |= {"LISTEN": self.network.listen, "ADVERTISE": self.network.advertise, "SECURITY": self.network.protocol}
         command = [KAFKA_SCRIPT, "start", self.folder, str(self.port), str(self.nodes)]
         if subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, check=False).returncode != 0:
             logs = "".join(log.read_text() for log in sorted(self.folder.glob("*.log")))

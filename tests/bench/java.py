@@ -13,6 +13,7 @@ from statistics import median
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
+import network  # noqa: E402
 from brokers import KAFKA_SCRIPT, parser_with_sides, sides_of, wait_for_the_disk  # noqa: E402
 from pairs import number, ratio  # noqa: E402
 from rows import DEFAULT, SYNCED, UNSYNCED, Durability  # noqa: E402
@@ -26,6 +27,7 @@ AS_WITH_KEYS = "partitioner.class=org.apache.kafka.clients.producer.RoundRobinPa
 
 def tool(name, side, words):
     command = [*JAVA, "-cp", f"{LIBS}/*", f"org.apache.kafka.tools.{name}", "--bootstrap-server", side.address, *words.split()]
+    command += side.network.client_options()
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode != 0 or "Exception" in done.stderr:
         raise SystemExit(f"{name} on {side.name}: {done.stdout}{done.stderr}")
@@ -93,6 +95,7 @@ def options():
     add("--pairs", type=int, default=3, help="turns (default: 3)")
     add("--records", type=int, default=1_000_000, help="of a run; the rows of latency have a 200th (default: 1000000)")
     add("--prime", type=int, default=1, metavar="TURNS", help="turns for Kafka's JIT compiler first (default: 1)")
+    network.add_options(parser)
     return parser.parse_args()
 
 
@@ -115,7 +118,8 @@ def measure(args, row, side):
 def compare(args, rows, stack):
     subprocess.run([KAFKA_SCRIPT, "libs"], stdout=subprocess.DEVNULL, check=True)
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
-    sides = [kind(name, folder, args.nodes, args.port).start(stack, *program) for kind, name, program in sides_of(args)]
+    way = network.set_up(stack, folder, args)
+    sides = [kind(name, folder, args.nodes, args.port, way).start(stack, *program) for kind, name, program in sides_of(args)]
     for side in filter(lambda side: side.is_kafka, sides):
         for row in rows * args.prime:
             measure(args, row, side)

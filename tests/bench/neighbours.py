@@ -4,12 +4,13 @@
 import json
 import re
 import socket
+import ssl
 import struct
 import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -18,6 +19,7 @@ from urllib.request import Request, urlopen
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "clients"))
 from brokers import Ottla, parser_with_sides, print_stalls, wait_for_the_disk  # noqa: E402
+from network import Network, with_tls  # noqa: E402
 from support import wire  # noqa: E402
 
 
@@ -98,6 +100,13 @@ def catching_up(nodes, ottla):
     return partial(ottla, "cluster partitions move tiny --to 1,2 --yes")
 
 
+def catching_up_widely(nodes, ottla):
+    ottla("topic create wide -p 300 -r 1")
+    ottla("cluster partitions move wide --to 1 --yes")
+    ottla("bench produce --topic wide --num-records 900000")
+    return partial(ottla, "cluster partitions move wide --to 1,2 --yes")
+
+
 def reading(nodes, ottla):
     fill_tiny(nodes, ottla)
     return partial(ottla, "bench consume --topic tiny --connections 2 --warm-up 0s -d 1s")
@@ -132,11 +141,30 @@ def not_reading(nodes, ottla):
     return attack
 
 
+def connecting(nodes, ottla):
+    """Only the first message of each handshake, so that the clients need little CPU time."""
+    sent = ssl.MemoryBIO()
+    with suppress(ssl.SSLWantReadError):
+        ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), sent).do_handshake()
+    hello = sent.read()
+
+    def storm():
+        with ExitStack() as stack:
+            links = [stack.enter_context(socket.create_connection(("127.0.0.1", nodes.port))) for _ in range(1_000)]
+            for link in links:
+                link.sendall(hello)
+            if not all(link.recv(1) for link in links):
+                raise SystemExit("the node has closed some of the connections")
+
+    return storm
+
+
 class Case(NamedTuple):
     nodes: int
     prepare: object
     load: str = "produce --rate 500 --record-size 100"
     settings: tuple = ()
+    has_tls: bool = False
 
 
 NEIGHBOURS = {
@@ -148,9 +176,11 @@ NEIGHBOURS = {
     "a log with 200,000 producers closes a segment": Case(1, rolling),
     "a follower copies 720,000 tiny batches": Case(2, catching_up),
     "two consumers read these batches": Case(1, reading),
+    "a follower copies 900 MB of 300 partitions": Case(2, catching_up_widely),
     "two clients send batches of 64 KB that the node must compress": Case(1, partial(compressing, 63)),
     "the same with 800 KB": Case(1, partial(compressing, 800)),
     "200 clients ask for the metadata of 8,000 partitions": Case(1, listing),
+    "1,000 clients begin a TLS handshake": Case(1, connecting, has_tls=True),
     "600 connections of another machine take no answers, and the load has a consumer": Case(
         1, not_reading, "e2e --rate 3000 --batch 60", (f"-Xqueued.max.request.bytes={128 << 20}",)
     ),
@@ -161,7 +191,11 @@ def measure(args, case, program):
     """The latency of the load on new nodes, in ms."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
-        nodes = Ottla("Ottla", folder, case.nodes, args.port).start(stack, program, *case.settings)
+        network = with_tls(Network(), folder) if case.has_tls else Network()
+        nodes = Ottla("Ottla", folder, case.nodes, args.port, network)
+        if args.second_data:
+            (nodes.folder / "data-2").symlink_to(stack.enter_context(tempfile.TemporaryDirectory(dir=args.second_data.absolute())))
+        nodes.start(stack, program, *case.settings)
         ottla = partial(nodes.ask, args.ottla)
         ottla(f"topic create load -p 4 -r {case.nodes}")
         disturb = case.prepare(nodes, ottla)
@@ -178,6 +212,7 @@ def main():
     parser.add_argument("--against", type=Path, help="another build of the program")
     parser.add_argument("--turns", type=int, default=3, help="(default: 3)")
     parser.add_argument("--only", default="", metavar="WORDS", help="the cases whose names have these words")
+    parser.add_argument("--second-data", type=Path, metavar="DIR", help="a folder on another disk, for the second node")
     args = parser.parse_args()
     measures = {name: partial(measure, args, case) for name, case in NEIGHBOURS.items() if args.only in name}
     if not measures:

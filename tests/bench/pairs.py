@@ -12,6 +12,7 @@ from pathlib import Path
 from statistics import median
 
 sys.dont_write_bytecode = True
+import network  # noqa: E402
 from brokers import Floor, SyncedFloor, Tansu, parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
 from chart import bars  # noqa: E402
 from disk import rates  # noqa: E402
@@ -31,6 +32,7 @@ def options():
     add("--prime", type=float, default=60, help="seconds of load for Kafka's JIT compiler first (default: 60)")
     add("--rest", type=float, default=10, help="seconds in which idle nodes are measured first (default: 10)")
     add("--quiet-partitions", type=int, default=0, metavar="N", help="first create a topic that nobody uses (N < 10,000)")
+    network.add_options(parser)
     add("--floor", type=Path, metavar="PROGRAM", help="a minimal broker as a third side (see README.md)")
     add("--synced-floor", type=Path, metavar="PROGRAM", help="a minimal broker that syncs, as another side (see README.md)")
     add("--tansu", type=Path, metavar="PROGRAM", help="Tansu as another side (see README.md)")
@@ -43,13 +45,12 @@ def options():
 
 def measure(args, row, side):
     """One run. Returns its result."""
-    command = [args.ottla, "bench", *side.prepare(row, f"{row.command} {row.durability.options}".split())]
+    command = side.command(args.ottla, "bench", *side.prepare(row, f"{row.command} {row.durability.options}".split()))
     if "--once" not in command:
         command += ["--duration", f"{args.seconds * 1e3:.0f}ms", "--warm-up", f"{args.warm_up * 1e3:.0f}ms"]
     if args.nodes > 1:
         command += ["-r", str(args.nodes), "-c", "min.insync.replicas=2"]
-    command += ["-b", side.address, "--pid", ",".join(map(str, side.pids)), "--label", side.name]
-    command += ["--timeout", "60s", "--output", "json"]
+    command += ["--pid", ",".join(map(str, side.pids)), "--label", side.name, "--output", "json"]
     wait_for_the_disk(side.folder)
     done = subprocess.run(command, env=plain_environment(), capture_output=True, text=True, check=False)
     if done.returncode != 0:
@@ -112,12 +113,13 @@ def chart(sides, rows, results):
 
 def compare(args, rows, stack):
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
-    sides = [kind(name, folder, args.nodes, args.port).start(stack, *program) for kind, name, program in sides_of(args)]
+    way = network.set_up(stack, folder, args)
+    sides = [kind(name, folder, args.nodes, args.port, way).start(stack, *program) for kind, name, program in sides_of(args)]
     for side in sides if args.quiet_partitions else []:
         create = ["create", "quiet", "-p", str(args.quiet_partitions), "-r", str(args.nodes)]
         # The offsets come when all logs are open.
         for words in (create, ["offsets", "quiet"]):
-            command = [args.ottla, "topic", *words, "-b", side.address, "--timeout", "10m"]
+            command = [args.ottla, "topic", *words, "-b", side.address, *way.client_options(), "--timeout", "10m"]
             subprocess.run(command, env=plain_environment(), stdout=subprocess.DEVNULL, check=True)
     rests = [side.rest(args.rest) for side in sides]
     for side in sides:
@@ -168,8 +170,8 @@ def main():
     rows = [row for row in rows if args.nodes == 1 or row.durability not in (WRITTEN, READ)]
     if not rows:
         raise SystemExit("there is no such row: see --list")
-    if (args.floor or args.synced_floor or args.tansu) and args.nodes > 1:
-        raise SystemExit("the floors and Tansu have no replicas: use them with one node")
+    if (args.floor or args.synced_floor or args.tansu) and (args.nodes > 1 or args.tls or args.rtt is not None):
+        raise SystemExit("the floors and Tansu run with one node, on loopback and without TLS")
     if args.list:
         for row in rows:
             meaning = f"[Ottla {row.durability.ottla}, Kafka {row.durability.kafka}]"

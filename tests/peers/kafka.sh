@@ -5,13 +5,15 @@
 #   kafka.sh tool CLASS ARG...    run a tool, such as org.apache.kafka.tools.TopicCommand --list ...
 #   kafka.sh stop DIR             stop the nodes in DIR
 # Needs Java 17 or later and Maven. Variables: KAFKA_LIBS (folder for the jars; default: target/peers/kafka), HEAP (heap size;
-# default: 512m), JVM (other flags; default: a fast start), EXTRA (more lines for server.properties).
+# default: 512m), JVM (other flags; default: a fast start), EXTRA (more lines for server.properties), LISTEN and ADVERTISE
+# (other addresses for clients and followers), SECURITY (their protocol; default: PLAINTEXT).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 libs=${KAFKA_LIBS:-$here/../../target/peers/kafka}
+listen=${LISTEN:-127.0.0.1} security=${SECURITY:-PLAINTEXT}
 logging="-Dlog4j2.configurationFile=$here/log4j2.xml"
 
-usage() { sed -n '2,8s/^# *//p' "$0" >&2; exit 2; }
+usage() { sed -n '2,9s/^# *//p' "$0" >&2; exit 2; }
 
 fetch() {
   if [ ! -e "$libs/.complete" ]; then
@@ -44,11 +46,11 @@ launch() {
   cat >"$dir/$id.properties" <<P
 process.roles=broker,controller
 node.id=$id
-listeners=PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$((port + 1))
-advertised.listeners=PLAINTEXT://127.0.0.1:$port
+listeners=$security://$listen:$port,CONTROLLER://127.0.0.1:$((port + 1))
+advertised.listeners=$security://${ADVERTISE:-$listen}:$port
 controller.listener.names=CONTROLLER
-inter.broker.listener.name=PLAINTEXT
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+inter.broker.listener.name=$security
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,$security:$security
 controller.quorum.voters=$voters
 log.dirs=$dir/data-$id
 offsets.topic.replication.factor=1
@@ -70,8 +72,8 @@ await() {
   local port=$1
   for _ in $(seq 600); do
     # The port opens when the broker is ready.
-    if (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
-      echo "ready on 127.0.0.1:$port"
+    if (exec 3<>"/dev/tcp/$listen/$port") 2>/dev/null; then
+      echo "ready on $listen:$port"
       return
     fi
     kill -0 "$(cat "$dir/$id.pid")" 2>/dev/null || break
