@@ -6,6 +6,7 @@
 //!
 //! The module before: `listener`. The module after: `dispatch`.
 
+mod handshakes;
 mod login;
 mod read;
 mod write;
@@ -21,6 +22,7 @@ use security::Principal;
 use security::sasl::Session;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
+pub(crate) use self::handshakes::Handshakes;
 use crate::answer::Reply;
 use crate::context::Context;
 use crate::fetch_session::Sessions;
@@ -30,7 +32,6 @@ use crate::memory::{Account, Held};
 use crate::monitor::Recording;
 use crate::rejections::{Closing, Reason};
 use crate::share::registry::SessionsOfConnection;
-use crate::wait::within;
 
 /// How long answers may still be written after the client has stopped sending. The client may be gone, which a node
 /// notices only when it writes.
@@ -118,26 +119,22 @@ pub(crate) async fn serve<E: Env>(
     } else {
         HANDSHAKE_MS
     };
-    let accepted = Box::pin(within(
-        &context.env,
-        limit_ms,
-        channel::accept::<E>(connection, security.tls.as_deref()),
-    ));
-    let (reader, writer, principal) =
-        match accepted.await.unwrap_or(Err(ErrorKind::TimedOut.into())) {
-            Ok(accepted) => accepted,
-            // Health checks connect and leave.
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return,
-            Err(error) => {
-                context
-                    .counters
-                    .on_listener(listener, |it| it.failed_logins += 1);
-                let detail = format!("the TLS handshake failed: {error}");
-                let _ = context.rejections.count(Reason::Tls);
-                let audit = &context.guard.audit;
-                return audit.login_failed(addr.ip(), &Principal::ANONYMOUS, None, name, &detail);
-            }
-        };
+    let tls = security.tls.clone();
+    let accepted = Box::pin((context.handshakes).accept(&context.env, connection, tls, limit_ms));
+    let (reader, writer, principal) = match accepted.await {
+        Ok(accepted) => accepted,
+        // Health checks connect and leave.
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => return,
+        Err(error) => {
+            context
+                .counters
+                .on_listener(listener, |it| it.failed_logins += 1);
+            let detail = format!("the TLS handshake failed: {error}");
+            let _ = context.rejections.count(Reason::Tls);
+            let audit = &context.guard.audit;
+            return audit.login_failed(addr.ip(), &Principal::ANONYMOUS, None, name, &detail);
+        }
+    };
     let identity = Arc::new(Identity {
         principal,
         address: addr.ip(),

@@ -12,6 +12,7 @@ use types::{ErrorCode, TopicPartition};
 
 use crate::backpressure::Credits;
 use crate::config::BrokerConfig;
+use crate::connection::Handshakes;
 use crate::connection::Peer;
 use crate::fair_semaphore::FairSemaphore;
 use crate::fetch_session::Slots;
@@ -61,6 +62,7 @@ pub(crate) struct Context<E: Env> {
     pub named_listings: Semaphore,
     /// One permit for each huge batch that may be decompressed.
     pub huge_batches: Arc<FairSemaphore>,
+    pub handshakes: Handshakes,
     pub first_batches: Arc<FirstBatches>,
     pub fetch_session_slots: Slots,
     /// Memory for requests and answers.

@@ -41,6 +41,8 @@ pub(crate) struct Wanted {
     /// The log start and the high watermark of a follower.
     pub log_start: i64,
     pub high_watermark: i64,
+    /// How far a follower holds its log.
+    pub held_offset: i64,
     /// The log start in the last answer of the session, or -1.
     pub told_log_start: i64,
 }
@@ -129,6 +131,8 @@ pub(crate) struct Sessions {
     open: Vec<(i32, Arc<Mutex<Session>>)>,
     /// Dropping this ends the wait of the connection's last fetch, if a follower has sent it.
     pub parked: Option<oneshot::Sender<()>>,
+    /// It ends when the shards have the positions of the follower's last fetch.
+    pub asked: Option<oneshot::Receiver<()>>,
 }
 
 /// How a fetch is to be answered.
@@ -176,6 +180,7 @@ impl Sessions {
             slots,
             open: Vec::new(),
             parked: None,
+            asked: None,
         }
     }
 
@@ -435,6 +440,7 @@ mod tests {
             last_fetched_epoch: -1,
             log_start: -1,
             high_watermark: i64::MAX,
+            held_offset: fetch_offset,
             told_log_start: -1,
         }
     }

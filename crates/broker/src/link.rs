@@ -127,7 +127,28 @@ impl<E: Env> Link<E> {
             *login_due = Box::pin(before(clock, deadline, login)).await?;
         }
         self.sent = self.sent.wrapping_add(1);
-        let chunks = encode_request(self.sent, Some(CLIENT_ID), request, version)?;
+        self.write(self.sent, request, version, deadline).await
+    }
+
+    /// Sends a request that gets no answer.
+    pub async fn send_one_way<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+        deadline: Mono,
+    ) -> Result<(), LinkError> {
+        self.write(-1, request, version, deadline).await
+    }
+
+    async fn write<R: Request>(
+        &mut self,
+        correlation_id: i32,
+        request: &R,
+        version: i16,
+        deadline: Mono,
+    ) -> Result<(), LinkError> {
+        let (clock, writer) = (self.env.clock(), &mut self.channel.writer);
+        let chunks = encode_request(correlation_id, Some(CLIENT_ID), request, version)?;
         self.counts.requests += 1;
         self.counts.bytes_out += chunks.iter().map(|it| it.len() as u64).sum::<u64>();
         let writing = async move {

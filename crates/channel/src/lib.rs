@@ -5,9 +5,11 @@
 //! one branch more.
 
 mod dialer;
+mod handshake;
 mod login;
 mod tls;
 
 pub use dialer::{Channel, Dialer};
+pub use handshake::shake_hands;
 pub use login::{Credentials, Login, Progress};
-pub use tls::{Half, Handshake, Reader, Stream, TlsAcceptor, TlsConnector, Writer, accept};
+pub use tls::{Half, Handshake, Reader, Stream, TlsAcceptor, TlsConnector, Writer};

@@ -49,29 +49,6 @@ pub type Reader<E> = Half<<Socket<E> as Connection>::Reader, ReadHalf<Box<dyn St
 /// With TLS, bytes may stay in a buffer until a flush.
 pub type Writer<E> = Half<<Socket<E> as Connection>::Writer, WriteHalf<Box<dyn Stream>>>;
 
-/// Prepares a connection that a listener has accepted.
-///
-/// # Errors
-/// The handshake has failed.
-pub async fn accept<E: Env>(
-    socket: Socket<E>,
-    tls: Option<&dyn TlsAcceptor>,
-) -> io::Result<(Reader<E>, Writer<E>, Principal)> {
-    let (reader, writer) = socket.split();
-    let Some(tls) = tls else {
-        return Ok((
-            Half::Plain(reader),
-            Half::Plain(writer),
-            Principal::ANONYMOUS,
-        ));
-    };
-    let (stream, principal) = tls
-        .accept(Box::new(tokio::io::join(reader, writer)))
-        .await?;
-    let (reader, writer) = tokio::io::split(stream);
-    Ok((Half::Tls(reader), Half::Tls(writer), principal))
-}
-
 pub(crate) async fn connect<E: Env>(
     socket: Socket<E>,
     host: &str,

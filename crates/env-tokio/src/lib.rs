@@ -71,13 +71,15 @@ impl TokioEnv {
     ) -> std::io::Result<TokioEnv> {
         let disk = TokioDisk::new(disk);
         handle.spawn(disk.release_memory());
+        let spawner = TokioSpawner::new(handle.clone());
+        handle.spawn(spawner.release_threads());
         Ok(TokioEnv {
             parts: Arc::new(Parts {
                 clock: TokioClock::new(),
                 entropy: TokioEntropy::new(seed)?,
                 network: TokioNetwork::new(sockets),
                 disk,
-                spawner: TokioSpawner::new(handle),
+                spawner,
             }),
         })
     }

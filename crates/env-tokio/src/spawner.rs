@@ -1,8 +1,9 @@
 //! Tasks on a tokio runtime.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use env::{Spawner, Task};
 use futures_util::FutureExt;
@@ -10,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::disk::RELEASE;
 use crate::pool::Pool;
 use crate::repoll::{give_way, repoll};
 
@@ -20,7 +22,9 @@ const OFFLOAD_QUEUE_MAX: usize = 256;
 #[derive(Clone, Debug)]
 pub struct TokioSpawner {
     handle: Handle,
-    offload: Pool,
+    cores: usize,
+    /// The threads for each name of offloaded work.
+    pools: Arc<Mutex<BTreeMap<&'static str, Pool>>>,
     /// Each name once.
     panicked: Arc<watch::Sender<Vec<&'static str>>>,
 }
@@ -32,8 +36,25 @@ impl TokioSpawner {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         TokioSpawner {
             handle,
-            offload: Pool::new("ottla-offload", cores, OFFLOAD_QUEUE_MAX),
+            cores,
+            pools: Arc::default(),
             panicked: Arc::new(watch::Sender::new(Vec::new())),
+        }
+    }
+
+    /// Ends unused threads from time to time, until the spawner is dropped.
+    pub(crate) fn release_threads(&self) -> impl Future<Output = ()> + Send + 'static {
+        let pools = Arc::downgrade(&self.pools);
+        async move {
+            while let Some(pools) = pools.upgrade() {
+                (pools
+                    .lock()
+                    .expect("no holder of this lock panics")
+                    .values())
+                .for_each(Pool::release_unused);
+                drop(pools);
+                tokio::time::sleep(RELEASE).await;
+            }
         }
     }
 
@@ -90,10 +111,12 @@ impl Spawner for TokioSpawner {
 
     fn offload<T: Send + 'static>(
         &self,
-        _name: &'static str,
+        name: &'static str,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = T> + Send + 'static {
-        self.offload.run(work)
+        let new = || Pool::new("ottla-offload", self.cores, OFFLOAD_QUEUE_MAX);
+        let mut pools = self.pools.lock().expect("no holder of this lock panics");
+        pools.entry(name).or_insert_with(new).run(work)
     }
 
     fn yield_now(&self) -> impl Future<Output = ()> + Send + 'static {
@@ -155,6 +178,20 @@ mod tests {
             async move { done.send(3).expect("the test listens") },
         );
         assert_eq!(seen.await, Ok(3));
+    }
+
+    #[tokio::test]
+    async fn offloaded_work_waits_only_for_work_of_its_name() {
+        let spawner = TokioSpawner::new(Handle::current());
+        let all = Arc::new(std::sync::Barrier::new(spawner.cores + 1));
+        let names = std::iter::repeat_n("codec", spawner.cores).chain(["handshake"]);
+        let meetings = names.map(|name| {
+            let all = all.clone();
+            spawner.offload(name, move || all.wait())
+        });
+        let all_met = futures_util::future::join_all(meetings);
+        let patience = std::time::Duration::from_secs(600);
+        tokio::time::timeout(patience, all_met).await.unwrap();
     }
 
     #[tokio::test]

@@ -15,6 +15,7 @@ pub trait Spawner: Clone + Send + Sync + 'static {
     ) -> Self::Task;
 
     /// Runs CPU-heavy `work` on a thread that runs no tasks. In the simulator, the seed decides when it runs.
+    /// It waits only for other work with the same `name`.
     fn offload<T: Send + 'static>(
         &self,
         name: &'static str,

@@ -48,7 +48,11 @@ const MUTANTS: [(&str, fn()); 12] = [
 ];
 
 /// The bugs that must change a transcript.
-const IN_TRANSCRIPTS: [(&str, &[&str]); 5] = [
+const IN_TRANSCRIPTS: [(&str, &[&str]); 6] = [
+    (
+        include_str!("transcripts/static_reused_generation.txt"),
+        &["GRP-absent"],
+    ),
     (
         include_str!("transcripts/transactions.txt"),
         &["GRP-07", "GRP-15", "GRP-16", "GRP-17", "TXN-41"],

@@ -169,7 +169,7 @@ impl Condition {
     ) -> Option<Cut> {
         let damage = self.damage.as_mut().filter(|it| it.trial == Some(asked))?;
         let log_end = sent.unwrap_or(asked.log_end);
-        damage.trial = Some(FetchPosition { log_end, ..asked });
+        damage.trial = Some(FetchPosition::without_claim(asked.leader_epoch, log_end));
         let leader_has_more = match answer {
             LeaderAnswer::Agreed(leader) => sent.is_some() || log_end < leader.high_watermark,
             LeaderAnswer::Diverging(_) | LeaderAnswer::OutOfRange { .. } => false,

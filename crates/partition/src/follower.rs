@@ -1,7 +1,7 @@
 //! The follower: copies the log of the leader.
 //!
 //! ```text
-//! fetch at the log end --> the logs agree  --> append, sync --> fetch again
+//! fetch at the log end --> the logs agree  --> append       --> fetch again, and sync meanwhile
 //!                      --> the logs differ --> cut the log  --> a new replica fetches again
 //!                      --> the leader has deleted that place --> start anew at its log start
 //! ```
@@ -9,8 +9,9 @@
 //! A follower keeps only what the leader could compare. When it starts anew, the leader's producers
 //! replace its own ([`Replica::producers_for_restart`]).
 //!
-//! The offset of a fetch tells the leader what the follower has. So the follower fetches again only
-//! when its whole log is as safe as the topic's durability demands.
+//! A fetch also says how far the follower *holds* its log: as safely as the topic's durability demands.
+//! Only that part counts for the leader. A follower that has more is *ahead* of its disk. It cuts
+//! its log only while it is not.
 //!
 //! **Source** KIP-101, KIP-279, KIP-320; the check of the last fetched epoch is from KIP-595.
 
@@ -35,6 +36,8 @@ pub struct FetchPosition {
     pub leader_epoch: LeaderEpoch,
     pub log_start: Offset,
     pub log_end: NextOffset,
+    /// The end of the records that count as copied. It is at most `log_end`.
+    pub held_end: NextOffset,
     /// The epoch of the last record. `None` if the log is empty.
     pub last_epoch: Option<LeaderEpoch>,
 }
@@ -47,8 +50,22 @@ impl FetchPosition {
             leader_epoch,
             log_start: Offset(-1),
             log_end: from,
+            held_end: from,
             last_epoch: None,
         }
+    }
+
+    /// Whether some of its records still wait for the disk.
+    #[must_use]
+    pub fn is_ahead(&self) -> bool {
+        self.held_end < self.log_end
+    }
+
+    /// Whether both fetches read the same. They can differ in what the disk has.
+    #[must_use]
+    pub fn reads_like(&self, other: &FetchPosition) -> bool {
+        let held_end = self.held_end;
+        *self == FetchPosition { held_end, ..*other }
     }
 
     pub(crate) fn is_claim(&self) -> bool {
@@ -75,22 +92,41 @@ pub struct LeaderOffsets {
 }
 
 impl Replica {
-    /// What to fetch next. `None` if this is no follower, or if it waits for its disk.
+    /// What to fetch next. `None` if this is no follower, or if it waits for its disk before its first
+    /// fetch from a leader.
     #[must_use]
     pub fn fetch_position(&self) -> Option<FetchPosition> {
-        let is_held = self.held_end() == self.log_end || mutant!("OTT-i");
-        // Producers must not wait while the start moves. But a new leader can demand a cut, so the
-        // first fetch from it waits.
+        // Producers must not wait for the disk twice, or while the start moves. But a new leader can
+        // demand a cut, so the first fetch from it waits.
+        let has_end = !self.is_ahead() || self.agreed.is_some();
         let may_move = self.agreed.is_some() && !mutant!("OWN-moving-start");
         let has_start = self.log_start >= self.log_start_asked || may_move;
-        let is_ready = self.is_follower() && is_held && has_start;
+        let is_ready = self.is_follower() && has_end && has_start;
         let skips_check = mutant!("REP-12") || (self.agreed.is_some() && mutant!("REP-06"));
         is_ready.then(|| FetchPosition {
             leader_epoch: self.leader_epoch,
             log_start: self.log_start,
             log_end: self.log_end,
+            held_end: if mutant!("OTT-i") {
+                self.log_end
+            } else {
+                self.held_end()
+            },
             last_epoch: self.last_epoch().filter(|_| !skips_check),
         })
+    }
+
+    /// The high watermark that this follower will have when its disk is done.
+    #[must_use]
+    pub fn told_high_watermark(&self) -> NextOffset {
+        let told = self
+            .agreed
+            .map(|leader| leader.high_watermark.min(self.log_end));
+        told.map_or(self.high_watermark, |told| told.max(self.high_watermark))
+    }
+
+    fn is_ahead(&self) -> bool {
+        self.held_end() < self.log_end
     }
 
     /// Whether this follower has all that was committed when its leader last answered.
@@ -152,7 +188,9 @@ impl Replica {
         answer: LeaderAnswer,
         out: &mut Vec<Effect>,
     ) {
-        let is_current = self.fetch_position() == Some(asked);
+        let is_current = self
+            .fetch_position()
+            .is_some_and(|at| at.reads_like(&asked));
         if !(is_current || mutant!("REP-08") && self.is_follower()) {
             sometimes!(Common: "a follower drops an outdated answer of its leader");
             return;
@@ -167,6 +205,7 @@ impl Replica {
                 self.agreed = Some(offsets);
                 self.follow_offsets(out);
             }
+            _ if self.is_ahead() => sometimes!(Rare: "a follower's cut waits for its disk"),
             LeaderAnswer::Diverging(leader) => {
                 let own = self.log.epochs.end_offset_for(leader.epoch, self.log_end);
                 let to = own.map_or(leader.end, |own| own.end.min(leader.end));
@@ -220,10 +259,17 @@ impl Replica {
         }
         // The leader's log can start inside its first batch.
         let start = base_offset.min(leader.log_start);
-        if base_offset.is_before(self.log_end) {
+        let (overlaps, is_after_gap) = (
+            base_offset.is_before(self.log_end),
+            self.log_end.position() < start,
+        );
+        if (overlaps || is_after_gap) && self.is_ahead() {
+            return;
+        }
+        if overlaps {
             sometimes!(Uncommon: "a batch of the leader overlaps the follower's end");
             self.cut(base_offset.end_before(), out);
-        } else if self.log_end.position() < start {
+        } else if is_after_gap {
             sometimes!(Uncommon: "the first batch of the leader is after a gap");
             self.end_with(Cut::Restart { at: start }, out);
         } else {

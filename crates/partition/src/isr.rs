@@ -35,20 +35,46 @@ pub struct IsrChange {
     pub joining: Option<(BrokerId, i64)>,
 }
 
-/// What the last fetch of a follower showed.
+/// What the last fetch or report of a follower showed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Progress {
     broker_epoch: i64,
     log_start: Offset,
     log_end: NextOffset,
+    held_end: NextOffset,
     /// Outside the ISR: the leader's log end at the time of the fetch.
     aim: Option<NextOffset>,
     /// It is outside the ISR, but only one fetch behind. The high watermark waits for it, because
     /// under steady load it could never reach a moving high watermark.
     is_close: bool,
+    /// Outside the ISR: it was ahead of its disk, which has got further since the last check.
+    synced_since_check: bool,
 }
 
-packed! { struct Progress { broker_epoch, log_start, log_end, aim, is_close } }
+packed! { struct Progress { broker_epoch, log_start, log_end, held_end, aim, is_close, synced_since_check } }
+
+impl Progress {
+    /// Decides whether a follower outside the ISR is close. The leader's log ends at `end`.
+    fn approach(&mut self, before: Option<Progress>, end: NextOffset) {
+        self.aim = Some(end);
+        let Some(before) = before else { return };
+        let has_synced = before.held_end < self.held_end.min(before.log_end);
+        self.synced_since_check = has_synced || before.synced_since_check;
+        let has_same_end = self.log_end == before.log_end && !mutant!("REP-ahead/d");
+        if has_synced && has_same_end {
+            // It only reports a sync. Its last fetch may still reach the aim.
+            (self.aim, self.is_close) = (before.aim, before.is_close);
+            return;
+        }
+        // A report can also come just before the fetch from the same end.
+        let keeps_pace =
+            before.aim.is_some_and(|aim| aim <= self.log_end) || (has_same_end && before.is_close);
+        // Producers must not wait for a follower that fetches while its disk stands still.
+        let disk_works =
+            self.held_end == self.log_end || self.synced_since_check || before.is_close;
+        self.is_close = keeps_pace && (disk_works || mutant!("REP-ahead/e"));
+    }
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct InSync {
@@ -65,7 +91,7 @@ pub(crate) struct InSync {
     pub(crate) joining: Option<BrokerId>,
     /// Followers that have not fetched in this leader epoch are missing.
     pub(crate) followers: BTreeMap<BrokerId, Progress>,
-    /// Followers whose logs end before this offset lag too much.
+    /// Followers that hold less than this lag too much.
     pub(crate) required: Option<NextOffset>,
 }
 
@@ -98,7 +124,7 @@ impl InSync {
     pub(crate) fn held_by_all(&self, me: BrokerId, own_end: NextOffset) -> Option<NextOffset> {
         let close = self.followers.values().filter(|follower| follower.is_close);
         let mut all = self.electable(me).chain(close.map(Some));
-        all.try_fold(own_end, |held, follower| Some(held.min(follower?.log_end)))
+        all.try_fold(own_end, |held, follower| Some(held.min(follower?.held_end)))
     }
 
     /// The offset before which all replicas in the ISR have deleted the log.
@@ -108,7 +134,7 @@ impl InSync {
     }
 
     fn lags(&self, id: BrokerId) -> bool {
-        self.followers.get(&id).map(|follower| follower.log_end) < self.required
+        self.followers.get(&id).map(|follower| follower.held_end) < self.required
     }
 }
 
@@ -153,7 +179,7 @@ impl Replica {
 
     /// The followers in the ISR from which a consumer can read at `offset` (KIP-392).
     pub fn followers_with(&self, offset: Offset) -> impl Iterator<Item = BrokerId> {
-        let has_it = move |it: &Progress| (it.log_start..=it.log_end.position()).contains(&offset);
+        let has_it = move |it: &Progress| (it.log_start..=it.held_end.position()).contains(&offset);
         let isr = self.in_sync.isr.iter().copied();
         isr.filter(move |id| self.in_sync.followers.get(id).is_some_and(has_it))
     }
@@ -172,16 +198,25 @@ impl Replica {
         }
         let is_outside = !self.in_sync.isr.contains(&follower.id);
         let may_join = is_outside && (follower.is_active || mutant!("REP-21"));
-        let aim = before.and_then(|before| before.aim);
-        let progress = Progress {
+        let mut progress = Progress {
             broker_epoch: follower.broker_epoch,
             log_start: at.log_start,
             log_end: at.log_end,
-            aim: is_outside.then_some(self.log_end),
-            is_close: may_join && aim.is_some_and(|aim| aim <= at.log_end),
+            held_end: if mutant!("REP-ahead") {
+                at.log_end
+            } else {
+                at.held_end.min(at.log_end)
+            },
+            aim: None,
+            is_close: false,
+            synced_since_check: false,
         };
+        if is_outside {
+            progress.approach(before, self.log_end);
+            progress.is_close &= may_join;
+        }
         self.in_sync.followers.insert(follower.id, progress);
-        if may_join && !self.in_sync.is_changing && self.has_caught_up(follower.id, &at) {
+        if may_join && !self.in_sync.is_changing && self.has_caught_up(follower.id, &progress) {
             sometimes!(Common: "a follower is proposed for the ISR");
             sometimes!(Common: "a follower joins the ISR behind the leader's end"
                 if at.log_end < self.log_end);
@@ -212,10 +247,15 @@ impl Replica {
             && is_replica
     }
 
-    fn has_caught_up(&self, id: BrokerId, at: &FetchPosition) -> bool {
+    fn has_caught_up(&self, id: BrokerId, at: &Progress) -> bool {
+        let end = if mutant!("REP-ahead/b") {
+            at.log_end
+        } else {
+            at.held_end
+        };
         // An earlier leader may have committed everything before the start of this epoch.
-        let has_older = at.log_end >= self.epoch_start || mutant!("REP-05");
-        let has_committed = at.log_end >= self.high_watermark || mutant!("REP-45");
+        let has_older = end >= self.epoch_start || mutant!("REP-05");
+        let has_committed = end >= self.high_watermark || mutant!("REP-45");
         // Records before the leader's log start could not be compared.
         let is_compared = at.log_start >= self.log_start;
         // Below min ISR the high watermark stands still, so a follower can reach it and still lag.
@@ -229,7 +269,10 @@ impl Replica {
         }
         self.in_sync.required = required;
         for (id, follower) in &mut self.in_sync.followers {
-            follower.is_close &= mutant!("REP-34") && !self.in_sync.replicas.contains(id);
+            // A follower that is ahead of a slow disk needs two syncs to reach the high watermark.
+            follower.is_close &= follower.synced_since_check
+                || (mutant!("REP-34") && !self.in_sync.replicas.contains(id));
+            follower.synced_since_check = false;
         }
         if !self.in_sync.is_changing && self.staying().count() < self.in_sync.isr.len() {
             sometimes!(Common: "a leader proposes to drop a follower from the ISR");

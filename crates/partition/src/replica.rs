@@ -280,7 +280,8 @@ impl Replica {
     }
 
     /// The end of the records that are as safe on this replica as the topic demands.
-    pub(crate) fn held_end(&self) -> NextOffset {
+    #[must_use]
+    pub fn held_end(&self) -> NextOffset {
         match self.config.durability {
             Durability::Synced => self.durable_end,
             Durability::Replicated => self.written_end,

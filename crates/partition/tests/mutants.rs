@@ -88,6 +88,33 @@ fn a_lagging_follower_does_not_join_below_min_isr() -> bool {
     !script::run(script).contains("propose")
 }
 
+/// Its records arrive one fetch after the leader's, and its syncs in between.
+const AHEAD: &str = "
+    leader epoch=1 isr=1 replicas=1,2
+    append t=1 n=2
+    synced upto=2
+    fetched from=2 epoch=1 at=1 held=0 last=1
+    append t=2
+    synced upto=3
+    fetched from=2 epoch=1 at=1 last=1
+    fetched from=2 epoch=1 at=2 held=1 last=1
+    append t=3
+    synced upto=4";
+
+fn the_leader_waits_for_a_close_follower_that_is_ahead() -> bool {
+    !script::run(&[AHEAD, "\ncheck-followers"].concat()).contains("high watermark 4")
+}
+
+fn it_does_not_wait_again_while_that_disk_stands_still() -> bool {
+    let rest = "
+        check-followers
+        check-followers
+        fetched from=2 epoch=1 at=3 held=1 last=1
+        append t=4
+        synced upto=5";
+    script::run(&[AHEAD, rest].concat()).contains("high watermark 5")
+}
+
 fn written_records_are_not_visible_yet() -> bool {
     let script = "
         leader epoch=1 isr=1,2 replicas=1,2
@@ -136,6 +163,14 @@ fn each_planted_bug_shows() {
         ("REP-34", a_removed_replica_holds_nothing_back),
         ("REP-37", written_records_are_not_visible_yet),
         ("REP-40", a_lagging_follower_does_not_join_below_min_isr),
+        (
+            "REP-ahead/d",
+            the_leader_waits_for_a_close_follower_that_is_ahead,
+        ),
+        (
+            "REP-ahead/e",
+            it_does_not_wait_again_while_that_disk_stands_still,
+        ),
         ("GRP-19", a_decision_of_an_earlier_epoch_is_refused),
         ("TXN-29", the_next_transaction_is_no_duplicate),
         ("TXN-36", a_batch_does_not_pass_a_failed_one),

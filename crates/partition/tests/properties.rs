@@ -482,6 +482,7 @@ impl World {
                         leader_epoch: LeaderEpoch(self.epoch - i32::from(stale)),
                         log_start: self.replica.log_start(),
                         log_end: durable_end,
+                        held_end: durable_end,
                         last_epoch: self.replica.epochs().epoch_at(Offset(durable_end.0 - 1)),
                     },
                 });

@@ -38,7 +38,8 @@ const ALONE: &str = "each_planted_bug_shows";
 
 /// Planted bugs that few seeds find. If the swarm misses one, a fault or a check has gone silent.
 const EASY_BUGS: &str = "CMP-08,CMP-20,CON-26,CON-29,CON-39,DEF-read,DEF-settle,\
-    GRP-02,JRN-floor,JRN-marker,OTT-i,OWN-moving-start/b,REP-01,REP-06,REP-15,SEC-f,\
+    GRP-02,JRN-floor,JRN-marker,OTT-i,OWN-moving-start/b,REP-01,REP-06,REP-15,\
+    REP-ahead/b,REP-ahead/g,SEC-f,\
     SHR-02,STO-18,STO-35,TXN-01,TXN-06,TXN-42,WIR-06,WIR-no-max";
 
 /// Planted bugs that the swarm finds late or never, and the kept scenario that finds each.
@@ -46,9 +47,11 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("DEF-written", "sim/seeds/deferred-written.toml"),
     ("FET-prepared", "sim/seeds/fetch-turns.toml"),
     ("FET-unsynced", "sim/seeds/fetch-unsynced.toml"),
+    ("GRP-absent", "sim/seeds/9200b3c.toml"),
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),
     ("OWN-382", "sim/seeds/382.toml"),
+    ("OWN-815412c", "sim/seeds/815412c.toml"),
     ("OWN-8e35d6", "sim/seeds/8e35d6.toml"),
     ("OWN-fetch-limit", "sim/seeds/fetch-limits.toml"),
     ("OWN-passed-over", "sim/seeds/fetch-limits.toml"),

@@ -176,7 +176,15 @@ fn batch(batch: &BatchMeta) -> String {
 }
 
 fn position(at: &FetchPosition) -> String {
-    format!("at {} in epoch {}", at.log_end, at.leader_epoch)
+    let held = at
+        .is_ahead()
+        .then(|| format!(" (it holds {})", at.held_end));
+    format!(
+        "at {} in epoch {}{}",
+        at.log_end,
+        at.leader_epoch,
+        held.unwrap_or_default()
+    )
 }
 
 fn nodes(ids: &[BrokerId]) -> String {

@@ -83,6 +83,8 @@ pub const INVARIANTS: &[Invariant] = &[
         "Each step of a partition's replica, and each decision of the controller about it, is allowed by the specification of replication."),
     invariant("R21", "candidates-remembered",
         "When an ISR is below min.insync.replicas, the controller remembers so many replicas with all committed records, except those with a damaged or lost log."),
+    invariant("R22", "ahead-by-consent",
+        "A follower fetches ahead of its disk only on a connection whose leader has allowed that. An older leader would count those records as synced."),
     invariant("K1", "one-controller-an-epoch",
         "Only one process ever leads the metadata quorum in one epoch."),
     invariant("K3", "one-durable-vote",

@@ -3,6 +3,7 @@
 
 mod decisions;
 mod fetch_loops;
+mod fetches_ahead;
 pub(crate) mod frames;
 mod recovery;
 
@@ -21,6 +22,7 @@ use world::tap::{ConnectionId, FileId, Route, Tapped};
 use world::{NodeId, SeenAt, World};
 
 use self::fetch_loops::FetchLoops;
+use self::fetches_ahead::FetchesAhead;
 use self::frames::Frames;
 use self::recovery::RecoveryFiles;
 use crate::faults::ambush::{self, Cue, FileKind};
@@ -39,7 +41,12 @@ const METADATA_DIR: &str = "/data/__cluster_metadata-0";
 enum Asked {
     Vote(VoteRequest),
     AlterPartition(AlterPartitionRequest),
-    QuorumFetch { epoch: i32 },
+    QuorumFetch {
+        epoch: i32,
+    },
+    Fetch(ConnectionId),
+    /// It gets no answer.
+    Report,
     Other,
 }
 
@@ -54,6 +61,7 @@ struct Watcher {
     at_work: BTreeSet<NodeId>,
     recovery: RecoveryFiles,
     fetch_loops: FetchLoops,
+    fetches_ahead: FetchesAhead,
     syncs: u64,
 }
 
@@ -68,6 +76,7 @@ pub fn start(world: &mut World, site: Site, roles: Vec<Role>) {
         at_work: BTreeSet::new(),
         recovery: RecoveryFiles::default(),
         fetch_loops: FetchLoops::default(),
+        fetches_ahead: FetchesAhead::default(),
         syncs: 0,
     };
     world.tap(watcher.roles.len(), move |world, tapped| match tapped {
@@ -96,9 +105,10 @@ impl Watcher {
                 };
                 let (api, version) = (header.api_key, header.api_version);
                 let asked = self.request(world, route, api, &mut reader, version);
-                frames
-                    .unanswered
-                    .push_back((api, version, asked.unwrap_or(Asked::Other)));
+                match asked.unwrap_or(Asked::Other) {
+                    Asked::Report => {}
+                    asked => frames.unanswered.push_back((api, version, asked)),
+                }
                 Cue::Request(api.0)
             };
             ambush::spring(world, &self.site, cue, route.from, Some(route));
@@ -132,6 +142,11 @@ impl Watcher {
             }
             ApiKey::FETCH => {
                 let request = FetchRequest::decode(body, version).ok()?;
+                self.fetches_ahead
+                    .asked(history, route.connection, &request);
+                if request.ottla_is_report {
+                    return Some(Asked::Report);
+                }
                 let first = request.topics.first();
                 if let Some(topic) = first.filter(|it| it.topic_id == Uuid::METADATA_TOPIC) {
                     let epoch = topic.partitions.first()?.current_leader_epoch;
@@ -139,7 +154,7 @@ impl Watcher {
                 }
                 let now_ms = world.now_ns() / 1_000_000;
                 (self.fetch_loops).asked(history, route.connection, now_ms, request);
-                None
+                Some(Asked::Fetch(route.connection))
             }
             _ => None,
         }
@@ -199,7 +214,11 @@ impl Watcher {
                 (offset > std::mem::replace(newest, offset.max(*newest)))
                     .then_some(Cue::VotersChange)
             }
-            Asked::Vote(_) | Asked::Other => None,
+            Asked::Fetch(on) => {
+                self.fetches_ahead.answered(on, frame, version);
+                None
+            }
+            Asked::Vote(_) | Asked::Report | Asked::Other => None,
         }
     }
 

@@ -309,7 +309,10 @@ impl State {
             Readable::Diverging(end) => (LeaderAnswer::Diverging(end), None),
             Readable::UpTo(_) => {
                 let follower = &self.nodes[from];
-                let is_late = follower.replica.fetch_position() != Some(at);
+                let is_late = !follower
+                    .replica
+                    .fetch_position()
+                    .is_some_and(|it| it.reads_like(&at));
                 self.broken
                     .unless(is_late || log.starts_with(&follower.log), AGREEMENT_TRUE);
                 let offsets = LeaderOffsets {

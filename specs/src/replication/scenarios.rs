@@ -32,7 +32,9 @@ pub(crate) fn all(has_specification: bool) -> Vec<Scenario> {
         Scenario::new("m1-epoch-start", model(Synced, 2, 2, &[(1, Produce), (1, Elect), (2, LateAnswer)]))
             .kills(&["REP-05"]),
         Scenario::new("m1-sync", model(Synced, 3, 2, &[(2, Produce), (1, SlowDisk), (1, PowerLoss)]))
-            .kills(&["OTT-i"]),
+            .kills(&["OTT-i", "REP-ahead"]),
+        Scenario::new("m1-ahead", model(Synced, 2, 1, &[(2, Produce), (1, SlowDisk), (1, PowerLoss)]))
+            .kills(&["REP-ahead/b"]),
         Scenario::new("m1-reboot", model(Replicated, 2, 2, &[(1, Produce), (1, PowerLoss), (1, LateFetch)]))
             .kills(&["REP-19", "REP-21"]),
         Scenario::new("m1-repair", model(Synced, 3, 2, &[(2, Produce), (1, Damage), (1, LateFetch)]))

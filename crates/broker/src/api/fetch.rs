@@ -4,6 +4,7 @@
 
 mod long_poll;
 mod reads;
+mod reports;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -22,18 +23,21 @@ use security::quota;
 use storage::ReadAhead;
 use storage::read::ReadPlan;
 use tokio::sync::oneshot;
-use types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uuid, mutant};
+use types::{
+    BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionIndex, TopicPartition, Uuid,
+    mutant,
+};
 
 use self::long_poll::Poll;
-use super::Call;
 use super::leader_hints::LeaderHints;
+use super::{Call, epoch_if_known};
 use crate::answer::{Outcome, Reply};
 use crate::fetch_session::{Answered, Kind, Wanted};
 use crate::guard::needs;
 use crate::monitor::Recording;
 use crate::planned_read::Ahead;
 use crate::rejections::{Closing, Reason};
-use crate::shard::{FetchAnswer, Isolation, Reader};
+use crate::shard::{FetchAnswer, FetchPartition, Isolation, Reader};
 
 needs!(FetchRequest: Read on Topic, ClusterAction on Cluster);
 
@@ -65,9 +69,18 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
             ..Default::default()
         });
     }
-    let (parked, superseded) = is_follower.then(oneshot::channel).unzip();
-    call.peer.sessions.parked = parked;
     let wanted = wanted(std::mem::take(&mut request.topics), is_follower);
+    let takes_reports = is_follower && call.peer.is_node;
+    if takes_reports && request.ottla_is_report {
+        if counts_as_copied && let Reader::Follower(follower) = reader {
+            reports::pass_on(call, follower, wanted).await;
+        }
+        return Reply::Now(Outcome::Nothing);
+    }
+    let (parked, superseded) = is_follower.then(oneshot::channel).unzip();
+    let (asking, asked) = is_follower.then(oneshot::channel).unzip();
+    call.peer.sessions.parked = parked;
+    call.peer.sessions.asked = asked.or(call.peer.sessions.asked.take());
     let forgotten: Vec<(Str, Uuid, i32)> = request
         .forgotten_topics_data
         .iter()
@@ -133,6 +146,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
         } else {
             0
         },
+        catch_up_bytes: usize::try_from(request.ottla_catch_up_bytes).unwrap_or(0),
         deadline: session_end.map_or(deadline, |end| end.min(deadline)),
         wait_ms_max,
         wanted: Vec::new(),
@@ -149,8 +163,10 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
             let why = "the session has expired before a fetch had its turn";
             return Outcome::Close(Closing::new(Reason::Authentication, why));
         }
-        let polling = std::pin::pin!(poll.run(kind, superseded));
+        let polling = std::pin::pin!(poll.run(kind, superseded, asking));
         let (mut response, held) = meter.timed(polling).await;
+        response.ottla_takes_reports =
+            takes_reports && !context.env.buggify("leader takes no reports");
         let bytes = record_bytes(&response);
         match is_node {
             true => context.counters.sent_to_node(bytes),
@@ -187,7 +203,7 @@ fn record_bytes(response: &FetchResponse) -> usize {
         .sum()
 }
 
-/// The sender, and whether it is a registered broker whose fetch offsets count as copied.
+/// The sender, and whether it is a registered broker whose held offsets count as copied.
 fn reader<E: Env>(call: &Call<'_, E>, request: &FetchRequest) -> (Reader, bool) {
     let id = BrokerId(request.replica_id.max(request.replica_state.replica_id));
     if id.0 < 0 {
@@ -241,6 +257,7 @@ fn wanted(topics: Vec<FetchTopic>, is_follower: bool) -> Vec<Wanted> {
                 last_fetched_epoch: partition.last_fetched_epoch,
                 log_start,
                 high_watermark,
+                held_offset: partition.ottla_held_offset.min(partition.fetch_offset),
                 told_log_start: -1,
             };
             match places.entry((partition.partition, topic.topic_id, &topic.topic)) {
@@ -253,6 +270,25 @@ fn wanted(topics: Vec<FetchTopic>, is_follower: bool) -> Vec<Wanted> {
         }
     }
     all
+}
+
+fn for_shard(wanted: &Wanted, index: usize, topic_id: Uuid) -> FetchPartition {
+    FetchPartition {
+        index,
+        number: wanted.number,
+        partition: TopicPartition {
+            topic_id,
+            partition: PartitionIndex(wanted.partition),
+        },
+        offset: Offset(wanted.fetch_offset),
+        bytes_max: usize::try_from(wanted.bytes_max).unwrap_or(0),
+        current_leader_epoch: epoch_if_known(wanted.current_leader_epoch),
+        last_fetched_epoch: epoch_if_known(wanted.last_fetched_epoch),
+        log_start: Offset(wanted.log_start),
+        high_watermark: NextOffset(wanted.high_watermark),
+        held_end: NextOffset(wanted.held_offset),
+        told_log_start: Offset(wanted.told_log_start),
+    }
 }
 
 impl<E: Env> Poll<E> {

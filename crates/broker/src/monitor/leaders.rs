@@ -207,6 +207,7 @@ impl<E: Env> Leaders<E> {
                     last_fetched_epoch: None,
                     log_start: Offset(-1),
                     told_log_start: Offset(-1),
+                    held_end: offset.end_before(),
                     high_watermark: NextOffset(i64::MAX),
                 }],
                 waiter: Weak::new(),

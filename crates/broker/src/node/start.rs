@@ -20,6 +20,7 @@ use super::{Node, StartError, fresh_id};
 use crate::api::fetch::forget_idle;
 use crate::backpressure::Credits;
 use crate::config::{BrokerConfig, ListenerConfig, Roles};
+use crate::connection::Handshakes;
 use crate::context::Context;
 use crate::disk_watch::DiskWatch;
 use crate::errands::{Errands, run_errands};
@@ -237,6 +238,7 @@ impl<E: Env> Node<E> {
             credits: Credits::new(),
             searches: FairSemaphore::new(SEARCHES_MAX, SEARCHES_MAX * 3 / 4),
             huge_batches: FairSemaphore::new(huge_batches, huge_batches),
+            handshakes: Handshakes::new(config.shards),
             named_listings: Semaphore::new(config.shards.div_ceil(2)),
             listings: Semaphore::new(config.shards.div_ceil(2)),
             first_batches: shards.first_batches.clone(),

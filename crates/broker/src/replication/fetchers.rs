@@ -2,41 +2,38 @@
 //!
 //! A fetch is a job of the shard, so records go from the socket to the log within one task.
 //!
-//! A fetch also tells the leader what is synced here, and producers wait for that news. So it must
-//! not wait behind a fetch that is parked at the leader. The fetcher then sends an empty fetch after
-//! the parked one, which makes the leader answer both at once.
+//! A partition fetches again at once, while its disk still works. Producers wait for the news of that
+//! sync, so the fetcher *reports* it beside the fetch (docs/decisions/0084-followers-fetch-ahead.md).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use env::{Clock, Either, Env, race};
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metadata::Image;
 use partition::FetchPosition;
 use protocol::fetch_request::ReplicaState;
 use protocol::fetch_response::PartitionData;
 use protocol::{FetchRequest, FetchResponse, Str};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use types::{BrokerId, Mono, PartitionIndex, TopicPartition, mutant, sometimes};
 
-use super::session::{Ask, Session};
+use super::disk_queue::{DiskQueue, Waiting};
+use super::exchange::{Exchange, FollowUp};
+use super::session::{self, Ask, Session};
 use super::window::{Load, Window};
 use super::{Replication, backoff_ms, broker_epoch};
 use crate::link::{Link, LinkError};
-use crate::wait::rare_pause;
 
-const VERSION: i16 = 18;
-/// How long the next fetch waits until all records of the last answer are synced.
-const GATHER_MS: i64 = 5;
 /// A leader that cannot be reached is logged after so many failures in a row.
 const FAILURES_TO_REPORT: u32 = 10;
 
 /// What a follower wants from its fetcher.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Demand {
-    Fetch(Ask),
-    /// It will fetch as soon as its disk is done.
-    Syncing,
-    Paused,
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Demand {
+    /// `None` while it pauses.
+    pub ask: Option<Ask>,
+    pub waiting: Waiting,
 }
 
 pub(crate) struct Fetchers<E: Env> {
@@ -45,9 +42,12 @@ pub(crate) struct Fetchers<E: Env> {
 }
 
 struct Fetcher<E: Env> {
-    partitions: BTreeSet<TopicPartition>,
-    /// Those that were in the last request, and now wait for their disk.
-    syncing: BTreeSet<TopicPartition>,
+    partitions: BTreeMap<TopicPartition, Demand>,
+    disk_queue: DiskQueue,
+    /// Whether the leader has said on this link that it takes reports. An older one would count
+    /// records that are not synced.
+    takes_reports: bool,
+    reports: BTreeMap<TopicPartition, Ask>,
     session: Session,
     window: Window,
     link: Option<Link<E>>,
@@ -60,8 +60,23 @@ struct Fetcher<E: Env> {
 /// A request under way. Dropping this cancels it.
 struct Flight {
     number: u64,
-    interrupt: Option<oneshot::Sender<()>>,
+    began: Mono,
+    follow_ups: mpsc::UnboundedSender<FollowUp>,
+    is_interrupted: bool,
     _cancel: oneshot::Sender<()>,
+}
+
+impl Flight {
+    fn interrupt(&mut self) {
+        if !std::mem::replace(&mut self.is_interrupted, true) {
+            self.follow_with(FollowUp::Interrupt);
+        }
+    }
+
+    fn follow_with(&self, follow_up: FollowUp) {
+        // The request may have ended just now.
+        let _ = self.follow_ups.send(follow_up);
+    }
 }
 
 /// The end of a request. Pass it to [`Fetchers::finish`].
@@ -81,7 +96,7 @@ impl<E: Env> Fetchers<E> {
 
     pub fn set(&mut self, leader: BrokerId, partition: TopicPartition, demand: Demand) {
         let fetcher = self.by_leader.entry(leader).or_insert_with(Fetcher::new);
-        if fetcher.partitions.insert(partition) {
+        if !fetcher.partitions.contains_key(&partition) {
             // The broker was just elected, so it is probably back.
             fetcher.failures = 0;
             fetcher.window.narrow();
@@ -91,7 +106,7 @@ impl<E: Env> Fetchers<E> {
 
     pub fn remove(&mut self, leader: BrokerId, partition: TopicPartition) {
         if let Some(fetcher) = self.by_leader.get_mut(&leader) {
-            fetcher.set(partition, Demand::Paused);
+            fetcher.set(partition, Demand::default());
             fetcher.partitions.remove(&partition);
             if fetcher.partitions.is_empty() {
                 sometimes!(Common: "a fetcher ends while its fetch is under way"
@@ -111,50 +126,23 @@ impl<E: Env> Fetchers<E> {
     ) -> Option<Mono> {
         let mut next = None::<Mono>;
         for (&leader, fetcher) in &mut self.by_leader {
-            if fetcher.flight.is_some() || fetcher.session.is_empty() {
-                continue;
+            if fetcher.link.is_some() && env.buggify("fetcher opens a new session") {
+                fetcher.drop_link();
             }
-            let image = shared.image();
-            let due = fetcher.due(&image);
-            if due > env.clock().mono() && !env.buggify("fetch early") {
-                next = Some(next.map_or(due, |next| next.min(due)));
-                continue;
+            // A report needs a fetch before it, even an empty one.
+            let has_work = !fetcher.session.is_empty() || !fetcher.reports.is_empty();
+            if fetcher.flight.is_none() && has_work {
+                let image = shared.image();
+                let due = fetcher.due(&image);
+                if due > env.clock().mono() && !env.buggify("fetch early") {
+                    next = Some(next.map_or(due, |next| next.min(due)));
+                    continue;
+                }
+                self.flights += 1;
+                let fetch = fetcher.fetch(env, shared, &image, leader, self.flights);
+                jobs.push(Box::pin(fetch.map(move |it| done(Box::new(it)))));
             }
-            if env.buggify("fetcher opens a new session") {
-                fetcher.link = None;
-                fetcher.session.answered(0);
-            }
-            if !mutant!("OWN-gather") {
-                fetcher.syncing.clear();
-            }
-            self.flights += 1;
-            let flight = self.flights;
-            let ((interrupt, interrupted), (_cancel, cancelled)) =
-                (oneshot::channel(), oneshot::channel());
-            fetcher.flight = Some(Flight {
-                number: flight,
-                interrupt: Some(interrupt),
-                _cancel,
-            });
-            let exchange = Exchange {
-                env: env.clone(),
-                link: fetcher.link.take(),
-                dialer: shared.dialer.clone(),
-                address: address(&image, leader, &shared.listener),
-                request: fetcher.next_request(env, &image),
-                timeout_ms: image.broker_config().replica_socket_timeout_ms,
-            };
-            jobs.push(Box::pin(async move {
-                let result = match race(cancelled, exchange.run(interrupted)).await {
-                    Either::First(_) => Err(LinkError::Closed),
-                    Either::Second(result) => result,
-                };
-                done(Box::new(Fetched {
-                    leader,
-                    flight,
-                    result,
-                }))
-            }));
+            fetcher.report(shared);
         }
         next
     }
@@ -169,19 +157,15 @@ impl<E: Env> Fetchers<E> {
         let Some(fetcher) = self.by_leader.get_mut(&fetched.leader) else {
             return answers;
         };
-        if fetcher
-            .flight
-            .take_if(|it| it.number == fetched.flight)
-            .is_none()
-        {
+        let Some(flight) = fetcher.flight.take_if(|it| it.number == fetched.flight) else {
             sometimes!(Rare: "an answer arrives for an earlier fetcher");
             return answers;
-        }
+        };
         fetcher.ended = now;
         let (link, response) = match fetched.result {
             Ok(answered) => answered,
             Err(error) => {
-                fetcher.session.answered(0);
+                fetcher.drop_link();
                 fetcher.window.narrow();
                 fetcher.failures = fetcher.failures.saturating_add(1);
                 if fetcher.failures == FAILURES_TO_REPORT {
@@ -193,6 +177,8 @@ impl<E: Env> Fetchers<E> {
         };
         (fetcher.link, fetcher.failures) = (Some(link), 0);
         fetcher.session.answered(response.session_id);
+        fetcher.set_takes_reports(response.ottla_takes_reports);
+        fetcher.disk_queue.fetch_took(now.since(flight.began));
         fetcher.window.answered(now, Load::of(&response));
         for topic in response.responses {
             for data in topic.partitions {
@@ -211,8 +197,10 @@ impl<E: Env> Fetchers<E> {
 impl<E: Env> Fetcher<E> {
     fn new() -> Fetcher<E> {
         Fetcher {
-            partitions: BTreeSet::new(),
-            syncing: BTreeSet::new(),
+            partitions: BTreeMap::new(),
+            disk_queue: DiskQueue::default(),
+            takes_reports: false,
+            reports: BTreeMap::new(),
             session: Session::default(),
             window: Window::new(),
             link: None,
@@ -223,46 +211,124 @@ impl<E: Env> Fetcher<E> {
     }
 
     fn set(&mut self, partition: TopicPartition, demand: Demand) {
-        let was_sent = self.session.sent(&partition).is_some() || mutant!("OWN-gather");
-        match demand {
-            Demand::Syncing if was_sent => self.syncing.insert(partition),
-            _ => self.syncing.remove(&partition),
-        };
-        let ask = match demand {
-            Demand::Fetch(ask) => Some(ask),
-            Demand::Syncing | Demand::Paused => None,
-        };
-        if self.session.set(partition, ask)
-            && ask.is_some()
-            && let Some(interrupt) = self.flight.as_mut().and_then(|it| it.interrupt.take())
+        let Demand { ask, waiting } = demand;
+        let before = self
+            .partitions
+            .insert(partition, demand)
+            .unwrap_or_default();
+        self.disk_queue.replace(before.waiting, waiting);
+        self.note_sync(partition, before.ask, ask);
+        let may_be_ahead = self.takes_reports && self.disk_queue.has_room_for(waiting);
+        let ask = ask.filter(|ask| !ask.at.is_ahead() || may_be_ahead);
+        if (self.session.set(partition, ask) || self.disk_queue.has_reopened())
+            && let Some(flight) = &mut self.flight
         {
-            // The request may have ended just now.
-            let _ = interrupt.send(());
+            flight.interrupt();
+        }
+    }
+
+    /// Queues a report if the disk has got further. One that is queued already gets the new position.
+    fn note_sync(&mut self, partition: TopicPartition, before: Option<Ask>, now: Option<Ask>) {
+        let was_queued = self.reports.remove(&partition).is_some();
+        if self.takes_reports
+            && let Some((before, now)) = before.zip(now)
+            && (was_queued || before.at.held_end < now.at.held_end)
+        {
+            self.reports.insert(partition, now);
+        }
+    }
+
+    fn set_takes_reports(&mut self, takes_reports: bool) {
+        if std::mem::replace(&mut self.takes_reports, takes_reports)
+            && !takes_reports
+            && !mutant!("REP-ahead/g")
+        {
+            self.session.remove_ahead();
+            self.reports.clear();
+        }
+    }
+
+    /// The next connection can reach another program.
+    fn drop_link(&mut self) {
+        self.link = None;
+        self.session.answered(0);
+        self.set_takes_reports(false);
+    }
+
+    fn report(&mut self, shared: &Replication) {
+        if let Some(flight) = self.flight.as_ref().filter(|_| !self.reports.is_empty()) {
+            flight.follow_with(FollowUp::Report(Box::new(FetchRequest {
+                replica_state: replica_state(&shared.image()),
+                topics: session::topics(std::mem::take(&mut self.reports), 0),
+                ottla_is_report: true,
+                ..Default::default()
+            })));
+        }
+    }
+
+    fn fetch(
+        &mut self,
+        env: &E,
+        shared: &Replication,
+        image: &Image,
+        leader: BrokerId,
+        flight: u64,
+    ) -> impl Future<Output = Fetched<E>> + use<E> {
+        let (follow_ups, received) = mpsc::unbounded_channel();
+        let (_cancel, cancelled) = oneshot::channel();
+        self.flight = Some(Flight {
+            number: flight,
+            began: env.clock().mono(),
+            follow_ups,
+            is_interrupted: false,
+            _cancel,
+        });
+        let exchange = Exchange {
+            env: env.clone(),
+            link: self.link.take(),
+            dialer: shared.dialer.clone(),
+            address: address(image, leader, &shared.listener),
+            request: self.next_request(env, image),
+            timeout_ms: image.broker_config().replica_socket_timeout_ms,
+            follow_ups: received,
+        };
+        // The fetch itself has the positions of its partitions.
+        self.reports.retain(|id, _| self.session.sent(id).is_none());
+        async move {
+            let result = match race(cancelled, exchange.run()).await {
+                Either::First(_) => Err(LinkError::Closed),
+                Either::Second(result) => result,
+            };
+            Fetched {
+                leader,
+                flight,
+                result,
+            }
         }
     }
 
     fn due(&self, image: &Image) -> Mono {
         self.ended.after_ms(match self.failures {
-            0 if self.syncing.is_empty() => 0,
-            0 => GATHER_MS,
+            0 => 0,
             failures => backoff_ms(failures, image),
         })
     }
 
     fn next_request(&mut self, env: &E, image: &Image) -> FetchRequest {
         let settings = image.broker_config();
+        self.disk_queue.partition_bytes_max = settings.replica_fetch_max_bytes as usize;
+        self.disk_queue.answer_bytes_max = settings.replica_fetch_response_max_bytes as usize;
+        let catch_up_bytes = self.disk_queue.grant(env.clock().mono());
         let limit = |is_tiny, bytes| if is_tiny { 1 } else { bytes };
         let partition_bytes = limit(
             env.buggify("fetch one batch of each partition"),
             settings.replica_fetch_max_bytes,
         );
         FetchRequest {
-            replica_state: ReplicaState {
-                replica_id: image.node_id().0,
-                replica_epoch: broker_epoch(image),
-            },
+            replica_state: replica_state(image),
             max_wait_ms: i32::try_from(settings.replica_fetch_wait_max_ms).unwrap_or(i32::MAX),
             min_bytes: 1,
+            ottla_catch_up_bytes: i32::try_from(catch_up_bytes).unwrap_or(i32::MAX),
             max_bytes: limit(
                 env.buggify("fetch one batch"),
                 (self.window).bytes_max(settings.replica_fetch_response_max_bytes),
@@ -272,61 +338,14 @@ impl<E: Env> Fetcher<E> {
     }
 }
 
-fn address(image: &Image, broker: BrokerId, listener: &str) -> Option<(Str, u16)> {
-    let endpoint = image.broker(broker)?.endpoint(listener)?;
-    Some((endpoint.host.clone(), endpoint.port))
-}
-
-/// One request and its answer.
-struct Exchange<E: Env> {
-    env: E,
-    link: Option<Link<E>>,
-    dialer: channel::Dialer,
-    address: Option<(Str, u16)>,
-    request: FetchRequest,
-    timeout_ms: i64,
-}
-
-impl<E: Env> Exchange<E> {
-    async fn run(
-        self,
-        interrupted: oneshot::Receiver<()>,
-    ) -> Result<(Link<E>, FetchResponse), LinkError> {
-        let (env, clock) = (&self.env, self.env.clock());
-        let mut link = match (self.link, self.address) {
-            (Some(link), _) => link,
-            (None, Some((host, port))) => Link::connect(env, &self.dialer, &host, port).await?,
-            (None, None) => {
-                return Err(failure(
-                    "it has no listener of the name in inter.broker.listener.name",
-                ));
-            }
-        };
-        rare_pause(env, "fetch is late", 20).await;
-        let deadline = clock
-            .mono()
-            .after_ms(self.timeout_ms + i64::from(self.request.max_wait_ms));
-        link.send(&self.request, VERSION, deadline).await?;
-        let answer = link.receive::<FetchRequest>(VERSION, deadline);
-        let response = match race(answer, interrupted).await {
-            Either::First(response) => response?,
-            Either::Second(_) => {
-                sometimes!(Common: "a follower interrupts its waiting fetch");
-                link.send(&FetchRequest::default(), VERSION, deadline)
-                    .await?;
-                let response = link.receive::<FetchRequest>(VERSION, deadline).await?;
-                link.receive::<FetchRequest>(VERSION, deadline).await?;
-                response
-            }
-        };
-        rare_pause(env, "answer to fetch is late", 20).await;
-        match types::ErrorCode(response.error_code) {
-            types::ErrorCode::NONE => Ok((link, response)),
-            error => Err(failure(&error.to_string())),
-        }
+fn replica_state(image: &Image) -> ReplicaState {
+    ReplicaState {
+        replica_id: image.node_id().0,
+        replica_epoch: broker_epoch(image),
     }
 }
 
-fn failure(reason: &str) -> LinkError {
-    std::io::Error::other(reason).into()
+fn address(image: &Image, broker: BrokerId, listener: &str) -> Option<(Str, u16)> {
+    let endpoint = image.broker(broker)?.endpoint(listener)?;
+    Some((endpoint.host.clone(), endpoint.port))
 }

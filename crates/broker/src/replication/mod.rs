@@ -3,14 +3,18 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `fetchers` | a shard's fetches from the leaders of its partitions |
+//! | `exchange` | one such fetch on the wire |
 //! | `session` | what one leader knows about these partitions (KIP-227) |
 //! | `window` | how many bytes a fetch asks for |
+//! | `disk_queue` | how many copied bytes may wait for the disk |
 //! | `isr_changes` | sends the ISR changes of all shards to the controller |
 //! | `throttle` | limits the traffic of reassignments (KIP-73) |
 //!
 //! `partition` makes the decisions. `shard/leading.rs` and `shard/following.rs` connect it to these
 //! modules.
 
+mod disk_queue;
+mod exchange;
 mod fetchers;
 mod session;
 mod window;
@@ -25,6 +29,7 @@ use env::watch;
 use metadata::Image;
 use types::Uuid;
 
+pub(crate) use disk_queue::Waiting;
 pub(crate) use fetchers::{Demand, Fetched, Fetchers};
 pub(crate) use isr_changes::send_isr_changes;
 pub(crate) use session::Ask;

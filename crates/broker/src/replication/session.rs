@@ -18,6 +18,17 @@ pub(crate) struct Ask {
     pub counts_as_copied: bool,
 }
 
+impl Ask {
+    fn reads_like(&self, other: &Ask) -> bool {
+        self.at.reads_like(&other.at)
+            && *self
+                == Ask {
+                    at: self.at,
+                    ..*other
+                }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Session {
     /// 0 without a session.
@@ -32,14 +43,26 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Sets what the next request says. Returns whether this differs from the last request.
+    /// Sets what the next request says. Returns whether this reads something that the last request does not.
     pub fn set(&mut self, partition: TopicPartition, ask: Option<Ask>) -> bool {
-        let differs = self.sent(&partition) != ask;
-        match differs {
+        let sent = self.sent(&partition);
+        match sent != ask {
             true => self.changes.insert(partition, ask),
             false => self.changes.remove(&partition),
         };
-        differs
+        ask.is_some_and(|ask| !sent.is_some_and(|sent| sent.reads_like(&ask)))
+    }
+
+    /// Leaves out the partitions that are ahead of their disk.
+    pub fn remove_ahead(&mut self) {
+        let unchanged = (self.sent.iter()).filter(|(id, _)| !self.changes.contains_key(id));
+        let changed = (self.changes.iter()).filter_map(|(id, ask)| Some((id, ask.as_ref()?)));
+        let ahead = unchanged
+            .chain(changed)
+            .filter(|(_, ask)| ask.at.is_ahead());
+        for partition in Vec::from_iter(ahead.map(|(id, _)| *id)) {
+            self.set(partition, None);
+        }
     }
 
     pub fn sent(&self, partition: &TopicPartition) -> Option<Ask> {
@@ -71,31 +94,10 @@ impl Session {
             named.rotate_left(self.full_requests % self.sent.len().max(1));
             self.full_requests += 1;
         }
-        let named = named.into_iter().map(|(partition, ask)| {
-            let wanted = FetchPartition {
-                partition: partition.partition.0,
-                current_leader_epoch: ask.at.leader_epoch.0,
-                fetch_offset: ask.at.log_end.0,
-                last_fetched_epoch: ask.at.last_epoch.unwrap_or(LeaderEpoch::NONE).0,
-                log_start_offset: if ask.counts_as_copied {
-                    ask.at.log_start.0
-                } else {
-                    -1
-                },
-                high_watermark: ask.high_watermark.0,
-                partition_max_bytes,
-                ..Default::default()
-            };
-            (partition.topic_id, wanted)
-        });
         FetchRequest {
             session_id: self.id,
             session_epoch: self.epoch,
-            topics: by_topic(named, |topic_id, partitions| FetchTopic {
-                topic_id,
-                partitions,
-                ..Default::default()
-            }),
+            topics: topics(named, partition_max_bytes),
             forgotten_topics_data: by_topic(forgotten, |topic_id, partitions| ForgottenTopic {
                 topic_id,
                 partitions,
@@ -115,6 +117,39 @@ impl Session {
     }
 }
 
+pub(super) fn topics(
+    named: impl IntoIterator<Item = (TopicPartition, Ask)>,
+    partition_max_bytes: i32,
+) -> Vec<FetchTopic> {
+    let named = named.into_iter().map(|(partition, ask)| {
+        let wanted = FetchPartition {
+            partition: partition.partition.0,
+            current_leader_epoch: ask.at.leader_epoch.0,
+            fetch_offset: ask.at.log_end.0,
+            last_fetched_epoch: ask.at.last_epoch.unwrap_or(LeaderEpoch::NONE).0,
+            log_start_offset: if ask.counts_as_copied {
+                ask.at.log_start.0
+            } else {
+                -1
+            },
+            high_watermark: ask.high_watermark.0,
+            ottla_held_offset: if ask.at.is_ahead() {
+                ask.at.held_end.0
+            } else {
+                i64::MAX
+            },
+            partition_max_bytes,
+            ..Default::default()
+        };
+        (partition.topic_id, wanted)
+    });
+    by_topic(named, |topic_id, partitions| FetchTopic {
+        topic_id,
+        partitions,
+        ..Default::default()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use types::{Offset, PartitionIndex, Uuid};
@@ -131,6 +166,7 @@ mod tests {
                 leader_epoch: LeaderEpoch(0),
                 log_start: Offset(0),
                 log_end: NextOffset(end),
+                held_end: NextOffset(end),
                 last_epoch: None,
             },
             high_watermark: NextOffset(0),

@@ -1,5 +1,7 @@
 //! A partition as a follower: what it asks the leader for, and what it does with the answers.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use env::Env;
 use partition::{EpochEnd, FetchPosition, Input, LeaderAnswer, LeaderOffsets, ProducerRow, Role};
@@ -10,7 +12,7 @@ use types::{BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Off
 
 use super::partition::Partition;
 use super::work::Work;
-use crate::replication::{Ask, Demand, backoff_ms};
+use crate::replication::{Ask, Demand, Waiting, backoff_ms};
 
 /// How often a paused follower checks whether the throttle lets it go on.
 const RECHECK_MS: i64 = 500;
@@ -27,12 +29,29 @@ pub(crate) struct Following {
     pub stays_out: bool,
     /// The producers in the answer that has caused a cut.
     pub producers: Vec<ProducerRow>,
+    /// The bytes of all copied answers.
+    copied_bytes: usize,
+    /// Where each answer ends that waits for the disk, and `copied_bytes` before it.
+    waiting: VecDeque<(NextOffset, usize)>,
 }
 
 impl Following {
     /// Fetches again without a pause.
     pub fn resume(&mut self) {
         (self.paused_until, self.failures) = (None, 0);
+    }
+
+    fn copied(&mut self, end: NextOffset, bytes: usize) {
+        self.waiting.push_back((end, self.copied_bytes));
+        self.copied_bytes += bytes;
+    }
+
+    fn waiting_bytes(&mut self, held_end: NextOffset) -> usize {
+        let held = self.waiting.partition_point(|(end, _)| *end <= held_end);
+        self.waiting.drain(..held);
+        self.waiting
+            .front()
+            .map_or(0, |(_, before)| self.copied_bytes - before)
     }
 }
 
@@ -49,12 +68,18 @@ impl<E: Env> Partition<E> {
             work.fetchers.remove(before, self.id);
         }
         if let Some(leader) = leader {
-            let demand = self.demand(work);
+            let demand = Demand {
+                ask: self.ask(work),
+                waiting: Waiting {
+                    bytes: self.following.waiting_bytes(self.replica.held_end()),
+                    is_outside_isr: !self.registration.isr.contains(&work.config.me),
+                },
+            };
             work.fetchers.set(leader, self.id, demand);
         }
     }
 
-    fn demand(&mut self, work: &Work<E>) -> Demand {
+    fn ask(&mut self, work: &Work<E>) -> Option<Ask> {
         if self.following.paused_until.is_none() {
             self.following.paused_until = self.throttled_until(work);
         }
@@ -63,30 +88,25 @@ impl<E: Env> Partition<E> {
         // Only a fetch that counts tells an empty log to start anew. Such a log has nothing to free.
         let is_empty = !self.replica.log_start().is_before(self.replica.log_end());
         if self.following.paused_until.is_some() || (is_empty && !counts_as_copied) {
-            Demand::Paused
-        } else if self.condition.is_damaged() {
-            // A trial needs an answer even if there are no records, so it names no high watermark.
-            let high_watermark = NextOffset(-1);
-            let trial = self.condition.trial().filter(|_| self.cut.is_none());
-            trial.map_or(Demand::Paused, |at| {
-                Demand::Fetch(Ask {
-                    at,
-                    high_watermark,
-                    counts_as_copied,
-                })
-            })
-        } else if let Some(at) = self.replica.fetch_position() {
-            let high_watermark = self.replica.high_watermark();
-            Demand::Fetch(Ask {
-                at,
-                high_watermark,
-                counts_as_copied,
-            })
-        } else if self.driver.is_sound() {
-            Demand::Syncing
-        } else {
-            Demand::Paused
+            return None;
         }
+        let (at, high_watermark) = if self.condition.is_damaged() {
+            // A trial needs an answer even if there are no records, so it names no high watermark.
+            (
+                self.condition.trial().filter(|_| self.cut.is_none())?,
+                NextOffset(-1),
+            )
+        } else {
+            (
+                self.replica.fetch_position()?,
+                self.replica.told_high_watermark(),
+            )
+        };
+        (!at.is_ahead() || self.driver.is_sound()).then_some(Ask {
+            at,
+            high_watermark,
+            counts_as_copied,
+        })
     }
 
     fn throttled_until(&self, work: &Work<E>) -> Option<Mono> {
@@ -122,12 +142,15 @@ impl<E: Env> Partition<E> {
             let throttle = &work.config.replication.follower_throttle;
             throttle.charge(work.now().mono, records.len(), rate);
         }
-        let was_cut = self.cut.is_some();
+        let (was_cut, end, bytes) = (self.cut.is_some(), self.replica.log_end(), records.len());
         let result = leader_answer(&data).and_then(|answer| match self.condition.is_damaged() {
             true => self.trial_answered(asked, answer, records),
             false => self.copy(work, asked, answer, records),
         });
         let following = &mut self.following;
+        if end < self.replica.log_end() {
+            following.copied(self.replica.log_end(), bytes);
+        }
         if !was_cut && self.cut.is_some() {
             following.producers =
                 producer_snapshot::decode(&data.ottla_producers).unwrap_or_default();

@@ -91,8 +91,10 @@ impl<E: Env> Partition<E> {
                 ..FetchAnswer::failed(wanted.index, ErrorCode::OFFSET_OUT_OF_RANGE)
             };
         }
-        if !self.is_awaited(follower) && !types::mutant!("OWN-catch-up") {
-            budget.bytes = budget.bytes.saturating_sub(budget.reserved);
+        let is_catch_up = !self.is_awaited(follower) && !types::mutant!("OWN-catch-up");
+        if is_catch_up {
+            budget.bytes = budget.bytes.min(budget.catch_up.unwrap_or(0));
+            budget.min_one &= budget.catch_up.is_some();
         }
         let throttle = &work.config.replication.leader_throttle;
         let rate = self.leader_rate(work, follower);
@@ -105,9 +107,10 @@ impl<E: Env> Partition<E> {
             }
         }
         let mut answer = self.read_as_leader(wanted, Isolation::LogEnd, budget);
-        if answer.may_not_fit && answer.size_hint() == 0 && self.is_awaited(follower) {
+        if answer.may_not_fit && !answer.has_records() && self.is_awaited(follower) {
             answer = self.read_large_batch(wanted, budget).unwrap_or(answer);
         }
+        answer.is_catch_up = is_catch_up;
         // An empty follower starts anew only when it gets a batch.
         let may_restart = match answer.error {
             ErrorCode::NONE => answer.plan.is_some() || wanted.last_fetched_epoch.is_some(),
@@ -116,9 +119,9 @@ impl<E: Env> Partition<E> {
         if may_restart {
             answer.producers = self.replica.producers_for_restart(wanted.offset);
         }
+        // A partition that is held back must not take the first place from the others.
+        answer.may_not_fit &= rate.is_none() && (!is_catch_up || budget.catch_up.is_some());
         if let Some(rate) = rate {
-            // A throttled partition must not take the first place from the others.
-            answer.may_not_fit = false;
             let bytes = answer.record_bytes();
             answer.deposit = Some(throttle.charge_ahead(work.now().mono, bytes, rate));
         }
@@ -184,6 +187,7 @@ fn position_of(wanted: &FetchPartition) -> FetchPosition {
         leader_epoch: wanted.current_leader_epoch.unwrap_or(LeaderEpoch::NONE),
         log_start: wanted.log_start,
         log_end: wanted.offset.end_before(),
+        held_end: wanted.held_end,
         last_epoch: wanted.last_fetched_epoch,
     }
 }

@@ -40,6 +40,8 @@ pub(crate) enum ShardMessage<D: env::Disk> {
     Verified(Box<Verification>, Result<(), ErrorCode>),
     Markers(Vec<WriteMarker>),
     Fetch(Fetch<D>),
+    /// The positions of a follower that wants no records.
+    FollowerSynced(partition::Follower, Vec<FetchPartition>),
     ListOffsets(Vec<OffsetQuery>, oneshot::Sender<Vec<OffsetAnswer<D>>>),
     /// The end offsets of leader epochs.
     EpochEnds(Vec<EpochQuery>, oneshot::Sender<Vec<EpochAnswer>>),
@@ -143,9 +145,10 @@ pub(crate) struct Budget {
     pub bytes: usize,
     /// Whether the next batch may exceed the limits, because it is the first.
     pub min_one: bool,
-    /// A follower that is catching up leaves so many bytes to partitions whose producers wait for it.
-    pub reserved: usize,
-    /// Large batches of those partitions may exceed `bytes` by so much.
+    /// How many of the bytes are for partitions in which a follower is catching up. With `None`, they do not
+    /// even get a first batch.
+    pub catch_up: Option<usize>,
+    /// Large batches of its other partitions may exceed `bytes` by so much.
     pub overdraft: usize,
 }
 
@@ -159,12 +162,16 @@ impl Budget {
         }
     }
 
-    pub fn spend(&mut self, bytes: usize) {
+    pub fn spend<D: env::Disk>(&mut self, answer: &FetchAnswer<D>) {
+        let bytes = answer.size_hint();
         self.overdraft = self
             .overdraft
             .saturating_sub(bytes.saturating_sub(self.bytes));
         self.bytes = self.bytes.saturating_sub(bytes);
-        self.min_one &= bytes == 0;
+        if let Some(left) = self.catch_up.as_mut().filter(|_| answer.is_catch_up) {
+            *left = left.saturating_sub(answer.record_bytes());
+        }
+        self.min_one &= !answer.has_records();
     }
 }
 
@@ -207,6 +214,8 @@ pub(crate) struct FetchPartition {
     /// The log start and the high watermark of a follower.
     pub log_start: Offset,
     pub high_watermark: NextOffset,
+    /// See [`partition::FetchPosition::held_end`].
+    pub held_end: NextOffset,
     /// The log start in the last answer of its session, or -1.
     pub told_log_start: Offset,
 }
@@ -223,6 +232,8 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     pub producers: Vec<partition::ProducerRow>,
     /// Whether the reader needs this answer at once, even without records.
     pub has_news: bool,
+    /// Whether it is for a follower that no producer waits for.
+    pub is_catch_up: bool,
     /// Whether the same question would get the same answer until the partition wakes the reader.
     pub may_rest: bool,
     /// There are records, but the first batch may be too large for the budget.
@@ -316,6 +327,11 @@ impl<D: env::Disk> FetchAnswer<D> {
         }
     }
 
+    /// Only records use up the right to a first batch. Producers alone would starve a larger batch.
+    pub fn has_records(&self) -> bool {
+        self.record_bytes() > 0 || (!self.producers.is_empty() && types::mutant!("OWN-815412c"))
+    }
+
     /// What counts for the `min_bytes` of the fetch. As in Kafka, a partition that has more than its
     /// limit counts as that limit, and a reader of an older segment does not wait.
     pub fn bytes_ready(&self) -> usize {
@@ -337,6 +353,7 @@ impl<D: env::Disk> FetchAnswer<D> {
             preferred_replica: None,
             producers: Vec::new(),
             has_news: false,
+            is_catch_up: false,
             may_rest: false,
             may_not_fit: false,
             rest: None,

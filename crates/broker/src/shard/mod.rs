@@ -414,8 +414,11 @@ impl<E: Env> Shard<E> {
             timers,
             ..
         } = &mut self.work;
-        let next = fetchers.start(env, &config.replication, jobs, Job::Fetched);
-        timers.set(&mut self.fetch_alarm, next, Timer::Fetchers);
+        // A log closes only when it is idle, and new records could keep it busy.
+        if self.stopped.is_none() {
+            let next = fetchers.start(env, &config.replication, jobs, Job::Fetched);
+            timers.set(&mut self.fetch_alarm, next, Timer::Fetchers);
+        }
         self.jobs.extend(jobs.drain(..));
     }
 

@@ -1,13 +1,13 @@
 //! Hands the messages of a shard to its partitions.
 
 use env::Env;
-use partition::Input;
+use partition::{Follower, Input};
 use types::{ErrorCode, TopicPartition};
 
 use super::Shard;
 use super::message::{
-    EpochAnswer, EpochQuery, Fetch, FetchAnswer, OffsetAnswer, OffsetFound, OffsetQuery, Produce,
-    ShardMessage,
+    EpochAnswer, EpochQuery, Fetch, FetchAnswer, FetchPartition, OffsetAnswer, OffsetFound,
+    OffsetQuery, Produce, ShardMessage,
 };
 use super::partition::Partition;
 use super::slots::{Hosted, Slot};
@@ -46,6 +46,9 @@ impl<E: Env> Shard<E> {
                 }
             }
             ShardMessage::Fetch(fetch) => self.fetch(fetch),
+            ShardMessage::FollowerSynced(follower, partitions) => {
+                self.follower_synced(follower, &partitions)
+            }
             ShardMessage::ListOffsets(queries, reply) => {
                 let answers = queries.iter().map(|query| self.look_up(query)).collect();
                 let _ = reply.send(answers);
@@ -152,10 +155,20 @@ impl<E: Env> Shard<E> {
                 Ok((partition, work)) => partition.fetch(work, &fetch, wanted, budget),
                 Err(error) => FetchAnswer::failed(wanted.index, error),
             };
-            budget.spend(answer.size_hint());
+            budget.spend(&answer);
             answers.push(answer);
         }
         let _ = fetch.reply.send(answers);
+    }
+
+    fn follower_synced(&mut self, follower: Follower, partitions: &[FetchPartition]) {
+        for wanted in partitions {
+            if let Ok((partition, work)) = self.open_slot(&wanted.partition)
+                && !partition.cannot_compare(follower.id, wanted)
+            {
+                partition.follower_fetched(work, follower, wanted);
+            }
+        }
     }
 
     fn look_up(&mut self, query: &OffsetQuery) -> OffsetAnswer<E::Disk> {

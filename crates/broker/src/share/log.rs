@@ -137,6 +137,7 @@ impl<E: Env> Log<'_, E> {
                 last_fetched_epoch: None,
                 log_start: Offset(-1),
                 told_log_start: Offset(-1),
+                held_end: offset.end_before(),
                 high_watermark: NextOffset(i64::MAX),
             }],
             waiter,

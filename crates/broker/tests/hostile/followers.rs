@@ -1,10 +1,12 @@
 //! Producers wait for the followers of their partition. Other work of those brokers must not delay them.
 
-use protocol::{DescribeLogDirsRequest, FetchRequest, ProduceRequest, Str};
+use protocol::frame::encode_request;
+use protocol::{ApiVersionsRequest, DescribeLogDirsRequest, FetchRequest, ProduceRequest, Str};
 use types::ErrorCode;
 
 use crate::answers::{fetch, produce};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, host};
+use crate::site::{PORT, Wire, make};
 
 impl Cluster {
     /// The sorted milliseconds of so many small records, with a pause after each.
@@ -25,6 +27,14 @@ impl Cluster {
         times.sort_unstable();
         times
     }
+
+    /// The bytes in the logs of broker 2 whose topics begin with `prefix`.
+    fn copied_bytes(&mut self, prefix: &str) -> i64 {
+        let request = DescribeLogDirsRequest { topics: None };
+        let dir = self.ask(2, request, 4).results.remove(0);
+        let logs = dir.topics.iter().filter(|it| it.name.starts_with(prefix));
+        logs.map(|it| it.partitions[0].partition_size).sum()
+    }
 }
 
 #[test]
@@ -42,6 +52,139 @@ pub fn a_follower_goes_on_while_its_log_start_moves() {
         let polls = cluster.world.polls() - before;
         assert!(polls < 1_000, "{polls} polls in a second without records");
         assert!(cluster.times_to_produce(&topic, 1, 0)[0] < 100);
+    }
+}
+
+#[test]
+pub fn a_follower_fetches_on_while_two_answers_wait_for_its_disk() {
+    let mut cluster = Cluster::new(&[
+        ("replica.fetch.max.bytes", "110000"),
+        ("replica.fetch.response.max.bytes", "220000"),
+    ]);
+    let topics = ["t-1", "t-2", "t-3"].map(|name| cluster.create(name, &[1, 2]));
+    cluster.wait(1_000);
+    cluster.world.stall_disk(cluster.nodes[2], 2_000_000_000);
+    for (topic, bytes) in topics.iter().zip([100_000, 90_000, 1_000]) {
+        for _ in 0..6 {
+            cluster.ask(
+                1,
+                ProduceRequest {
+                    acks: 1,
+                    ..produce(topic, bytes)
+                },
+                12,
+            );
+            cluster.wait(20);
+        }
+    }
+    // The first reaches its own limit, and the second that of all. The third has only a few bytes.
+    assert_eq!(cluster.copied_bytes("t-") / 1_000, 300 + 180 + 6);
+    cluster.wait(2_000);
+    assert_eq!(cluster.copied_bytes("t-1") / 100_000, 6);
+}
+
+#[test]
+pub fn partitions_that_catch_up_wait_for_the_disk() {
+    let mut cluster = Cluster::new(&[
+        ("replica.fetch.max.bytes", "110000"),
+        ("replica.fetch.response.max.bytes", "150000"),
+    ]);
+    let topics = Vec::from_iter((0..8).map(|it| cluster.create(&format!("large-{it}"), &[1])));
+    for topic in &topics {
+        cluster.times_of(&produce(topic, 100_000), 25, 0);
+    }
+    (cluster.world).slow_disk(cluster.nodes[2], 20, 60_000_000_000);
+    topics.iter().for_each(|it| cluster.reassign(it, &[1, 2]));
+    while cluster.copied_bytes("large-7") == 0 && cluster.now_ms() < 60_000 {}
+    cluster.world.stall_disk(cluster.nodes[2], 900_000_000);
+    cluster.wait(800);
+    let (world, node) = (&cluster.world, cluster.nodes[2]);
+    let segments =
+        (world.files(node).into_keys()).filter(|it| it.contains("large") && it.ends_with(".log"));
+    let durable = segments.filter_map(|it| world.durable_bytes(node, it.as_ref()));
+    let synced: usize = durable
+        .filter_map(|it| it.iter().rposition(|byte| *byte != 0))
+        .map(|end| end / 100_000)
+        .sum();
+    let waiting = cluster.copied_bytes("large") / 100_000 - synced as i64;
+    assert!((1..=4).contains(&waiting), "{waiting}");
+    // Each sync ends the wait of the fetch.
+    cluster.wait(6_000);
+    assert_eq!(cluster.copied_bytes("large") / 100_000, 200);
+}
+
+#[test]
+fn only_the_registered_follower_can_report_a_sync() {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1, 2]);
+    cluster.wait(1_000);
+    cluster.world.stall_disk(cluster.nodes[2], 5_000_000_000);
+    cluster.ask(
+        1,
+        ProduceRequest {
+            acks: 1,
+            ..produce(&topic, 1)
+        },
+        12,
+    );
+    let mut report = FetchRequest {
+        ottla_is_report: true,
+        topics: fetch(&topic, 0).topics,
+        ..Default::default()
+    };
+    report.replica_state.replica_id = 2;
+    report.topics[0].topic_id = cluster.ask(1, make(&topic), 12).topics[0].topic_id;
+    let at = &mut report.topics[0].partitions[0];
+    (
+        at.fetch_offset,
+        at.log_start_offset,
+        at.current_leader_epoch,
+        at.last_fetched_epoch,
+    ) = (1, 0, 0, 0);
+    // Its broker epoch is below 50.
+    for (sender, epochs, committed) in [
+        ("stranger", 0..50, 0),
+        ("ottla-node", 50..51, 0),
+        ("ottla-node", 0..50, 1),
+    ] {
+        let mut frames =
+            encode_request(0, Some(sender), &ApiVersionsRequest::default(), 0).unwrap();
+        for epoch in epochs {
+            report.replica_state.replica_epoch = epoch;
+            frames.extend(encode_request(0, Some(sender), &report, 18).unwrap());
+        }
+        let env = cluster.world.env(cluster.nodes[3]);
+        let sending = async move {
+            let mut wire = Wire::at(&env, &host(1), PORT).await;
+            assert!(wire.send(&frames.concat()).await);
+            wire.pause(200).await;
+        };
+        cluster.world.block_on(cluster.nodes[3], sending).unwrap();
+        let answer = cluster.ask(
+            1,
+            FetchRequest {
+                max_wait_ms: 0,
+                ..fetch(&topic, 0)
+            },
+            12,
+        );
+        assert_eq!(
+            answer.responses[0].partitions[0].high_watermark, committed,
+            "{sender}"
+        );
+    }
+}
+
+/// Without the report, a producer would wait until the parked fetch ends.
+#[test]
+pub fn each_sync_of_a_follower_reaches_the_leader_at_once() {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1, 2]);
+    // Without a sync, a report often arrives together with its fetch.
+    for durability in ["synced", "replicated"] {
+        cluster.set(Some(&topic), "ottla.durability", durability);
+        let slowest = cluster.times_to_produce(&topic, 200, 1)[199];
+        assert!(slowest < 200, "{slowest} ms");
     }
 }
 
@@ -87,21 +230,29 @@ pub fn a_partition_that_waits_for_its_disk_delays_no_other() {
 
 #[test]
 pub fn partitions_that_catch_up_leave_room_for_those_in_sync() {
-    let mut cluster = Cluster::new(&[
-        ("replica.fetch.max.bytes", "10100"),
-        ("replica.fetch.response.max.bytes", "20140"),
-    ]);
-    let in_sync = cluster.create("orders", &[1, 2]);
-    let large = Vec::from_iter((0..30).map(|it| cluster.create(&format!("large-{it}"), &[1])));
-    large.iter().for_each(|topic| cluster.fill(topic, 30));
-    cluster
-        .world
-        .slow_disk(cluster.nodes[2], 20, 60_000_000_000);
-    large.iter().for_each(|it| cluster.reassign(it, &[1, 2]));
-    cluster.wait(200);
-    let median = cluster.times_to_produce(&in_sync, 11, 10)[5];
-    assert_eq!(cluster.leader_and_isr(&large[29]), (1, vec![1]));
-    assert!(median < 40, "{median} ms");
+    let mut cluster = Cluster::new(&[]);
+    let topics = [
+        cluster.create("moved", &[1]),
+        cluster.create("orders", &[1, 2]),
+    ];
+    for topic in &topics {
+        cluster.times_of(&produce(topic, 10_000), 8, 0);
+    }
+    cluster.descriptors[2].stick(true);
+    cluster.reassign(&topics[0], &[1, 2]);
+    cluster.wait(100);
+    let request = FetchRequest {
+        replica_id: 2,
+        topics: Vec::from_iter(topics.iter().flat_map(|it| fetch(it, 1 << 20).topics)),
+        max_bytes: 42_000,
+        ..Default::default()
+    };
+    let answers = cluster.ask(1, request, 12).responses;
+    let batches = answers
+        .iter()
+        .flat_map(|it| &it.partitions[0].records)
+        .map(|it| it.len() / 10_000);
+    assert_eq!(Vec::from_iter(batches), [3, 1]);
 }
 
 #[test]
@@ -120,10 +271,7 @@ pub fn a_follower_asks_for_little_until_it_has_seen_large_batches() {
     cluster.reassign(&topic, &[1, 2]);
     let mut copied = vec![0];
     while copied.last() < Some(&30) && cluster.now_ms() < 60_000 {
-        let request = DescribeLogDirsRequest { topics: None };
-        let dir = cluster.ask(2, request, 4).results.remove(0);
-        let logs = dir.topics.iter().filter(|it| it.name == topic);
-        copied.extend(logs.map(|it| it.partitions[0].partition_size / 100_000));
+        copied.push(cluster.copied_bytes(&topic) / 100_000);
         copied.dedup();
     }
     // A sample can miss a step.

@@ -25,6 +25,7 @@ mod followers;
 mod founding;
 mod full_disk;
 mod gathering;
+mod handshakes;
 mod large_requests;
 mod log_dirs;
 mod logins;

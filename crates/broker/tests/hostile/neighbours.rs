@@ -26,20 +26,24 @@ use crate::site::{Heard, Site, Wire, config, frame, limits, make, pause};
 /// No record may take longer.
 const STALL_MS: u128 = 50;
 
-fn used_ns() -> u64 {
+pub fn used_ns() -> u64 {
     let (times, bytes) = heap::allocated();
     1_000 * times + 2 * bytes
 }
 
 /// A node with the topic `load` for the producer, and `orders` for its neighbours.
 fn site(partitions: i32, settings: &[(&str, &str)]) -> Site {
+    site_of(partitions, config(limits(), settings))
+}
+
+pub fn site_of(partitions: i32, config: BrokerConfig) -> Site {
     let profile = Profile {
         schedule: Schedule::Fifo,
         ..Profile::calm()
     };
     let config = BrokerConfig {
         shards: 1,
-        ..config(limits(), settings)
+        ..config
     };
     let mut site = Site::of(profile, config);
     site.client(|env| async move {
@@ -52,7 +56,7 @@ fn site(partitions: i32, settings: &[(&str, &str)]) -> Site {
 }
 
 /// Produces one record at a time until `neighbour` is done.
-fn assert_no_stall<F: Future<Output = ()> + Send + 'static>(
+pub fn assert_no_stall<F: Future<Output = ()> + Send + 'static>(
     site: Site,
     neighbour: impl FnOnce(SimEnv) -> F,
 ) {

@@ -38,7 +38,7 @@ use crate::pool::Pool;
 const LOCK_FILE: &str = ".lock";
 
 /// How often to free unused memory.
-const RELEASE: Duration = Duration::from_secs(5);
+pub(crate) const RELEASE: Duration = Duration::from_secs(5);
 
 /// The number of threads, and the limits for work on the calling thread.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -357,6 +357,13 @@ impl ClassicGroup {
         Ok(())
     }
 
+    /// Whether this is the current generation, and the member has joined it. A generation is stored only
+    /// with its assignment. So an absent member can have the same number from an earlier coordinator.
+    pub(super) fn has_joined(&self, member_id: &Str, generation_id: i32) -> bool {
+        generation_id == self.generation_id
+            && (!self.members[member_id].is_absent || types::mutant!("GRP-absent"))
+    }
+
     /// Checks whether an OffsetCommit is allowed.
     ///
     /// # Errors
@@ -376,7 +383,7 @@ impl ClassicGroup {
             return Err(ErrorCode::UNKNOWN_MEMBER_ID);
         }
         self.validate_member(member_id, group_instance_id)?;
-        if generation_id != self.generation_id && !types::mutant!("GRP-31") {
+        if !self.has_joined(member_id, generation_id) && !types::mutant!("GRP-31") {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
         if self.state == GroupState::CompletingRebalance {

@@ -58,6 +58,7 @@ impl Join<'_> {
             awaiting_join: Some(self.parked()),
             awaiting_sync: None,
             is_new: true,
+            is_absent: false,
             session_deadline: None,
         }
     }
@@ -221,9 +222,13 @@ impl ClassicGroup {
         let is_leader = self.leader.as_ref() == Some(member_id);
         let member = self
             .members
-            .get(member_id)
+            .get_mut(member_id)
             .expect("the member was validated");
         let repeats = member.matches(&protocols);
+        if repeats && self.state != GroupState::PreparingRebalance {
+            // The leader of this generation has seen the same metadata.
+            member.is_absent = false;
+        }
         match self.state {
             // The answer to the first JoinGroup got lost.
             GroupState::CompletingRebalance if repeats => {
@@ -325,7 +330,7 @@ impl ClassicGroup {
         member.member_id = new_id.clone();
         member.client_id = join.client_id.detached();
         member.client_host = join.client_host.detached();
-        member.is_new = false;
+        (member.is_new, member.is_absent) = (false, false);
         self.insert(member);
         if self.leader.as_ref() == Some(old_id) {
             sometimes!(Common: "the static leader of a group comes back");

@@ -40,6 +40,8 @@ pub(crate) struct ClassicMember {
     pub awaiting_sync: Option<ReplyTo<SyncGroup>>,
     /// Whether the member waits for its first generation. Until then it cannot send heartbeats.
     pub is_new: bool,
+    /// Whether the current generation was formed without this static member, and it has not joined since.
+    pub is_absent: bool,
     /// The time of its session timer.
     pub session_deadline: Option<Mono>,
 }
@@ -65,6 +67,7 @@ impl ClassicMember {
             awaiting_join: None,
             awaiting_sync: None,
             is_new: false,
+            is_absent: false,
             session_deadline: None,
         }
     }

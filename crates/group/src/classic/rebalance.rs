@@ -164,7 +164,7 @@ impl ClassicGroup {
         let member_ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in &member_ids {
             let member = self.members.get_mut(member_id).expect("it was just listed");
-            member.is_new = false;
+            (member.is_new, member.is_absent) = (false, member.awaiting_join.is_none());
             let session_timeout_ms = member.session_timeout_ms;
             if let Some(parked) = member.awaiting_join.take() {
                 self.awaiting_join -= 1;

@@ -28,7 +28,7 @@ impl ClassicGroup {
         if let Err(error) = self.validate_member(member_id, request.group_instance_id.as_ref()) {
             return error;
         }
-        if request.generation_id != self.generation_id {
+        if !self.has_joined(member_id, request.generation_id) {
             sometimes!(Uncommon: "a classic heartbeat has an old generation");
             return ErrorCode::ILLEGAL_GENERATION;
         }

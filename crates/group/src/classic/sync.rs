@@ -47,7 +47,7 @@ impl ClassicGroup {
 
     fn validate_sync(&self, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
         self.validate_member(&request.member_id, request.group_instance_id.as_ref())?;
-        if request.generation_id != self.generation_id {
+        if !self.has_joined(&request.member_id, request.generation_id) {
             sometimes!(Rare: "a SyncGroup has an old generation");
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }

@@ -63,7 +63,7 @@ packed! { enum Control { 0 EndTransaction { marker, coordinator_epoch }, 1 Other
 packed! { enum Marker { 0 Commit, 1 Abort, } }
 packed! { enum Durability { 0 Synced, 1 Replicated, } }
 packed! { struct Follower { id, broker_epoch, is_active } }
-packed! { struct FetchPosition { leader_epoch, log_start, log_end, last_epoch } }
+packed! { struct FetchPosition { leader_epoch, log_start, log_end, held_end, last_epoch } }
 packed! { enum LeaderAnswer { 0 Agreed(offsets), 1 Diverging(end), 2 OutOfRange { log_start }, } }
 packed! { struct LeaderOffsets { log_start, high_watermark } }
 packed! { struct EpochEnd { epoch, end } }

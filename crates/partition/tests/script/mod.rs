@@ -72,6 +72,7 @@ impl<'a> Args<'a> {
             leader_epoch: LeaderEpoch(self.must("epoch") as i32),
             log_start: Offset(self.or("start", 0)),
             log_end: NextOffset(self.must("at")),
+            held_end: NextOffset(self.or("held", self.must("at"))),
             last_epoch: self.epoch("last"),
         }
     }
@@ -119,7 +120,14 @@ pub fn run(script: &str) -> String {
             "next-fetch" => match replica.fetch_position() {
                 Some(at) => {
                     let last = at.last_epoch.unwrap_or(LeaderEpoch::NONE);
-                    writeln!(transcript, "at {} after epoch {last}", at.log_end).unwrap();
+                    let held = at.is_ahead().then(|| format!(", holds {}", at.held_end));
+                    writeln!(
+                        transcript,
+                        "at {} after epoch {last}{}",
+                        at.log_end,
+                        held.unwrap_or_default()
+                    )
+                    .unwrap();
                 }
                 None => writeln!(transcript, "none").unwrap(),
             },

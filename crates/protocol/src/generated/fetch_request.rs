@@ -33,6 +33,10 @@ pub struct FetchRequest {
     pub forgotten_topics_data: Vec<ForgottenTopic>,
     /// `string`, in versions 11+; left out of versions that lack it.
     pub rack_id: Str,
+    /// `bool`, in versions 18+; tag 10000.
+    pub ottla_is_report: bool,
+    /// `int32`, in versions 18+; tag 10001; left out of versions that lack it.
+    pub ottla_catch_up_bytes: i32,
 }
 
 impl Default for FetchRequest {
@@ -50,6 +54,8 @@ impl Default for FetchRequest {
             topics: Vec::new(),
             forgotten_topics_data: Vec::new(),
             rack_id: Str::new(),
+            ottla_is_report: false,
+            ottla_catch_up_bytes: i32::MAX,
         }
     }
 }
@@ -82,12 +88,16 @@ impl Message for FetchRequest {
         } else {
             Str::new()
         };
+        let mut ottla_is_report = false;
+        let mut ottla_catch_up_bytes = i32::MAX;
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
                     0 => cluster_id = r.opt_str(true, true)?,
                     1 if version >= 15 => replica_state = ReplicaState::decode(r, version)?,
+                    10000 if version == 18 => ottla_is_report = r.bool()?,
+                    10001 if version == 18 => ottla_catch_up_bytes = r.i32()?,
                     _ => r.skip_tag(),
                 }
             }
@@ -105,6 +115,8 @@ impl Message for FetchRequest {
             topics,
             forgotten_topics_data,
             rack_id,
+            ottla_is_report,
+            ottla_catch_up_bytes,
         })
     }
 
@@ -152,10 +164,23 @@ impl Message for FetchRequest {
                 version,
             ));
         }
+        if version != 18 && self.ottla_is_report {
+            return Err(EncodeError::not_in_version(
+                "FetchRequest.ottla_is_report",
+                version,
+            ));
+        }
         if flexible {
             let has_cluster_id = self.cluster_id.is_some();
             let has_replica_state = version >= 15 && self.replica_state != ReplicaState::default();
-            w.uvarint(u32::from(has_cluster_id) + u32::from(has_replica_state));
+            let has_ottla_is_report = version == 18 && self.ottla_is_report;
+            let has_ottla_catch_up_bytes = version == 18 && self.ottla_catch_up_bytes != i32::MAX;
+            w.uvarint(
+                u32::from(has_cluster_id)
+                    + u32::from(has_replica_state)
+                    + u32::from(has_ottla_is_report)
+                    + u32::from(has_ottla_catch_up_bytes),
+            );
             if has_cluster_id {
                 let mark = w.begin_tag(0);
                 w.opt_str(&self.cluster_id, true, true, "FetchRequest.cluster_id")?;
@@ -164,6 +189,16 @@ impl Message for FetchRequest {
             if has_replica_state {
                 let mark = w.begin_tag(1);
                 self.replica_state.encode(w, version)?;
+                w.end_tag(mark)?;
+            }
+            if has_ottla_is_report {
+                let mark = w.begin_tag(10000);
+                w.bool(self.ottla_is_report);
+                w.end_tag(mark)?;
+            }
+            if has_ottla_catch_up_bytes {
+                let mark = w.begin_tag(10001);
+                w.i32(self.ottla_catch_up_bytes);
                 w.end_tag(mark)?;
             }
         }
@@ -274,6 +309,8 @@ pub struct FetchPartition {
     pub replica_directory_id: Uuid,
     /// `int64`, in versions 18+; tag 1; left out of versions that lack it.
     pub high_watermark: i64,
+    /// `int64`, in versions 18+; tag 10000.
+    pub ottla_held_offset: i64,
 }
 
 impl Default for FetchPartition {
@@ -287,6 +324,7 @@ impl Default for FetchPartition {
             partition_max_bytes: 0,
             replica_directory_id: Uuid::ZERO,
             high_watermark: i64::MAX,
+            ottla_held_offset: i64::MAX,
         }
     }
 }
@@ -302,12 +340,14 @@ impl FetchPartition {
         let partition_max_bytes = r.i32()?;
         let mut replica_directory_id = Uuid::ZERO;
         let mut high_watermark = i64::MAX;
+        let mut ottla_held_offset = i64::MAX;
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
                 match tag {
                     0 if version >= 17 => replica_directory_id = r.uuid()?,
                     1 if version == 18 => high_watermark = r.i64()?,
+                    10000 if version == 18 => ottla_held_offset = r.i64()?,
                     _ => r.skip_tag(),
                 }
             }
@@ -321,6 +361,7 @@ impl FetchPartition {
             partition_max_bytes,
             replica_directory_id,
             high_watermark,
+            ottla_held_offset,
         })
     }
 
@@ -343,10 +384,21 @@ impl FetchPartition {
             w.i64(self.log_start_offset);
         }
         w.i32(self.partition_max_bytes);
+        if version != 18 && self.ottla_held_offset != i64::MAX {
+            return Err(EncodeError::not_in_version(
+                "FetchPartition.ottla_held_offset",
+                version,
+            ));
+        }
         if flexible {
             let has_replica_directory_id = version >= 17 && !self.replica_directory_id.is_zero();
             let has_high_watermark = version == 18 && self.high_watermark != i64::MAX;
-            w.uvarint(u32::from(has_replica_directory_id) + u32::from(has_high_watermark));
+            let has_ottla_held_offset = version == 18 && self.ottla_held_offset != i64::MAX;
+            w.uvarint(
+                u32::from(has_replica_directory_id)
+                    + u32::from(has_high_watermark)
+                    + u32::from(has_ottla_held_offset),
+            );
             if has_replica_directory_id {
                 let mark = w.begin_tag(0);
                 w.uuid(self.replica_directory_id);
@@ -355,6 +407,11 @@ impl FetchPartition {
             if has_high_watermark {
                 let mark = w.begin_tag(1);
                 w.i64(self.high_watermark);
+                w.end_tag(mark)?;
+            }
+            if has_ottla_held_offset {
+                let mark = w.begin_tag(10000);
+                w.i64(self.ottla_held_offset);
                 w.end_tag(mark)?;
             }
         }

@@ -20,6 +20,8 @@ pub struct FetchResponse {
     pub responses: Vec<FetchableTopicResponse>,
     /// `[]NodeEndpoint`, in versions 16+; tag 0.
     pub node_endpoints: Vec<NodeEndpoint>,
+    /// `bool`, in versions 18+; tag 10000; left out of versions that lack it.
+    pub ottla_takes_reports: bool,
 }
 
 impl Message for FetchResponse {
@@ -35,6 +37,7 @@ impl Message for FetchResponse {
         let session_id = if version >= 7 { r.i32()? } else { 0 };
         let responses = r.structs(flexible, 3, version, FetchableTopicResponse::decode)?;
         let mut node_endpoints = Vec::new();
+        let mut ottla_takes_reports = false;
         if flexible {
             let mut tags = r.tags()?;
             while let Some(tag) = tags.next(r)? {
@@ -42,6 +45,7 @@ impl Message for FetchResponse {
                     0 if version >= 16 => {
                         node_endpoints = r.structs(true, 11, version, NodeEndpoint::decode)?
                     }
+                    10000 if version == 18 => ottla_takes_reports = r.bool()?,
                     _ => r.skip_tag(),
                 }
             }
@@ -52,6 +56,7 @@ impl Message for FetchResponse {
             session_id,
             responses,
             node_endpoints,
+            ottla_takes_reports,
         })
     }
 
@@ -84,10 +89,16 @@ impl Message for FetchResponse {
         }
         if flexible {
             let has_node_endpoints = version >= 16 && !self.node_endpoints.is_empty();
-            w.uvarint(u32::from(has_node_endpoints));
+            let has_ottla_takes_reports = version == 18 && self.ottla_takes_reports;
+            w.uvarint(u32::from(has_node_endpoints) + u32::from(has_ottla_takes_reports));
             if has_node_endpoints {
                 let mark = w.begin_tag(0);
                 w.structs(&self.node_endpoints, true, version, NodeEndpoint::encode)?;
+                w.end_tag(mark)?;
+            }
+            if has_ottla_takes_reports {
+                let mark = w.begin_tag(10000);
+                w.bool(self.ottla_takes_reports);
                 w.end_tag(mark)?;
             }
         }

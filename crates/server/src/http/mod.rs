@@ -66,6 +66,8 @@ pub(crate) struct Http {
     scrape: Recent<Bytes>,
     overview: Recent<Arc<Overview>>,
     console: Option<Console>,
+    /// Each step of a TLS handshake holds it.
+    handshake: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Http {
@@ -89,6 +91,7 @@ impl Http {
             scrape: Recent::new(&aside),
             overview: Recent::new(&aside),
             console: console.map(Console::new),
+            handshake: Arc::default(),
             aside,
         });
         env.spawner()

@@ -135,10 +135,14 @@ async fn handshake(
     let (mut reader, writer) = connection.split();
     let first = reader.read_u8().await?;
     let reader = AsyncReadExt::chain(io::Cursor::new([first]), reader);
-    let stream: Box<dyn Stream> = Box::new(tokio::io::join(reader, writer));
     match http.console.as_ref().and_then(|it| it.certificate()) {
-        Some(tls) if first == TLS_HANDSHAKE => Ok((tls.accept(stream).await?.0, true)),
-        _ => Ok((stream, false)),
+        Some(tls) if first == TLS_HANDSHAKE => {
+            let turn = || async { Ok(http.handshake.clone().lock_owned().await) };
+            let (stream, _) =
+                channel::shake_hands(http.env.spawner(), tls, reader, writer, turn).await?;
+            Ok((stream, true))
+        }
+        _ => Ok((Box::new(tokio::io::join(reader, writer)), false)),
     }
 }
 

@@ -152,6 +152,7 @@ impl Replication {
             act(Action::SendFetch {
                 epoch: at.leader_epoch.0,
                 from: tip(&at),
+                held: at.held_end.0,
             })?;
         }
         let end = core.log_end().position();
@@ -206,6 +207,7 @@ fn received(core: &partition::Replica, before: &State, input: &Input) -> Option<
             Some(Action::ReceiveFetch {
                 follower: follower.id.0,
                 from: tip(at),
+                held: at.held_end.0,
             })
         }
         Input::LeaderAnswered {

@@ -120,6 +120,7 @@ pub(super) enum Action {
     ReceiveFetch {
         follower: Node,
         from: Tip,
+        held: i64,
     },
     ProposeIsr {
         staying: Vec<Node>,
@@ -132,6 +133,7 @@ pub(super) enum Action {
     SendFetch {
         epoch: i32,
         from: Tip,
+        held: i64,
     },
     ReceiveAgreement {
         high_watermark: i64,
@@ -299,7 +301,11 @@ impl Replication {
                 it.log.append(epoch, base, next);
                 term.log.append(epoch, base, next);
             }
-            Action::ReceiveFetch { follower, from } => it.receive_fetch(follower, from, term)?,
+            Action::ReceiveFetch {
+                follower,
+                from,
+                held,
+            } => it.receive_fetch(follower, from, held, term)?,
             Action::ProposeIsr {
                 ref staying,
                 joining,
@@ -310,7 +316,9 @@ impl Replication {
             }
             Action::Commit { to } => it.commit(me, to, term)?,
 
-            Action::SendFetch { epoch, from } => it.send_fetch(me, epoch, from, term)?,
+            Action::SendFetch { epoch, from, held } => {
+                it.send_fetch(me, epoch, from, held, term)?
+            }
             Action::ReceiveAgreement { high_watermark } => {
                 guard!(
                     term.log.contains(it.log.tip()),
@@ -389,17 +397,17 @@ impl Replica {
         Ok(())
     }
 
-    fn receive_fetch(&mut self, follower: Node, from: Tip, term: &mut Term) -> Guarded {
+    fn receive_fetch(&mut self, follower: Node, from: Tip, held: i64, term: &mut Term) -> Guarded {
         term.is_shared |= self.decision.replicas.contains(&follower);
         if self.log.contains(from) {
             let sent = term.fetched.get(&follower);
             guard!(
-                sent >= Some(&from.end),
-                "the follower must have sent it in epoch {}, and it has fetched from {sent:?}",
+                sent >= Some(&held) && held <= from.end,
+                "the follower must have sent it in epoch {}, and it has claimed {sent:?}",
                 self.leader_epoch
             );
             let matched = self.matched.entry(follower).or_default();
-            *matched = from.end.max(*matched);
+            *matched = held.max(*matched);
         }
         Ok(())
     }
@@ -470,7 +478,7 @@ impl Replica {
         Ok(())
     }
 
-    fn send_fetch(&self, me: Node, epoch: i32, from: Tip, term: &mut Term) -> Guarded {
+    fn send_fetch(&self, me: Node, epoch: i32, from: Tip, held: i64, term: &mut Term) -> Guarded {
         guard!(
             self.role == Role::Follower && epoch == self.leader_epoch,
             "the replica must follow in this epoch"
@@ -481,12 +489,12 @@ impl Replica {
             self.log.tip()
         );
         guard!(
-            from.end <= self.held(),
+            held <= self.held(),
             "the follower must hold what it claims, and it holds {}",
             self.held()
         );
         let fetched = term.fetched.entry(me).or_default();
-        *fetched = from.end.max(*fetched);
+        *fetched = held.max(*fetched);
         Ok(())
     }
 

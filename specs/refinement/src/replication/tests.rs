@@ -51,8 +51,22 @@ fn cluster() -> Result<Replication, String> {
             partition_epoch: 1,
         },
     )?;
-    it.apply(2, &Action::SendFetch { epoch: 1, from })?;
-    it.apply(1, &Action::ReceiveFetch { follower: 2, from })?;
+    it.apply(
+        2,
+        &Action::SendFetch {
+            epoch: 1,
+            from,
+            held: from.end,
+        },
+    )?;
+    it.apply(
+        1,
+        &Action::ReceiveFetch {
+            follower: 2,
+            from,
+            held: from.end,
+        },
+    )?;
     it.apply(2, &Action::ReceiveAgreement { high_watermark: 0 })?;
     Ok(it)
 }
@@ -70,6 +84,7 @@ fn each_guard_allows_one_action_and_refuses_its_neighbour() {
     };
     let fetch = |end| Action::ReceiveFetch {
         follower: 2,
+        held: end,
         from: Tip {
             epoch: Some(0),
             end,

@@ -10,12 +10,9 @@ use env::{Clock, Disk, Either3, Env, race3};
 use futures_util::FutureExt;
 use protocol::FetchResponse;
 use tokio::sync::oneshot;
-use types::{
-    ErrorCode, Mono, NextOffset, Offset, PartitionIndex, TopicPartition, mutant, sometimes,
-};
+use types::{ErrorCode, Mono, mutant, sometimes};
 
 use super::reads::excess_max;
-use crate::api::epoch_if_known;
 use crate::context::Context;
 use crate::fetch_session::{Kind, View, Wanted};
 use crate::fetch_turns::Turns;
@@ -50,6 +47,8 @@ pub(super) struct Poll<E: Env> {
     pub(super) bytes_max: usize,
     /// See [`Budget::overdraft`].
     pub(super) overdraft: usize,
+    /// See [`Budget::catch_up`].
+    pub(super) catch_up_bytes: usize,
     pub(super) deadline: Mono,
     pub(super) wait_ms_max: i64,
     /// The partitions that it has asked so far.
@@ -83,6 +82,7 @@ impl<E: Env> Poll<E> {
         mut self,
         mut kind: Kind,
         superseded: Option<oneshot::Receiver<()>>,
+        asking: Option<oneshot::Sender<()>>,
     ) -> (FetchResponse, Held) {
         let mut superseded = std::pin::pin!(async {
             match superseded {
@@ -93,6 +93,7 @@ impl<E: Env> Poll<E> {
         rare_pause(&self.context.env, "fetch reaches its shards late", 10).await;
         let (waiter, has_partitions) = self.choose_partitions(&mut kind);
         let mut answers = self.ask_first(&waiter).await;
+        drop(asking);
         let mut asked_in_vain = 0;
         loop {
             let urgent = answers
@@ -268,21 +269,7 @@ impl<E: Env> Poll<E> {
                 found => found.map(|topic| topic.id),
             };
             match found {
-                Ok(topic_id) => asked.push(FetchPartition {
-                    index,
-                    number: wanted.number,
-                    partition: TopicPartition {
-                        topic_id,
-                        partition: PartitionIndex(wanted.partition),
-                    },
-                    offset: Offset(wanted.fetch_offset),
-                    bytes_max: usize::try_from(wanted.bytes_max).unwrap_or(0),
-                    current_leader_epoch: epoch_if_known(wanted.current_leader_epoch),
-                    last_fetched_epoch: epoch_if_known(wanted.last_fetched_epoch),
-                    log_start: Offset(wanted.log_start),
-                    high_watermark: NextOffset(wanted.high_watermark),
-                    told_log_start: Offset(wanted.told_log_start),
-                }),
+                Ok(topic_id) => asked.push(super::for_shard(wanted, index, topic_id)),
                 Err(error) => {
                     nowhere.insert(index);
                     answers.push(FetchAnswer::failed(index, error));
@@ -295,7 +282,9 @@ impl<E: Env> Poll<E> {
             asked.rotate_left(at);
         }
         let mut budget = Budget {
-            reserved: self.bytes_max / 4,
+            // A quarter stays for partitions whose producers wait.
+            catch_up: (self.catch_up_bytes > 0)
+                .then(|| self.catch_up_bytes.min(self.bytes_max - self.bytes_max / 4)),
             overdraft: self.overdraft,
             ..Budget::of(self.bytes_max)
         };
@@ -327,7 +316,7 @@ impl<E: Env> Poll<E> {
                     .map(|index| FetchAnswer::failed(index, ErrorCode::NOT_LEADER_OR_FOLLOWER))
                     .collect()
             });
-            budget.spend(bytes(&batch));
+            batch.iter().for_each(|answer| budget.spend(answer));
             answers.extend(batch);
         }
         // Partitions that nobody knows come last, as in Kafka.
@@ -341,9 +330,9 @@ impl<E: Env> Poll<E> {
 fn passed_over<D: Disk>(answers: &[FetchAnswer<D>]) -> Option<usize> {
     let mut with_records = answers
         .iter()
-        .filter(|it| it.may_not_fit || it.size_hint() > 0);
+        .filter(|it| it.may_not_fit || it.has_records());
     let first = with_records.next().filter(|it| it.may_not_fit)?;
-    (with_records.any(|it| it.size_hint() > 0) && !mutant!("OWN-passed-over"))
+    (with_records.any(FetchAnswer::has_records) && !mutant!("OWN-passed-over"))
         .then_some(first.index)
 }
 

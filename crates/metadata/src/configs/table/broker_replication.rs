@@ -22,7 +22,7 @@ keys! {
     "replica.fetch.backoff.ms" Int "1000" [AtLeast(0)] Medium ReadOnly
         "How long a follower waits after a failed fetch." Partly("It is the longest pause. The first pauses are shorter.");
     "replica.fetch.max.bytes" Int "1048576" [AtLeast(0)] Medium ReadOnly
-        "How much a follower asks for per partition." Implemented;
+        "How much a follower asks for per partition. Three times as much can wait for its disk." Implemented;
     "replica.fetch.min.bytes" Int "1" [Any] High ReadOnly
         "How much a follower waits for." NoEffect("A follower gets records at once, because producers wait for it.");
     "replica.fetch.response.max.bytes" Int "10485760" [AtLeast(0)] Medium ReadOnly

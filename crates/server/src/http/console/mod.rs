@@ -62,8 +62,8 @@ impl Console {
         }
     }
 
-    pub fn certificate(&self) -> Option<&dyn TlsAcceptor> {
-        self.config.entrance.as_ref().ok()?.security.tls.as_deref()
+    pub fn certificate(&self) -> Option<Arc<dyn TlsAcceptor>> {
+        self.config.entrance.as_ref().ok()?.security.tls.clone()
     }
 
     /// Begins to remember what the charts and the timeline show.

@@ -1,0 +1,31 @@
+//! A follower reports a sync while its fetch waits (docs/decisions/0084-followers-fetch-ahead.md).
+//!
+//! A report is a fetch with the tag `OttlaIsReport`. It reads nothing, and gets no answer.
+
+use env::Env;
+use partition::Follower;
+use types::mutant;
+
+use crate::api::Call;
+use crate::fetch_session::Wanted;
+use crate::guard::ClusterAction;
+use crate::shard::ShardMessage;
+
+pub(super) async fn pass_on<E: Env>(call: Call<'_, E>, follower: Follower, wanted: Vec<Wanted>) {
+    // The follower learns of a refusal from its fetch.
+    if call.access.check_cluster(ClusterAction).is_err() {
+        return;
+    }
+    // Otherwise the older positions of that fetch could replace these.
+    if let Some(asked) = call.peer.sessions.asked.take()
+        && !mutant!("REP-ahead/c")
+    {
+        let _ = asked.await;
+    }
+    let partitions = Vec::from_iter(wanted.iter().map(|it| super::for_shard(it, 0, it.topic_id)));
+    for (shard, partitions) in call.context.by_shard(partitions, |it| it.partition) {
+        let message = ShardMessage::FollowerSynced(follower, partitions);
+        // A shard stops only when the node stops.
+        let _ = call.context.shards[shard].send(message).await;
+    }
+}
