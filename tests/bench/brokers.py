@@ -181,8 +181,8 @@ class Kafka(Brokers):
     def meaning(self, row):
         return row.durability.kafka
 
-    def start(self, stack):
-        """With a heap of 1 GiB. The time for formatting does not count."""
+    def start(self, stack, *more):
+        """With a heap of 1 GiB. The time for formatting does not count. `more` has settings as Ottla takes them."""
         settings = [
             # Delete the files of deleted topics soon, as Ottla does.
             "log.segment.delete.delay.ms=1000",
@@ -191,6 +191,7 @@ class Kafka(Brokers):
             f"offsets.topic.replication.factor={min(self.nodes, 3)}",
             f"transaction.state.log.replication.factor={min(self.nodes, 3)}",
             *self.network.broker_settings(),
+            *(it.removeprefix("-X") for it in more),
         ]
         if self.network.listen != self.network.advertise:
             # Kafka's small fixed buffers would limit it. With -1, the kernel sizes them, as it does for Ottla.

@@ -3,19 +3,15 @@
 
 import os
 import re
-import signal
 import subprocess
 import sys
-import tempfile
-from contextlib import ExitStack
 from pathlib import Path
-from statistics import median
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
 import network  # noqa: E402
-from brokers import KAFKA_SCRIPT, parser_with_sides, sides_of, wait_for_the_disk  # noqa: E402
-from pairs import number, ratio  # noqa: E402
+import turns  # noqa: E402
+from brokers import KAFKA_SCRIPT, wait_for_the_disk  # noqa: E402
 from rows import DEFAULT, SYNCED, UNSYNCED, Durability  # noqa: E402
 
 LIBS = Path(os.environ.get("KAFKA_LIBS", Path(__file__).resolve().parents[2] / "target/peers/kafka"))
@@ -87,18 +83,6 @@ ROWS = [
 ]
 
 
-def options():
-    parser = parser_with_sides(__doc__)
-    add = parser.add_argument
-    add("--nodes", type=int, default=1, choices=range(1, 10), metavar="N", help="nodes on each side, and replicas")
-    add("--only", default="", metavar="NAME,...", help=f"only these rows: {', '.join(row.name for row in ROWS)}")
-    add("--pairs", type=int, default=3, help="turns (default: 3)")
-    add("--records", type=int, default=1_000_000, help="of a run; the rows of latency have a 200th (default: 1000000)")
-    add("--prime", type=int, default=1, metavar="TURNS", help="turns for Kafka's JIT compiler first (default: 1)")
-    network.add_options(parser)
-    return parser.parse_args()
-
-
 def measure(args, row, side):
     topic = f"{row.name}-{os.urandom(4).hex()}"
     create = f"topic create {topic} -p {row.partitions} -r {args.nodes} -c min.insync.replicas={min(args.nodes, 2)}"
@@ -111,45 +95,18 @@ def measure(args, row, side):
     before = side.cpu_seconds()
     run = {**row.run(side, topic, args.records, row.settings), "CPU s": side.cpu_seconds() - before}
     side.ask(args.ottla, f"topic delete {topic} --yes")
-    print(f"{row.name:18} {side.name:6}", ", ".join(f"{number(value)} {name}" for name, value in run.items()), file=sys.stderr)
     return run
 
 
-def compare(args, rows, stack):
-    subprocess.run([KAFKA_SCRIPT, "libs"], stdout=subprocess.DEVNULL, check=True)
-    folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
-    way = network.set_up(stack, folder, args)
-    sides = [kind(name, folder, args.nodes, args.port, way).start(stack, *program) for kind, name, program in sides_of(args)]
-    for side in filter(lambda side: side.is_kafka, sides):
-        for row in rows * args.prime:
-            measure(args, row, side)
-    results = {}
-    for turn in range(args.pairs):
-        for row in rows:
-            # Each turn starts with the other side.
-            for side in sides[::-1] if turn % 2 else sides:
-                results.setdefault((row.name, side.name), []).append(measure(args, row, side))
-    heads = ["row", "what", *(side.name for side in sides), *(f"ratio to {side.name} (spread)" for side in sides[1:])]
-    print("| " + " | ".join(heads) + " |\n" + "|---" * len(heads) + "|")
-    for row in rows:
-        for name in results[row.name, sides[0].name][0]:
-            ours, *theirs = values = [[run[name] for run in results[row.name, side.name]] for side in sides]
-            cells = [*(number(median(its)) for its in values), *(ratio(ours, its) for its in theirs)]
-            print("| " + " | ".join([row.name, name, *cells]) + " |")
-
-
 def main():
-    args = options()
-    by_name = {row.name: row for row in ROWS}
-    names = args.only.split(",") if args.only else by_name
-    if unknown := [name for name in names if name not in by_name]:
-        raise SystemExit(f"there is no row {unknown[0]}: see --help")
-    rows = [by_name[name] for name in names]
-    if not args.ottla.exists():
-        raise SystemExit(f"{args.ottla} is missing: cargo xtask dist")
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
-    with ExitStack() as stack:
-        compare(args, rows, stack)
+    parser = turns.parser(__doc__, ROWS)
+    add = parser.add_argument
+    add("--nodes", type=int, choices=range(1, 10), metavar="N", help="nodes on each side, and replicas")
+    add("--records", type=int, default=1_000_000, help="of a run; the rows of latency have a 200th (default: 1000000)")
+    network.add_options(parser)
+    args = parser.parse_args()
+    subprocess.run([KAFKA_SCRIPT, "libs"], stdout=subprocess.DEVNULL, check=True)
+    turns.compare(args, ROWS, measure)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Fills one node of Ottla and of Apache Kafka, kills it, and measures how long it takes until all partitions answer."""
+"""Fills one node of Ottla and of Apache Kafka, kills or stops it, and measures how long it takes until all partitions answer."""
 
 import json
 import os
@@ -21,6 +21,9 @@ def options():
     add = parser.add_argument
     add("--size", default="10GiB", help="how much to produce (default: 10GiB)")
     add("--partitions", default="10", help="(default: 10)")
+    add("--load", default="", metavar="OPTIONS", help="of `ottla bench`, such as '--batch 4 -c segment.bytes=10000000'")
+    add("--stop", action="store_true", help="send SIGTERM instead of SIGKILL")
+    add("--cold", action="store_true", help="drop the node's files from the page cache before the start")
     return parser.parse_args()
 
 
@@ -31,20 +34,31 @@ def ottla(args, side, *command):
     return json.loads(done.stdout) if done.returncode == 0 else None
 
 
-def kill(pid):
+def kill(pid, number):
     process = os.pidfd_open(pid)
-    signal.pidfd_send_signal(process, signal.SIGKILL)
+    signal.pidfd_send_signal(process, number)
     select.select([process], [], [])
     os.close(process)
 
 
+def drop_from_cache(folder):
+    os.sync()
+    for path in filter(Path.is_file, folder.rglob("*")):
+        with open(path) as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def measure(args, side, stack):
-    filled = ottla(args, side, "bench", "consume", "--keep", "-p", args.partitions, "--fill", args.size, "--duration", "100ms")
+    filled = ottla(args, side, "bench", "consume", "--keep", "-p", args.partitions, "--fill", args.size, "--duration", "100ms", *args.load.split())
     if not filled:
         raise SystemExit(f"{side.name} could not be filled")
     before = ottla(args, side, "topic", "offsets", filled["topic"])
     command = Path(f"/proc/{side.pids[0]}/cmdline").read_text().split("\0")[:-1]
-    kill(side.pids[0])
+    began = time.monotonic()
+    kill(side.pids[0], signal.SIGTERM if args.stop else signal.SIGKILL)
+    print(f"{side.name}: ends after {time.monotonic() - began:.2f} s")
+    if args.cold:
+        drop_from_cache(side.folder)
     began = time.monotonic()
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     process = stack.enter_context(subprocess.Popen(command, env=plain_environment(), **quiet))
