@@ -81,16 +81,9 @@ macro_rules! rows {
 
         impl $crate::output::Shape for $name {
             fn shape() -> serde_json::Value {
-                let mut properties = serde_json::Map::new();
-                $( properties.insert(
-                    stringify!($field).to_owned(),
-                    $crate::output::described::<$ty>(concat!($($doc),+)),
-                ); )+
-                serde_json::json!({
-                    "type": "object",
-                    "description": concat!($($about),+).trim(),
-                    "properties": properties,
-                })
+                $crate::output::object_shape(concat!($($about),+), &[$(
+                    (stringify!($field), concat!($($doc),+), <$ty as $crate::output::Shape>::shape),
+                )+])
             }
         }
 
@@ -125,13 +118,19 @@ pub(crate) fn tell_line(text: fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
-/// The schema of a field with its description.
-pub(crate) fn described<T: Shape>(doc: &str) -> Value {
-    let mut shape = T::shape();
-    if let Some(object) = shape.as_object_mut() {
-        object.insert("description".to_owned(), json!(doc.trim()));
+/// The name, the description and the schema of a field.
+type Field = (&'static str, &'static str, fn() -> Value);
+
+pub(crate) fn object_shape(about: &str, fields: &[Field]) -> Value {
+    let mut properties = serde_json::Map::new();
+    for (name, about, shape) in fields {
+        let mut shape = shape();
+        if let Some(object) = shape.as_object_mut() {
+            object.insert("description".to_owned(), json!(about.trim()));
+        }
+        properties.insert((*name).to_owned(), shape);
     }
-    shape
+    json!({ "type": "object", "description": about.trim(), "properties": properties })
 }
 
 macro_rules! plain {
