@@ -72,8 +72,14 @@ pub const MUTANTS: &[Mutant] = &[
         "a pass fails at a marker whose transaction is gone"),
     bug("CMP-20", "storage", &["X11"], "storage",
         "a new log start is reported before it is durable"),
+    bug("CMP-load", "broker", &["V1"], "broker",
+        "the log of a coordinator is compacted only after a full segment"),
+    bug("CMP-reads", "storage", &["V1"], "storage",
+        "compaction waits for each read, and reads some bytes again"),
     bug("CMP-restless", "storage", &["V1"], "broker",
         "with old timestamps, each compaction pass closes a segment and so starts the next pass"),
+    bug("CMP-turns", "broker", &["V1"], "broker",
+        "a shard learns only from its timer that it may compact"),
     bug("CON-02", "raft", &["K5", "K8", "K23"], "raft, specs",
         "a leader commits before a record of its own epoch is on a majority"),
     bug("CON-03", "raft", &["K10", "K5", "K23"], "specs",
@@ -638,6 +644,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a fetch with new records waits for a slow partition until their locks end"),
     bug("SHR-start", "share", &["SH6"], "specs",
         "the first start offset is not stored, so the next leader chooses a later one"),
+    bug("SHR-stopping", "broker", &["SH2"], "",
+        "a leader that stops tells a member that it does not hold its records"),
     bug("SHR-stuck", "broker", &["V1"], "",
         "no dead letter is written after one write has failed"),
     bug("SHR-trickle", "broker", &["V1"], "broker",
@@ -782,6 +790,10 @@ pub const MUTANTS: &[Mutant] = &[
         "upkeep outdates entries of the journal before their segment is synced"),
     bug("JRN-skip", "storage", &["R2", "R13", "L6", "V1"], "storage",
         "a recovery without the newest claim uses the numbers of entries of the journal again"),
+    bug("JRN-slot", "storage", &["L6"], "storage",
+        "a log without its state ignores the journal if one of its claims cannot be read"),
+    bug("JRN-slot/b", "storage", &["L6"], "storage",
+        "a log without its state writes entries to a segment that compaction has replaced"),
     bug("JRN-tail", "storage", &["L6"], "storage",
         "damage to both copies of several newest groups counts as a torn write"),
     bug("JRN-unmark", "storage", &["V1", "V5"], "storage",
@@ -792,8 +804,18 @@ pub const MUTANTS: &[Mutant] = &[
         "a checkpoint is written before its batches are durable"),
     bug("STO-checkpoint/b", "storage", &["L6", "V1"], "storage",
         "recovery trusts the block of a checkpoint, which later writes can damage"),
+    bug("STO-checkpoint/c", "storage", &["V1"], "broker",
+        "after a clean start, each large log writes a checkpoint at once"),
     bug("STO-cut-reads-all", "storage", &["V1"], "storage",
         "a truncation reads its whole segment, while producers wait for this follower"),
+    bug("STO-indexes", "storage", &["V1"], "storage",
+        "recovery reads the indexes of all closed segments"),
+    bug("STO-indexes/b", "storage", &["V1"], "storage",
+        "a large segment has as many entries in its index as in Kafka"),
+    bug("STO-indexes/c", "storage", &["V1"], "storage",
+        "a crash tears the tags of a compacted segment, and recovery leaves them"),
+    bug("STO-indexes/d", "storage", &["L6"], "storage",
+        "a rebuilt index that lacks an aborted transaction replaces the old files"),
     bug("STO-late-rename", "storage", &["L6", "V1", "V5"], "storage",
         "the deletion of a closed log renames the directory of a new topic with that name"),
     bug("STO-upkeep", "storage", &["A0", "R2", "L6", "V1", "L9"], "storage",
@@ -917,61 +939,4 @@ pub const MUTANTS: &[Mutant] = &[
 ];
 
 #[cfg(test)]
-mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
-    use std::path::Path;
-
-    use super::*;
-
-    /// The crates that name each bug.
-    type Places = BTreeMap<String, BTreeSet<String>>;
-
-    /// A test or a model names the bugs that it must find. So the sources prove `at` and `tests`.
-    #[test]
-    fn the_list_is_true() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let (mut planted, mut tested) = (Places::new(), Places::new());
-        read(&root.join("specs"), "specs", &mut planted, &mut tested);
-        for entry in std::fs::read_dir(root.join("crates")).unwrap() {
-            let entry = entry.unwrap();
-            let name = entry.file_name().into_string().unwrap();
-            // CI names bugs for the simulator, not for tests of its own.
-            if name != "xtask" {
-                read(&entry.path(), &name, &mut planted, &mut tested);
-            }
-        }
-        let list = |places: &mut Places, name| {
-            let crates = places.remove(name).unwrap_or_default();
-            Vec::from_iter(crates).join(", ")
-        };
-        for bug in MUTANTS {
-            assert_eq!(list(&mut planted, bug.name), bug.at, "{}", bug.name);
-            assert_eq!(list(&mut tested, bug.name), bug.tests, "{}", bug.name);
-            for id in bug.expected {
-                assert_ne!(crate::oracles::name_of(id), "unknown", "{}", bug.name);
-            }
-        }
-        assert_eq!(planted, Places::new(), "these are not in the list");
-    }
-
-    fn read(path: &Path, name: &str, planted: &mut Places, tested: &mut Places) {
-        if path.is_dir() {
-            for entry in std::fs::read_dir(path).unwrap() {
-                read(&entry.unwrap().path(), name, planted, tested);
-            }
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = std::fs::read_to_string(path).unwrap();
-            let code = (text.lines()).filter(|line| !line.trim_start().starts_with("//"));
-            for line in code {
-                let parts: Vec<_> = line.split('"').collect();
-                for pair in parts.windows(2) {
-                    let places = match pair[0].ends_with("mutant!(") {
-                        true => &mut *planted,
-                        false => &mut *tested,
-                    };
-                    (places.entry(pair[1].to_owned()).or_default()).insert(name.to_owned());
-                }
-            }
-        }
-    }
-}
+mod tests;

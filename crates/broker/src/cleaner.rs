@@ -19,7 +19,7 @@ pub(crate) struct Cleaner {
     image: watch::Receiver<Arc<Image>>,
     passes: AtomicUsize,
     /// The shards that wait for a place. They take turns, so a busy one cannot keep it.
-    queue: Mutex<VecDeque<Weak<()>>>,
+    queue: Mutex<VecDeque<Weak<watch::Sender<()>>>>,
     /// When all allowed I/O will be done at the configured rate, in nanoseconds.
     busy_until: AtomicU64,
 }
@@ -44,7 +44,7 @@ impl Cleaner {
         if config.enable { config.threads } else { 0 }
     }
 
-    fn queue(&self) -> MutexGuard<'_, VecDeque<Weak<()>>> {
+    fn queue(&self) -> MutexGuard<'_, VecDeque<Weak<watch::Sender<()>>>> {
         let mut queue = self.queue.lock().expect("no holder of this lock panics");
         queue.retain(|ticket| ticket.strong_count() > 0);
         queue
@@ -52,14 +52,15 @@ impl Cleaner {
 
     /// Joins the queue for a place, unless compaction is off.
     pub fn line_up(&self) -> Option<Ticket> {
-        let ticket = (self.places() > 0).then(|| Arc::new(()))?;
-        self.queue().push_back(Arc::downgrade(&ticket));
-        Some(Ticket(ticket))
+        let (call, called) = (self.places() > 0).then(|| watch::channel(()))?;
+        let call = Arc::new(call);
+        self.queue().push_back(Arc::downgrade(&call));
+        Some(Ticket { call, called })
     }
 
     /// Allows another pass, if `ticket` is next and not too many are running.
     pub fn take_place(self: &Arc<Cleaner>, ticket: &Ticket) -> Option<Place> {
-        if !self.queue().front()?.ptr_eq(&Arc::downgrade(&ticket.0)) {
+        if !self.queue().front()?.ptr_eq(&Arc::downgrade(&ticket.call)) {
             return None;
         }
         let places = self.places();
@@ -86,7 +87,20 @@ impl Cleaner {
 }
 
 /// A position in the queue, until it is dropped.
-pub(crate) struct Ticket(Arc<()>);
+pub(crate) struct Ticket {
+    call: Arc<watch::Sender<()>>,
+    called: watch::Receiver<()>,
+}
+
+impl Ticket {
+    /// Returns when a pass ends while this ticket is the first, or when it is dropped.
+    pub fn called(&self) -> impl Future<Output = ()> + use<> {
+        let mut called = self.called.clone();
+        async move {
+            let _ = called.changed().await;
+        }
+    }
+}
 
 /// The permission to run a pass, until it is dropped.
 pub(crate) struct Place(Arc<Cleaner>);
@@ -94,6 +108,10 @@ pub(crate) struct Place(Arc<Cleaner>);
 impl Drop for Place {
     fn drop(&mut self) {
         self.0.passes.fetch_sub(1, Ordering::Relaxed);
+        let first = self.0.queue().front().and_then(Weak::upgrade);
+        if let Some(first) = first.filter(|_| !types::mutant!("CMP-turns")) {
+            first.send_replace(());
+        }
     }
 }
 

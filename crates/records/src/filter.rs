@@ -9,7 +9,7 @@ use types::{Offset, TimestampMs, mutant};
 
 use crate::builder::{finish, write_view};
 use crate::compression::Codec;
-use crate::iter::Batch;
+use crate::iter::{Batch, RecordIter};
 use crate::layout::{BatchError, BatchHeader, HEADER_SIZE};
 use crate::walk::RecordView;
 
@@ -33,18 +33,32 @@ pub fn retain(
     batch: &Batch,
     delete_horizon: Option<TimestampMs>,
     max_decompressed_bytes: usize,
+    keep: impl FnMut(Offset, &RecordView<'_>) -> bool,
+) -> Result<Filtered, BatchError> {
+    retain_records(
+        &batch.records(max_decompressed_bytes)?,
+        delete_horizon,
+        keep,
+    )
+}
+
+/// [`retain`] for a batch that is decompressed already. `keep` gets each record once, in order.
+pub fn retain_records(
+    records: &RecordIter,
+    delete_horizon: Option<TimestampMs>,
     mut keep: impl FnMut(Offset, &RecordView<'_>) -> bool,
 ) -> Result<Filtered, BatchError> {
-    let header = batch.header();
-    let records = batch.records(max_decompressed_bytes)?;
+    let header = records.header();
     // First decide, then copy: most batches either stay unchanged or become empty.
-    let mut stays = Vec::new();
+    let mut stays = Vec::with_capacity(records.views().remaining() as usize);
+    let mut size = HEADER_SIZE;
     let mut needs_horizon = false;
     let mut max_timestamp = TimestampMs::NONE;
     for view in records.views() {
         let view = view?;
         stays.push(keep(header.offset_of(view.offset_delta), &view));
         if stays.last() == Some(&true) {
+            size += room_for(&view);
             needs_horizon |= view.value.is_none() || header.attributes.is_control();
             max_timestamp = max_timestamp.max(header.timestamp_of(view.timestamp_delta));
         }
@@ -60,7 +74,8 @@ pub fn retain(
     }
     let base_timestamp = new_horizon.unwrap_or(header.base_timestamp);
     let shift = header.base_timestamp.0.wrapping_sub(base_timestamp.0);
-    let mut bytes = vec![0; HEADER_SIZE];
+    let mut bytes = Vec::with_capacity(size);
+    bytes.resize(HEADER_SIZE, 0);
     for (view, _) in records.views().zip(&stays).filter(|(_, stays)| **stays) {
         let view = view?;
         let timestamp_delta = view.timestamp_delta.wrapping_add(shift);
@@ -77,6 +92,12 @@ pub fn retain(
         ..*header
     };
     Ok(Filtered::Rebuilt(finish(header, codec, None, bytes)))
+}
+
+/// Enough bytes for the record in another batch, unless its numbers are unusually large.
+fn room_for(view: &RecordView<'_>) -> usize {
+    let len = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
+    16 + len(view.key) + len(view.value) + view.raw_headers().len()
 }
 
 /// A batch without records that keeps the producer state of `header`.

@@ -54,9 +54,14 @@ pub(crate) struct Checkpoints {
     newest: Option<Mark>,
     /// Its content, until upkeep has taken it.
     waiting: Option<Bytes>,
+    clean_start: Option<Mark>,
 }
 
 impl Checkpoints {
+    pub(crate) fn opened_clean(&mut self, end: Mark) {
+        self.clean_start = Some(end).filter(|_| !mutant!("STO-checkpoint/c"));
+    }
+
     /// Whether upkeep can write the newest one, now that the log is durable up to `durable`.
     pub(crate) fn is_due(&self, durable: Mark) -> bool {
         let is_durable = |mark: Mark| mark.offset <= durable.offset || mutant!("STO-checkpoint");
@@ -84,8 +89,18 @@ impl<D: Disk> Log<D> {
         self.checkpoints = Checkpoints {
             newest: Some(end),
             waiting: Some(self.encode_checkpoint(state, block_crc)),
+            clean_start: None,
         };
         true
+    }
+
+    /// Whether the log has grown by less than `distance` since a start after a clean stop. Such a start
+    /// does not read the last checkpoint, so the log does not know where that is.
+    #[must_use]
+    pub fn is_near_clean_start(&self, distance: u32) -> bool {
+        let end = self.tail.mark();
+        (self.checkpoints.clean_start)
+            .is_some_and(|it| it.segment == end.segment && end.position - it.position < distance)
     }
 
     /// About the size that a checkpoint has now.

@@ -308,6 +308,13 @@ impl Claim {
         })
     }
 
+    /// The newest complete claim in the two slots of `file`.
+    pub(crate) fn newest(file: &[u8], seed: u32) -> Option<Claim> {
+        let slots = [0, SLOT_STRIDE as usize].into_iter();
+        let claims = slots.filter_map(|at| Claim::decode(file.get(at..)?, seed));
+        claims.max_by_key(|it| it.number)
+    }
+
     /// Whether the segment shows that the sync of this claim did not finish.
     pub(crate) async fn has_missing_sector<D: Disk>(
         &self,
@@ -385,23 +392,10 @@ impl Claims {
         if file.len() < SLOT_STRIDE as usize + FIXED {
             return Claims::Damaged;
         }
-        let slot = |at: u64| {
-            file.get(at as usize..)
-                .and_then(|slot| Claim::decode(slot, seed))
-        };
-        let (a, b) = (slot(0), slot(SLOT_STRIDE));
-        let last = match (a, b) {
-            (None, None) => return Claims::Damaged,
-            (Some(a), Some(b)) => {
-                if a.number > b.number {
-                    a
-                } else {
-                    b
-                }
-            }
-            (Some(one), None) | (None, Some(one)) => one,
-        };
-        Claims::Intact((last.number > floor).then_some(last))
+        match Claim::newest(file, seed) {
+            Some(last) => Claims::Intact((last.number > floor).then_some(last)),
+            None => Claims::Damaged,
+        }
     }
 }
 

@@ -28,7 +28,9 @@ impl<D: Disk> Log<D> {
             self.running.is_idle(),
             "a log is closed when nothing is under way"
         );
-        if !self.housekeeping.has_clean_marker() {
+        // Their upkeep removes the marker.
+        let writes_indexes = self.save_rebuilt_indexes();
+        if writes_indexes || !self.housekeeping.has_clean_marker() {
             self.keep_snapshot(self.log_end_offset().0, state);
         }
         // This limits how many logs have open files while all logs are closed.

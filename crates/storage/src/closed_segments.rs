@@ -1,5 +1,6 @@
 //! Checks closed segments at a start, and reads, rebuilds and writes their index files.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
@@ -7,13 +8,15 @@ use env::{Disk, File, OpenOptions};
 use partition::{BatchMeta, ProducerState};
 use records::BatchHeader;
 use records::layout::verify_crc;
-use types::{NextOffset, Offset, sometimes};
+use types::{NextOffset, Offset, mutant, sometimes};
 
 use crate::batch_meta;
 use crate::directory::Directory;
 use crate::error::StorageError;
 use crate::files;
-use crate::index::{IndexBuilder, SegmentIndex, Span, names_txns};
+use crate::index::{
+    IndexBuilder, SegmentIndex, Span, decode_txns, names_txns, seed_of_tags, txns_crc_of_tags,
+};
 use crate::job::{is_full, is_starved, write_side_file};
 use crate::log::Log;
 use crate::names;
@@ -21,19 +24,33 @@ use crate::proof::proven_len;
 use crate::recovery::Listing;
 use crate::scan::damage;
 use crate::source::Source;
-use crate::state::{FaultyRange, SegmentRow};
+use crate::state::{FaultyRange, SegmentRow, StateFile};
 use crate::transactions::open_at_start;
 
 impl<D: Disk> Log<D> {
-    /// Checks that the files exist, are long enough, and have valid indexes.
+    /// Checks that the files exist and are long enough, and rebuilds missing indexes.
+    ///
+    /// It does not read the others, which have gigabytes on a large node. A new index is durable
+    /// before `log-state` names its segment, or before its tags have a name. Reads find later damage,
+    /// and a missing `.txnindex`.
     pub(crate) async fn check_closed_segments(
         &mut self,
         listing: &Listing,
-        active: i64,
+        state: &StateFile,
         alarms: &mut Vec<String>,
     ) -> Result<(), StorageError> {
         let rows: Vec<SegmentRow> = self.segments.rows().copied().collect();
+        let mut files = BTreeSet::new();
+        files.extend(listing.side_files.iter().map(|(_, name)| name));
         for row in rows {
+            let has_files = [names::LOG, names::INDEX, names::TIME_INDEX, names::TAGS]
+                .iter()
+                .all(|suffix| files.contains(&names::segment_file(row.base, suffix)))
+                && !mutant!("STO-indexes");
+            // Producers wait for a truncation. So the names are enough, as after a clean stop.
+            if has_files && state.truncation.is_some() {
+                continue;
+            }
             let path = self.dir.segment_file(row.base, names::LOG);
             let len = match self.dir.disk().open(&path, OpenOptions::READ).await {
                 Ok(file) => file.len().await.map_err(StorageError::io(&path))?,
@@ -54,20 +71,47 @@ impl<D: Disk> Log<D> {
                 }
                 continue;
             }
-            let index = load_index(&self.dir, row.base, row.size, row.chain).await;
-            if !matches!(index, Ok(Some(index)) if index.has_all_tags())
-                && !self.rebuild_index(&row).await?
-                && !self.damage.meets(&row)
-            {
-                sometimes!(Rare: "a closed segment has neither an index nor a proof");
-                alarms.push(format!(
-                    "{}: its index is lost, and its batches are not all as they were written. Fetches of them get \
-                     CORRUPT_MESSAGE. `ottla log repair --reread` accepts those that have a correct checksum",
-                    path.display()
-                ));
+            if !has_files {
+                self.check_index(&row, alarms).await?;
             }
         }
-        self.delete_old_segments(listing, active).await
+        self.delete_old_segments(listing, state.recovery.segment)
+            .await
+    }
+
+    /// Reads all indexes, and rebuilds the damaged ones.
+    pub(crate) async fn check_indexes(
+        &mut self,
+        alarms: &mut Vec<String>,
+    ) -> Result<(), StorageError> {
+        for row in Vec::from_iter(self.segments.rows().copied()) {
+            self.check_index(&row, alarms).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_index(
+        &mut self,
+        row: &SegmentRow,
+        alarms: &mut Vec<String>,
+    ) -> Result<(), StorageError> {
+        let index = load_index(&self.dir, row.base, row.size, row.chain).await;
+        if matches!(index, Ok(Some(index)) if index.has_all_tags())
+            || self.rebuild_index(row).await?
+            || self.damage.meets(row)
+        {
+            return Ok(());
+        }
+        sometimes!(Rare: "a closed segment has neither an index nor a proof");
+        let alarm = format!(
+            "{}: its index is lost, and its batches are not all as they were written. Fetches of them get \
+             CORRUPT_MESSAGE. `ottla log repair --reread` accepts those that have a correct checksum",
+            self.dir.segment_file(row.base, names::LOG).display()
+        );
+        if !alarms.contains(&alarm) {
+            alarms.push(alarm);
+        }
+        Ok(())
     }
 
     /// Deletes the files of segments that `log-state` does not name. They were deleted or compacted
@@ -307,16 +351,54 @@ pub(crate) async fn write_index_files<D: Disk>(
     chain: u32,
     index: &SegmentIndex,
 ) -> Result<(), StorageError> {
+    let path = dir.segment_file(base, names::INDEX);
+    match write_tags_last(dir, base, chain, index).await {
+        Err(error) if is_full(&error) => {
+            tracing::warn!(event = "disk_full",
+                path = %path.display(), %error, "no room for an index: made again when it is needed");
+            Ok(())
+        }
+        written => written.map_err(StorageError::io(&path)),
+    }
+}
+
+/// Returns whether the old files confirm the aborted transactions of a rebuilt index, and takes them
+/// from there if it can. The chain does not prove them: a rebuild can miss a marker, or an earlier segment.
+pub(crate) async fn confirm_aborts<D: Disk>(
+    dir: &Directory<D>,
+    row: &SegmentRow,
+    index: &mut SegmentIndex,
+) -> bool {
+    let read = async |suffix| {
+        let file = dir.read(&names::segment_file(row.base, suffix)).await;
+        file.ok().map(Option::unwrap_or_default)
+    };
+    let (tags, old) = (read(names::TAGS).await, read(names::TXN_INDEX).await);
+    let tags = tags.filter(|it| seed_of_tags(it) == Some(dir.index_seed(row.chain)));
+    let Some(crc) = tags.and_then(|it| txns_crc_of_tags(&it)) else {
+        return old == Some(index.encode_txns());
+    };
+    if let Some(txns) = old
+        .filter(|it| records::crc32c(it) == crc)
+        .and_then(|it| decode_txns(&it))
+    {
+        index.txns = txns;
+    }
+    records::crc32c(&index.encode_txns()) == crc
+}
+
+/// For a segment that `log-state` names already. Recovery takes an index with tags for complete.
+pub(crate) async fn write_tags_last<D: Disk>(
+    dir: &Directory<D>,
+    base: i64,
+    chain: u32,
+    index: &SegmentIndex,
+) -> io::Result<()> {
     for (suffix, bytes) in index.files(dir.index_seed(chain)) {
         let path = dir.segment_file(base, suffix);
-        match write_side_file(dir.disk(), &path, bytes).await {
-            // An incomplete file fails its checks later, and is rebuilt.
-            Err(error) if is_full(&error) => {
-                tracing::warn!(event = "disk_full",
-                    path = %path.display(), %error, "no room for an index: made again when it is needed");
-                return Ok(());
-            }
-            written => written.map_err(StorageError::io(&path))?,
+        match suffix == names::TAGS && !mutant!("STO-indexes/c") {
+            true => files::replace(dir.disk(), &path, bytes).await?,
+            false => write_side_file(dir.disk(), &path, bytes).await?,
         }
     }
     Ok(())

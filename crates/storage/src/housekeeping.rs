@@ -26,6 +26,8 @@ pub(crate) struct Housekeeping {
     /// The next upkeep does at least so many of them.
     urgent_removals: usize,
     swaps: Vec<Swap>,
+    /// Indexes that reads have rebuilt.
+    pub(crate) indexes: Vec<(SegmentRow, SegmentIndex)>,
 }
 
 /// A segment from compaction that must be put in place.
@@ -128,7 +130,10 @@ impl Housekeeping {
     }
 
     pub(crate) fn needs_upkeep(&self) -> bool {
-        self.state_changed || !self.removals.is_empty() || !self.swaps.is_empty()
+        self.state_changed
+            || !self.removals.is_empty()
+            || !self.swaps.is_empty()
+            || !self.indexes.is_empty()
     }
 
     /// Called by the job that checks the free space.

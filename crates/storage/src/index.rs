@@ -1,6 +1,6 @@
 //! The indexes of a segment, and tags that prove that its batches belong there.
 //!
-//! The offset index and the time index are the same as Kafka's. Invariants: the entries of the
+//! The offset index and the time index have Kafka's format. Invariants: the entries of the
 //! offset index increase in offset and position. The entries of the time index increase in
 //! timestamp, and never decrease in offset. An offset entry has the *last* offset of the batch at
 //! its position. All entries are before the end of the segment. If an index fails its checks, it is
@@ -43,6 +43,24 @@ pub struct TxnEntry {
     pub last_offset: i64,
     /// The last stable offset after the abort.
     pub last_stable_offset: i64,
+}
+
+/// The start of a segment has so many intervals of `index.interval.bytes`.
+const NARROW_INTERVALS: u32 = 256;
+/// Later ones are so many times as wide, up to a size that a disk reads about as fast as one block.
+const WIDENING: u32 = 8;
+const WIDE_BYTES_MAX: u32 = 32 << 10;
+
+/// The bytes after which an entry is due at `position`. With Kafka's distance throughout, each active
+/// segment needed up to 7 MB of memory, and as much I/O for each stop, start and checkpoint.
+pub(crate) fn interval_at(position: u32, setting: u32) -> u32 {
+    match position / NARROW_INTERVALS < setting || types::mutant!("STO-indexes/b") {
+        true => setting,
+        false => setting
+            .saturating_mul(WIDENING)
+            .min(WIDE_BYTES_MAX)
+            .max(setting),
+    }
 }
 
 /// Adds a batch to a checksum chain.
@@ -279,7 +297,7 @@ impl SegmentIndex {
         out.freeze()
     }
 
-    /// The index files by suffix.
+    /// The index files by suffix. The tags come last.
     pub(crate) fn files(&self, seed: u32) -> impl Iterator<Item = (&'static str, Bytes)> {
         let txns = (!self.txns.is_empty()).then(|| (names::TXN_INDEX, self.encode_txns()));
         let all = [
@@ -357,6 +375,15 @@ fn body_of_tags(tags: &[u8]) -> Option<&[u8]> {
 /// The seed with which `.tags` was written.
 pub(crate) fn seed_of_tags(tags: &[u8]) -> Option<u32> {
     body_of_tags(tags).map(|body| (&body[4..]).get_u32())
+}
+
+/// The checksum of `.txnindex`, or of no bytes if there is no such file. `None` if `.tags` is damaged.
+pub(crate) fn txns_crc_of_tags(tags: &[u8]) -> Option<u32> {
+    let mut rest = &body_of_tags(tags)?[16..];
+    match names_txns(tags) {
+        true => rest.try_get_u32().ok(),
+        false => Some(records::crc32c(&[])),
+    }
 }
 
 /// Whether the segment of these tags has a transaction index.
@@ -548,7 +575,7 @@ impl IndexBuilder {
             self.max_timestamp = header.max_timestamp.0;
             self.max_timestamp_offset = header.last_offset().0;
         }
-        if self.since_entry > u64::from(self.interval) {
+        if self.since_entry > u64::from(interval_at(position, self.interval)) {
             self.close_interval();
             self.index.offsets.push(IndexEntry {
                 relative_offset,
@@ -569,7 +596,7 @@ impl IndexBuilder {
 
     /// The next batch will start a new interval.
     pub fn break_interval(&mut self) {
-        self.since_entry = u64::from(self.interval) + 1;
+        self.since_entry = u64::from(self.interval.max(WIDE_BYTES_MAX)) + 1;
     }
 
     fn close_interval(&mut self) {

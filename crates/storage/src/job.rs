@@ -331,7 +331,7 @@ async fn execute<D: Disk>(plan: &Plan<D>, done: &mut JobDone<D>) -> Result<(), F
 
 /// The index must be durable before `log-state` names the segment. It can be rebuilt, but only its
 /// tags prove that the batches belong to this segment.
-pub(crate) async fn write_index<D: Disk>(
+async fn write_index<D: Disk>(
     dir: &Directory<D>,
     row: &SegmentRow,
     index: &SegmentIndex,

@@ -143,6 +143,12 @@ impl<D: Disk> Log<D> {
         self.tail.pending_bytes()
     }
 
+    /// The size of the closed segments.
+    #[must_use]
+    pub fn closed_bytes(&self) -> u64 {
+        self.segments.closed_bytes()
+    }
+
     /// The memory for buffers and loaded indexes.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {

@@ -11,14 +11,14 @@ use env::{Disk, OpenMode, OpenOptions};
 use records::BatchHeader;
 use types::{NextOffset, Offset, mutant, sometimes};
 
-use crate::closed_segments::{build_index, load_index};
+use crate::closed_segments::{build_index, confirm_aborts, load_index};
 use crate::directory::Directory;
 use crate::error::ReadError;
-use crate::index::{SegmentIndex, Span};
+use crate::index::{SegmentIndex, Span, interval_at};
 use crate::job::is_starved;
 use crate::log::{Health, Log};
 use crate::names;
-use crate::read_ahead::{AHEAD_BYTES_MAX, PIECE_BYTES_MAX, ReadAhead};
+use crate::read_ahead::{AHEAD_BYTES_MAX, PIECE_BYTES_MAX, ReadAhead, lock};
 use crate::segment::{FileCell, IndexCell, Replaced};
 use crate::selection::Wanted;
 use crate::source::Source;
@@ -380,8 +380,14 @@ impl<D: Disk> FilePlan<D> {
         Some(self.index.get()?.position(offset - self.row.base) as usize)
     }
 
+    fn widest_interval(&self) -> usize {
+        interval_at(self.row.size, self.interval) as usize
+    }
+
     fn size_hint(&self) -> usize {
-        let start = self.position(self.from.0).filter(|_| !mutant!("FET-hint"));
+        let exact = lock(&self.file.history).position_of(self.from);
+        let start = exact.map(|it| it as usize).or(self.position(self.from.0));
+        let start = start.filter(|_| !mutant!("FET-hint"));
         let left = (self.row.size as usize).saturating_sub(start.unwrap_or(0));
         // Zero would mean that the next partition has the first batch of the fetch.
         let least = usize::from(self.min_one && !mutant!("OWN-zero-limit"));
@@ -393,7 +399,7 @@ impl<D: Disk> FilePlan<D> {
         let ends = self
             .position(self.from.0)
             .zip(self.position(self.max.0 - 1));
-        ends.is_some_and(|(first, last)| last > first + self.interval as usize + self.max_bytes)
+        ends.is_some_and(|(first, last)| last > first + self.widest_interval() + self.max_bytes)
     }
 
     pub(crate) fn may_keep_a_file(&self) -> bool {
@@ -473,19 +479,31 @@ impl<D: Disk> FilePlan<D> {
         let loaded = load_index(&self.dir, base, size, chain).await;
         let index = match loaded {
             Ok(Some(index)) if index.has_all_tags() => index,
+            Err(error) if is_starved(&error) => return Err(ReadError::Starved),
             // The index is missing, damaged or unreadable, so rebuild it.
-            _ => {
-                let open = open_at_start(&self.dir, &self.before, &self.row).await;
-                let open = open.map_err(|error| self.io(&error))?;
-                let file = self.open().await?;
-                let mut source = Source::<D>::new(Some(file), u64::from(size));
-                let (seed, interval) = (self.dir.seed(), self.interval);
-                let built = build_index(&mut source, &self.row, open, seed, interval).await;
-                built.map_err(|error| self.io(&error))?
-            }
+            _ => Box::pin(self.rebuild_index()).await?,
         };
         self.check_not_replaced()?;
         Ok(Arc::clone(self.index.get_or_init(|| Arc::new(index))))
+    }
+
+    async fn rebuild_index(&self) -> Result<SegmentIndex, ReadError> {
+        let open = open_at_start(&self.dir, &self.before, &self.row).await;
+        let open = open.map_err(|error| self.io(&error))?;
+        let file = self.open().await?;
+        self.check_not_replaced()?;
+        tracing::warn!(event = "index_damaged", dir = %self.dir.path().display(),
+            segment = self.row.base, "an index cannot be used, so its whole segment is read");
+        let mut source = Source::<D>::new(Some(file), u64::from(self.row.size));
+        let built = build_index(&mut source, &self.row, open, self.dir.seed(), self.interval).await;
+        let mut index = built.map_err(|error| self.io(&error))?;
+        let is_confirmed =
+            mutant!("STO-indexes/d") || confirm_aborts(&self.dir, &self.row, &mut index).await;
+        // Otherwise the old files may be worth more.
+        if is_confirmed && index.has_all_tags() {
+            *lock(&self.file.rebuilt_index) = Some(Box::new(index.clone()));
+        }
+        Ok(index)
     }
 
     /// Reads the batches.
@@ -515,7 +533,7 @@ impl<D: Disk> FilePlan<D> {
     }
 
     pub(crate) fn span(&self, index: &SegmentIndex) -> Span {
-        let len = self.max_bytes.saturating_add(self.interval as usize);
+        let len = self.max_bytes.saturating_add(self.widest_interval());
         index.span(
             self.from.0 - self.row.base,
             len,

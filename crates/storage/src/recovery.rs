@@ -223,6 +223,7 @@ impl<D: Disk> Log<D> {
         if clean {
             sometimes!(Common: "a log opens after a clean stop");
             log.housekeeping.opened_clean();
+            log.checkpoints.opened_clean(log.tail.mark());
             if !mutant!("OWN-382") {
                 let active = log.segments.active().base();
                 log.delete_old_segments(&listing, active).await?;
@@ -419,7 +420,7 @@ impl<D: Disk> Log<D> {
         let all_there = state
             .segments
             .iter()
-            .all(|row| listing.segments.contains(&row.base));
+            .all(|row| listing.segments.binary_search(&row.base).is_ok());
         if state.recovery != mark || !no_later_claim || !all_there {
             sometimes!(Uncommon: "the marker of a clean stop is outdated");
             return None;
@@ -500,7 +501,7 @@ impl<D: Disk> Log<D> {
         };
         self.compacted = Compacted::new(state.compacted, gaps_to);
         let base = state.recovery.segment;
-        self.check_closed_segments(listing, base, alarms).await?;
+        self.check_closed_segments(listing, state, alarms).await?;
         for stray in listing.segments.iter().filter(|segment| **segment > base) {
             sometimes!(Rare: "recovery sets a stray segment aside");
             // A segment is created only after `log-state` names it, so this one does not belong to

@@ -8,6 +8,7 @@ use records::BatchHeader;
 
 use crate::config::LogConfig;
 use crate::index::{IndexBuilder, SegmentIndex, TxnEntry};
+use crate::read_ahead::lock;
 use crate::read_history::ReadHistory;
 use crate::state::{Mark, SegmentRow};
 use crate::tail::Place;
@@ -21,6 +22,8 @@ pub(crate) struct ReadFile<D: Disk> {
     /// If `handle` bypasses the page cache, this one does not.
     pub(crate) cached: OnceLock<D::File>,
     pub(crate) history: Mutex<ReadHistory>,
+    /// A read could not use the index files, and has built this one from the batches.
+    pub(crate) rebuilt_index: Mutex<Option<Box<SegmentIndex>>>,
 }
 
 impl<D: Disk> Default for ReadFile<D> {
@@ -29,6 +32,7 @@ impl<D: Disk> Default for ReadFile<D> {
             handle: OnceLock::new(),
             cached: OnceLock::new(),
             history: Mutex::default(),
+            rebuilt_index: Mutex::default(),
         }
     }
 }
@@ -104,7 +108,7 @@ impl<D: Disk> Segment<D> {
         segment.file = Arc::new(ReadFile {
             handle: OnceLock::from(file.clone()),
             cached: OnceLock::from(file),
-            history: Mutex::default(),
+            ..ReadFile::default()
         });
         segment.is_out_of_place = true;
         segment
@@ -166,6 +170,10 @@ impl<D: Disk> Segment<D> {
         if !self.is_waiting() {
             self.index = IndexCell::default();
         }
+    }
+
+    pub(crate) fn take_rebuilt_index(&self) -> Option<SegmentIndex> {
+        lock(&self.file.rebuilt_index).take().map(|it| *it)
     }
 
     /// Rolls back to `place` and makes the segment active again.

@@ -4,9 +4,11 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use env::{Disk, File, OpenMode};
+use futures_util::FutureExt;
+use futures_util::future::{self, BoxFuture};
 use records::BatchHeader;
 use records::layout::{self, HEADER_SIZE, MAGIC_AT};
-use types::Offset;
+use types::{Offset, mutant};
 
 const WINDOW: usize = 1 << 20;
 const BLOCK: u64 = OpenMode::ALIGNMENT as u64;
@@ -17,6 +19,11 @@ pub(crate) struct Source<D: Disk> {
     len: u64,
     window: Bytes,
     start: u64,
+    reads_ahead: bool,
+    /// The window that ends at `start`, if this one was read ahead.
+    previous: Bytes,
+    /// The running read of the next window.
+    next: Option<BoxFuture<'static, io::Result<Bytes>>>,
 }
 
 impl<D: Disk> Source<D> {
@@ -28,7 +35,16 @@ impl<D: Disk> Source<D> {
             len,
             window: Bytes::new(),
             start: 0,
+            reads_ahead: false,
+            previous: Bytes::new(),
+            next: None,
         }
+    }
+
+    /// The disk reads the next window while the caller works on this one, and reads no byte twice.
+    pub(crate) fn reading_ahead(mut self) -> Source<D> {
+        self.reads_ahead = !mutant!("CMP-reads");
+        self
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -44,32 +60,62 @@ impl<D: Disk> Source<D> {
         if from >= end {
             return Ok(Bytes::new());
         }
-        let Some(file) = &self.file else {
-            return Ok(Bytes::new());
-        };
-        let window_end = self.start + self.window.len() as u64;
-        if from < self.start || end > window_end {
-            let start = from - from % BLOCK;
-            let want = (end - start).max(WINDOW as u64).next_multiple_of(BLOCK);
-            let read = file.read_at(start, want as usize).await;
-            self.window = match read {
-                Ok(bytes) => bytes,
-                // Some block in the window is unreadable. Read only the blocks that are needed.
-                Err(_) => {
-                    let mut bytes = BytesMut::new();
-                    let mut at = start;
-                    while at < end {
-                        bytes.extend_from_slice(&file.read_at(at, BLOCK as usize).await?);
-                        at += BLOCK;
-                    }
-                    bytes.freeze()
-                }
-            };
-            self.start = start;
+        if end > self.window_end()
+            && let Some(next) = self.next.take()
+            // After an error, the read below finds the blocks that can be read.
+            && let Ok(next) = next.await
+        {
+            self.start = self.window_end();
+            self.previous = std::mem::replace(&mut self.window, next);
         }
-        let at = (from - self.start) as usize;
-        let to = ((end - self.start) as usize).min(self.window.len());
-        Ok(self.window.slice(at.min(to)..to))
+        if from + (self.previous.len() as u64) < self.start || end > self.window_end() {
+            self.read_window(from, end).await?;
+        }
+        self.read_ahead();
+        let part = |window: &Bytes, start: u64| {
+            let at = |position: u64| (position.saturating_sub(start) as usize).min(window.len());
+            window.slice(at(from)..at(end))
+        };
+        let head = part(&self.previous, self.start - self.previous.len() as u64);
+        let rest = part(&self.window, self.start);
+        Ok(match head.is_empty() {
+            true => rest,
+            false => [head, rest].concat().into(),
+        })
+    }
+
+    fn window_end(&self) -> u64 {
+        self.start + self.window.len() as u64
+    }
+
+    async fn read_window(&mut self, from: u64, end: u64) -> io::Result<()> {
+        let file = self.file.as_ref().expect("without a file, it is empty");
+        let start = from - from % BLOCK;
+        let want = (end - start).max(WINDOW as u64).next_multiple_of(BLOCK);
+        self.window = match file.read_at(start, want as usize).await {
+            Ok(bytes) => bytes,
+            // Some block in the window is unreadable. Read only the blocks that are needed.
+            Err(_) => {
+                let mut bytes = BytesMut::new();
+                for at in (start..end).step_by(BLOCK as usize) {
+                    bytes.extend_from_slice(&file.read_at(at, BLOCK as usize).await?);
+                }
+                bytes.freeze()
+            }
+        };
+        (self.start, self.previous, self.next) = (start, Bytes::new(), None);
+        Ok(())
+    }
+
+    fn read_ahead(&mut self) {
+        let is_due = self.reads_ahead && self.next.is_none() && self.window_end() < self.len;
+        if let Some(file) = self.file.as_ref().filter(|_| is_due) {
+            let len = self.window.len().max(WINDOW);
+            let mut read = file.read_at(self.window_end(), len).boxed();
+            // A read starts with its first poll.
+            let done = (&mut read).now_or_never();
+            self.next = Some(done.map_or(read, |done| future::ready(done).boxed()));
+        }
     }
 
     /// The header at `at`. `None` if the bytes there are not a header.

@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Bytes, BytesMut};
 use env::Disk;
@@ -14,9 +14,9 @@ use records::{Batch, BatchError, Batches};
 use types::{LeaderEpoch, NextOffset, Offset, TimestampMs, mutant};
 
 use crate::error::ReadError;
+use crate::index::SegmentIndex;
 use crate::log::{Health, Log};
 use crate::read::{FilePlan, ReadPlan, ReadResult};
-use crate::segment::IndexCell;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampOffset {
@@ -54,17 +54,41 @@ impl Yield for () {
     }
 }
 
-/// Searches the first record at or after a time. It has a copy of the active segment's index, which
-/// can take megabytes.
+/// Searches the first record at or after a time. It has a copy of the active segment's index from
+/// there on, which can take megabytes.
 pub struct TimePlan<D: Disk> {
-    target: TimestampMs,
+    goal: Goal,
     from: Offset,
     max: NextOffset,
     files: VecDeque<FilePlan<D>>,
     memory: VecDeque<Bytes>,
     decompressed_max: usize,
-    /// The search for the largest timestamp can start at the last entry of the time index.
-    wants_latest: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Goal {
+    /// The records with this time or a later one.
+    Since(TimestampMs),
+    /// The largest time. The search can start at the last entry of the time index.
+    Latest,
+}
+
+impl Goal {
+    fn time(self) -> TimestampMs {
+        match self {
+            Goal::Since(time) => time,
+            Goal::Latest => TimestampMs(0),
+        }
+    }
+
+    /// Moves the plan past the batches that the time index rules out.
+    fn skip<D: Disk>(self, plan: &mut FilePlan<D>, index: &SegmentIndex) {
+        let skipped = match self {
+            Goal::Since(time) => index.before_time(time.0),
+            Goal::Latest => index.latest_before(plan.max.0 - plan.row.base),
+        };
+        plan.from = plan.from.max(Offset(plan.row.base + skipped));
+    }
 }
 
 /// Searches the record with the largest timestamp.
@@ -82,7 +106,9 @@ pub struct MaxTimePlan<D: Disk> {
     decompressed_max: usize,
 }
 
-/// The size of a read.
+/// The size of the first read of a segment. The time index usually leads close to the record.
+const FIRST_STEP: usize = 32 << 10;
+/// The size of further reads.
 const STEP: usize = 256 << 10;
 
 impl<D: Disk> Log<D> {
@@ -100,18 +126,18 @@ impl<D: Disk> Log<D> {
         if self.health() == Health::Offline {
             return Err(ReadError::Offline);
         }
-        Ok(self.time_plan(target, max, decompressed_max, |_| true))
+        Ok(self.time_plan(Goal::Since(target), max, decompressed_max, |_| true))
     }
 
     /// A search in the segments that `wanted` accepts by their base offsets.
     fn time_plan(
         &self,
-        target: TimestampMs,
+        goal: Goal,
         max: NextOffset,
         decompressed_max: usize,
         wanted: impl Fn(i64) -> bool,
     ) -> TimePlan<D> {
-        let max = max.min(self.log_end_offset());
+        let (target, max) = (goal.time(), max.min(self.log_end_offset()));
         let written = self.progress.written().mark;
         let log_start = self.start.offset();
         let mut files = Vec::new();
@@ -124,7 +150,7 @@ impl<D: Disk> Log<D> {
             let on_disk = row.base < written.segment
                 || row.base == written.segment && from.0 < written.offset.0;
             if wanted && on_disk {
-                files.push(self.file_plan(from, max, STEP, true));
+                files.push(self.file_plan(from, max, FIRST_STEP, true));
             }
         }
         let active = self.segments.active();
@@ -134,11 +160,12 @@ impl<D: Disk> Log<D> {
             && active.base() == written.segment
             && from.0 < written.offset.0
         {
-            let mut plan = self.file_plan(from, max, STEP, true);
-            // The search continues through the segment, so it needs the whole index.
-            let cell = IndexCell::default();
-            let _ = cell.set(Arc::new(active.builder().index().clone()));
-            plan.index = cell;
+            let mut plan = self.file_plan(from, max, FIRST_STEP, true);
+            let index = active.builder().index();
+            goal.skip(&mut plan, index);
+            let start = index.position(plan.from.0 - active.base());
+            // A header can overstate its time, so the search may go on to the end.
+            plan.index = Arc::new(OnceLock::from(Arc::new(index.part(start, u32::MAX))));
             files.push(plan);
         }
         let mut memory = Vec::new();
@@ -159,12 +186,11 @@ impl<D: Disk> Log<D> {
             }
         }
         TimePlan {
-            target,
+            goal,
             from: log_start,
             max,
             files: files.into(),
             memory: memory.into(),
-            wants_latest: false,
             decompressed_max,
         }
     }
@@ -196,16 +222,15 @@ impl<D: Disk> Log<D> {
             .reduce(|best, next| if next.1 > best.1 { next } else { best });
         let read = best.map(|(_, _, last)| self.read(Offset(last), self.log_end_offset(), 1, true));
         let scan = |wanted: &dyn Fn(i64) -> bool| {
-            self.time_plan(TimestampMs(0), max, decompressed_max, wanted)
+            self.time_plan(Goal::Since(TimestampMs(0)), max, decompressed_max, wanted)
         };
         let may_be_empty = best.is_some_and(|(_, _, last)| last < self.compacted.gaps_to().0);
         Ok(MaxTimePlan {
             read: read.transpose()?,
             cut: cut.first().map(|(base, ..)| scan(&|it| it == *base)),
-            unfinished: TimePlan {
-                wants_latest: true,
-                ..scan(&|it| unfinished.iter().any(|(base, ..)| *base == it))
-            },
+            unfinished: self.time_plan(Goal::Latest, max, decompressed_max, |it| {
+                unfinished.iter().any(|(base, ..)| *base == it)
+            }),
             compacted: may_be_empty.then(|| scan(&|_| true)),
             max,
             decompressed_max,
@@ -220,7 +245,7 @@ impl<D: Disk> TimePlan<D> {
     /// # Errors
     /// As for [`ReadPlan::run`], except damage.
     pub async fn run(self, slice: &mut impl Yield) -> Result<Option<TimestampOffset>, ReadError> {
-        let (target, from, max) = (self.target, self.from, self.max);
+        let (target, from, max) = (self.goal.time(), self.from, self.max);
         let found = match self.run_first(slice).await {
             Err(ReadError::Faulty { from: damaged, .. }) => Some(TimestampOffset {
                 timestamp: target,
@@ -236,7 +261,7 @@ impl<D: Disk> TimePlan<D> {
         mut self,
         slice: &mut impl Yield,
     ) -> Result<Option<TimestampOffset>, ReadError> {
-        let wanted = Wanted::First(self.target, self.from);
+        let wanted = Wanted::First(self.goal.time(), self.from);
         while let Some(bytes) = self.next_batches().await? {
             for batch in Batches::new(bytes).filter_map(Result::ok) {
                 let found = wanted.find(batch, self.decompressed_max, slice).await?;
@@ -304,15 +329,11 @@ impl<D: Disk> TimePlan<D> {
     async fn next_batches(&mut self) -> Result<Option<Bytes>, ReadError> {
         while let Some(plan) = self.files.front_mut() {
             let index = plan.index().await?;
-            let skip = match self.wants_latest {
-                true => index.latest_before(self.max.0 - plan.row.base),
-                false => index.before_time(self.target.0),
-            };
-            plan.from = plan.from.max(Offset(plan.row.base + skip));
+            self.goal.skip(plan, &index);
             if plan.from.0 < plan.row.next.min(self.max.0) {
                 let read = plan.run().await?;
                 if !read.bytes.is_empty() && read.next > plan.from {
-                    plan.from = read.next;
+                    (plan.from, plan.max_bytes) = (read.next, STEP);
                     return Ok(Some(read.bytes));
                 }
             }

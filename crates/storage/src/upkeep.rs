@@ -25,10 +25,13 @@ use env::Disk;
 use futures_util::future::BoxFuture;
 use types::{NextOffset, Offset, mutant, sometimes};
 
+use crate::closed_segments::write_tags_last;
 use crate::directory::Directory;
 use crate::housekeeping::Swap;
-use crate::job::{Failure, JobOutcome, replace, step, sync_dir, write_index};
+use crate::index::SegmentIndex;
+use crate::job::{Failure, JobOutcome, replace, step, sync_dir};
 use crate::log::{Health, Log};
+use crate::state::SegmentRow;
 use crate::{files, log_start, names};
 
 /// The files of a segment, with its snapshot.
@@ -44,6 +47,7 @@ pub(crate) struct Upkeep {
     start: Option<(Offset, Bytes)>,
     /// Segments from compaction.
     swaps: Vec<Swap>,
+    indexes: Vec<(SegmentRow, SegmentIndex)>,
     removals: Vec<PathBuf>,
     checkpoint: Option<Bytes>,
 }
@@ -114,6 +118,17 @@ impl<D: Disk> Log<D> {
         self.outcome(None, error)
     }
 
+    /// Lets upkeep write the indexes that reads have rebuilt. Returns whether there are any.
+    pub fn save_rebuilt_indexes(&mut self) -> bool {
+        if self.health != Health::Online {
+            return false;
+        }
+        let closed = self.segments.closed().iter();
+        let rebuilt = closed.filter_map(|it| Some((*it.row(), it.take_rebuilt_index()?)));
+        self.housekeeping.indexes.extend(rebuilt);
+        !self.housekeeping.indexes.is_empty()
+    }
+
     pub(crate) fn is_upkeep_due(&self) -> bool {
         self.housekeeping.needs_upkeep()
             || !self.snapshots.is_empty()
@@ -134,6 +149,12 @@ impl<D: Disk> Log<D> {
         let gaps_to = self.compacted.gaps_to();
         let is_state_changed = self.housekeeping.take_state_changed();
         let swaps = self.housekeeping.swaps().to_vec();
+        let mut indexes = std::mem::take(&mut self.housekeeping.indexes);
+        indexes.retain(|(row, _)| {
+            self.segments
+                .get(row.base)
+                .is_some_and(|it| it.row() == row)
+        });
         let snapshots = self.snapshots.due(end);
         for (path, _) in &snapshots {
             // Recovery may have found a damaged snapshot with this name.
@@ -153,6 +174,7 @@ impl<D: Disk> Log<D> {
             start: (start.wanted() > start.offset())
                 .then(|| (start.wanted(), log_start::encode(start.wanted(), gaps_to))),
             swaps,
+            indexes,
             removals: self.housekeeping.removals(removals_max),
             checkpoint: self.checkpoints.take_due(durable),
         };
@@ -160,6 +182,7 @@ impl<D: Disk> Log<D> {
         let is_empty = !is_state_changed
             && upkeep.snapshots.is_empty()
             && upkeep.swaps.is_empty()
+            && upkeep.indexes.is_empty()
             && upkeep.removals.is_empty()
             && upkeep.checkpoint.is_none();
         (!is_empty).then(|| Box::new(upkeep))
@@ -233,6 +256,11 @@ impl Upkeep {
             place(dir, swap).await?;
             completed.swaps += 1;
         }
+        for (row, index) in &self.indexes {
+            sometimes!(Rare: "upkeep writes an index that a read has rebuilt");
+            // After an error, a read builds it again, and warns again.
+            let _ = write_tags_last(dir, row.base, row.chain, index).await;
+        }
         for path in &self.removals {
             let removed = files::remove(dir.disk(), path).await;
             removed.map_err(step("removing a file"))?;
@@ -265,8 +293,9 @@ async fn place<D: Disk>(dir: &Directory<D>, swap: &Swap) -> Result<(), Failure> 
         let removed = files::remove(dir.disk(), &stale).await;
         removed.map_err(step("removing an index"))?;
     }
-    match write_index(dir, row, &swap.index).await {
-        // An incomplete index fails its checks and is rebuilt from the segment.
+    let written = write_tags_last(dir, row.base, row.chain, &swap.index).await;
+    match written.map_err(step("writing an index")) {
+        // An index without tags is rebuilt from the segment.
         Err(failure) if !failure.fence => Ok(()),
         written => written,
     }

@@ -17,7 +17,7 @@ mod mutants {
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use common::{checkpoints, deferred, follower, journal, metadata_log, upkeep};
+use common::{checkpoints, costs, deferred, follower, journal, metadata_log, upkeep};
 use mutants::{compaction, crashes, damage, failures, offsets, owners};
 
 type Check = fn();
@@ -37,6 +37,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ("CMP-18", compaction::what_was_deleted_is_not_replaced),
     ("CMP-19", compaction::compacted_histories),
     ("CMP-20", crashes::crashes_while_deleting),
+    ("CMP-reads", costs::compaction_reads_a_dirty_segment_twice),
     ("DEF-cancel", deferred::nothing_follows_a_cancelled_write),
     (
         "DEF-order",
@@ -104,6 +105,8 @@ const MUTANTS: &[(&str, Check)] = &[
     ),
     ("JRN-settle/b", upkeep::crashes_while_records_are_committed),
     ("JRN-skip", journal::entries_are_outdated_without_the_claims),
+    ("JRN-slot", journal::one_claim_is_enough_without_the_state),
+    ("JRN-slot/b", journal::a_compacted_segment_gets_no_entries),
     (
         "JRN-unmark",
         journal::crashes_while_the_journal_comes_and_goes,
@@ -198,6 +201,16 @@ const MUTANTS: &[(&str, Check)] = &[
         "STO-cut-reads-all",
         checkpoints::a_truncation_reads_only_the_end_of_its_segment,
     ),
+    (
+        "STO-indexes",
+        costs::recovery_reads_no_index_of_a_closed_segment,
+    ),
+    ("STO-indexes/b", costs::a_large_segment_has_few_entries),
+    (
+        "STO-indexes/c",
+        compaction::crashes_while_segments_are_replaced,
+    ),
+    ("STO-indexes/d", damage::a_rebuilt_index_keeps_the_aborts),
     (
         "STO-late-rename",
         owners::a_slow_deletion_does_not_hit_a_new_topic_of_that_name,

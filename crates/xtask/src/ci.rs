@@ -48,6 +48,7 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("FET-prepared", "sim/seeds/fetch-turns.toml"),
     ("FET-unsynced", "sim/seeds/fetch-unsynced.toml"),
     ("GRP-absent", "sim/seeds/9200b3c.toml"),
+    ("JRN-slot", "sim/seeds/9401316.toml"),
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),
     ("OWN-382", "sim/seeds/382.toml"),
@@ -58,6 +59,7 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("OWN-passed-over/b", "sim/seeds/46.toml"),
     ("OWN-searches/c", "sim/seeds/a0.toml"),
     ("OWN-zero-limit", "sim/seeds/fetch-limits.toml"),
+    ("SHR-stopping", "sim/seeds/950223b.toml"),
 ];
 
 /// The program that the README installs.

@@ -23,7 +23,10 @@ pub(super) enum Why {
 
 #[rustfmt::skip]
 const INVISIBLE: &[(&str, Why)] = &[
+    ("CMP-load", Harmless("it costs time only")),
+    ("CMP-reads", Harmless("it costs time only")),
     ("CMP-restless", Harmless("it costs time only")),
+    ("CMP-turns", Harmless("it costs time only")),
     ("CON-02", Unmasked("an assertion repeats the rule")),
     ("CON-07", Unmasked("an assertion repeats the rule")),
     ("CON-08", NoInput("the quorum task decides and proposes in one step, with the epoch of that moment")),
@@ -101,7 +104,11 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("STO-30", NoInput("a cut drops the partition that owns the pass. That stops the pass, and the new partition has no pass whose result it could take")),
     ("STO-40", NoInput("a log that takes appends back is opened again from its files. So the cut runs only if the file has no batch after the end")),
     ("STO-checkpoint/b", Harmless("a read reports the damage instead of the start, as for all damage before a checkpoint (decision 51)")),
+    ("STO-checkpoint/c", Harmless("it costs time only")),
     ("STO-cut-reads-all", Harmless("it costs time only")),
+    ("STO-indexes", Harmless("it costs time only")),
+    ("STO-indexes/b", Harmless("it costs time and memory only")),
+    ("STO-indexes/c", Harmless("reads build the index again; it costs time only")),
     ("TXN-16", Unmasked("the runtime checks the records of a coordinator before it writes them")),
     ("TXN-21/b", NoInput("only the tool that dumps a log calls this function. A partition computes the last sequence itself")),
 ];

@@ -88,7 +88,11 @@ pub(super) fn ask<E: Env>(
             group_id: member.group_id.clone(),
             partition,
         };
-        if let Some(unsent) = call.context.shares.lock().send(&key, message) {
+        let shares = call.context.shares.lock();
+        if shares.is_stopping {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
+        }
+        if let Some(unsent) = shares.send(&key, message) {
             unsent.answer_without_state();
         }
         Ok(answer)

@@ -117,6 +117,12 @@ impl<E: Env> Shards<E> {
             is_clean
         };
         let closed = race(all_closed, clock.sleep_until(deadline)).await;
+        if closed == Either::Second(()) {
+            tracing::error!(
+                event = "unclean_stop",
+                "the time to stop is over, and some logs are not closed yet"
+            );
+        }
         for task in self.tasks {
             task.abort();
         }

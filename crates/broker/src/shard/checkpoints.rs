@@ -8,7 +8,7 @@ use super::timers::{Alarm, Timer};
 use super::work::Work;
 use super::{Shard, Slot};
 
-/// After a crash, recovery reads about this much of a log at most.
+/// After a crash, recovery reads about this much of a log at most, or more soon after a clean start.
 const DISTANCE_MAX: u32 = 64 << 20;
 /// A slow log gets a checkpoint after each check of retention, if it has grown by this much, and by
 /// some times the size of the checkpoint.
@@ -54,7 +54,11 @@ impl<E: Env> Partition<E> {
     /// Called after each disk operation.
     pub fn checkpoint_if_far(&mut self, work: &Work<E>) {
         let is_early = work.env.buggify("early checkpoint");
-        self.checkpoint(if is_early { 0 } else { DISTANCE_MAX });
+        let distance = if is_early { 0 } else { DISTANCE_MAX };
+        // Otherwise the first write after a restart would cause one in each large log.
+        if !self.driver.log.is_near_clean_start(distance) {
+            self.checkpoint(distance);
+        }
     }
 
     /// Returns whether the last one was at least `distance` bytes back, and a new one is noted.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use env::{Entropy, Env, watch};
+use futures_util::FutureExt;
 use metadata::TopicConfig;
 use rand_core::Rng;
 use storage::compaction::{
@@ -23,7 +24,8 @@ use crate::cleaner::{PassPace, Place, Ticket};
 
 /// The smallest size of a read, even if `log.cleaner.io.buffer.size` is lower.
 const PIECE_BYTES_MIN: usize = 4096;
-/// The shortest time between two checks, and the time between those for a free place.
+/// The shortest time between two checks. A shard that waits for a place checks so often, too: the
+/// end of a pass calls only one shard, and the number of places can change.
 const BACKOFF_MS_MIN: i64 = 100;
 /// How many overdue logs one check rolls. Each needs several syncs, and those of producers wait behind them.
 const ROLLS_AT_ONCE: usize = 4;
@@ -43,6 +45,12 @@ pub(crate) struct Compactions {
     alarm: Alarm,
 }
 
+impl Compactions {
+    pub fn leave_queue(&mut self) {
+        self.ticket = None;
+    }
+}
+
 /// A result of a pass that the log must process.
 pub(crate) struct Step<E: Env> {
     pub partition: TopicPartition,
@@ -59,7 +67,7 @@ impl<E: Env> Shard<E> {
     }
 
     /// Starts passes for the dirtiest logs that are due, as long as the node allows more.
-    fn look_for_dirt(&mut self) {
+    pub(super) fn look_for_dirt(&mut self) {
         while self.stopped.is_none()
             && let Some(place) = self.take_place()
         {
@@ -80,19 +88,20 @@ impl<E: Env> Shard<E> {
 
     /// A place for a pass, if a log is due and it is this shard's turn.
     fn take_place(&mut self) -> Option<Place> {
+        let mut called = None;
         if self.compactions.ticket.is_none() {
             self.roll_overdue_logs();
-            self.compactions.ticket = self
-                .dirtiest()
-                .and_then(|_| self.work.config.cleaner.line_up());
+            self.dirtiest()?;
+            self.compactions.ticket = self.work.config.cleaner.line_up();
+            called = self.compactions.ticket.as_ref().map(Ticket::called);
         }
-        let place = self
-            .work
-            .config
-            .cleaner
-            .take_place(self.compactions.ticket.as_ref()?)?;
-        self.compactions.ticket = None;
-        Some(place)
+        let place = (self.work.config.cleaner).take_place(self.compactions.ticket.as_ref()?);
+        if place.is_some() {
+            self.compactions.leave_queue();
+        } else if let Some(called) = called {
+            (self.work.jobs).push(Box::pin(called.map(|()| Job::CompactionTurn)));
+        }
+        place
     }
 
     fn roll_overdue_logs(&mut self) {

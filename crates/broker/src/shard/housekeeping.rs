@@ -13,6 +13,8 @@ use super::{Shard, Slot};
 /// Each replica needs several syncs to move the start of its log, and the syncs of producers wait
 /// behind them. So the logs of a shard take turns.
 const RETENTION_PAUSE_MS: i64 = 20;
+/// The smallest segment that [`Partition::roll_for_compaction`] closes.
+const INTERNAL_SEGMENT_BYTES_MIN: u64 = 8 << 20;
 
 impl<E: Env> Shard<E> {
     /// Checks the partitions, up to the next one that deletes or closes segments.
@@ -45,7 +47,11 @@ impl<E: Env> Partition<E> {
         let now = work.now();
         self.step(work, Input::ExpireProducers, None);
         self.demand = self.demand.older();
-        self.driver.release_idle();
+        if self.driver.log.save_rebuilt_indexes() {
+            work.dirty.push(self.id);
+        } else {
+            self.driver.release_idle();
+        }
         if self.driver.log.can_roll() && work.env.buggify("roll an idle segment") {
             self.driver.log.roll(self.replica.log_state(), now.wall);
         }
@@ -55,7 +61,17 @@ impl<E: Env> Partition<E> {
             false => self.replica.log_start().end_before(),
         };
         let retained = (self.driver.log).apply_retention(self.replica.log_state(), upto, now.wall);
-        retained.segments_removed > 0 || retained.has_rolled
+        retained.segments_removed > 0 || retained.has_rolled || self.roll_for_compaction(work)
+    }
+
+    /// A new coordinator reads its whole log while its clients wait, and only closed segments are
+    /// compacted. So this closes a segment as soon as a pass is worth it. Returns whether it is due.
+    fn roll_for_compaction(&mut self, work: &mut Work<E>) -> bool {
+        let is_internal = metadata::names::is_internal(&self.topic) && !types::mutant!("CMP-load");
+        is_internal && self.config.compacts() && {
+            let closed = self.driver.log.closed_bytes();
+            self.roll_above(work, closed + closed.max(INTERNAL_SEGMENT_BYTES_MIN))
+        }
     }
 
     /// Returns whether the log has more than `bytes`.

@@ -294,6 +294,7 @@ impl<E: Env> Shard<E> {
                 }
             }
             Job::Compacted(step) => self.compacted(*step),
+            Job::CompactionTurn => self.look_for_dirt(),
             Job::Closed(partition, result) => {
                 if let Err(error) = result {
                     tracing::error!(event = "unclean_stop",
@@ -459,6 +460,7 @@ impl<E: Env> Shard<E> {
     /// Each log is closed as soon as it has no running operation.
     fn stop(&mut self, reply: oneshot::Sender<bool>) {
         self.stopped = Some(reply);
+        self.compactions.leave_queue();
         self.work.dirty.extend(self.slots.keys());
     }
 }

@@ -38,6 +38,8 @@ pub(crate) enum Job<E: Env> {
     Replay(TopicPartition, ReadLog),
     /// A compaction pass has a result for its log.
     Compacted(Box<Step<E>>),
+    /// A place for a compaction pass may be free.
+    CompactionTurn,
     /// A read that looked for damage has ended.
     Checked(TopicPartition, partition::Fence, Option<storage::ReadError>),
     Closed(TopicPartition, Result<(), StorageError>),

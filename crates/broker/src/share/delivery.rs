@@ -159,7 +159,11 @@ impl<E: Env> Task<E> {
             let asked = race3(self.fetches.news(), self.inbox.recv(), timer);
             match race3(self.images.changed(), next_job(&mut self.jobs), asked).await {
                 Either3::First(Ok(())) => self.follow_metadata()?,
-                Either3::First(Err(_)) | Either3::Third(Either3::Second(None)) => {
+                Either3::Third(Either3::Second(None)) => {
+                    return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
+                }
+                Either3::First(Err(_)) => {
+                    self.context.shares.lock().is_stopping = !types::mutant!("SHR-stopping");
                     return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
                 }
                 Either3::Second(done) => self.finish(done)?,

@@ -30,6 +30,8 @@ pub(crate) struct Shares {
 #[derive(Default)]
 pub(crate) struct Registry {
     pub sessions: Sessions,
+    /// The tasks have ended with the node's metadata, whose last image may still name it as the leader.
+    pub is_stopping: bool,
     /// The queues need no limit: each message belongs to a session, or to a request that holds memory.
     tasks: BTreeMap<ShareKey, mpsc::UnboundedSender<Message>>,
 }

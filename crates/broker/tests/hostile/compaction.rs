@@ -1,5 +1,6 @@
 //! A compacted topic must become smaller when the settings say so, also if they change at runtime.
 
+use env::{Clock, Env};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::produce_request::{PartitionProduceData, TopicProduceData};
@@ -7,23 +8,27 @@ use protocol::{CreateTopicsRequest, IncrementalAlterConfigsRequest, ProduceReque
 use records::{BatchBuilder, Codec};
 use types::{ErrorCode, TimestampMs};
 
-use crate::site::{Site, Wire, await_a_record, limits};
+use crate::site::{Site, Wire, await_a_record, config, limits};
 
 const UPDATES: usize = 200;
 const KEYS: usize = 4;
 
 fn segments(site: &Site) -> usize {
     let files = site.files().into_iter();
-    let is_segment = |path: &String| path.starts_with("/data/table-0/") && path.ends_with(".log");
+    let is_segment = |path: &String| path.starts_with("/data/table-") && path.ends_with(".log");
     files.filter(is_segment).count()
 }
 
 async fn fill(wire: &mut Wire) {
+    fill_partitions(wire, 1).await;
+}
+
+async fn fill_partitions(wire: &mut Wire, num_partitions: i32) {
     let topic = Str::from("table");
     let create = CreateTopicsRequest {
         topics: vec![CreatableTopic {
             name: topic.clone(),
-            num_partitions: 1,
+            num_partitions,
             replication_factor: 1,
             configs: vec![CreatableTopicConfig {
                 name: Str::from("cleanup.policy"),
@@ -46,7 +51,7 @@ async fn fill(wire: &mut Wire) {
             topic_data: vec![TopicProduceData {
                 name: topic.clone(),
                 partition_data: vec![PartitionProduceData {
-                    index: 0,
+                    index: number as i32 % num_partitions,
                     records: Some(Records::from(builder.build())),
                 }],
                 ..Default::default()
@@ -122,6 +127,53 @@ fn settings_take_effect_at_runtime_or_are_refused() {
         first.base_offset.0 > 0 || first.records_count == 0,
         "{first:?}"
     );
+}
+
+/// Twenty logs with several segments each. Compaction is off.
+fn dirty_logs() -> Site {
+    let mut limits = limits();
+    limits.segment_bytes_max = 1024;
+    let settings = [
+        ("log.cleaner.threads", "0"),
+        ("log.cleaner.backoff.ms", "100"),
+    ];
+    let mut config = config(limits, &settings);
+    config.shards = 4;
+    let mut site = Site::of(world::Profile::calm(), config);
+    site.client(|env| async move { fill_partitions(&mut Wire::connect(&env).await, 20).await });
+    site
+}
+
+fn compact_for(site: &mut Site, bytes_per_second: &'static str, ms: i64) {
+    site.client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        set(
+            &mut wire,
+            "log.cleaner.io.max.bytes.per.second",
+            bytes_per_second,
+        )
+        .await;
+        set(&mut wire, "log.cleaner.threads", "1").await;
+        wire.pause(ms).await;
+    });
+}
+
+#[test]
+pub fn the_next_pass_begins_at_once_on_any_shard() {
+    let mut site = dirty_logs();
+    assert_eq!(segments(&site), 80);
+    compact_for(&mut site, "1e9", 500);
+    assert_eq!(segments(&site), 40);
+}
+
+#[test]
+fn a_shard_that_waits_for_its_turn_can_stop() {
+    let mut site = dirty_logs();
+    compact_for(&mut site, "1", 500);
+    let now = |site: &mut Site| site.client(|env| async move { env.clock().mono() });
+    let began = now(&mut site);
+    site.stop();
+    assert!(now(&mut site) < began.after_ms(1_000));
 }
 
 #[test]

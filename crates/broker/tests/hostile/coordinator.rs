@@ -87,6 +87,26 @@ pub async fn commit(wire: &mut Wire, request: OffsetCommitRequest) {
     assert_eq!(answer.topics[0].partitions[0].error_code, 0);
 }
 
+#[test]
+pub fn nine_megabytes_of_commits_are_compacted() {
+    let mut site = Site::new(limits(), &[]);
+    let size = site.client(|env| async move {
+        let mut wire = connect(&env).await;
+        for offset in 0..2_200 {
+            commit(&mut wire, commit_of(offset)).await;
+        }
+        wire.pause(330_000).await;
+        let all = protocol::DescribeLogDirsRequest { topics: None };
+        let dirs = Wire::connect(&env).await.ask(&all, 4, 5_000).await.unwrap();
+        let logs = dirs.results[0].topics.iter().flat_map(|it| &it.partitions);
+        logs.map(|it| it.partition_size).sum::<i64>()
+    });
+    assert!(size < 10_000, "{size}");
+    site.kill_and_start();
+    let found = site.client(|env| async move { committed(&mut Wire::connect(&env).await).await });
+    assert_eq!(found, Ok(2_199));
+}
+
 const COMMITS: i64 = 40;
 
 /// The answers about a group's last commit, soon after a start with an unreadable log, and later.

@@ -15,7 +15,7 @@ use types::ErrorCode;
 use crate::answers::produce as produce_one;
 use crate::heap;
 use crate::open_files::{PARTITIONS, produce};
-use crate::site::{Heard, Site, Wire, frame, limits};
+use crate::site::{Heard, Site, Wire, frame, limits, make};
 
 /// The error code of each partition.
 async fn errors(wire: &mut Wire) -> Vec<(&'static str, Vec<i16>)> {
@@ -224,4 +224,27 @@ pub fn a_log_that_waits_to_be_opened_needs_little_memory() {
     });
     let bytes = heap::peak_since(before) / 3_000;
     assert!(bytes < 2_800, "{bytes}");
+}
+
+#[test]
+pub fn a_clean_start_causes_no_checkpoint() {
+    const CHECKPOINT: &str = "/data/large-0/recovery-checkpoint";
+    let has_checkpoint_after = |site: &mut Site, megabytes, ms| {
+        site.client(|env| async move {
+            let (mut wire, topic) = (Wire::connect(&env).await, Str::from("large"));
+            wire.ask(&make(&topic), 12, 5_000).await;
+            wire.pause(1_000).await;
+            for _ in 0..megabytes {
+                wire.ask(&produce_one(&topic, 1_000_000), 9, 5_000).await;
+            }
+            wire.pause(ms).await;
+        });
+        site.files().iter().any(|it| it == CHECKPOINT)
+    };
+    let mut site = Site::new(limits(), &[("log.retention.ms", "-1")]);
+    assert!(!has_checkpoint_after(&mut site, 66, 1_000));
+    site.stop();
+    site.kill_and_start();
+    assert!(!has_checkpoint_after(&mut site, 3, 1_000));
+    assert!(has_checkpoint_after(&mut site, 0, 300_000));
 }

@@ -24,13 +24,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use partition::ProducerRow;
-use records::filter::{Filtered, emptied, retain};
+use records::filter::{Filtered, emptied, retain_records};
 use records::{Batch, BatchHeader, ControlRecord, RecordView};
 use types::{
     LeaderEpoch, NextOffset, Offset, ProducerEpoch, ProducerId, TimestampMs, mutant, sometimes,
 };
 
-use super::key_map::KeyMap;
+use super::batch_keys::BatchKeys;
+use super::key_map::{Key, KeyMap};
 use super::outcomes::Outcomes;
 
 pub(crate) struct Filter {
@@ -74,9 +75,10 @@ impl Filter {
             // This batch does not change, and older records with its keys stay.
             return;
         };
-        for record in records.views().map_while(Result::ok) {
-            let offset = header.offset_of(record.offset_delta);
-            let key = record.key.filter(|_| offset >= from);
+        let mut keys = BatchKeys::new(&records);
+        while let Some((offset_delta, key)) = keys.next(&self.keys) {
+            let offset = header.offset_of(offset_delta);
+            let key = key.filter(|_| offset >= from);
             if key.is_some_and(|key| !self.keys.put(key, offset)) {
                 sometimes!(Uncommon: "the keys of a compaction pass do not fit");
                 self.mapped = offset;
@@ -101,7 +103,7 @@ impl Filter {
                 sometimes!(Uncommon: "compaction removes a marker");
                 Some(Filtered::Empty)
             } else {
-                self.retain(batch, |_, _| true)
+                self.retain(batch, |_, _, _| true)
             }
         } else {
             self.outcomes.note_batch(header);
@@ -113,10 +115,10 @@ impl Filter {
                 Some(Filtered::Empty)
             } else {
                 let is_past_horizon = self.is_past_horizon(header) && !self.has_skipped;
-                self.retain(batch, |offset, record| {
+                self.retain(batch, |offset, key, record| {
                     sometimes!(Common: "compaction meets a tombstone past its horizon"
                         if record.value.is_none() && is_past_horizon);
-                    self.is_wanted(offset, record, is_past_horizon)
+                    self.is_wanted(offset, key, record.value.is_none() && is_past_horizon)
                 })
             }
         };
@@ -156,12 +158,18 @@ impl Filter {
     fn retain(
         &self,
         batch: &Batch,
-        keep: impl FnMut(Offset, &RecordView<'_>) -> bool,
+        keep: impl Fn(Offset, Option<Key>, &RecordView<'_>) -> bool,
     ) -> Option<Filtered> {
         let horizon = TimestampMs(self.now.0.saturating_add(self.delete_retention_ms));
         // A tombstone whose key is not mapped has deleted nothing yet.
         let is_mapped = batch.header().last_offset() < self.mapped;
-        let kept = retain(batch, is_mapped.then_some(horizon), self.unpacked_max, keep);
+        let kept = batch.records(self.unpacked_max).and_then(|records| {
+            let mut keys = BatchKeys::new(&records);
+            retain_records(&records, is_mapped.then_some(horizon), |offset, record| {
+                let (_, key) = keys.next(&self.keys).expect("both read the same records");
+                keep(offset, key, record)
+            })
+        });
         kept.inspect_err(|error| {
             let offset = batch.header().base_offset.0;
             tracing::warn!(event = "compaction_failed",
@@ -170,16 +178,14 @@ impl Filter {
         .ok()
     }
 
-    fn is_wanted(&self, offset: Offset, record: &RecordView<'_>, is_past_horizon: bool) -> bool {
+    fn is_wanted(&self, offset: Offset, key: Option<Key>, has_expired: bool) -> bool {
         if offset >= self.mapped {
             return true;
         }
         // Records without a key exist if the topic was not always compacted. Kafka deletes them,
         // too.
-        record.key.is_some_and(|key| {
-            let is_newest = self.keys.get(key).is_none_or(|newest| newest <= offset);
-            is_newest && (record.value.is_some() || !is_past_horizon)
-        })
+        let is_newest = |key| self.keys.get(key).is_none_or(|newest| newest <= offset);
+        !has_expired && key.is_some_and(is_newest)
     }
 
     /// Whether to keep the batch even without records.

@@ -16,6 +16,18 @@ type Slot = [u64; 3];
 const PART_BITS: u32 = 6;
 /// The initial size of a part.
 const FIRST_HOMES: usize = 32;
+/// A part grows at this load, if it may. At 0.9, an insertion moves about 50 slots.
+const QUICK_LOAD: f64 = 0.6;
+
+/// The hash of a key.
+#[derive(Clone, Copy)]
+pub(crate) struct Key([u64; 2]);
+
+impl Key {
+    fn part(self) -> usize {
+        (self.0[0] >> (64 - PART_BITS)) as usize
+    }
+}
 
 pub(crate) struct KeyMap {
     secret: [u64; 2],
@@ -53,17 +65,29 @@ impl KeyMap {
         }
     }
 
-    /// Stores the offset of `key`. Offsets must be increasing. Returns false if the map is full.
-    pub(crate) fn put(&mut self, key: &[u8], offset: Offset) -> bool {
-        let hash = hash(self.secret, key);
-        let part = &mut self.parts[(hash[0] >> (64 - PART_BITS)) as usize];
-        part.put(hash, offset.0 as u64 + 1, self.limits)
+    pub(crate) fn key(&self, bytes: &[u8]) -> Key {
+        Key(hash(self.secret, bytes))
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<Offset> {
-        let hash = hash(self.secret, key);
-        let part = &self.parts[(hash[0] >> (64 - PART_BITS)) as usize];
-        let at = part.find(hash).ok()?;
+    /// Brings the slots of these keys into the CPU's cache. No branch depends on these reads, so the
+    /// CPU waits for all of them at the same time.
+    pub(crate) fn prepare(&self, keys: impl Iterator<Item = Key>) {
+        let read = |key: Key| {
+            let part = &self.parts[key.part()];
+            let home = part.home(key.0);
+            (part.slots.get(home..home + 3)).map_or(0, |near| near[0][0] ^ near[2][2])
+        };
+        std::hint::black_box(keys.map(read).fold(0, |all, word| all ^ word));
+    }
+
+    /// Stores the offset of `key`. Offsets must be increasing. Returns false if the map is full.
+    pub(crate) fn put(&mut self, key: Key, offset: Offset) -> bool {
+        self.parts[key.part()].put(key.0, offset.0 as u64 + 1, self.limits)
+    }
+
+    pub(crate) fn get(&self, key: Key) -> Option<Offset> {
+        let part = &self.parts[key.part()];
+        let at = part.find(key.0).ok()?;
         Some(Offset(part.slots[at][2] as i64 - 1))
     }
 
@@ -121,7 +145,11 @@ impl Part {
                 true
             }
             Err(at) => {
-                let allowed = ((self.homes as f64 * limits.load) as usize).max(1);
+                let load = match self.homes < limits.homes {
+                    true => limits.load.min(QUICK_LOAD),
+                    false => limits.load,
+                };
+                let allowed = ((self.homes as f64 * load) as usize).max(1);
                 let has_room = self.homes > 0 && self.used < allowed;
                 if has_room && self.insert(at, [hash[0], hash[1], offset]) {
                     return true;
@@ -175,7 +203,7 @@ mod tests {
     fn fill(map: &mut KeyMap, keys: u64, offsets: u64) -> Option<u64> {
         (0..offsets).find(|offset| {
             let key = (offset % keys).to_be_bytes();
-            !map.put(&key, Offset(*offset as i64))
+            !map.put(map.key(&key), Offset(*offset as i64))
         })
     }
 
@@ -187,17 +215,21 @@ mod tests {
         for offset in 0..30_000 {
             x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let key = (x >> 50).to_string();
-            assert!(map.put(key.as_bytes(), Offset(offset)));
+            assert!(map.put(map.key(key.as_bytes()), Offset(offset)));
             model.insert(key, Offset(offset));
         }
         assert_eq!(map.len(), model.len());
         for key in 0..1u64 << 14 {
             let key = key.to_string();
-            assert_eq!(map.get(key.as_bytes()), model.get(&key).copied(), "{key}");
+            assert_eq!(
+                map.get(map.key(key.as_bytes())),
+                model.get(&key).copied(),
+                "{key}"
+            );
         }
-        assert_eq!(map.get(b""), None);
-        assert!(map.put(b"", Offset(0)));
-        assert_eq!(map.get(b""), Some(Offset(0)));
+        assert_eq!(map.get(map.key(b"")), None);
+        assert!(map.put(map.key(b""), Offset(0)));
+        assert_eq!(map.get(map.key(b"")), Some(Offset(0)));
     }
 
     #[test]
@@ -217,11 +249,14 @@ mod tests {
                 "{full} keys"
             );
             for offset in 0..full {
-                assert_eq!(map.get(&offset.to_be_bytes()), Some(Offset(offset as i64)));
+                assert_eq!(
+                    map.get(map.key(&offset.to_be_bytes())),
+                    Some(Offset(offset as i64))
+                );
             }
-            assert_eq!(map.get(&full.to_be_bytes()), None);
+            assert_eq!(map.get(map.key(&full.to_be_bytes())), None);
             // Known keys can always be updated.
-            assert!(full == 0 || map.put(&0u64.to_be_bytes(), Offset(1 << 40)));
+            assert!(full == 0 || map.put(map.key(&0u64.to_be_bytes()), Offset(1 << 40)));
         }
     }
 

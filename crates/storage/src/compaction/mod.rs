@@ -27,6 +27,7 @@ use crate::error::ReadError;
 pub mod pass;
 pub mod schedule;
 
+mod batch_keys;
 mod cursor;
 mod draft;
 mod filter;

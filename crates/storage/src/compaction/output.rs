@@ -19,8 +19,8 @@ use crate::names;
 use crate::source::Source;
 use crate::state::SegmentRow;
 
-/// How much to write before a sync. A larger sync would delay all others.
-const SYNC_BYTES: u64 = 8 << 20;
+/// How much to write before a sync. The syncs of producers wait behind it: 8 ms at 125 MB/s.
+const SYNC_BYTES: u64 = 1 << 20;
 /// With less free space, a new segment may take only a quarter of it. Clients can use the rest, and a log
 /// that is mostly obsolete can still free a full disk.
 const SPARE_BYTES: u64 = 64 << 20;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Disk, File, OpenMode, OpenOptions};
+use futures_util::future::join;
 use types::{Offset, mutant};
 
 use super::cursor::Cursor;
@@ -209,17 +210,7 @@ impl<D: Disk> Pass<D> {
         let mut sources = vec![first];
         let mut next = Some(first);
         while let Some(row) = next {
-            let mut reading = self.open(&row).await?;
-            let rewrite = |rewriter: &mut Rewriter, cursor: &mut Cursor, piece| {
-                rewriter.rewrite(cursor, &piece)
-            };
-            while let Some(kept) = self.work(&mut reading, pace, rewrite).await? {
-                if kept.is_unchanged && output.skip(&kept.bytes) {
-                    continue;
-                }
-                output.begin(piece_bytes, pace).await?;
-                output.write(kept.bytes, pace).await?;
-            }
+            self.rewrite_segment(&row, output, pace).await?;
             next = self.next_to_merge(sources.len());
             if let Some(row) = next {
                 output.begin(piece_bytes, pace).await?;
@@ -238,6 +229,29 @@ impl<D: Disk> Pass<D> {
             sources,
             segment,
         }))
+    }
+
+    /// Writes each piece while it works on the next one.
+    async fn rewrite_segment(
+        &mut self,
+        row: &SegmentRow,
+        output: &mut Output<D>,
+        pace: &impl Pace,
+    ) -> Result<(), CompactionError> {
+        let (mut reading, mut unwritten) = (self.open(row).await?, Vec::new());
+        let rewrite =
+            |rewriter: &mut Rewriter, cursor: &mut Cursor, piece| rewriter.rewrite(cursor, &piece);
+        loop {
+            let write = output.write(std::mem::take(&mut unwritten), pace);
+            let (written, kept) = join(write, self.work(&mut reading, pace, rewrite)).await;
+            let Some(kept) = written.and(kept)? else {
+                return Ok(());
+            };
+            if !(kept.is_unchanged && output.skip(&kept.bytes)) {
+                output.begin(self.piece_bytes, pace).await?;
+                unwritten = kept.bytes;
+            }
+        }
     }
 
     /// The next old segment, if it can be merged into the new one.
@@ -265,7 +279,7 @@ impl<D: Disk> Pass<D> {
         };
         let len = file.len().await?;
         Ok(Reading {
-            source: Source::new(Some(file), len.min(u64::from(row.size))),
+            source: Source::new(Some(file), len.min(u64::from(row.size))).reading_ahead(),
             cursor: Cursor::start(row, self.dir.seed()),
         })
     }

@@ -41,10 +41,12 @@ impl<D: Disk> Log<D> {
             return Ok(claims);
         };
         let newest = match &claims {
-            Claims::Intact(claim) => claim.as_ref(),
-            Claims::Damaged => None,
+            Claims::Intact(claim) => claim.clone(),
+            Claims::Damaged if state.is_some() || mutant!("JRN-slot") => None,
+            Claims::Damaged => self.readable_claim().await?,
         };
-        // Without `log-state`, only entries after the newest claim are surely not outdated.
+        let newest = newest.as_ref();
+        // A truncation writes both slots. So the entries after either claim are not outdated.
         let known = (state.map(|it| (it.claims_floor, it.recovery)))
             .or(newest.map(|it| (it.number, it.confirmed)));
         let mut entries = journal.old_entries(self.dir.disk(), self.dir()).await?;
@@ -53,6 +55,10 @@ impl<D: Disk> Log<D> {
         let Some((last, _)) = entries.last() else {
             return Ok(claims);
         };
+        let is_from_one_slot = state.is_none() && claims == Claims::Damaged;
+        if is_from_one_slot && self.may_be_compacted(last.end).await? {
+            return Ok(claims);
+        }
         sometimes!(Common: "recovery replays the journal");
         write_again(self.dir.disk(), self.dir(), &entries).await?;
         // Damaged claims may have proved more than the entries do.
@@ -67,6 +73,25 @@ impl<D: Disk> Log<D> {
         Ok(Claims::Intact(Some(Claim::confirming(
             last.claim, last.end, waypoints,
         ))))
+    }
+
+    /// Whether the segment of `end` may have been closed, and replaced by one with the same name.
+    async fn may_be_compacted(&self, end: Mark) -> Result<bool, StorageError> {
+        match self.read_start().await {
+            Ok(Some((_, gaps_to))) => Ok(end.offset <= gaps_to && !mutant!("JRN-slot/b")),
+            Err(error) if error.is_starved() => Err(error),
+            Ok(None) | Err(_) => Ok(false),
+        }
+    }
+
+    /// A claim from a file that cannot be read as a whole. It need not be the newest.
+    async fn readable_claim(&self) -> Result<Option<Claim>, StorageError> {
+        let path = self.dir.file(names::CLAIMS);
+        match Content::read(self.dir.disk(), &path).await {
+            Ok(file) => Ok(Claim::newest(&file.bytes, self.dir.seed())),
+            Err(error) if is_starved(&error) => Err(StorageError::io(&path)(error)),
+            Err(_) => Ok(None),
+        }
     }
 }
 

@@ -116,7 +116,8 @@ pub async fn repair<D: Disk>(
             dir.to_path_buf(),
             identity.clone(),
         ));
-        let (log, recovered) = Log::open_with(dir, config.clone(), trust, now).await?;
+        let (mut log, mut recovered) = Log::open_with(dir, config.clone(), trust, now).await?;
+        log.check_indexes(&mut recovered.alarms).await?;
         log.close(&recovered.state).await?;
         Ok(recovered)
     };

@@ -10,6 +10,7 @@ use futures_util::future::{BoxFuture, join_all};
 use storage::{JobOutcome, LogConfig, LogIdentity, Logs, StorageError};
 use types::{Mono, NextOffset, Offset, PartitionIndex, Uuid};
 
+use super::compaction::{Model, SETTINGS};
 use super::enumerator::{Story, each_crash, empty, judge};
 use super::{
     Crash, Fail, Log, MemDisk, Op, append, batch, config, flush, identity, now, open, read_all,
@@ -317,6 +318,50 @@ pub fn entries_are_outdated_without_the_claims() {
     let (mut log, _) = now(Log::new(log, found.state).truncate(NextOffset(1))).unwrap();
     node.write(&mut log, 2_000, &mut story);
     is_not_overwritten(node, log);
+}
+
+/// The claim that can be read may be the older one, and from a closed segment.
+pub fn one_claim_is_enough_without_the_state() {
+    for (size, batches) in [700, 780]
+        .into_iter()
+        .flat_map(|size| (1..16).map(move |it| (size, it)))
+    {
+        let mut node = Node::start_with(empty(), 8 * JOURNAL_BYTES);
+        let story = &mut Story::default();
+        let (mut log, mut other) = (node.open(0, story), node.open(1, story));
+        // It does not settle, so the journal keeps all later entries.
+        node.commit(&mut other, 100, story);
+        for _ in 0..batches {
+            node.commit(&mut log, size, story);
+        }
+        assert_equal_with_either_claim(&node, &log);
+    }
+}
+
+pub fn a_compacted_segment_gets_no_entries() {
+    let (node, mut log, _) = unsettled();
+    log.roll(&Default::default(), Wall(0));
+    let mut model = Model::new(settings(), SETTINGS);
+    model.log = log;
+    model.compact(1 << 20).unwrap();
+    assert_equal_with_either_claim(&node, &model.log);
+}
+
+fn assert_equal_with_either_claim(node: &Node, log: &Log<MemDisk>) {
+    let all = |log: &Log<_>| {
+        (
+            log.log_end_offset(),
+            read_all(log, Offset(0), 1 << 20).unwrap(),
+        )
+    };
+    for slot in [0, 64 << 10] {
+        let (disk, file) = (node.lose_power(), |name| super::dir().join(name));
+        disk.damage(&file(storage::names::STATE), |bytes| bytes[20] ^= 1);
+        disk.unreadable(&file(storage::names::CLAIMS), Some(slot..slot + 512));
+        let (opened, recovered) = open(&disk, &settings()).unwrap();
+        assert_eq!(recovered.faulty, []);
+        assert!(all(&opened) == all(log), "slot {slot}");
+    }
 }
 
 pub fn a_new_log_does_not_get_the_batches_of_a_deleted_one() {

@@ -9,6 +9,7 @@ mod log;
 
 pub mod checkpoints;
 pub mod compaction;
+pub mod costs;
 pub mod deferred;
 pub mod enumerator;
 pub mod follower;

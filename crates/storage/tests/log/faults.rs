@@ -447,10 +447,23 @@ fn side_files_are_rebuilt_when_they_are_wrong() {
             } else {
                 disk.damage(&path, |bytes| bytes[0] ^= 0xff);
             }
-            let (log, recovered) = open(&disk, &config).unwrap();
+            let (repaired, options) = (disk.copy(), Default::default());
+            now(ottla_storage::tools::repair(
+                &repaired,
+                &dir(),
+                config.clone(),
+                env::Wall(0),
+                options,
+            ))
+            .unwrap();
+            assert_eq!(repaired.read(&path).unwrap(), good, "{name}");
+            // Recovery notices a missing file, and a read notices damage.
+            let (mut log, recovered) = open(&disk, &config).unwrap();
             assert_eq!(recovered.faulty, []);
-            assert_eq!(disk.read(&path).unwrap(), good, "{name}");
             let bytes = read_all(&log, Offset(0), 900).unwrap();
+            assert_eq!(log.save_rebuilt_indexes(), !gone);
+            flush(&mut log, false);
+            assert_eq!(disk.read(&path).unwrap(), good, "{name}");
             assert_eq!(
                 bytes,
                 all.iter()

@@ -257,6 +257,12 @@ fn outdated_entries_are_not_replayed() {
 }
 
 #[test]
+fn one_claim_is_enough_without_the_state() {
+    journal::one_claim_is_enough_without_the_state();
+    journal::a_compacted_segment_gets_no_entries();
+}
+
+#[test]
 fn a_failed_sync_is_not_forgotten() {
     journal::a_failed_sync_is_not_forgotten();
 }

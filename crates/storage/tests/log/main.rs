@@ -9,6 +9,7 @@ mod checkpoints;
 mod closed_segments;
 mod compaction;
 mod compaction_faults;
+mod costs;
 mod crash_enumerator;
 mod damaged_sectors;
 mod deferred;

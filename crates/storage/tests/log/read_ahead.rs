@@ -148,6 +148,8 @@ fn a_batch_that_cannot_fit_is_not_read() {
 fn only_the_first_reader_bypasses_the_page_cache() {
     let disk = MemDisk::default();
     let direct = LogConfig {
+        // As in production, even a wide interval is much smaller than a piece.
+        index_interval_bytes: 64,
         segment_bytes: 1 << 20,
         mode: env::OpenMode::Direct,
         direct_bytes_min: 0,

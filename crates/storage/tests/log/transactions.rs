@@ -137,7 +137,7 @@ fn damaged_and_lost_indexes_are_rebuilt_from_the_batches() {
             let (log, _) = open_kafkas(&disk);
             check_fetches(&log);
             drop(log);
-            // and rebuilt by a recovery.
+            // and after a crash.
             disk.remove(&kafka_dir().join("clean-shutdown"));
             let (log, recovered) = open_kafkas(&disk);
             assert!(!recovered.clean);

@@ -105,9 +105,13 @@ pub fn crashes_while_segments_are_replaced() {
     let ops = model.disk.ops().split_off(from);
     for crash_at in 0..=ops.len() {
         let disk = Crash::new(&before, &ops[..crash_at]).rebuild(|_| true);
-        let (log, recovered) = open(&disk, &model.config).unwrap();
+        let (mut log, recovered) = open(&disk, &model.config).unwrap();
         assert_eq!(recovered.alarms, Vec::<String>::new());
         compaction::check(&log, &model).unwrap();
+        assert!(
+            !log.save_rebuilt_indexes(),
+            "recovery has left a torn index"
+        );
     }
 }
 

@@ -245,3 +245,28 @@ pub fn a_block_of_another_partition_is_not_served() {
         }
     }
 }
+
+/// The transaction has its batch in the first segment, which cannot be read for a while.
+pub fn a_rebuilt_index_keeps_the_aborts() {
+    let mut model = Model::new(config(), compaction::SETTINGS);
+    let fill_segment = |model: &mut Model| {
+        let segments = model.log.segments();
+        while model.log.segments() == segments {
+            model.write(0, Codec::None, &[(1, Some(250))]);
+        }
+    };
+    model.write(10, Codec::None, &[(2, Some(9))]);
+    fill_segment(&mut model);
+    let second = model.log.log_end_offset().0 - 1;
+    model.end(10, TransactionResult::Abort);
+    fill_segment(&mut model);
+    model.restart(true);
+    let file = |base, suffix| dir().join(format!("{base:020}.{suffix}"));
+    model.disk.remove(&file(second, "index"));
+    model.disk.unreadable(&file(0, "log"), Some(0..8));
+    read_all(&model.log, Offset(second), 1 << 20).unwrap();
+    model.disk.unreadable(&file(0, "log"), None);
+    model.check().unwrap();
+    model.restart(true);
+    model.check().unwrap();
+}

@@ -28,7 +28,7 @@ keys! {
     "offsets.topic.replication.factor" Short "3" [AtLeast(1)] High ReadOnly
         "Replicas of the offsets topic. If it is not set, a cluster with fewer than three voters uses at most the number of brokers." Implemented;
     "offsets.topic.segment.bytes" Int "104857600" [AtLeast(1)] High ReadOnly
-        "The segment size of the offsets topic." Implemented;
+        "The largest size of a segment of the offsets topic." Implemented;
     "group.coordinator.threads" Int "4" [AtLeast(1)] High ReadOnly
         "Threads of the group coordinator." NoEffect(THREADS);
     "group.coordinator.background.threads" Int "2" [AtLeast(1)] High ReadOnly

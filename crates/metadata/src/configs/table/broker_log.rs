@@ -48,7 +48,7 @@ keys! {
     "log.index.size.max.bytes" Int "10485760" [AtLeast(4)] Medium ClusterWide
         "The size of an offset index at which a log starts a new segment." Implemented;
     "log.index.interval.bytes" Int "4096" [AtLeast(0)] Medium ClusterWide
-        "How many bytes of records lie between two entries of the offset index." Implemented;
+        "How many bytes of records lie between two entries of the offset index. After 256 such steps, a segment takes 8 times as many, up to 32 KiB." Implemented;
     "log.preallocate" Boolean "false" [Any] Medium ClusterWide
         "Whether a new segment's file is given its full size at once." Implemented;
     "log.message.timestamp.type" String "CreateTime" [OneOf(&["CreateTime", "LogAppendTime"])] Medium ClusterWide

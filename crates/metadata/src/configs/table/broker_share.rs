@@ -74,7 +74,7 @@ keys! {
     "share.coordinator.state.topic.replication.factor" Short "3" [AtLeast(1)] High ReadOnly
         "Replicas of the share state topic." Implemented;
     "share.coordinator.state.topic.segment.bytes" Int "104857600" [AtLeast(1)] High ReadOnly
-        "The segment size of the share state topic." Implemented;
+        "The largest size of a segment of the share state topic." Implemented;
     "share.coordinator.threads" Int "1" [AtLeast(1)] Medium ReadOnly
         "Threads of the share coordinator." NoEffect(THREADS);
     "share.coordinator.write.timeout.ms" Int "5000" [AtLeast(1)] High ReadOnly

@@ -28,7 +28,7 @@ keys! {
     "transaction.state.log.replication.factor" Short "3" [AtLeast(1)] High ReadOnly
         "Replicas of the transaction topic. If it is not set, a cluster with fewer than three voters uses at most the number of brokers." Implemented;
     "transaction.state.log.segment.bytes" Int "104857600" [AtLeast(1)] High ReadOnly
-        "The segment size of the transaction topic." Implemented;
+        "The largest size of a segment of the transaction topic." Implemented;
     "add.partitions.to.txn.retry.backoff.ms" Int "20" [AtLeast(1)] High ReadOnly
         "How long to wait before a partition is added to a transaction again." NoEffect("The request waits in the coordinator and is not repeated.");
     "add.partitions.to.txn.retry.backoff.max.ms" Int "100" [AtLeast(0)] High ReadOnly

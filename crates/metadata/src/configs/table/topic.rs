@@ -26,7 +26,7 @@ keys! {
     "follower.replication.throttled.replicas" List "" [ThrottledReplicas] Medium ClusterWide
         "Which replicas fetch no faster than follower.replication.throttled.rate, as partition:broker." Implemented;
     "index.interval.bytes" Int "4096" [AtLeast(0)] Medium ClusterWide
-        "How many bytes of records lie between two entries of the offset index." Implemented;
+        "How many bytes of records lie between two entries of the offset index. After 256 such steps, a segment takes 8 times as many, up to 32 KiB." Implemented;
     hidden "internal.segment.bytes" Int null [Any] Medium ClusterWide
         "A segment size below the lower bound, for Kafka's own tests." Refused(TEST);
     "leader.replication.throttled.replicas" List "" [ThrottledReplicas] Medium ClusterWide

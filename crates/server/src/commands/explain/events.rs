@@ -60,6 +60,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "`ottla sim replay FILE` shows them. After a failure, add the file to your report: it has no records.";
     "group_too_large" "A change of a group does not fit into one batch, so the group cannot rebalance."
         "Raise message.max.bytes.";
+    "index_damaged" "The index of a closed segment is missing or damaged. A read waits while the node builds it again."
+        "Check the disk. If the message repeats for a segment, run `ottla log verify`.";
     "internal_error" "Ottla has found a bug in itself."
         "Please report it, with this line and the archive of `ottla doctor bundle`.";
     "internal_topic_missing" "The topic for groups or transactions cannot be created, so these do not work yet."

@@ -28,8 +28,8 @@ use crate::settings::machine::Machine;
 use crate::settings::security;
 use crate::traces::Exporter;
 
-/// How long a stopping node may take to close its logs.
-const STOP_TIMEOUT_MS: i64 = 30_000;
+/// How long a stopping node may take to close its logs. Each needs about ten syncs. Our packages wait for 120 s.
+const STOP_TIMEOUT_MS: i64 = 100_000;
 /// A panic in these ends only a connection. Partitions and the controller cannot do without the other tasks.
 const DISPENSABLE_TASKS: &[&str] = &["connection", http::TASK];
 

@@ -470,8 +470,11 @@ impl Cluster {
 
     /// Stops all nodes and waits until they have ended.
     async fn stop(&mut self) {
-        // Each node has 30 s to close its logs.
-        let deadline = self.env.clock().mono().after(Duration::from_secs(35));
+        let deadline = self
+            .env
+            .clock()
+            .mono()
+            .after_ms(super::STOP_TIMEOUT_MS + 5_000);
         self.signal(Signal::TERM);
         while self
             .states

@@ -1,0 +1,100 @@
+//! How much a large log reads from its disk, and keeps in memory.
+
+use std::path::PathBuf;
+
+use records::{BatchHeader, Codec};
+use storage::{LogConfig, names};
+use types::{NextOffset, Offset, TimestampMs};
+
+use super::compaction::{Model, SETTINGS};
+use super::{Log, MemDisk, append, batch, config, create, dir, flush, now, open, storage};
+
+fn settings(segment_bytes: u32) -> LogConfig {
+    LogConfig {
+        segment_bytes,
+        preallocate: false,
+        ..config()
+    }
+}
+
+/// 2,000 batches of 1,000 bytes. The time of a record is its offset.
+fn filled(config: &LogConfig) -> (MemDisk, Log<MemDisk>) {
+    let disk = MemDisk::default();
+    let mut log = create(&disk, config);
+    for number in 0..2_000 {
+        append(&mut log, &batch(1, 1, 930, number), 0);
+    }
+    flush(&mut log, true);
+    (disk, log)
+}
+
+fn first_index() -> PathBuf {
+    dir().join(names::segment_file(0, names::INDEX))
+}
+
+fn bytes_read<T>(disk: &MemDisk, work: impl FnOnce() -> T) -> u64 {
+    let before = disk.read_bytes();
+    work();
+    disk.read_bytes() - before
+}
+
+pub fn recovery_reads_no_index_of_a_closed_segment() {
+    let config = settings(100_000);
+    let (disk, _log) = filled(&config);
+    let larger = disk.copy();
+    larger.damage(&first_index(), |bytes| bytes.push(0));
+    let recover = |disk: &MemDisk| bytes_read(disk, || open(disk, &config).unwrap());
+    assert_eq!(recover(&larger), recover(&disk));
+}
+
+pub fn a_large_segment_has_few_entries() {
+    let (disk, log) = filled(&settings(4 << 20));
+    for offset in (0..1_990).step_by(7).map(Offset) {
+        let read = now(log
+            .read(offset, NextOffset(2_000), 10_000, true)
+            .unwrap()
+            .run())
+        .unwrap();
+        let first = BatchHeader::parse(&read.chunks[0]).unwrap();
+        assert_eq!((first.base_offset, read.bytes), (offset, 10_000));
+    }
+    now(log.close()).unwrap();
+    // One for each batch in the first 128 KiB, and then one for five.
+    assert_eq!(disk.read(&first_index()).unwrap().len() / 8, 131 + 373);
+}
+
+pub fn a_truncation_opens_no_earlier_segment() {
+    let calls = [100_000, 10_000].map(|segment_bytes| {
+        let (disk, log) = filled(&settings(segment_bytes));
+        let before = disk.calls();
+        now(log.truncate(NextOffset(1_999))).unwrap();
+        disk.calls() - before
+    });
+    assert_eq!(calls[0], calls[1]);
+}
+
+pub fn a_search_by_time_reads_little() {
+    let (disk, log) = filled(&settings(1_000_000));
+    for time in [0, 400, 1_000, 1_400, 1_999] {
+        let search = log.offset_for_timestamp(TimestampMs(time), log.log_end_offset(), 1 << 20);
+        let bytes = bytes_read(&disk, || {
+            let found = now(search.unwrap().run(&mut ())).unwrap();
+            assert_eq!(found.unwrap().offset, Offset(time));
+        });
+        assert!(bytes < 50_000, "{bytes}");
+    }
+}
+
+/// Its batches lie across the windows in which it is read.
+pub fn compaction_reads_a_dirty_segment_twice() {
+    let mut model = Model::new(settings(4 << 20), SETTINGS);
+    model.piece_bytes = 400_000;
+    while model.log.segments() == 1 {
+        let first = model.time as u8 % 100;
+        let records = Vec::from_iter((first..first + 150).map(|key| (key, Some(250))));
+        model.write(0, Codec::None, &records);
+    }
+    let bytes = bytes_read(&model.disk.clone(), || model.compact(1 << 20).unwrap());
+    assert!(bytes <= 8 << 20, "{bytes}");
+    model.check().unwrap();
+}

@@ -1,0 +1,28 @@
+//! How much a large log reads from its disk, and keeps in memory.
+
+use crate::common::costs;
+
+#[test]
+fn recovery_reads_no_index_of_a_closed_segment() {
+    costs::recovery_reads_no_index_of_a_closed_segment();
+}
+
+#[test]
+fn a_large_segment_has_few_entries() {
+    costs::a_large_segment_has_few_entries();
+}
+
+#[test]
+fn a_truncation_opens_no_earlier_segment() {
+    costs::a_truncation_opens_no_earlier_segment();
+}
+
+#[test]
+fn a_search_by_time_reads_little() {
+    costs::a_search_by_time_reads_little();
+}
+
+#[test]
+fn compaction_reads_a_dirty_segment_twice() {
+    costs::compaction_reads_a_dirty_segment_twice();
+}
