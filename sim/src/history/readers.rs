@@ -93,7 +93,8 @@ impl History {
     pub fn asking(&self, at: TopicPartition, node: BrokerId) -> Asked {
         let inner = self.lock();
         // The high watermark lags on a follower, a new leader and a replaced one.
-        let knows = !inner.is_shared(at) || inner.registers[&at].is_up_to_date(node);
+        let register = inner.registers.get(&at).filter(|it| it.is_replicated());
+        let knows = register.is_none_or(|it| it.is_up_to_date(node));
         Asked {
             acked: inner.ledger.last_promised(&at).filter(|_| knows),
             awaited: inner

@@ -203,6 +203,12 @@ impl Register {
             .is_some_and(|it| it.isr.iter().chain(it.elr.iter()).all(|id| id == node))
     }
 
+    /// Whether the partition has or had several replicas, even if only one has opened its log.
+    #[must_use]
+    pub fn is_replicated(&self) -> bool {
+        self.copies.len() > 1 || self.members.is_some_and(|it| it.replicas > 1)
+    }
+
     /// Whether the node knows of everything that is committed.
     #[must_use]
     pub fn is_up_to_date(&self, node: BrokerId) -> bool {
