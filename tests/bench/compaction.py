@@ -81,6 +81,8 @@ def wait_until_removed(link, topic, offsets):
 def measure(args, row, side):
     topic = f"{row.name}-{os.urandom(4).hex()}"
     side.ask(args.ottla, f"topic create {topic} -p {row.partitions} {TOPIC}")
+    # Kafka may not know the topic at once. The offsets come when all logs are open.
+    wait_for_the_disk(side.folder)
     side.ask(args.ottla, f"topic offsets {topic}")
     file, before = updates(row, side.folder.parent), side.cpu_seconds()
     side.ask(args.ottla, f"produce {topic} -z {row.codec} --file", file, "-f", r"%k %v\n")
