@@ -4,24 +4,21 @@
 import json
 import os
 import random
-import signal
-import subprocess
 import sys
 import time
-from contextlib import ExitStack, closing
+from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "clients"))
 import turns  # noqa: E402
-from brokers import plain_environment, wait_for_the_disk  # noqa: E402
+from brokers import wait_for_the_disk  # noqa: E402
 from support import wire  # noqa: E402
 
 SEGMENT_MS = 1_000_000
 # The topic is compacted only when the lag is set to 0.
 TOPIC = f"-c cleanup.policy=compact -c min.cleanable.dirty.ratio=0 -c segment.ms={SEGMENT_MS} -c min.compaction.lag.ms=1000000000"
-LOAD = "bench produce --rate 200 --record-size 100 -p 1 --connections 1 --in-flight 100 --warm-up 500ms -d 10m --output json"
 
 
 class Row(NamedTuple):
@@ -87,19 +84,14 @@ def measure(args, row, side):
     file, before = updates(row, side.folder.parent), side.cpu_seconds()
     side.ask(args.ottla, f"produce {topic} -z {row.codec} --file", file, "-f", r"%k %v\n")
     run = {"CPU s to fill": side.cpu_seconds() - before}
-    with ExitStack() as stack:
-        link = stack.enter_context(closing(wire.Connection(side.address)))
+    with closing(wire.Connection(side.address)) as link:
         outdated = close_segments(link, topic, row.partitions)
-        wait_for_the_disk(side.folder)
-        load = subprocess.Popen(side.command(args.ottla, LOAD), env=plain_environment(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-        stack.callback(stack.enter_context(load).kill)
-        time.sleep(1)
-        began, before = time.monotonic(), side.cpu_seconds()
-        side.ask(args.ottla, f"topic alter {topic} -c min.compaction.lag.ms=0")
-        wait_until_removed(link, topic, outdated)
-        run |= {"s to compact": time.monotonic() - began, "CPU s to compact": side.cpu_seconds() - before}
-        load.send_signal(signal.SIGINT)
-        run["slowest record, ms"] = json.loads(load.communicate()[0])["series"][0]["latency_ms"]["max"]
+
+        def compact():
+            side.ask(args.ottla, f"topic alter {topic} -c min.compaction.lag.ms=0")
+            wait_until_removed(link, topic, outdated)
+
+        run |= zip(["s to compact", "CPU s to compact", "slowest record, ms"], turns.beside_a_light_load(args, side, compact))
     side.ask(args.ottla, f"topic delete {topic} --yes")
     return run
 

@@ -77,6 +77,7 @@ ROWS = [
     Row("produce-6-acks-1", produce, 6, "acks=1"),
     Row("produce-6-unsynced", produce, 6, durability=UNSYNCED),
     Row("produce-6-synced", produce, 6, durability=SYNCED),
+    Row("produce-100-txn", produce, 100, f"{AS_WITH_KEYS} --transaction-duration-ms 100"),
     Row("consume-6", consume, 6),
     Row("consume-100", consume, 100),
     Row("latency", end_to_end, 1, "--producer-acks all"),

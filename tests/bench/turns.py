@@ -1,15 +1,20 @@
 """Measures rows on two sides in turns, and prints a table in Markdown."""
 
+import json
 import signal
+import subprocess
 import sys
 import tempfile
+import time
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
 import network
-from brokers import parser_with_sides, sides_of
+from brokers import parser_with_sides, plain_environment, sides_of, wait_for_the_disk
 from pairs import number, ratio
+
+LIGHT_LOAD = "bench produce --rate 200 --record-size 100 -p 1 --connections 1 --in-flight 100 --warm-up 500ms -d 10m --output json"
 
 
 def parser(description, rows):
@@ -28,6 +33,22 @@ def chosen(args, rows):
     if unknown := [name for name in names if name not in by_name]:
         raise SystemExit(f"there is no row {unknown[0]}: see --help")
     return [by_name[name] for name in names]
+
+
+def beside_a_light_load(args, side, work):
+    """Returns the seconds that `work()` takes, the CPU seconds of the broker, and the milliseconds of the slowest record."""
+    wait_for_the_disk(side.folder)
+    with ExitStack() as stack:
+        load = subprocess.Popen(side.command(args.ottla, LIGHT_LOAD), env=plain_environment(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        stack.callback(stack.enter_context(load).kill)
+        time.sleep(1)
+        began, before = time.monotonic(), side.cpu_seconds()
+        work()
+        cost = time.monotonic() - began, side.cpu_seconds() - before
+        # The last records must get their answers.
+        time.sleep(0.5)
+        load.send_signal(signal.SIGINT)
+        return *cost, json.loads(load.communicate()[0])["series"][0]["latency_ms"]["max"]
 
 
 def compare(args, rows, measure, settings=()):

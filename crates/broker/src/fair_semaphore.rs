@@ -19,6 +19,7 @@ pub(crate) const NO_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 pub(crate) struct FairSemaphore {
     all: Queue,
+    permits: u32,
     machine_permits: u32,
     /// The machines that have permits, or wait for some.
     machines: Mutex<BTreeMap<IpAddr, Weak<Machine>>>,
@@ -47,6 +48,7 @@ impl FairSemaphore {
         assert!((1..=permits).contains(&machine_permits));
         Arc::new(FairSemaphore {
             all: Queue::new(permits),
+            permits,
             machine_permits,
             machines: Mutex::default(),
         })
@@ -75,6 +77,12 @@ impl FairSemaphore {
             of_all: self.all.try_acquire(count)?,
             _machine: machine,
         })
+    }
+
+    /// A permit that a request can do without. Half of all permits stay free for others.
+    pub fn try_acquire_spare(self: &Arc<Self>, client: IpAddr) -> Option<Permits> {
+        let is_spare = self.all.permits.available_permits() > self.permits as usize / 2;
+        is_spare.then(|| self.try_acquire(client, 1))?
     }
 
     /// Whether a request waits, and the permits of this client could serve it.

@@ -29,7 +29,7 @@ const REST_MS: u128 = 5_000;
 /// What a request says of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wanted {
-    /// Its number in the session, if there is one. Numbers are not used again.
+    /// Its number in the session or the fetch, if it can rest. Numbers are not used again.
     pub number: Option<u64>,
     pub topic: Str,
     pub topic_id: Uuid,

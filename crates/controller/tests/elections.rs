@@ -343,6 +343,21 @@ fn the_last_candidate_without_its_log_makes_way_for_the_best_of_all_copies() {
 }
 
 #[test]
+fn a_cancellation_does_not_remove_the_last_log() {
+    let mut host = Host::cluster(&[]);
+    host.reassign(Some(&[4]));
+    for id in 1..=3 {
+        host.report(id, Lost, CLOSED);
+    }
+    assert_eq!(host.reassign(None), ErrorCode::INVALID_REPLICA_ASSIGNMENT);
+    for id in 1..=3 {
+        host.report(id, Sound, EMPTY);
+    }
+    host.report(4, Sound, (0, 5, 0));
+    assert_eq!(host.state(), "leader 4 isr [4]");
+}
+
+#[test]
 fn a_cancellation_does_not_rely_on_a_fenced_replica() {
     let mut host = Host::cluster(&[]);
     host.start(5);

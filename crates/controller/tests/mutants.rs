@@ -114,10 +114,20 @@ fn a_sole_replica_returns_with_its_directory() -> bool {
     host.partition().has_leader()
 }
 
+fn a_cancellation_keeps_the_last_log() -> bool {
+    let mut host = Host::cluster(&[]);
+    host.reassign(Some(&[4]));
+    for id in 1..=3 {
+        host.report(id, partition::Health::Lost, (-1, -1, -1));
+    }
+    !host.reassign(None).is_none()
+}
+
 /// One test, because only one bug can be switched on in a process.
 #[test]
 fn each_bug_breaks_its_promise() {
-    let promises: [(&str, fn() -> bool); 8] = [
+    let promises: [(&str, fn() -> bool); 9] = [
+        ("OWN-9700a7d", a_cancellation_keeps_the_last_log),
         ("OWN-43d", a_partition_below_its_min_isr_starts_with_an_elr),
         ("OWN-6f", a_sole_replica_returns_with_its_directory),
         ("OTT-forgotten", a_resignation_can_end),

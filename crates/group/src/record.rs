@@ -2,7 +2,8 @@
 //!
 //! This file has the metadata of a classic group, and committed offsets. A tombstone deletes them.
 //! We write the same versions as Kafka 4.3: group metadata in version 3, and offsets in version 4,
-//! or in version 1 if the commit has its own retention time. We read all versions.
+//! or in version 1 if the commit has its own retention time. A group with an absent member needs
+//! version 4. We read all versions.
 
 use bytes::Bytes;
 use protocol::record::{decode_value, encode_key, encode_value};
@@ -19,6 +20,8 @@ use crate::share::{self, Share};
 use crate::streams::{self, Streams};
 
 const GROUP_METADATA_VERSION: i16 = 3;
+/// The first version with tagged fields. Only a group with an absent member needs it.
+const GROUP_METADATA_VERSION_TAGGED: i16 = 4;
 const OFFSET_COMMIT_VERSION: i16 = 4;
 /// The only version with an expiry time.
 const OFFSET_COMMIT_VERSION_EXPIRING: i16 = 1;
@@ -79,6 +82,8 @@ pub struct MemberMetadata {
     /// The metadata of the member for the protocol of the group.
     pub subscription: Bytes,
     pub assignment: Bytes,
+    /// Whether this static member has not joined the generation. Kafka does not store this.
+    pub is_absent: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -196,8 +201,11 @@ impl LogRecord for Record {
                 KeyValue {
                     key: Some(encode_key(&key).expect(FITS)),
                     value: value.as_ref().map(|value| {
-                        encode_value(&group_metadata_value(value), GROUP_METADATA_VERSION)
-                            .expect(FITS)
+                        let version = match value.members.iter().any(|it| it.is_absent) {
+                            true => GROUP_METADATA_VERSION_TAGGED,
+                            false => GROUP_METADATA_VERSION,
+                        };
+                        encode_value(&group_metadata_value(value), version).expect(FITS)
                     }),
                 }
             }
@@ -327,6 +335,7 @@ fn group_metadata_value(value: &GroupMetadata) -> GroupMetadataValue {
                 session_timeout: member.session_timeout_ms,
                 subscription: member.subscription.clone(),
                 assignment: member.assignment.clone(),
+                ottla_absent: member.is_absent,
             })
             .collect(),
     }
@@ -351,6 +360,7 @@ fn group_metadata(value: GroupMetadataValue) -> GroupMetadata {
                 session_timeout_ms: member.session_timeout,
                 subscription: member.subscription,
                 assignment: member.assignment,
+                is_absent: member.ottla_absent,
             })
             .collect(),
     }

@@ -160,6 +160,7 @@ fn detached_metadata(value: &GroupMetadata) -> GroupMetadata {
                 session_timeout_ms: member.session_timeout_ms,
                 subscription: Bytes::copy_from_slice(&member.subscription),
                 assignment: Bytes::copy_from_slice(&member.assignment),
+                is_absent: member.is_absent,
             })
             .collect(),
     }

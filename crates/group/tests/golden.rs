@@ -163,6 +163,7 @@ fn a_group_with_a_static_and_a_dynamic_member() {
             session_timeout_ms: 10_000,
             subscription: hex("000000000001000174ffffffff").into(),
             assignment: assignment.into(),
+            is_absent: false,
         };
     let record = Record::GroupMetadata {
         group_id: Str::from("g"),

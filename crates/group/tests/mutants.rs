@@ -51,7 +51,7 @@ const MUTANTS: [(&str, fn()); 12] = [
 const IN_TRANSCRIPTS: [(&str, &[&str]); 6] = [
     (
         include_str!("transcripts/static_reused_generation.txt"),
-        &["GRP-absent"],
+        &["GRP-absent", "GRP-absent/b"],
     ),
     (
         include_str!("transcripts/transactions.txt"),

@@ -111,7 +111,8 @@ pub struct ProducerRow {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerState {
-    producers: BTreeMap<ProducerId, ProducerEntry>,
+    /// Rising ids leave the nodes of a tree half empty. With boxes, that wastes little.
+    producers: BTreeMap<ProducerId, Box<ProducerEntry>>,
     /// Open transactions by first offset.
     ongoing: BTreeMap<Offset, ProducerId>,
     /// Transactions by first offset, if their marker is not committed yet.
@@ -144,7 +145,7 @@ impl ProducerState {
             let entry = state
                 .producers
                 .entry(row.producer_id)
-                .or_insert_with(|| ProducerEntry::new(now));
+                .or_insert_with(|| Box::new(ProducerEntry::new(now)));
             entry.enter_epoch(row.producer_epoch);
             if row.last_sequence != Sequence::NONE && row.offset_delta >= 0 {
                 entry.push(BatchSpan {
@@ -240,12 +241,12 @@ impl ProducerState {
 
     /// The producers, sorted by id.
     pub fn producers(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
-        self.producers.iter().map(|(id, entry)| (*id, entry))
+        self.producers.iter().map(|(id, entry)| (*id, &**entry))
     }
 
     #[must_use]
     pub fn producer(&self, id: ProducerId) -> Option<&ProducerEntry> {
-        self.producers.get(&id)
+        self.producers.get(&id).map(Box::as_ref)
     }
 
     #[must_use]
@@ -345,8 +346,10 @@ impl ProducerState {
         if !batch.has_producer() || batch.control == Some(Control::Other) {
             return None;
         }
-        let before = self.producers.get(&batch.producer_id).copied();
-        let mut entry = before.unwrap_or_else(|| ProducerEntry::new(now));
+        let (before, entry) = match self.producers.entry(batch.producer_id) {
+            Entry::Occupied(known) => (Some(**known.get()), known.into_mut()),
+            Entry::Vacant(place) => (None, place.insert(Box::new(ProducerEntry::new(now)))),
+        };
         let mut undo = Undo {
             producer_id: batch.producer_id,
             before,
@@ -402,7 +405,6 @@ impl ProducerState {
                 }
             }
         }
-        self.producers.insert(batch.producer_id, entry);
         Some((undo, undo.completed))
     }
 
@@ -427,7 +429,7 @@ impl ProducerState {
     /// Undoes the last `apply`.
     pub(crate) fn take_back(&mut self, undo: Undo) {
         match undo.before {
-            Some(entry) => self.producers.insert(undo.producer_id, entry),
+            Some(entry) => self.producers.insert(undo.producer_id, Box::new(entry)),
             None => self.producers.remove(&undo.producer_id),
         };
         if let Some(first) = undo.began {

@@ -105,9 +105,10 @@ impl<D: Disk> Log<D> {
 
     /// About the size that a checkpoint has now.
     #[must_use]
-    pub fn checkpoint_bytes(&self) -> usize {
+    pub fn checkpoint_bytes(&self, state: &LogState) -> usize {
         // An entry of the offset index has 8 bytes, one of the time index 12, and a tag 4.
         3 * self.segments.active().builder().index_bytes()
+            + producer_snapshot::ENTRY * state.producers.len()
     }
 
     fn encode_checkpoint(&self, state: &LogState, block_crc: u32) -> Bytes {

@@ -10,7 +10,7 @@ use types::{Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 const VERSION: i16 = 1;
 const HEAD: usize = 2 + 4;
-const ENTRY: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
+pub(crate) const ENTRY: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 
 /// There can be megabytes of rows, and producers wait meanwhile. New memory costs most of that time,
 /// so this allocates only the result.

@@ -106,6 +106,23 @@ pub struct MaxTimePlan<D: Disk> {
     decompressed_max: usize,
 }
 
+/// A search of either kind.
+pub enum Search<D: Disk> {
+    Timestamp(Box<TimePlan<D>>),
+    MaxTimestamp(Box<MaxTimePlan<D>>),
+}
+
+impl<D: Disk> Search<D> {
+    /// # Errors
+    /// As for its plan.
+    pub async fn run(self, slice: &mut impl Yield) -> Result<Option<TimestampOffset>, ReadError> {
+        match self {
+            Search::Timestamp(plan) => plan.run(slice).await,
+            Search::MaxTimestamp(plan) => plan.run(slice).await,
+        }
+    }
+}
+
 /// The size of the first read of a segment. The time index usually leads close to the record.
 const FIRST_STEP: usize = 32 << 10;
 /// The size of further reads.

@@ -48,6 +48,8 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("FET-prepared", "sim/seeds/fetch-turns.toml"),
     ("FET-unsynced", "sim/seeds/fetch-unsynced.toml"),
     ("GRP-absent", "sim/seeds/9200b3c.toml"),
+    ("GRP-absent/b", "sim/seeds/97016f8.toml"),
+    ("OWN-9700a7d", "sim/seeds/9700a7d.toml"),
     ("JRN-slot", "sim/seeds/9401316.toml"),
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),

@@ -45,7 +45,7 @@ needs!(FetchRequest: Read on Topic, ClusterAction on Cluster);
 const IDLE_MS: i64 = 5_000;
 
 /// A question, its answer, and whether the partition may rest.
-type Told = (Wanted, PartitionData, bool);
+type Told<'a> = (&'a Wanted, PartitionData, bool);
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest) -> Reply {
     let (config, listener) = (&call.context.config, call.listener());
@@ -150,6 +150,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
         deadline: session_end.map_or(deadline, |end| end.min(deadline)),
         wait_ms_max,
         wanted: Vec::new(),
+        rests_at: None,
         turns: call.peer.fetch_turns.clone(),
         held: call.held.take(),
         span: call.peer.span.clone(),
@@ -238,7 +239,7 @@ pub(crate) async fn forget_idle<E: Env>(env: E, ahead: ReadAhead<E::Disk>) {
 
 /// The partitions of a request. If it names a partition repeatedly, the last time counts, as in Kafka.
 fn wanted(topics: Vec<FetchTopic>, is_follower: bool) -> Vec<Wanted> {
-    let mut all = Vec::new();
+    let mut all = Vec::with_capacity(topics.iter().map(|it| it.partitions.len()).sum());
     let mut places = BTreeMap::new();
     for topic in &topics {
         for partition in &topic.partitions {
@@ -323,7 +324,7 @@ impl<E: Env> Poll<E> {
         let mut out = Vec::with_capacity(answers.len());
         let mut bytes = 0;
         for answer in answers {
-            let wanted = self.wanted[answer.index].clone();
+            let wanted = &self.wanted[answer.index];
             let mut data = PartitionData {
                 partition_index: wanted.partition,
                 error_code: answer.error.0,
@@ -346,7 +347,7 @@ impl<E: Env> Poll<E> {
             }
             if self.version >= 16
                 && !answer.error.is_none()
-                && let Some(partition) = self.partition_of(&wanted)
+                && let Some(partition) = self.partition_of(wanted)
                 && let Some((id, epoch)) = hints.after(answer.error, partition)
             {
                 data.current_leader = LeaderIdAndEpoch {
@@ -391,7 +392,7 @@ impl<E: Env> Poll<E> {
                 Err(error) => data.error_code = error.0,
             }
             if data.error_code == ErrorCode::CORRUPT_MESSAGE.0
-                && (self.partition_of(&wanted)).is_some_and(|it| self.context.has_other_copy(&it))
+                && (self.partition_of(wanted)).is_some_and(|it| self.context.has_other_copy(&it))
             {
                 // Consumers give up after a corrupt message. Here another replica will take over.
                 data.error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
@@ -419,7 +420,7 @@ impl<E: Env> Poll<E> {
 }
 
 /// Adds the partitions that have records or an error to the span of a fetch.
-fn describe(span: &Recording, image: &Image, answers: &[Told]) {
+fn describe(span: &Recording, image: &Image, answers: &[Told<'_>]) {
     for (wanted, data, _) in answers {
         let error = ErrorCode(data.error_code);
         if !error.is_none() || data.records.as_ref().is_some_and(|it| !it.is_empty()) {
@@ -429,11 +430,12 @@ fn describe(span: &Recording, image: &Image, answers: &[Told]) {
     }
 }
 
-fn respond(kind: Kind, answers: Vec<Told>) -> FetchResponse {
+fn respond(kind: Kind, answers: Vec<Told<'_>>) -> FetchResponse {
     let mut response = FetchResponse::default();
     let mut session = kind.session();
     let incremental = matches!(kind, Kind::Incremental(_));
-    for (wanted, data, may_rest) in answers {
+    let mut answers = answers.into_iter();
+    while let Some((wanted, data, may_rest)) = answers.next() {
         if let Some(session) = &mut session {
             let answered = Answered {
                 error: ErrorCode(data.error_code),
@@ -446,7 +448,7 @@ fn respond(kind: Kind, answers: Vec<Told>) -> FetchResponse {
                 high_watermark: data.high_watermark,
                 log_start: data.log_start_offset,
             };
-            if !session.must_answer(&wanted, answered) && incremental {
+            if !session.must_answer(wanted, answered) && incremental {
                 continue;
             }
         }
@@ -455,10 +457,13 @@ fn respond(kind: Kind, answers: Vec<Told>) -> FetchResponse {
             .last()
             .is_some_and(|last| last.topic == wanted.topic && last.topic_id == wanted.topic_id);
         if !same {
+            let is_same =
+                |(it, ..): &&Told<'_>| it.topic == wanted.topic && it.topic_id == wanted.topic_id;
+            let more = answers.as_slice().iter().take_while(is_same).count();
             response.responses.push(FetchableTopicResponse {
-                topic: wanted.topic,
+                topic: wanted.topic.clone(),
                 topic_id: wanted.topic_id,
-                ..Default::default()
+                partitions: Vec::with_capacity(1 + more),
             });
         }
         let topic = response.responses.last_mut().expect("pushed just now");

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use env::Env;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use protocol::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::{ListOffsetsRequest, ListOffsetsResponse};
 use storage::{ReadError, TimestampOffset, Yield};
@@ -131,13 +132,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
     }))
 }
 
-/// A search needs megabytes, which its shard copies. So searches are planned one by one.
+/// A search needs megabytes, which its shard copies. So each needs a permit.
 async fn run_searches<E: Env>(
     context: &Context<E>,
     client: IpAddr,
     response: &mut ListOffsetsResponse,
     places: &[(usize, usize)],
-    searches: Vec<OffsetQuery>,
+    mut searches: Vec<OffsetQuery>,
 ) {
     // A query for the end waits until acknowledged records can be read. Do that once for all.
     let ends = searches
@@ -152,15 +153,23 @@ async fn run_searches<E: Env>(
     }
     let permit = context.searches.acquire(client, 1);
     let permit = within(&context.env, PATIENCE_MS, permit).await;
-    for mut search in searches {
-        if permit.is_none() {
-            let (topic, partition) = places[search.index];
+    if permit.is_none() {
+        for (topic, partition) in searches.iter().map(|it| places[it.index]) {
             response.topics[topic].partitions[partition].error_code =
                 ErrorCode::KAFKA_STORAGE_ERROR.0;
-            continue;
         }
-        search.has_waited = true;
-        let asked = ask(context, vec![search]).await;
+        return;
+    }
+    searches.iter_mut().for_each(|it| it.has_waited = true);
+    let mut rest = &searches[..];
+    while !rest.is_empty() {
+        let more_permits: Vec<_> = (1..rest.len())
+            .take_while(|_| !mutant!("OWN-searches/e"))
+            .map_while(|_| context.searches.try_acquire_spare(client))
+            .collect();
+        let (some, others) = rest.split_at(1 + more_permits.len());
+        rest = others;
+        let asked = ask(context, some.to_vec()).await;
         fill(context, client, response, places, asked).await;
     }
     if mutant!("OWN-searches/c") {
@@ -185,7 +194,8 @@ async fn fill<E: Env>(
     asked: Asked<OffsetAnswer<E::Disk>, usize>,
 ) {
     let answers = asked.answers(|answer| answer.index).await;
-    let slice = &mut TimeSlice::of_client(context, client);
+    let mut all = TimeSlice::of_client(context, client);
+    let mut searches = FuturesUnordered::new();
     for (index, answer) in answers {
         let (topic, partition) = places[index];
         let out = &mut response.topics[topic].partitions[partition];
@@ -201,11 +211,16 @@ async fn fill<E: Env>(
                 out.timestamp = timestamp;
                 out.leader_epoch = leader_epoch.0;
             }
-            OffsetFound::Timestamp(search) => found(out, search.run(slice).await),
-            OffsetFound::MaxTimestamp(search) => found(out, search.run(slice).await),
+            OffsetFound::Search(search) => searches.push(async move {
+                let slice = &mut TimeSlice::of_client(context, client);
+                (topic, partition, search.run(slice).await)
+            }),
         }
     }
-    slice.yield_if_due().await;
+    while let Some((topic, partition, result)) = searches.next().await {
+        found(&mut response.topics[topic].partitions[partition], result);
+    }
+    all.yield_if_due().await;
 }
 
 fn found(

@@ -200,6 +200,10 @@ impl TopicCounts {
 impl Counts {
     /// A request has either the id or the name.
     fn topic(&mut self, image: &Image, id: Uuid, name: &str) -> Option<&mut TopicCounts> {
+        // All requests wait for this lock, and a search in the image compares names.
+        if self.topics.contains_key(&id) {
+            return self.topics.get_mut(&id);
+        }
         let id = image.topic_by_id(id).or_else(|| image.topic(name))?.id;
         // At least half of the entries belong to deleted topics.
         if self.topics.len() > 2 * image.partition_count() {

@@ -47,6 +47,7 @@ impl<E: Env> Shards<E> {
         let shard_config = ShardConfig {
             cluster_id: image.cluster_id(),
             me: config.node_id,
+            shards: config.shards,
             open_mode: config.open_mode,
             segment_bytes_max: config.limits.segment_bytes_max,
             cache_bytes: usize::try_from(settings.log_cache_bytes).unwrap_or(usize::MAX)

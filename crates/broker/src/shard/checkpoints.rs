@@ -39,7 +39,10 @@ impl<E: Env> Shard<E> {
             let Some(Slot::Open(hosted)) = self.slots.get_mut(&id) else {
                 continue;
             };
-            let growth = GROWTH_MIN * hosted.partition.driver.log.checkpoint_bytes();
+            let Partition {
+                driver, replica, ..
+            } = &hosted.partition;
+            let growth = GROWTH_MIN * driver.log.checkpoint_bytes(replica.log_state());
             let distance = growth.clamp(DISTANCE_MIN as usize, DISTANCE_MAX as usize);
             if hosted.partition.checkpoint(distance as u32) {
                 self.work.dirty.push(id);

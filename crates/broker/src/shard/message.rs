@@ -19,7 +19,7 @@ use partition::{Acks, Appended, Fence, Follower};
 use protocol::Str;
 use storage::error::ReadError;
 use storage::read::Rest;
-use storage::time_lookup::{MaxTimePlan, TimePlan};
+use storage::time_lookup::Search;
 use tokio::sync::oneshot;
 use types::{
     BrokerId, ErrorCode, LeaderEpoch, NextOffset, Offset, PartitionEpoch, TimestampMs,
@@ -204,7 +204,7 @@ pub(crate) enum Unsynced {
 pub(crate) struct FetchPartition {
     /// The index in the request.
     pub index: usize,
-    /// Its number in the fetch session, if there is one.
+    /// Its number in the [`super::News`] of the fetch, if it can rest.
     pub number: Option<u64>,
     pub partition: TopicPartition,
     pub offset: Offset,
@@ -242,7 +242,8 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     pub rest: Option<Rest>,
     /// The reader gets to the end, but acknowledged records after it are not durable yet.
     pub lacks_acknowledged: bool,
-    pub plan: Option<PlannedRead<D>>,
+    /// Most partitions of a fetch have none.
+    pub plan: Option<Box<PlannedRead<D>>>,
     /// For a throttled follower.
     pub deposit: Option<crate::replication::Deposit>,
 }
@@ -275,7 +276,6 @@ pub(crate) struct OffsetAnswer<D: env::Disk> {
 }
 
 /// An offset, an error, or a search that runs outside the shard.
-#[allow(clippy::large_enum_variant, reason = "one per query, moved twice")]
 pub(crate) enum OffsetFound<D: env::Disk> {
     Error(ErrorCode),
     Known {
@@ -283,8 +283,7 @@ pub(crate) enum OffsetFound<D: env::Disk> {
         timestamp: i64,
         leader_epoch: LeaderEpoch,
     },
-    Timestamp(TimePlan<D>),
-    MaxTimestamp(MaxTimePlan<D>),
+    Search(Search<D>),
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -19,6 +19,7 @@ mod compaction;
 mod following;
 mod housekeeping;
 mod leading;
+mod log_starts;
 mod questions;
 mod reads;
 mod repair;
@@ -90,6 +91,8 @@ const CHECK_REPLICAS_MS: i64 = 1_000;
 pub(crate) struct ShardConfig {
     pub cluster_id: types::ClusterId,
     pub me: types::BrokerId,
+    /// How many shards the node has.
+    pub shards: usize,
     pub open_mode: env::OpenMode,
     /// The largest size of a segment, even if a topic's setting is higher.
     pub segment_bytes_max: u32,
@@ -228,6 +231,7 @@ impl<E: Env> Shard<E> {
             self.ask_coordinators(began);
             self.fire_timers();
             self.unpark();
+            self.move_log_starts();
             self.trim_tails();
             self.close_unused_files();
             self.start_jobs();
@@ -328,8 +332,7 @@ impl<E: Env> Shard<E> {
                         hosted.tell_coordinator(&mut self.work, Event::Timer);
                     }
                 }
-                // Waiting readers are checked after each turn anyway.
-                Timer::Parked => {}
+                Timer::Wake => {}
                 Timer::Partition(partition) => match self.slots.get_mut(&partition) {
                     Some(Slot::Open(hosted)) => {
                         hosted.questions.refuse_overdue(now.mono);

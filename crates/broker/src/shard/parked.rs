@@ -109,7 +109,7 @@ impl<E: Env> Shard<E> {
             message => (Then::Serve(message), None),
         };
         let deadline = self.work.now().mono.after_ms(PATIENCE_MS);
-        self.work.timers.add(deadline, Timer::Parked);
+        self.work.timers.add(deadline, Timer::Wake);
         self.parked.waiting.push_back(Reader {
             then,
             ends,

@@ -13,7 +13,7 @@ use partition::{Acks, Condition, Cut, Effect, Gate, Input, Replica, ReplicaConfi
 use protocol::Str;
 use records::BatchHeader;
 use storage::error::AppendError;
-use types::{ErrorCode, NextOffset, TopicPartition};
+use types::{ErrorCode, NextOffset, Offset, TopicPartition};
 
 use super::appends::append_error;
 use super::following::Following;
@@ -23,7 +23,7 @@ use super::open::{OpenLog, log_config};
 use super::tails::Demand;
 use super::timers::{Alarm, Timer};
 use super::transactions::Write;
-use super::waiting::{Fetches, Requests};
+use super::waiting::{Consumers, Fetches, Requests};
 use super::work::{Job, Work};
 use crate::backpressure::Credit;
 use crate::log_driver::{Done, LogDriver, Pace, Place};
@@ -52,11 +52,13 @@ pub(crate) struct Partition<E: Env> {
     pub requests: Requests,
     /// The credit of each batch that waits for its write, with the end of the batch.
     pub credits: VecDeque<(NextOffset, Credit)>,
-    pub consumers: Fetches,
+    pub consumers: Consumers,
     pub followers: Fetches,
     pub demand: Demand,
     pub past_ends: PastEnds,
     pub following: Following,
+    /// The log will start there when it has had its turn.
+    pub next_start: Option<Offset>,
     /// The log is cut as soon as none of its operations is running.
     pub cut: Option<Cut>,
     pub condition: Condition,
@@ -92,11 +94,12 @@ impl<E: Env> Partition<E> {
             gate: Gate::default(),
             requests: Requests::default(),
             credits: VecDeque::new(),
-            consumers: Fetches::default(),
+            consumers: Consumers::default(),
             followers: Fetches::default(),
             demand: Demand::None,
             past_ends: PastEnds::default(),
             following: Following::default(),
+            next_start: None,
             cut: None,
             condition: Condition::default(),
         }
@@ -130,6 +133,10 @@ impl<E: Env> Partition<E> {
             self.past_ends = PastEnds::default();
             self.demand = Demand::None;
             self.following.resume();
+            // The first fetch from a new leader waits for the start, and producers wait for that fetch.
+            if !types::mutant!("OWN-purge/b") {
+                self.move_start_now();
+            }
             self.wake_fetches();
         }
         if leader != work.config.me {
@@ -292,16 +299,17 @@ impl<E: Env> Partition<E> {
         match effect {
             // They depend on the input, so `step` has carried them out.
             Effect::Append { .. } | Effect::Sync { .. } => {}
-            Effect::MoveLogStart { to, .. } => {
-                self.driver.log.delete_records_before(to);
-            }
-            Effect::HighWatermarkMoved { high_watermark, .. } => {
+            Effect::MoveLogStart { to, .. } => self.move_start_in_turn(work, to),
+            Effect::HighWatermarkMoved {
+                high_watermark,
+                last_stable_offset,
+            } => {
                 work.env.observe(Seen::HighWatermark {
                     partition,
                     high_watermark,
                 });
                 self.driver.log.set_high_watermark(high_watermark);
-                self.consumers.wake();
+                self.consumers.high_watermark_moved(last_stable_offset);
                 if work.config.followers_serve {
                     self.followers.wake();
                 }

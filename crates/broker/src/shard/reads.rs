@@ -4,6 +4,7 @@ use env::Env;
 use partition::{ProducerRow, Readable};
 use storage::Rest;
 use storage::error::ReadError;
+use storage::time_lookup::Search;
 use types::{ErrorCode, LeaderEpoch, NextOffset, mutant};
 
 use super::message::{
@@ -38,7 +39,7 @@ impl<E: Env> Partition<E> {
             Reader::Consumer { isolation, rack } => {
                 // The records may already be there and only need a sync.
                 self.sync_for_readers(work);
-                self.consumers.add(&fetch.waiter, wanted.number);
+                (self.consumers.with(*isolation)).add(&fetch.waiter, wanted.number);
                 let throttle = &work.config.replication.leader_throttle;
                 let throttled = &self.config.leader_throttled_replicas;
                 if throttled.contains(self.id.partition.0, work.config.me)
@@ -152,12 +153,12 @@ impl<E: Env> Partition<E> {
                 });
                 answer.may_not_fit = !budget.min_one && (plan.reads_file() || plan.is_empty());
                 answer.rest = plan.rest();
-                answer.plan = Some(PlannedRead {
+                answer.plan = Some(Box::new(PlannedRead {
                     partition: self.id,
                     fence: self.replica.fence(),
                     records: plan,
                     aborted,
-                });
+                }));
             }
             Err(error) => answer.error = read_error(&error),
         }
@@ -196,11 +197,11 @@ impl<E: Env> Partition<E> {
             OffsetSpec::Latest => known(end.0, self.replica.leader_epoch()),
             OffsetSpec::MaxTimestamp => log
                 .offset_of_max_timestamp(end, decompressed_bytes_max)
-                .map(OffsetFound::MaxTimestamp)
+                .map(|it| OffsetFound::Search(Search::MaxTimestamp(Box::new(it))))
                 .map_err(|error| read_error(&error))?,
             OffsetSpec::At(timestamp) => log
                 .offset_for_timestamp(timestamp, end, decompressed_bytes_max)
-                .map(OffsetFound::Timestamp)
+                .map(|it| OffsetFound::Search(Search::Timestamp(Box::new(it))))
                 .map_err(|error| read_error(&error))?,
             // There is no tiered storage.
             _ => known(-1, LeaderEpoch::NONE),

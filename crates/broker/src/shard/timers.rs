@@ -13,8 +13,8 @@ pub(crate) enum Timer {
     Replicas,
     /// Step a coordinator.
     Coordinator(TopicPartition),
-    /// Check waiting readers.
-    Parked,
+    /// Only begin a turn, which checks waiting readers and log starts anyway.
+    Wake,
     /// Check the deadlines of a partition: for syncs, requests and pauses.
     Partition(TopicPartition),
     /// Try again to open a log.
@@ -87,9 +87,9 @@ mod tests {
         let (mut timers, mut alarm) = (Timers::default(), Alarm::default());
         for now in (1..100).map(Mono) {
             for at in [Mono(1_000), now] {
-                timers.set(&mut alarm, Some(at), Timer::Parked);
+                timers.set(&mut alarm, Some(at), Timer::Wake);
             }
-            assert_eq!(timers.due(now), Some(Timer::Parked));
+            assert_eq!(timers.due(now), Some(Timer::Wake));
             alarm.rang(now);
         }
         assert_eq!(timers.next(), None);

@@ -5,9 +5,9 @@ use std::sync::{Mutex, MutexGuard, Weak};
 
 use partition::Acks;
 use tokio::sync::Notify;
-use types::{Mono, Offset};
+use types::{Mono, NextOffset, Offset, mutant};
 
-use super::message::{Produced, Reply};
+use super::message::{Isolation, Produced, Reply};
 use crate::memory::SharedHeld;
 
 pub(crate) enum Request {
@@ -65,7 +65,7 @@ impl Requests {
 #[derive(Debug, Default)]
 pub(crate) struct News {
     pub arrived: Notify,
-    /// The partitions of the session that do not rest, by their numbers in it.
+    /// The partitions that do not rest, by their numbers in the session or the fetch.
     awake: Mutex<BTreeSet<u64>>,
 }
 
@@ -78,7 +78,7 @@ impl News {
 /// Fetches and sessions that wait for news. One that has ended meanwhile has dropped its [`News`].
 #[derive(Default)]
 pub(crate) struct Fetches {
-    /// A session comes with the number that this partition has in it.
+    /// Each comes with the number that this partition has there, if it can rest.
     waiting: Vec<(Weak<News>, Option<u64>)>,
     may_rest: bool,
 }
@@ -122,6 +122,48 @@ impl Fetches {
         {
             news.arrived.notify_one();
         }
+    }
+}
+
+/// The fetches of consumers. While a transaction is open, new records are no news for `read_committed`.
+#[derive(Default)]
+pub(crate) struct Consumers {
+    uncommitted: Fetches,
+    committed: Fetches,
+    /// All of `committed` have seen at least this one.
+    last_stable_offset: NextOffset,
+}
+
+impl Consumers {
+    pub fn with(&mut self, isolation: Isolation) -> &mut Fetches {
+        match isolation {
+            Isolation::Uncommitted => &mut self.uncommitted,
+            Isolation::Committed => &mut self.committed,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.uncommitted.is_empty() && self.committed.is_empty()
+    }
+
+    pub fn high_watermark_moved(&mut self, last_stable_offset: NextOffset) {
+        self.uncommitted.wake();
+        let before = std::mem::replace(&mut self.last_stable_offset, last_stable_offset);
+        let has_moved = before != last_stable_offset && !mutant!("FET-unstable/b");
+        match has_moved || mutant!("FET-unstable") {
+            true => self.committed.wake(),
+            false => self.committed.end_rest(),
+        }
+    }
+
+    pub fn end_rest(&mut self) {
+        self.uncommitted.end_rest();
+        self.committed.end_rest();
+    }
+
+    pub fn wake(&mut self) {
+        self.uncommitted.wake();
+        self.committed.wake();
     }
 }
 

@@ -13,6 +13,7 @@ use types::{Mono, Now, TopicPartition};
 use super::ShardConfig;
 use super::compaction::Step;
 use super::coordinator::ReadLog;
+use super::log_starts::LogStarts;
 use super::open::{OPENINGS_MAX, OpenLog};
 use super::recovery::Tally;
 use super::timers::{Timer, Timers};
@@ -62,6 +63,7 @@ pub(crate) struct Work<E: Env> {
     /// How many disk operations of logs are running.
     pub log_jobs: usize,
     pub fetchers: Fetchers<E>,
+    pub(super) log_starts: LogStarts,
     /// What recovery has found so far.
     pub tally: Tally,
     /// How many logs and coordinators of the start are not ready yet.
@@ -92,6 +94,7 @@ impl<E: Env> Work<E> {
             jobs: Vec::new(),
             log_jobs: 0,
             fetchers: Fetchers::new(),
+            log_starts: LogStarts::default(),
             tally: Tally::default(),
             recovering: 0,
             dirty: Vec::new(),

@@ -99,10 +99,7 @@ impl<E: Env> Log<'_, E> {
         let found = match only(answers).await?.found {
             OffsetFound::Error(error) => return Err(error),
             OffsetFound::Known { offset, .. } => return Ok(Some(Offset(offset))),
-            OffsetFound::Timestamp(search) => search.run(&mut TimeSlice::new(self.context)).await,
-            OffsetFound::MaxTimestamp(search) => {
-                search.run(&mut TimeSlice::new(self.context)).await
-            }
+            OffsetFound::Search(search) => search.run(&mut TimeSlice::new(self.context)).await,
         };
         let found = found.map_err(|error| read_error(&error))?;
         Ok(found.map(|it| it.offset))

@@ -13,6 +13,8 @@ fn cost_beside_a_fetch_of(partitions: i32) -> u64 {
     let request = FetchRequest {
         min_bytes: 1 << 20,
         max_wait_ms: 600,
+        // The first fetch of a session asks all its partitions again.
+        session_epoch: 0,
         ..fetch_of(partitions)
     };
     Site::new(limits(), &[]).client(|env| async move {
@@ -37,6 +39,37 @@ fn cost_beside_a_fetch_of(partitions: i32) -> u64 {
 pub fn a_fetch_does_not_ask_many_partitions_after_each_record() {
     let (one, many) = (cost_beside_a_fetch_of(1), cost_beside_a_fetch_of(500));
     assert!(many < 8 * one, "{one} and {many} bytes");
+}
+
+#[test]
+pub fn a_fetch_without_a_session_asks_again_only_where_something_is_new() {
+    let request = FetchRequest {
+        min_bytes: 3 * 70,
+        max_wait_ms: 30_000,
+        ..fetch_of(500)
+    };
+    Site::new(limits(), &[]).client(|env| async move {
+        let (mut producer, topic) = (Wire::connect(&env).await, Str::from("orders"));
+        producer.create(&topic, 500).await;
+        producer.pause(5_000).await;
+        let mut consumer = Wire::connect(&env).await;
+        consumer.send(&frame(&request, 12)).await;
+        consumer.pause(100).await;
+        let mut costs = Vec::new();
+        for index in [499, 499, 8] {
+            let (mut record, (_, before)) = (produce(&topic, 2), heap::allocated());
+            record.topic_data[0].partition_data[0].index = index;
+            producer.ask(&record, 9, 5_000).await.unwrap();
+            producer.pause(100).await;
+            costs.push(heap::allocated().1 - before);
+        }
+        let answer = consumer.answer::<FetchRequest>(12, 100).await.unwrap();
+        let told = answer.responses[0].partitions.iter();
+        let told = told.map(|it| (it.partition_index, it.records.as_ref().unwrap().len() / 70));
+        let expected = (0..500).map(|it| (it, 2 * usize::from(it == 499) + usize::from(it == 8)));
+        assert!(told.eq(expected));
+        assert!(costs[1] < 500 * 500, "{costs:?} bytes");
+    });
 }
 
 #[test]

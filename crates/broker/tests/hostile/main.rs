@@ -47,4 +47,5 @@ mod rights;
 mod sessions;
 mod slow;
 mod snapshots;
+mod stream_processors;
 mod upgrade;

@@ -9,11 +9,11 @@ use world::{DiskProfile, Profile};
 use crate::answers::{fetch, produce};
 use crate::site::{Site, Wire, limits};
 
-const PARTITIONS: i32 = 24;
-const READ_MS: i64 = 20;
+pub const PARTITIONS: i32 = 24;
+pub const READ_MS: i64 = 20;
 
 /// Each partition has several pieces. Nobody has read them, so they are only in files.
-fn filled(open_files: OpenFiles) -> Site {
+pub fn filled(open_files: OpenFiles) -> Site {
     let disk = DiskProfile {
         read_ns: READ_MS as u64 * 1_000_000,
         at_once_ppm: 0,

@@ -136,7 +136,7 @@ fn site_with_coordinators() -> Site {
 }
 
 /// The type is 0 for groups, and 1 for transactions.
-fn start_coordinators(site: &mut Site, key_type: i8) {
+pub fn start_coordinators(site: &mut Site, key_type: i8) {
     site.client(|env| async move {
         let find = FindCoordinatorRequest {
             key_type,

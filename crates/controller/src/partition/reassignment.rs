@@ -3,7 +3,7 @@
 //! During a reassignment, the replicas are the target followed by those to remove. Nothing is
 //! removed before the new replicas are in the ISR (R15).
 
-use types::{BrokerId, ErrorCode, sometimes};
+use types::{BrokerId, ErrorCode, mutant, sometimes};
 
 use super::Change;
 
@@ -35,7 +35,13 @@ impl Change<'_> {
         let stays = |id| original.contains(id);
         let is_safe = self.after.isr.iter().any(stays)
             || self.after.candidates().all(|id| original.contains(&id));
-        if !is_safe && !self.rules.allows_unclean_election {
+        // Even a replica that was never in sync has more than those without their logs.
+        let has_log = |ids: &[BrokerId]| ids.iter().any(|id| !self.lacks_directory(*id));
+        let removes_last_log = self.after.candidates().next().is_none()
+            && !has_log(&original)
+            && has_log(&self.after.adding_replicas)
+            && !mutant!("OWN-9700a7d");
+        if (!is_safe || removes_last_log) && !self.rules.allows_unclean_election {
             sometimes!(Rare: "a reassignment cannot be cancelled safely");
             return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
         }

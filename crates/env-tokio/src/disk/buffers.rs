@@ -17,12 +17,8 @@ const CLASSES: usize = 31;
 
 /// Smaller reads could keep a huge page for too few bytes.
 const HUGE_READ_MIN: usize = 256 << 10;
-/// With the defaults of Kafka's consumer, a fetch has up to 50 MiB.
-const HUGE_READ_BYTES_MAX: usize = 256 << 20;
 /// Smaller writes have too few pages to gain from huge ones.
 const HUGE_WRITE_MIN: usize = 64 << 10;
-/// Logs keep written buffers for their readers. This is the default of `ottla.log.cache.bytes`.
-const HUGE_WRITE_BYTES_MAX: usize = 128 << 20;
 
 /// Free blocks.
 #[derive(Debug)]
@@ -66,13 +62,13 @@ struct Loan {
 }
 
 impl Buffers {
-    pub(super) fn new(kept_bytes_max: usize) -> Buffers {
+    pub(super) fn new(kept_bytes_max: usize, huge_bytes_max: usize) -> Buffers {
         Buffers {
             classes: std::array::from_fn(|_| Mutex::default()),
             kept_bytes: AtomicUsize::new(0),
             kept_bytes_max,
-            huge_reads: HugePages::new(HUGE_READ_BYTES_MAX),
-            huge_writes: HugePages::new(HUGE_WRITE_BYTES_MAX),
+            huge_reads: HugePages::new(huge_bytes_max / 3 * 2),
+            huge_writes: HugePages::new(huge_bytes_max / 3),
         }
     }
 
@@ -233,7 +229,7 @@ mod tests {
 
     #[test]
     fn a_block_comes_back_when_its_last_reader_is_gone() {
-        let buffers = Arc::new(Buffers::new(1 << 20));
+        let buffers = Arc::new(Buffers::new(1 << 20, 384 << 20));
         let mut block = buffers.take(100_000, false);
         block.as_mut().fill(7);
         let address = block.as_mut().as_ptr() as usize;
@@ -251,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_write_gets_the_size_that_it_asks_for_and_used_memory() {
-        let buffers = Arc::new(Buffers::new(1 << 20));
+        let buffers = Arc::new(Buffers::new(1 << 20, 384 << 20));
         for len in (13..=20).map(|power| 1 << power) {
             buffers.take_for_write(len).as_mut()[0] = 7;
             let again = buffers.take_for_write(len);
@@ -261,7 +257,7 @@ mod tests {
 
     #[test]
     fn keeps_no_more_than_its_limit() {
-        let buffers = Arc::new(Buffers::new(50_000));
+        let buffers = Arc::new(Buffers::new(50_000, 384 << 20));
         let blocks: Vec<_> = (0..8).map(|_| buffers.take(SMALLEST, true)).collect();
         drop(blocks);
         assert_eq!(buffers.kept_bytes.load(Ordering::Relaxed), 6 * SMALLEST);
@@ -272,7 +268,7 @@ mod tests {
 
     #[test]
     fn gives_up_what_nobody_needs() {
-        let buffers = Arc::new(Buffers::new(1 << 20));
+        let buffers = Arc::new(Buffers::new(1 << 20, 384 << 20));
         let kept = || buffers.kept_bytes.load(Ordering::Relaxed) / SMALLEST;
         drop([0; 4].map(|_| buffers.take(SMALLEST, true)));
         buffers.release_unused();
@@ -286,7 +282,7 @@ mod tests {
 
     #[test]
     fn small_and_large_reads_get_what_they_ask_for() {
-        let buffers = Arc::new(Buffers::new(1 << 20));
+        let buffers = Arc::new(Buffers::new(1 << 20, 384 << 20));
         for len in [1, 4095, 8191, SMALLEST, SMALLEST + 1, 2 << 20, 3 << 20] {
             for aligned in [false, true] {
                 let mut block = buffers.take(len, aligned);

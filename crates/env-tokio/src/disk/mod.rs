@@ -63,6 +63,9 @@ pub struct DiskOptions {
     pub slow_sync: Duration,
     /// How much memory to keep for the buffers of later reads and writes.
     pub buffers_kept_bytes_max: usize,
+    /// The most huge pages for large buffers. A third is for writes, which logs keep for their readers.
+    /// The rest is for reads: with the defaults of Kafka's consumer, a fetch has up to 50 MiB.
+    pub huge_pages_bytes_max: usize,
 }
 
 impl Default for DiskOptions {
@@ -77,6 +80,7 @@ impl Default for DiskOptions {
             syncfs_files_min: Some(32),
             slow_sync: Duration::from_millis(10),
             buffers_kept_bytes_max: 32 << 20,
+            huge_pages_bytes_max: 384 << 20,
         }
     }
 }
@@ -106,7 +110,10 @@ impl TokioDisk {
         TokioDisk {
             shared: Arc::new(Shared {
                 pool: Pool::new("ottla-disk", options.threads_max, options.queue_max),
-                buffers: Arc::new(Buffers::new(options.buffers_kept_bytes_max)),
+                buffers: Arc::new(Buffers::new(
+                    options.buffers_kept_bytes_max,
+                    options.huge_pages_bytes_max,
+                )),
                 reclaimer: Reclaimer::new(),
                 volumes: Mutex::default(),
                 locks: Mutex::default(),

@@ -227,7 +227,11 @@ impl ClassicGroup {
         let repeats = member.matches(&protocols);
         if repeats && self.state != GroupState::PreparingRebalance {
             // The leader of this generation has seen the same metadata.
-            member.is_absent = false;
+            let was_absent = std::mem::take(&mut member.is_absent);
+            if was_absent && self.state == GroupState::Stable && !types::mutant!("GRP-absent/b") {
+                // Otherwise the next coordinator would refuse the member.
+                turn.out.record(self.record());
+            }
         }
         match self.state {
             // The answer to the first JoinGroup got lost.

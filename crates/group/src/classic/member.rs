@@ -67,7 +67,7 @@ impl ClassicMember {
             awaiting_join: None,
             awaiting_sync: None,
             is_new: false,
-            is_absent: false,
+            is_absent: member.is_absent,
             session_deadline: None,
         }
     }
@@ -82,6 +82,7 @@ impl ClassicMember {
             session_timeout_ms: self.session_timeout_ms,
             subscription: self.metadata(protocol).clone(),
             assignment: self.assignment.clone(),
+            is_absent: self.is_absent && !types::mutant!("GRP-absent/b"),
         }
     }
 

@@ -155,6 +155,7 @@ impl Draft<'_, Consumer> {
                     .metadata
                     .clone(),
                 assignment: self.classic_assignment(id),
+                is_absent: false,
             })
         });
         let metadata = GroupMetadata {

@@ -109,6 +109,8 @@ pub struct MemberMetadata {
     pub subscription: Bytes,
     /// `bytes`, in versions 0+.
     pub assignment: Bytes,
+    /// `bool`, in versions 4+; tag 10000.
+    pub ottla_absent: bool,
 }
 
 impl Default for MemberMetadata {
@@ -122,6 +124,7 @@ impl Default for MemberMetadata {
             session_timeout: 0,
             subscription: Bytes::new(),
             assignment: Bytes::new(),
+            ottla_absent: false,
         }
     }
 }
@@ -141,8 +144,15 @@ impl MemberMetadata {
         let session_timeout = r.i32()?;
         let subscription = r.bytes(flexible)?;
         let assignment = r.bytes(flexible)?;
+        let mut ottla_absent = false;
         if flexible {
-            r.skip_tags()?;
+            let mut tags = r.tags()?;
+            while let Some(tag) = tags.next(r)? {
+                match tag {
+                    10000 => ottla_absent = r.bool()?,
+                    _ => r.skip_tag(),
+                }
+            }
         }
         Ok(Self {
             member_id,
@@ -153,6 +163,7 @@ impl MemberMetadata {
             session_timeout,
             subscription,
             assignment,
+            ottla_absent,
         })
     }
 
@@ -175,8 +186,20 @@ impl MemberMetadata {
         w.i32(self.session_timeout);
         w.bytes(&self.subscription, flexible)?;
         w.bytes(&self.assignment, flexible)?;
+        if version != 4 && self.ottla_absent {
+            return Err(EncodeError::not_in_version(
+                "MemberMetadata.ottla_absent",
+                version,
+            ));
+        }
         if flexible {
-            w.uvarint(0);
+            let has_ottla_absent = self.ottla_absent;
+            w.uvarint(u32::from(has_ottla_absent));
+            if has_ottla_absent {
+                let mark = w.begin_tag(10000);
+                w.bool(self.ottla_absent);
+                w.end_tag(mark)?;
+            }
         }
         Ok(())
     }

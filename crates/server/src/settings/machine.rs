@@ -13,6 +13,8 @@ const CONNECTIONS_MAX: usize = 100_000;
 /// Queued requests may use this share of the memory.
 const REQUESTS_PERCENT: u64 = 25;
 const REQUEST_BYTES: (u64, u64) = (16 << 20, 16 << 30);
+/// Below this, caches and buffers shrink with the memory.
+const SMALL_MEMORY: u64 = 1 << 30;
 
 /// The resources that this process may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +34,12 @@ impl Machine {
             memory: memory(Path::new("/")),
             cores: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
         }
+    }
+
+    /// The size on this machine of a cache or buffer that usually has `bytes`.
+    pub(crate) fn scaled(self, bytes: usize) -> usize {
+        let memory = self.memory.unwrap_or(u64::MAX).min(SMALL_MEMORY);
+        (bytes as u64 * memory / SMALL_MEMORY) as usize
     }
 
     /// Divides the file descriptors, if `connections_max` connections are allowed.
@@ -82,10 +90,14 @@ pub(crate) fn default_of(key: &str, machine: Machine) -> Option<(u64, String)> {
         }
         // Each shard gets an equal part, and consumers may read a record only after its commit.
         "ottla.log.cache.bytes" => {
-            let how =
-                "default: 32 MiB for each core, up to a tenth of the memory, but at least 128 MiB";
+            let how = "default: 32 MiB for each core, up to a tenth of the memory, but at least 128 MiB, or an \
+                       eighth of a memory below 1 GiB";
             let bytes = (machine.cores as u64 * (32 << 20)).min(machine.memory? / 10);
-            Some((bytes.max(128 << 20), how.to_owned()))
+            Some((bytes.max(machine.scaled(128 << 20) as u64), how.to_owned()))
+        }
+        "log.cleaner.dedupe.buffer.size" if machine.memory? < SMALL_MEMORY => {
+            let how = "default: an eighth of a memory below 1 GiB".to_owned();
+            Some((machine.scaled(128 << 20) as u64, how))
         }
         _ => None,
     }
@@ -156,12 +168,17 @@ mod tests {
             assert_eq!(value_of("queued.max.request.bytes", of), value);
         }
         for (of, value) in [
-            (0, 128 << 20),
+            (256 << 20, 32 << 20),
+            (1 << 30, 128 << 20),
             (2000 << 20, 200 << 20),
             (u64::MAX, 512 << 20),
         ] {
             assert_eq!(value_of("ottla.log.cache.bytes", of), value);
         }
+        assert_eq!(
+            value_of("log.cleaner.dedupe.buffer.size", 256 << 20),
+            32 << 20
+        );
         assert_eq!(value_of("ottla.disk.threads", 0), 32);
     }
 

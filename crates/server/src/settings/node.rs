@@ -20,6 +20,7 @@ pub(crate) const OWN_KEYS: &[&str] = &["cluster.id"];
 /// Keys whose default in `ottla serve` is not Kafka's.
 const OWN_DEFAULTS: &[&str] = &[
     "listeners",
+    "log.cleaner.dedupe.buffer.size",
     "log.dirs",
     "max.connections",
     "ottla.disk.threads",
@@ -143,16 +144,19 @@ pub(crate) fn own_default(
     }
 }
 
-pub(crate) fn disk_options(config: &BrokerConfig) -> DiskOptions {
+pub(crate) fn disk_options(config: &BrokerConfig, machine: Machine) -> DiskOptions {
     let image =
         metadata::Image::new(Uuid::ZERO).on_node(config.node_id, config.static_configs.clone());
     let threads = usize::try_from(image.broker_config().disk_threads).unwrap_or(1);
+    let usual = DiskOptions::default();
     DiskOptions {
         threads_max: threads,
         // A sync waits for the megabytes of all running reads.
         read_threads_max: threads.min((2 * config.shards).max(4)),
         sync_threads_max: 2 * threads,
-        ..DiskOptions::default()
+        buffers_kept_bytes_max: machine.scaled(usual.buffers_kept_bytes_max),
+        huge_pages_bytes_max: machine.scaled(usual.huge_pages_bytes_max),
+        ..usual
     }
 }
 
@@ -344,7 +348,10 @@ mod tests {
     #[test]
     fn a_small_machine_has_many_writes_under_way_and_few_reads() {
         let threads = |pairs, cores| {
-            let disk = disk_options(&broker_config(&settings(pairs), cores).unwrap());
+            let disk = disk_options(
+                &broker_config(&settings(pairs), cores).unwrap(),
+                Machine::this(),
+            );
             [
                 disk.threads_max,
                 disk.sync_threads_max,

@@ -2,6 +2,9 @@
 //! fetch asks again, until there are `min_bytes`, or something other than records to tell, or `max_wait_ms` are
 //! over. It waits no longer if its connection blocks others that wait for memory, if its client has closed
 //! the connection, or if a follower sends its next fetch.
+//!
+//! Many consumers have no session, and name all their partitions in each fetch. Such a fetch asks again only
+//! those that do not rest.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -10,7 +13,7 @@ use env::{Clock, Disk, Either3, Env, race3};
 use futures_util::FutureExt;
 use protocol::FetchResponse;
 use tokio::sync::oneshot;
-use types::{ErrorCode, Mono, mutant, sometimes};
+use types::{ErrorCode, Mono, NextOffset, mutant, sometimes};
 
 use super::reads::excess_max;
 use crate::context::Context;
@@ -19,6 +22,7 @@ use crate::fetch_turns::Turns;
 use crate::guard::{Access, ClusterAction, Read, Topic, with_partition};
 use crate::memory::Held;
 use crate::monitor::Recording;
+use crate::planned_read::PlannedRead;
 use crate::shard::{
     Budget, Fetch, FetchAnswer, FetchPartition, News, Reader, ShardMessage, Unsynced,
 };
@@ -53,6 +57,8 @@ pub(super) struct Poll<E: Env> {
     pub(super) wait_ms_max: i64,
     /// The partitions that it has asked so far.
     pub(super) wanted: Vec<Wanted>,
+    /// For a fetch without a session: its partitions can rest while the metadata are at this offset.
+    pub(super) rests_at: Option<NextOffset>,
     pub(super) turns: Arc<Mutex<Turns>>,
     /// Memory of the request, and then of its answer.
     pub(super) held: Held,
@@ -60,10 +66,11 @@ pub(super) struct Poll<E: Env> {
 }
 
 /// Why a fetch asks its shards.
-enum Question<'a> {
+enum Question<'a, D: Disk> {
     /// It has just come. Each shard adds where it will report the sync of acknowledged records.
     First(&'a mut Vec<oneshot::Receiver<()>>),
-    Again,
+    /// These answers are still true. They are in the order of their indices.
+    Again(Vec<FetchAnswer<D>>),
     /// The partition with this index goes before the others.
     BeginningWith(usize),
 }
@@ -75,7 +82,8 @@ impl<E: Env> Poll<E> {
         + size_of::<FetchPartition>()
         + size_of::<usize>()
         + size_of::<FetchAnswer<E::Disk>>()
-        + size_of::<super::Told>();
+        + size_of::<PlannedRead<E::Disk>>()
+        + size_of::<super::Told<'_>>();
 
     /// Waits for records and reads them. Returns them with the memory that they hold.
     pub(super) async fn run(
@@ -129,12 +137,11 @@ impl<E: Env> Poll<E> {
                     asked_in_vain += 20 * PARTITIONS_PER_PAUSE_MS;
                 }
             }
-            give_up(answers);
             if let Some(session) = kind.session() {
                 let woken = session.woken(&self.wanted);
                 self.wanted.extend(woken);
             }
-            answers = self.ask_again(&waiter).await;
+            answers = self.ask_again(&waiter, answers).await;
         }
         let mut next_turn = self.take_turns(&mut answers);
         let request_bytes = self.held.bytes();
@@ -146,10 +153,9 @@ impl<E: Env> Poll<E> {
             {
                 break;
             }
-            give_up(answers);
             next_turn.clear();
             self.bytes_max = self.bytes_max.min(spare.max(BYTES_MAX_WHEN_SHORT));
-            answers = self.ask_again(&waiter).await;
+            answers = self.ask_again(&waiter, answers).await;
         }
         drop(waiter);
         rare_pause(&self.context.env, "fetch reads late", 10).await;
@@ -173,6 +179,15 @@ impl<E: Env> Poll<E> {
     fn choose_partitions(&mut self, kind: &mut Kind) -> (Arc<News>, bool) {
         if let Kind::Full(wanted) = kind {
             self.wanted = std::mem::take(wanted);
+            if self.wanted.len() > 1
+                && matches!(self.reader, Reader::Consumer { .. })
+                && !mutant!("FET-restless/b")
+            {
+                self.rests_at = Some(self.context.image().position().0);
+                for (number, wanted) in (0..).zip(&mut self.wanted) {
+                    wanted.number = Some(number);
+                }
+            }
         }
         let Some(mut session) = kind.session() else {
             return (Arc::default(), !self.wanted.is_empty());
@@ -203,12 +218,26 @@ impl<E: Env> Poll<E> {
             return self.put_in_order(waiter, answers).await;
         }
         sometimes!(Common: "a fetch waits for the sync of acknowledged records");
-        give_up(answers);
-        self.ask_again(waiter).await
+        self.ask_again(waiter, answers).await
     }
 
-    async fn ask_again(&self, waiter: &Arc<News>) -> Vec<FetchAnswer<E::Disk>> {
-        let answers = self.ask(waiter, Question::Again).await;
+    async fn ask_again(
+        &self,
+        waiter: &Arc<News>,
+        mut answers: Vec<FetchAnswer<E::Disk>>,
+    ) -> Vec<FetchAnswer<E::Disk>> {
+        if self
+            .rests_at
+            .is_some_and(|it| it == self.context.image().position().0)
+        {
+            let awake = std::mem::take(&mut *waiter.awake());
+            let has_news = |index| awake.contains(&(index as u64)) && !mutant!("FET-rest/b");
+            answers.retain(|it| it.may_rest && !has_news(it.index));
+            sometimes!(Uncommon: "a partition rests in a fetch without a session" if !answers.is_empty());
+        } else {
+            give_up(std::mem::take(&mut answers));
+        }
+        let answers = self.ask(waiter, Question::Again(answers)).await;
         self.put_in_order(waiter, answers).await
     }
 
@@ -237,18 +266,27 @@ impl<E: Env> Poll<E> {
     async fn ask(
         &self,
         waiter: &Arc<News>,
-        mut question: Question<'_>,
+        mut question: Question<'_, E::Disk>,
     ) -> Vec<FetchAnswer<E::Disk>> {
         let image = self.context.image();
         // A fetch can wait for longer than a right lasts.
         let access = self.access.renewed(&self.context);
         let as_follower =
             matches!(self.reader, Reader::Follower(_)).then(|| access.check_cluster(ClusterAction));
-        let mut answers: Vec<FetchAnswer<E::Disk>> = Vec::with_capacity(self.wanted.len());
-        let mut asked = Vec::with_capacity(self.wanted.len());
+        let mut answers = match &mut question {
+            Question::Again(kept) => std::mem::take(kept),
+            Question::First(_) | Question::BeginningWith(_) => Vec::new(),
+        };
+        let mut kept = 0..answers.len();
+        let mut asked = Vec::with_capacity(self.wanted.len() - kept.len());
+        answers.reserve_exact(asked.capacity());
         let mut nowhere = BTreeSet::new();
         let mut last = None;
         for (index, wanted) in self.wanted.iter().enumerate() {
+            if !kept.is_empty() && answers[kept.start].index == index {
+                kept.start += 1;
+                continue;
+            }
             let (id, name) = (wanted.topic_id, &wanted.topic);
             let find = || match (as_follower, self.version >= 13) {
                 (None, true) => access.topic_by_id(Read, &image, id),

@@ -100,7 +100,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     let options = RuntimeOptions {
         workers: Workers::Count(config.shards),
         sockets,
-        disk: crate::settings::node::disk_options(&config),
+        disk: crate::settings::node::disk_options(&config, Machine::this()),
         ..RuntimeOptions::default()
     };
     let runtime = Runtime::new(&options).context("cannot start the runtime")?;
