@@ -16,14 +16,18 @@ from rows import DEFAULT, SYNCED, UNSYNCED, Durability  # noqa: E402
 
 LIBS = Path(os.environ.get("KAFKA_LIBS", Path(__file__).resolve().parents[2] / "target/peers/kafka"))
 JAVA = ["java", "-Xms512m", "-Xmx512m", "-XX:+UseSerialGC", f"-Dlog4j2.configurationFile={KAFKA_SCRIPT.parent / 'log4j2.xml'}"]
+STREAMS_LIBS = LIBS.with_name("streams")
 RECORD_BYTES = 1024
 # Without keys, a producer fills one partition at a time. This spreads its records as keys would.
 AS_WITH_KEYS = "partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"
 
 
 def tool(name, side, words):
-    command = [*JAVA, "-cp", f"{LIBS}/*", f"org.apache.kafka.tools.{name}", "--bootstrap-server", side.address, *words.split()]
-    command += side.network.client_options()
+    return java(side, LIBS, f"org.apache.kafka.tools.{name}", "--bootstrap-server", side.address, *words.split())
+
+
+def java(side, libs, name, *words):
+    command = [*JAVA, "-cp", f"{libs}/*", name, *map(str, words), *side.network.client_options()]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode != 0 or "Exception" in done.stderr:
         raise SystemExit(f"{name} on {side.name}: {done.stdout}{done.stderr}")
@@ -60,6 +64,15 @@ def end_to_end(side, topic, records, settings):
     return {"mean ms": mean, "p99 ms": p99}
 
 
+def count_with_streams(side, topic, records, settings):
+    if not STREAMS_LIBS.exists():
+        copy = ["dependency:copy-dependencies", "-Pecosystem", "-DincludeScope=runtime", f"-DoutputDirectory={STREAMS_LIBS}"]
+        subprocess.run(["mvn", "-q", "-B", "-f", KAFKA_SCRIPT.with_name("pom.xml"), *copy], stdout=sys.stderr, check=True)
+    output = java(side, STREAMS_LIBS, Path(__file__).with_name("Counting.java"), side.address, topic, records, side.folder / topic, side.nodes)
+    count, ns = figures(r"(\d+) records in (\d+) ns", output)
+    return {"MB/s": count * RECORD_BYTES * 1e3 / ns}
+
+
 class Row(NamedTuple):
     name: str
     run: object
@@ -80,6 +93,7 @@ ROWS = [
     Row("produce-100-txn", produce, 100, f"{AS_WITH_KEYS} --transaction-duration-ms 100"),
     Row("consume-6", consume, 6),
     Row("consume-100", consume, 100),
+    Row("streams", count_with_streams, 12),
     Row("latency", end_to_end, 1, "--producer-acks all"),
 ]
 
@@ -91,11 +105,13 @@ def measure(args, row, side):
     wait_for_the_disk(side.folder)
     # The offsets come when all logs are open.
     side.ask(args.ottla, f"topic offsets {topic}")
-    if row.run is consume:
+    if row.run in (consume, count_with_streams):
         produce(side, topic, args.records, "")
     before = side.cpu_seconds()
     run = {**row.run(side, topic, args.records, row.settings), "CPU s": side.cpu_seconds() - before}
     side.ask(args.ottla, f"topic delete {topic} --yes")
+    if row.run is count_with_streams:
+        side.ask(args.ottla, f"topic delete {topic}-keys-repartition {topic}-counts-changelog --yes")
     return run
 
 
