@@ -56,6 +56,21 @@ def errors_of(answer, fields):
 # Each of these functions prepares the topic, and returns what is measured.
 
 
+def create(topic):
+    """A new job gets its partitions. The offsets come when all logs are open."""
+
+    def run():
+        topic.ottla(f"topic add-partitions {topic.name} --to 1000")
+        topic.ottla(f"topic offsets {topic.name}")
+
+    return run
+
+
+def first_records(topic):
+    """Each log needs its first segment."""
+    return lambda: topic.append(wire.batch(RECORD, timestamp=now()))
+
+
 def purge(topic):
     """Kafka Streams deletes what it has processed of its repartition topics, by default every 30 seconds."""
     for _ in range(3):
@@ -136,6 +151,8 @@ class Row(NamedTuple):
 
 
 ROWS = [
+    Row("create", create, 1),
+    Row("first-records", first_records, 500),
     Row("purge", purge, 300),
     Row("search", search, 300),
     Row("open-transaction", open_transaction, 100),

@@ -654,7 +654,7 @@ impl<D: Disk> Syncing<D> {
     /// everything else was not acknowledged. A node cannot start with a doubt about its metadata.
     async fn sync_before_claim(&mut self) -> Result<(), Failure> {
         let data = self.data.clone().expect("a claim is about a file");
-        let synced = data.sync(SyncKind::Data).await;
+        let synced = data.sync(SyncKind::Urgent).await;
         synced.map_err(sync("syncing batches"))?;
         if self.dir_dirty {
             sync_dir(&self.dir).await?;
@@ -662,7 +662,7 @@ impl<D: Disk> Syncing<D> {
         if let Some(claim) = &mut self.claim {
             claim.confirmed = claim.intended;
         }
-        let synced = self.write_claim().await?.sync(SyncKind::Data).await;
+        let synced = self.write_claim().await?.sync(SyncKind::Urgent).await;
         synced.map_err(sync("syncing a claim"))
     }
 

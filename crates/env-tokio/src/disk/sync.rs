@@ -3,7 +3,7 @@
 //! A file is in the queue of its volume at most once, with all who wait for it. A thread that takes it
 //! takes them all; those who come while it works wait for the next round, because the running sync
 //! promises nothing about writes that complete meanwhile. When many files wait at once, one `syncfs`
-//! costs less than a sync for each, and a thread takes the whole queue.
+//! costs less than a sync for each, and a thread takes the whole queue. An urgent sync bypasses the queue.
 //!
 //! # What is relied on
 //! * A write that completed before [`sync`] was called happened before the system call that serves it:
@@ -43,7 +43,9 @@ const EXT_MAGIC: u64 = 0xEF53;
 /// A file system with its threads, and the files that wait to be synced.
 #[derive(Debug)]
 pub(super) struct Volume {
-    pool: Pool,
+    pub(super) pool: Pool,
+    /// For [`SyncKind::Urgent`].
+    urgent: Pool,
     /// Producers wait for writes and their space. These must not queue behind the files of a new topic,
     /// or behind another disk that hangs.
     pub(super) writers: Pool,
@@ -103,6 +105,7 @@ impl Volume {
         };
         Ok(Arc::new(Volume {
             pool: Pool::new("ottla-sync", options.sync_threads_max, usize::MAX),
+            urgent: Pool::new("ottla-urgent", options.sync_threads_max, usize::MAX),
             writers: Pool::new("ottla-write", options.threads_max, options.queue_max),
             readers: Readers::new(options, Instant::now()),
             waiting: Mutex::default(),
@@ -119,15 +122,24 @@ impl Volume {
 
     pub(super) fn release_unused_threads(&self) {
         let Readers { large, other, .. } = &self.readers;
-        for pool in [&self.pool, &self.writers, large, other] {
+        for pool in [&self.pool, &self.urgent, &self.writers, large, other] {
             pool.release_unused();
         }
     }
 
     fn enqueue(self: &Arc<Self>, file: Arc<OpenFile>) {
-        self.lock().push_back(file);
         let volume = Arc::clone(self);
-        self.pool.push(Box::new(move || volume.serve()));
+        let is_urgent = file
+            .waiters()
+            .list
+            .iter()
+            .any(|it| it.0 == SyncKind::Urgent);
+        if is_urgent {
+            self.urgent.push(Box::new(move || volume.serve_one(&file)));
+        } else {
+            self.lock().push_back(file);
+            self.pool.push(Box::new(move || volume.serve()));
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<OpenFile>>> {
@@ -137,7 +149,6 @@ impl Volume {
     /// Serves one file, or all of them at once. There is one call per queued file, so after a `syncfs`
     /// the other calls find nothing to do.
     fn serve(self: &Arc<Self>) {
-        let began = Instant::now();
         let mut waiting = self.lock();
         let syncfs = (self.syncfs.as_ref()).filter(|it| waiting.len() >= it.files_min);
         if let Some((syncfs, _turn)) = syncfs.and_then(SyncFs::begin) {
@@ -147,14 +158,11 @@ impl Volume {
         } else if let Some(file) = waiting.pop_front() {
             drop(waiting);
             self.serve_one(&file);
-        } else {
-            return;
         }
-        self.readers.note_sync(began, Instant::now());
     }
 
     fn serve_one(self: &Arc<Self>, file: &Arc<OpenFile>) {
-        let waiters = file.take_waiters();
+        let (began, waiters) = (Instant::now(), file.take_waiters());
         let all = waiters.iter().any(|(kind, _)| *kind == SyncKind::All);
         let result = if file.is_dead() {
             Err(Errno::IO)
@@ -164,9 +172,11 @@ impl Volume {
             fdatasync(file.fd())
         };
         self.conclude(file, waiters, result);
+        self.readers.note_sync(began, Instant::now());
     }
 
     fn serve_all(self: &Arc<Self>, syncfs: &SyncFs, files: VecDeque<Arc<OpenFile>>) {
+        let began = Instant::now();
         let batch: Vec<_> = files
             .into_iter()
             .map(|file| {
@@ -186,6 +196,7 @@ impl Volume {
             };
             self.conclude(&file, waiters, result);
         }
+        self.readers.note_sync(began, Instant::now());
     }
 
     fn conclude(

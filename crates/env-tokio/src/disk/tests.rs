@@ -392,6 +392,22 @@ async fn writes_and_reads_do_not_wait_for_the_threads_that_open_files() {
 }
 
 #[tokio::test]
+async fn an_urgent_sync_does_not_queue_and_reports_its_failure() {
+    let scratch = Scratch::new("urgent");
+    let disk = TokioDisk::new(DiskOptions {
+        sync_threads_max: 1,
+        ..DiskOptions::default()
+    });
+    let (file, volume) = unsyncable(&disk, &scratch.0);
+    let (_release, released) = std::sync::mpsc::channel::<()>();
+    volume
+        .pool
+        .push(Box::new(move || released.iter().for_each(drop)));
+    let synced = tokio::time::timeout(Duration::from_secs(120), file.sync(SyncKind::Urgent)).await;
+    synced.expect("nothing is stuck").unwrap_err();
+}
+
+#[tokio::test]
 async fn the_readers_hear_of_writes_slow_syncs_and_large_direct_reads() {
     const LEN: usize = 1 << 20;
     let scratch = Scratch::new("readers");

@@ -284,7 +284,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         };
         let (copy, first) = future::join(copy, file.write_at(at, buffers.clone())).await;
         copy.and(first)?;
-        file.sync(SyncKind::Data).await?;
+        file.sync(SyncKind::Urgent).await?;
         rings.recorded = group.settled;
         self.head.store(head, Ordering::SeqCst);
         self.is_used.notify_one();
