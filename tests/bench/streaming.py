@@ -148,11 +148,14 @@ class Row(NamedTuple):
     name: str
     prepare: object
     partitions: int
+    # Of the light load. A log syncs large records itself, and gives small ones to the journal.
+    record_bytes: int = 100
 
 
 ROWS = [
     Row("create", create, 1),
     Row("first-records", first_records, 500),
+    Row("first-records-64k", first_records, 500, 64 << 10),
     Row("purge", purge, 300),
     Row("search", search, 300),
     Row("open-transaction", open_transaction, 100),
@@ -169,7 +172,7 @@ def measure(args, row, side):
     side.ask(args.ottla, f"topic offsets {name}")
     with closing(wire.Connection(side.address)) as link:
         work = row.prepare(Topic(name, row.partitions, side.address, link, lambda words: side.ask(args.ottla, words)))
-        seconds, cpu_seconds, slowest = turns.beside_a_light_load(args, side, work)
+        seconds, cpu_seconds, slowest = turns.beside_a_light_load(args, side, work, row.record_bytes)
     run = {"ms": seconds * 1e3, "CPU ms": cpu_seconds * 1e3, "slowest record, ms": slowest, "memory, MiB": side.memory_mib()}
     side.ask(args.ottla, f"topic delete {name} --yes")
     return run

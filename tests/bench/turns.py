@@ -14,7 +14,7 @@ import network
 from brokers import parser_with_sides, plain_environment, sides_of, wait_for_the_disk
 from pairs import number, ratio
 
-LIGHT_LOAD = "bench produce --rate 200 --record-size 100 -p 1 --connections 1 --in-flight 100 --warm-up 500ms -d 10m --output json"
+LIGHT_LOAD = "bench produce --rate 200 -p 1 --connections 1 --in-flight 100 --warm-up 500ms -d 10m --output json"
 
 
 def parser(description, rows):
@@ -35,11 +35,11 @@ def chosen(args, rows):
     return [by_name[name] for name in names]
 
 
-def beside_a_light_load(args, side, work):
+def beside_a_light_load(args, side, work, record_bytes=100):
     """Returns the seconds that `work()` takes, the CPU seconds of the broker, and the milliseconds of the slowest record."""
     wait_for_the_disk(side.folder)
     with ExitStack() as stack:
-        load = subprocess.Popen(side.command(args.ottla, LIGHT_LOAD), env=plain_environment(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        load = subprocess.Popen(side.command(args.ottla, f"{LIGHT_LOAD} --record-size {record_bytes}"), env=plain_environment(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         stack.callback(stack.enter_context(load).kill)
         time.sleep(1)
         began, before = time.monotonic(), side.cpu_seconds()

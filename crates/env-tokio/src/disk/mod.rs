@@ -13,6 +13,7 @@ mod huge_pages;
 mod reads;
 mod reclaim;
 mod sync;
+mod sync_queue;
 
 use std::collections::BTreeMap;
 use std::future::Future;

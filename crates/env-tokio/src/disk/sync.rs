@@ -19,7 +19,6 @@
 //!   it writes inodes after that flush. So an `fsync` follows, which always flushes there. Other file
 //!   systems are served file by file.
 
-use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
@@ -35,6 +34,7 @@ use tokio::sync::oneshot;
 use super::DiskOptions;
 use super::file::OpenFile;
 use super::reads::Readers;
+use super::sync_queue::Queue;
 use crate::pool::Pool;
 
 /// `f_type` of ext2, ext3 and ext4.
@@ -51,7 +51,7 @@ pub(super) struct Volume {
     pub(super) writers: Pool,
     pub(super) readers: Readers,
     /// Each file once. Its length is bounded by the number of open files.
-    waiting: Mutex<VecDeque<Arc<OpenFile>>>,
+    waiting: Mutex<Queue<Arc<OpenFile>>>,
     syncfs: Option<SyncFs>,
 }
 
@@ -82,6 +82,7 @@ pub(super) struct Waiters {
     list: Vec<(SyncKind, oneshot::Sender<Result<(), Errno>>)>,
     /// Whether the file is in its volume's queue or being synced.
     scheduled: bool,
+    was_scheduled: bool,
 }
 
 impl Volume {
@@ -108,7 +109,7 @@ impl Volume {
             urgent: Pool::new("ottla-urgent", options.sync_threads_max, usize::MAX),
             writers: Pool::new("ottla-write", options.threads_max, options.queue_max),
             readers: Readers::new(options, Instant::now()),
-            waiting: Mutex::default(),
+            waiting: Mutex::new(Queue::new()),
             syncfs,
         }))
     }
@@ -129,20 +130,19 @@ impl Volume {
 
     fn enqueue(self: &Arc<Self>, file: Arc<OpenFile>) {
         let volume = Arc::clone(self);
-        let is_urgent = file
-            .waiters()
-            .list
-            .iter()
-            .any(|it| it.0 == SyncKind::Urgent);
+        let mut waiters = file.waiters();
+        let is_urgent = waiters.list.iter().any(|it| it.0 == SyncKind::Urgent);
+        let is_first = !std::mem::replace(&mut waiters.was_scheduled, true);
+        drop(waiters);
         if is_urgent {
             self.urgent.push(Box::new(move || volume.serve_one(&file)));
         } else {
-            self.lock().push_back(file);
+            self.lock().push(file, is_first);
             self.pool.push(Box::new(move || volume.serve()));
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<OpenFile>>> {
+    fn lock(&self) -> MutexGuard<'_, Queue<Arc<OpenFile>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -152,10 +152,10 @@ impl Volume {
         let mut waiting = self.lock();
         let syncfs = (self.syncfs.as_ref()).filter(|it| waiting.len() >= it.files_min);
         if let Some((syncfs, _turn)) = syncfs.and_then(SyncFs::begin) {
-            let files = std::mem::take(&mut *waiting);
+            let files = waiting.take_all();
             drop(waiting);
             self.serve_all(syncfs, files);
-        } else if let Some(file) = waiting.pop_front() {
+        } else if let Some(file) = waiting.pop() {
             drop(waiting);
             self.serve_one(&file);
         }
@@ -175,7 +175,7 @@ impl Volume {
         self.readers.note_sync(began, Instant::now());
     }
 
-    fn serve_all(self: &Arc<Self>, syncfs: &SyncFs, files: VecDeque<Arc<OpenFile>>) {
+    fn serve_all(self: &Arc<Self>, syncfs: &SyncFs, files: Vec<Arc<OpenFile>>) {
         let began = Instant::now();
         let batch: Vec<_> = files
             .into_iter()
