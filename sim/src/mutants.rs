@@ -376,6 +376,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a partition that begins below min ISR has no eligible replicas"),
     bug("OWN-48", "storage", &["R20", "V5"], "storage",
         "recovery believes a leader epoch that no leader has had, in a batch that was never synced"),
+    bug("OWN-48/b", "storage", &["R20", "V5"], "storage",
+        "recovery believes a leader epoch that no leader has had, if the claims are damaged"),
     bug("OWN-4a8e4", "storage", &["V5"], "storage",
         "a running node frees reserved space only once"),
     bug("OWN-4baa7", "storage", &["V14"], "storage",

@@ -73,7 +73,8 @@ impl OpenOptions {
 pub enum SyncKind {
     /// The data, and the length if it changed (`fdatasync`).
     Data,
-    /// As `Data`, but it does not queue behind other files. It is for the few files that many logs wait for.
+    /// As `Data`, but it does not queue behind other files. It is for the few files that many logs wait for,
+    /// and only helps if all running syncs of the file are urgent.
     Urgent,
     /// The data and all metadata of the file (`fsync`).
     All,

@@ -118,11 +118,14 @@ impl Expectation<'_> {
     }
 
     /// Whether a new leader epoch can begin at `offset`. The checksum of a batch does not cover its
-    /// epoch, and the chain proves it only after a sync.
+    /// epoch, and the chain proves it only after a sync, and with its claim.
     pub(crate) fn can_begin(&self, epoch: LeaderEpoch, offset: NextOffset) -> bool {
-        self.epoch_max.is_none_or(|max| epoch <= max)
-            || self.claimed(offset) != Claimed::Absent
-            || mutant!("OWN-48")
+        let has_proof = match self.claimed(offset) {
+            Claimed::Absent => mutant!("OWN-48"),
+            Claimed::Unknown => mutant!("OWN-48/b"),
+            _ => true,
+        };
+        has_proof || self.epoch_max.is_none_or(|max| epoch <= max)
     }
 
     /// Whether the offsets of the batch can be in this segment. The checksum does not cover them.

@@ -127,6 +127,7 @@ const MUTANTS: &[(&str, Check)] = &[
     ("OWN-34e74", owners::a_log_with_the_state_of_another_stays),
     ("OWN-3d1b2f", compaction::histories_with_a_lost_state),
     ("OWN-48", damage::a_flipped_epoch_is_not_believed),
+    ("OWN-48/b", damage::a_flipped_epoch_without_claims_is_damage),
     ("OWN-256", owners::a_deleted_topic_is_not_opened_late),
     (
         "OWN-4a8e4",

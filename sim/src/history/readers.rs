@@ -172,7 +172,13 @@ impl History {
     }
 
     /// A member of a group owns a partition.
-    pub fn team_owns(&self, group: &str, generation: i32, at: TopicPartition, member: &str) {
+    pub fn team_owns(
+        &self,
+        group: &str,
+        generation: i32,
+        at: TopicPartition,
+        member: (&str, &str),
+    ) {
         let mut inner = self.lock();
         if inner.harmed_groups().any {
             return;

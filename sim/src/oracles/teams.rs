@@ -10,7 +10,10 @@ use super::Judge;
 #[derive(Clone, Debug, Default)]
 struct Team {
     given: BTreeMap<TopicPartition, BTreeSet<i64>>,
-    owners: BTreeMap<(i32, TopicPartition), String>,
+    /// Each owner comes with the number of `member_ids` when it was last seen.
+    owners: BTreeMap<(i32, TopicPartition), (String, usize)>,
+    /// In the order in which they first owned something.
+    member_ids: Vec<String>,
 }
 
 /// All groups of our own consumer.
@@ -33,19 +36,26 @@ impl Teams {
     /// A member owns a partition in the generation of its assignment. No other member may own it.
     ///
     /// A generation that was only joined is not stored, so a coordinator can use its number again.
+    /// A group without members and offsets is removed, and counts from 1 again. So a new member id may
+    /// follow an owner that is never seen again.
     pub fn owns(
         &mut self,
         group: &str,
         generation: i32,
         at: TopicPartition,
-        member: &str,
+        (member, member_id): (&str, &str),
         judge: &mut Judge,
     ) {
-        let owners = &mut self.team(group).owners;
-        let owner = owners
-            .entry((generation, at))
-            .or_insert_with(|| member.to_owned());
-        judge.check("G1", owner == member, || {
+        let Team {
+            owners, member_ids, ..
+        } = self.team(group);
+        if !member_ids.iter().any(|it| it == member_id) {
+            member_ids.push(member_id.to_owned());
+        }
+        let now = (member.to_owned(), member_ids.len());
+        let (owner, known) = owners.insert((generation, at), now).unwrap_or_default();
+        let is_successor = member_ids[known..].iter().any(|it| it == member_id);
+        judge.check("G1", owner == member || is_successor, || {
             format!("group {group}, generation {generation}: {at:?} is {owner}'s and {member}'s")
         });
     }
@@ -98,7 +108,8 @@ mod tests {
         for offset in 0..3 {
             teams.given("g", AT, offset);
         }
-        teams.owns("g", 1, AT, "a", &mut judge);
+        teams.owns("g", 0, AT, ("b", "b-1"), &mut judge);
+        teams.owns("g", 1, AT, ("a", "a-1"), &mut judge);
         teams.starts("g", AT, 3, 0..3, &mut judge);
         assert_eq!(judge.violation, None);
         tell(&mut teams, &mut judge);
@@ -110,7 +121,8 @@ mod tests {
         for (group, generation, verdict_expected) in
             [("g", 1, Some("G1")), ("g", 2, None), ("h", 1, None)]
         {
-            let told = verdict(|teams, judge| teams.owns(group, generation, AT, "b", judge));
+            let told =
+                verdict(|teams, judge| teams.owns(group, generation, AT, ("b", "b-1"), judge));
             assert_eq!(told, verdict_expected, "{group} {generation}");
         }
         assert_eq!(
@@ -121,6 +133,18 @@ mod tests {
             verdict(|teams, judge| teams.starts("h", AT, 1, 0..1, judge)),
             Some("W10")
         );
+    }
+
+    #[test]
+    fn a_new_member_may_follow_only_an_owner_that_has_gone() {
+        for (ids, expected) in [(&["c-1"][..], None), (&["c-1", "a-1"], Some("G1"))] {
+            let told = verdict(|teams, judge| {
+                for id in ids {
+                    teams.owns("g", 1, AT, (&id[..1], id), judge);
+                }
+            });
+            assert_eq!(told, expected);
+        }
     }
 
     #[test]

@@ -48,7 +48,6 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("FET-orphan", Harmless("it costs time only")),
     ("FET-pieces", Harmless("it costs time only")),
     ("FET-unstable", Harmless("it costs time only")),
-    ("FET-unstable/b", Harmless("it costs time only")),
     ("FET-rest/b", Harmless("it costs time only")),
     ("FET-restless/b", Harmless("it costs time only")),
     ("FET-restless", Harmless("it costs time only")),

@@ -233,7 +233,7 @@ impl Member {
             .map(|at| partition_of(self.topic.id, at.partition))
             .collect();
         for at in owned.iter().filter(|_| generation >= 0) {
-            history.team_owns(group, generation, *at, &self.name);
+            history.team_owns(group, generation, *at, (&self.name, consumer.member_id()));
         }
         self.started.retain(|at| owned.contains(at));
         for (at, position) in positions {

@@ -194,7 +194,7 @@ async fn fill<E: Env>(
     asked: Asked<OffsetAnswer<E::Disk>, usize>,
 ) {
     let answers = asked.answers(|answer| answer.index).await;
-    let mut all = TimeSlice::of_client(context, client);
+    let mut round = TimeSlice::of_client(context, client);
     let mut searches = FuturesUnordered::new();
     for (index, answer) in answers {
         let (topic, partition) = places[index];
@@ -220,7 +220,7 @@ async fn fill<E: Env>(
     while let Some((topic, partition, result)) = searches.next().await {
         found(&mut response.topics[topic].partitions[partition], result);
     }
-    all.yield_if_due().await;
+    round.yield_if_due().await;
 }
 
 fn found(

@@ -13,9 +13,10 @@ use super::timers::{Alarm, Timer};
 use super::work::Work;
 use super::{Shard, Slot};
 
-/// So many logs of a node move at once, but at least one of each shard.
-const MOVING_MAX: usize = 8;
-/// A turn ends after this time, because the disk of its log can be full or hang.
+/// The turns of a node. The share of each shard is rounded up.
+const TURNS_MAX: usize = 8;
+/// A turn ends after this time, because the disk of its log can hang. On a disk that is slower than
+/// that, the turns only limit how many moves begin in a second.
 const TURN_MS: i64 = 50;
 
 #[derive(Default)]
@@ -97,7 +98,7 @@ impl<E: Env> Shard<E> {
         } else if self.work.env.buggify("logs move their starts one by one") {
             1
         } else {
-            MOVING_MAX.div_ceil(self.work.config.shards)
+            TURNS_MAX.div_ceil(self.work.config.shards)
         }
     }
 }

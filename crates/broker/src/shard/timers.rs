@@ -13,7 +13,7 @@ pub(crate) enum Timer {
     Replicas,
     /// Step a coordinator.
     Coordinator(TopicPartition),
-    /// Only begin a turn, which checks waiting readers and log starts anyway.
+    /// Only wake the shard. It always checks waiting readers and log starts.
     Wake,
     /// Check the deadlines of a partition: for syncs, requests and pauses.
     Partition(TopicPartition),

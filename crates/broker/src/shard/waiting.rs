@@ -126,6 +126,7 @@ impl Fetches {
 }
 
 /// The fetches of consumers. While a transaction is open, new records are no news for `read_committed`.
+/// If such a fetch times out, it tells the high watermark of its last look.
 #[derive(Default)]
 pub(crate) struct Consumers {
     uncommitted: Fetches,

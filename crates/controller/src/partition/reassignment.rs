@@ -37,10 +37,8 @@ impl Change<'_> {
             || self.after.candidates().all(|id| original.contains(&id));
         // Even a replica that was never in sync has more than those without their logs.
         let has_log = |ids: &[BrokerId]| ids.iter().any(|id| !self.lacks_directory(*id));
-        let removes_last_log = self.after.candidates().next().is_none()
-            && !has_log(&original)
-            && has_log(&self.after.adding_replicas)
-            && !mutant!("OWN-9700a7d");
+        let removes_last_log =
+            !has_log(&original) && has_log(&self.after.adding_replicas) && !mutant!("OWN-9700a7d");
         if (!is_safe || removes_last_log) && !self.rules.allows_unclean_election {
             sometimes!(Rare: "a reassignment cannot be cancelled safely");
             return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);

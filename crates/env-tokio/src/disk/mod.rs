@@ -64,7 +64,7 @@ pub struct DiskOptions {
     pub slow_sync: Duration,
     /// How much memory to keep for the buffers of later reads and writes.
     pub buffers_kept_bytes_max: usize,
-    /// The most huge pages for large buffers. A third is for writes, which logs keep for their readers.
+    /// How much memory on huge pages large buffers may have. A third is for writes, which logs keep for their readers.
     /// The rest is for reads: with the defaults of Kafka's consumer, a fetch has up to 50 MiB.
     pub huge_pages_bytes_max: usize,
 }

@@ -82,6 +82,7 @@ pub(super) struct Waiters {
     list: Vec<(SyncKind, oneshot::Sender<Result<(), Errno>>)>,
     /// Whether the file is in its volume's queue or being synced.
     scheduled: bool,
+    /// Whether it has ever been, since it was opened.
     was_scheduled: bool,
 }
 

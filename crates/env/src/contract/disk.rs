@@ -249,7 +249,7 @@ pub async fn syncing<E: Env>(env: &E, dir: &Path) {
         .await
         .expect("a write");
     file.sync(SyncKind::Data).await.expect("a sync");
-    file.sync(SyncKind::Data).await.expect("a sync");
+    file.sync(SyncKind::Urgent).await.expect("a sync");
     env.disk().sync_dir(dir).await.expect("a sync");
     assert_eq!(file.read_at(0, 9_999).await.expect("a read").len(), 5_000);
 }

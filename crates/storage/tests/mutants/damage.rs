@@ -73,6 +73,20 @@ pub fn a_flipped_epoch_is_not_believed() {
     }
 }
 
+pub fn a_flipped_epoch_without_claims_is_damage() {
+    let (disk, all) = five();
+    disk.damage(&segment(), |bytes| bytes[all[..4].concat().len() + 14] ^= 1);
+    disk.damage(&segment().with_file_name("durable-claims"), |bytes| {
+        bytes.fill(0xff)
+    });
+    let config = LogConfig {
+        leader_epoch_max: Some(LeaderEpoch(0)),
+        ..large()
+    };
+    let (_, found) = open(&disk, &config).unwrap();
+    assert_eq!((found.log_end, found.faulty.len()), (NextOffset(5), 1));
+}
+
 pub fn a_flipped_bit_is_not_served() {
     let (disk, all) = five();
     let (log, _) = open(&disk, &large()).unwrap();

@@ -226,10 +226,8 @@ impl<E: Env> Poll<E> {
         waiter: &Arc<News>,
         mut answers: Vec<FetchAnswer<E::Disk>>,
     ) -> Vec<FetchAnswer<E::Disk>> {
-        if self
-            .rests_at
-            .is_some_and(|it| it == self.context.image().position().0)
-        {
+        let is_current = |metadata| metadata == self.context.image().position().0;
+        if self.rests_at.is_some_and(is_current) {
             let awake = std::mem::take(&mut *waiter.awake());
             let has_news = |index| awake.contains(&(index as u64)) && !mutant!("FET-rest/b");
             answers.retain(|it| it.may_rest && !has_news(it.index));

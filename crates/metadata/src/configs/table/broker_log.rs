@@ -12,9 +12,9 @@ keys! {
     "ottla.disk.journal.bytes" Long "134217728" [Between(0, 1073741824)] Medium ReadOnly
         "The size of the journal in each log directory, with which one sync makes the small writes of many partitions durable. A busy journal also uses up to a quarter of this in memory. 0 switches it off." Implemented;
     "ottla.log.cache.bytes" Long "134217728" [AtLeast(0)] Medium ReadOnly
-        "Memory for the newest batches of all logs, from which followers and consumers read without the disk. One log uses at most 4 MiB of it. The default is 32 MiB for each core, up to a tenth of the memory, but at least 128 MiB. With less than 1 GiB of memory, it is an eighth of that." Implemented;
+        "Memory for the newest batches of all logs, from which followers and consumers read without the disk. One log uses at most 4 MiB of it. The default is 32 MiB for each core, up to a tenth of the memory, but at least 128 MiB. With less than 1 GiB of memory, it is an eighth of the memory." Implemented;
     "ottla.disk.threads" Int "16" [Between(1, 1024)] Medium ReadOnly
-        "How many direct writes each file system has under way. Syncs have twice as many threads. Reads have as many, up to a limit of two for each core. That limit is at least four. Raise it for a disk that is slow for one operation, but does many at once. The default is two for each core, but 16 to 64." Implemented;
+        "How many direct writes each file system has under way. Syncs have twice as many threads, and those of the journal and the metadata have their own. Reads have as many, up to a limit of two for each core. That limit is at least four. Raise it for a disk that is slow for one operation, but does many at once. The default is two for each core, but 16 to 64." Implemented;
     "ottla.disk.direct" Boolean "true" [Any] Medium ReadOnly
         "Whether logs are written with direct I/O, without the page cache. This is faster if the disk supports it." Implemented;
     "log.dir.failure.timeout.ms" Long "30000" [AtLeast(1)] Low ReadOnly
@@ -90,7 +90,7 @@ keys! {
     "log.cleaner.backoff.ms" Long "15000" [AtLeast(0)] Medium ClusterWide
         "How long the compactor sleeps when there is nothing to do." Implemented;
     "log.cleaner.dedupe.buffer.size" Long "134217728" [Any] Medium ClusterWide
-        "Memory of the compactor for keys. With less than 1 GiB of memory, the default is an eighth of that." Implemented;
+        "Memory of the compactor for keys. With less than 1 GiB of memory, the default is an eighth of the memory." Implemented;
     "log.cleaner.delete.retention.ms" Long "86400000" [AtLeast(0)] Medium ClusterWide
         "How long a compacted log keeps its tombstones." Implemented;
     "log.cleaner.io.buffer.size" Int "524288" [AtLeast(0)] Medium ClusterWide
