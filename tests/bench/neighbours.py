@@ -63,15 +63,20 @@ def rebalancing(nodes, ottla):
     return partial(ottla, "bench rebalance --members 1000 --protocol classic --warm-up 0s -d 1s")
 
 
-def rolling(nodes, ottla):
-    ottla("topic create many -p 1")
+def fill_producers(producers, partitions, nodes, ottla):
+    ottla(f"topic create many -p {partitions}")
     now = int(time.time() * 1e3)
     with closing(wire.Connection(nodes.address)) as link:
-        for first in range(0, 200_000, 50):
+        for first in range(0, producers, 50):
             for producer in range(first, first + 50):
-                link.produce("many", {0: wire.batch([b"x"], producer, 0, 0, now)}, acks=1)
+                link.produce("many", dict.fromkeys(range(partitions), wire.batch([b"x"], producer, 0, 0, now)), acks=1)
             if any(error for _ in range(50) for error, _ in link.produced()[1].values()):
                 raise SystemExit("the node has refused some of the producers")
+    return lambda: None
+
+
+def rolling(nodes, ottla):
+    fill_producers(200_000, 1, nodes, ottla)
     ottla("topic alter many -c segment.bytes=1048576")
     return partial(ottla, "bench produce --topic many --rate 10 --warm-up 0s -d 300ms")
 
@@ -174,6 +179,7 @@ NEIGHBOURS = {
     "the topic of these offsets is deleted": Case(1, deleting),
     "1,000 members of a group rebalance": Case(1, rebalancing),
     "a log with 200,000 producers closes a segment": Case(1, rolling),
+    "200 logs check 10,000 producers each for expiry": Case(1, partial(fill_producers, 10_000, 200), settings=("-Xlog.retention.check.interval.ms=1000",)),
     "a follower copies 720,000 tiny batches": Case(2, catching_up),
     "two consumers read these batches": Case(1, reading),
     "a follower copies 900 MB of 300 partitions": Case(2, catching_up_widely),

@@ -5,11 +5,15 @@ use std::future::Future;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use env::{Env, Spawner};
 use protocol::frame::encode_throttled_response;
 use protocol::{ApiKey, Message};
 
 use crate::memory::Held;
 use crate::rejections::Closing;
+
+/// To check, sort and encode so many entries of a list takes about a millisecond.
+const MANY_ENTRIES: usize = 2_000;
 
 /// How a request ends.
 #[derive(Debug)]
@@ -80,6 +84,20 @@ impl Responder {
     /// `response`, now.
     pub fn now<M: Message>(&self, response: &M) -> Reply {
         Reply::Now(self.frame(response))
+    }
+
+    /// The frame of a response that lists so many `entries`. Another thread makes a long one.
+    pub async fn listing<M: Message>(
+        self,
+        env: &impl Env,
+        entries: usize,
+        response: impl FnOnce() -> M + Send + 'static,
+    ) -> Outcome {
+        let frame = move || self.frame(&response());
+        match entries >= MANY_ENTRIES || env.buggify("listing is long") {
+            true => env.spawner().offload("listing", frame).await,
+            false => frame(),
+        }
     }
 
     /// The response that `future` gives, later.

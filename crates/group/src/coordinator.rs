@@ -137,8 +137,9 @@ impl GroupCoordinator {
             assert!(
                 stored
                     .offsets
-                    .values()
-                    .all(|partitions| !partitions.is_empty())
+                    .topics()
+                    .iter()
+                    .all(|(_, partitions)| !partitions.is_empty())
             );
             let has_members = stored
                 .metadata
@@ -189,6 +190,22 @@ impl GroupCoordinator {
         match self.incremental(group_id) {
             Some(group) => Some(Found::Incremental(group)),
             None => self.view(soft, group_id).map(Found::Classic),
+        }
+    }
+
+    /// The same for a group in the log. It saves the searches of a walk over all groups.
+    pub(crate) fn find_stored<'a>(
+        soft: &'a Soft,
+        group_id: &Str,
+        stored: &'a StoredGroup,
+    ) -> Found<'a> {
+        match (stored.incremental(), soft.groups.get(group_id)) {
+            (Some(group), _) => Found::Incremental(group),
+            (None, Some(group)) => Found::Classic(Cow::Borrowed(group)),
+            (None, None) => {
+                let group = ClassicGroup::from_log(group_id.clone(), stored.metadata.as_ref());
+                Found::Classic(Cow::Owned(group))
+            }
         }
     }
 

@@ -28,6 +28,7 @@ mod record;
 mod requests;
 
 mod coordinator;
+mod offsets;
 mod pending;
 mod stored;
 
@@ -55,11 +56,11 @@ pub use record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record};
 pub use requests::{
     AlterShareOffsets, ConsumerGroupHeartbeat, DeleteGroup, DeleteShareOffsets, DeleteTopics,
     DescribeConsumerGroup, DescribeGroup, DescribeShareGroup, DescribeStreamsGroup, GroupRequest,
-    GroupSample, Heartbeat, JoinGroup, LeaveGroup, ListGroups, ListSharePartitions, OffsetCommit,
-    OffsetDelete, OffsetFetchGroup, OffsetFetchTopic, Request, Response, SampleGroups,
-    ShareGroupHeartbeat, StreamsAnswer, StreamsGroupHeartbeat, SyncGroup, TxnOffsetCommit,
-    merge_offset_fetch, split_offset_fetch,
+    GroupSample, GroupSamples, Heartbeat, JoinGroup, LeaveGroup, ListGroups, ListSharePartitions,
+    OffsetCommit, OffsetDelete, OffsetFetchGroup, OffsetFetchTopic, Request, Response,
+    SampleGroups, ShareGroupHeartbeat, StreamsAnswer, StreamsGroupHeartbeat, SyncGroup,
+    TxnOffsetCommit, merge_offset_fetch, split_offset_fetch,
 };
 pub use share::{Share, StateStep, StateWork, StateWorkDone};
-pub use stored::{Offsets, StoredGroup};
+pub use stored::StoredGroup;
 pub use streams::{Role, Streams, Task};

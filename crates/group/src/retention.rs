@@ -24,7 +24,7 @@ use crate::share::{self, Share};
 use crate::stored::StoredGroup;
 use crate::usage::UnusedSince;
 
-/// The number of offsets that a tick checks.
+/// The number of groups, topics or offsets that a tick checks.
 const EXAMINED_MAX: usize = 10_000;
 /// The records of one step for deleted topics. All coordinators have this work at once, and producers
 /// wait for each step.
@@ -125,7 +125,7 @@ impl GroupCoordinator {
         let group = self.usage(soft, group_id).expect("the group is in the log");
         let unused_since = group.unused_since();
         let mut is_left_with_none = self.pending.of_group(group_id).next().is_none();
-        for (topic, partitions) in &stored.offsets {
+        for (topic, partitions) in stored.offsets.topics() {
             if matches!(unused_since, UnusedSince::Never) || group.may_be_subscribed_to(topic) {
                 is_left_with_none = false;
                 continue;
@@ -167,7 +167,7 @@ impl GroupCoordinator {
     pub(crate) fn expired_now(&self, group_id: &Str, now: Now) -> Vec<Record> {
         let stored = self.groups.get(group_id).into_iter();
         stored
-            .flat_map(|stored| &stored.offsets)
+            .flat_map(|stored| stored.offsets.topics())
             .flat_map(|(topic, partitions)| partitions.iter().map(move |p| (topic, p)))
             .filter(|(_, (_, offset))| self.is_expired(offset, &UnusedSince::Commit, now))
             .map(|(topic, (partition, _))| offset_tombstone(group_id, topic, *partition))
@@ -285,7 +285,7 @@ impl GroupCoordinator {
         let Some(stored) = self.groups.get(group_id) else {
             return true;
         };
-        for (topic, partitions) in &stored.offsets {
+        for (topic, partitions) in stored.offsets.topics() {
             for partition in partitions.keys() {
                 if !write(offset_tombstone(group_id, topic, *partition), room, out) {
                     return false;
@@ -311,7 +311,13 @@ impl GroupCoordinator {
             }
         }
         let start = from.as_ref().map_or(Bound::Unbounded, Bound::Included);
+        let mut examined = 0;
         for (group_id, stored) in self.groups.range::<Str, _>((start, Bound::Unbounded)) {
+            if examined >= EXAMINED_MAX {
+                let from = Some(group_id.clone());
+                return Some(Deletion::Topics { to, topics, from });
+            }
+            examined += 1 + stored.offsets.topics().len();
             if let Some(change) =
                 Share::of(stored).and_then(|it| it.without_topics(topics.values().copied()))
                 && !write(Share::record(group_id.clone(), change), room, out)
@@ -319,8 +325,11 @@ impl GroupCoordinator {
                 let from = Some(group_id.clone());
                 return Some(Deletion::Topics { to, topics, from });
             }
-            for (topic, topic_id) in &topics {
-                for (partition, offset) in stored.offsets.get(topic).into_iter().flatten() {
+            for (topic, partitions) in stored.offsets.topics() {
+                let Some(topic_id) = topics.get(topic) else {
+                    continue;
+                };
+                for (partition, offset) in partitions {
                     // A pending offset is deleted above, or belongs to a new topic with this name.
                     if !offset.is_for(*topic_id)
                         || self.pending.contains(group_id, topic, *partition)

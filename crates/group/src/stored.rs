@@ -12,11 +12,10 @@ use types::Uuid;
 
 use crate::consumer::Consumer;
 use crate::incremental::{AnyGroup, Change, Group, Protocol};
+use crate::offsets::Offsets;
 use crate::record::{GroupMetadata, MemberMetadata, OffsetAndMetadata, Record, group_tombstone};
 use crate::share::Share;
 use crate::streams::Streams;
-
-pub type Offsets = BTreeMap<Str, BTreeMap<i32, OffsetAndMetadata>>;
 
 /// The state of a group in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,8 +25,7 @@ pub struct StoredGroup {
     pub consumer: Option<Box<Group<Consumer>>>,
     pub share: Option<Box<Group<Share>>>,
     pub streams: Option<Box<Group<Streams>>>,
-    /// The committed offsets. Every topic in it has at least one.
-    pub offsets: Offsets,
+    pub(crate) offsets: Offsets,
 }
 
 impl StoredGroup {
@@ -37,19 +35,22 @@ impl StoredGroup {
         &self,
         image: &Image,
     ) -> impl Iterator<Item = (&Str, Vec<(i32, &OffsetAndMetadata)>)> {
-        self.offsets.iter().filter_map(|(name, partitions)| {
-            let id = image.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
-            let all = partitions.iter().map(|(index, offset)| (*index, offset));
-            let current = Vec::from_iter(
-                all.filter(|(_, offset)| offset.is_for(id) || types::mutant!("GRP-namesake")),
-            );
-            (!current.is_empty()).then_some((name, current))
-        })
+        self.offsets
+            .topics()
+            .iter()
+            .filter_map(|(name, partitions)| {
+                let id = image.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
+                let all = partitions.iter().map(|(index, offset)| (*index, &**offset));
+                let current = Vec::from_iter(
+                    all.filter(|(_, offset)| offset.is_for(id) || types::mutant!("GRP-namesake")),
+                );
+                (!current.is_empty()).then_some((name, current))
+            })
     }
 
     #[must_use]
     pub fn offset(&self, topic: &str, partition: i32) -> Option<&OffsetAndMetadata> {
-        self.offsets.get(topic)?.get(&partition)
+        self.offsets.get(topic, partition)
     }
 
     pub(crate) fn incremental(&self) -> Option<AnyGroup<'_>> {
@@ -72,7 +73,7 @@ impl StoredGroup {
     }
 
     pub(crate) fn is_nothing(&self) -> bool {
-        self.incremental().is_none() && self.metadata.is_none() && self.offsets.is_empty()
+        self.incremental().is_none() && self.metadata.is_none() && self.offsets.topics().is_empty()
     }
 }
 
@@ -98,37 +99,12 @@ pub(crate) fn replay(groups: &mut BTreeMap<Str, StoredGroup>, record: &Record) {
         Record::OffsetCommit {
             topic,
             partition,
-            value: Some(value),
+            value,
             ..
-        } => {
-            let value = OffsetAndMetadata {
-                metadata: value.metadata.detached(),
-                ..value.clone()
-            };
-            match group.offsets.get_mut(topic) {
-                Some(partitions) => {
-                    partitions.insert(*partition, value);
-                }
-                None => {
-                    group
-                        .offsets
-                        .insert(topic.detached(), BTreeMap::from([(*partition, value)]));
-                }
-            }
-        }
-        Record::OffsetCommit {
-            topic,
-            partition,
-            value: None,
-            ..
-        } => {
-            if let Some(partitions) = group.offsets.get_mut(topic) {
-                partitions.remove(partition);
-                if partitions.is_empty() {
-                    group.offsets.remove(topic);
-                }
-            }
-        }
+        } => match value {
+            Some(value) => group.offsets.insert(topic, *partition, value),
+            None => group.offsets.remove(topic, *partition),
+        },
     }
     if group.is_nothing() {
         groups.remove(group_id);

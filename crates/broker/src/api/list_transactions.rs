@@ -34,7 +34,13 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListTransactionsR
     response
         .unknown_state_filters
         .retain(|name| !known.contains(&&**name) && !PASSING_STATES.contains(&&**name));
-    call.to.now(&response)
+    let count = response.transaction_states.len();
+    let sorted = move || {
+        let states = &mut response.transaction_states;
+        states.sort_unstable_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+        response
+    };
+    Reply::Now(call.to.listing(&call.context.env, count, sorted).await)
 }
 
 async fn list<E: Env>(
@@ -70,7 +76,9 @@ async fn list<E: Env>(
             .await
             .await;
         // A partial list would hide transactions. After this code, clients ask again.
-        for it in listed.or(Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))? {
+        let mut listed = listed.or(Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))?;
+        listed.retain(|it| (call.access).allows(Describe, TransactionalId, &it.transactional_id));
+        for it in listed {
             states.push(TransactionState {
                 transactional_id: it.transactional_id,
                 producer_id: it.producer_id.0,
@@ -78,14 +86,9 @@ async fn list<E: Env>(
             });
         }
     }
-    states.retain(|it| {
-        call.access
-            .allows(Describe, TransactionalId, &it.transactional_id)
-    });
     if let Some(pattern) = pattern {
         states = matching(&call.context.env, &pattern, states).await?;
     }
-    states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     Ok(states)
 }
 

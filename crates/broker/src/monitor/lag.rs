@@ -26,6 +26,8 @@ const READS_MAX: usize = 4;
 pub struct GroupLag {
     pub group_id: Str,
     pub members: usize,
+    /// The last commit of a consumer group without members.
+    pub idle_since: Option<TimestampMs>,
     pub topics: Vec<(Str, Vec<PartitionLag>)>,
 }
 
@@ -180,6 +182,7 @@ impl<E: Env> Lags<E> {
         GroupLag {
             group_id: group.group_id.clone(),
             members: group.members,
+            idle_since: group.idle_since,
             topics: topics.collect(),
         }
     }

@@ -33,7 +33,7 @@ use std::time::Duration;
 use env::{Clock, Disk, Env, watch};
 use futures_util::future::{FutureExt, join_all, join3};
 use futures_util::stream::{FuturesOrdered, StreamExt};
-use group::SampleGroups;
+use group::{GroupSamples, SampleGroups};
 use metadata::Image;
 use metadata::names::OFFSETS_TOPIC;
 use protocol::ApiKey;
@@ -70,6 +70,8 @@ pub use crate::shard::{LogSample, ReplicaSample};
 const ANSWER_MS: i64 = 2_000;
 /// How long a coordinator has before the next one is asked.
 const TURN_MS: i64 = 2;
+/// About so many groups without members are looked at on each node. Short-lived clients can leave millions.
+const IDLE_GROUPS_MAX: usize = 50_000;
 
 /// Looks at a node, from the time when it listens.
 pub struct Monitor<E: Env> {
@@ -85,6 +87,8 @@ pub struct Sample {
     pub replicas: Replicas,
     /// The groups that this node coordinates.
     pub groups: Vec<GroupLag>,
+    /// How many more it has. They have no members, and the oldest commits.
+    pub groups_omitted: usize,
     pub quorum: Option<QuorumSample>,
     pub dirs: Vec<DirSample>,
     pub counts: Counts,
@@ -158,7 +162,8 @@ impl<E: Env> Monitor<E> {
         let (groups, quorum, dirs) = join3(self.groups(), quorum, self.dirs()).await;
         let quorum = quorum.and_then(Result::ok);
         let is_complete = quorum.is_some() && groups.iter().all(Option::is_some);
-        let mut groups: Vec<_> = groups.into_iter().flatten().flatten().collect();
+        let groups_omitted = groups.iter().flatten().map(|it| it.omitted).sum();
+        let mut groups = Vec::from_iter(groups.into_iter().flatten().flat_map(|it| it.groups));
         let shares = shares::add_offsets(context, &mut groups).await;
         let mut lags = self.lags.lock().await;
         let (replicas, image) = (self.replicas().await, context.image());
@@ -169,6 +174,7 @@ impl<E: Env> Monitor<E> {
         let has_all_lags = shares.is_complete && lag::are_all_known(&image, &groups);
         Sample {
             groups,
+            groups_omitted,
             replicas,
             quorum,
             dirs,
@@ -252,11 +258,14 @@ impl<E: Env> Monitor<E> {
     }
 
     /// The answer of each coordinator.
-    async fn groups(&self) -> Vec<Option<Vec<group::GroupSample>>> {
+    async fn groups(&self) -> Vec<Option<GroupSamples>> {
         let (context, env) = (&self.context, &self.context.env);
         let (mut asked, mut answers) = (FuturesOrdered::new(), Vec::new());
-        for partition in coordinators::led_partitions(context, OFFSETS_TOPIC) {
-            let asking = coordinators::ask_partition(context, Ok(partition), None, SampleGroups);
+        let partitions = coordinators::led_partitions(context, OFFSETS_TOPIC);
+        let idle_max = IDLE_GROUPS_MAX.div_ceil(partitions.len().max(1));
+        for partition in partitions {
+            let request = SampleGroups { idle_max };
+            let asking = coordinators::ask_partition(context, Ok(partition), None, request);
             asked.push_back(within(env, ANSWER_MS, asking.flatten()));
             // One at a time, or commits and transactions would wait behind all of them. An answer
             // that takes longer probably waits for a commit.

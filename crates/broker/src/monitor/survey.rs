@@ -16,7 +16,7 @@ use protocol::{DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchR
 use types::{BrokerId, TopicPartition, Uuid};
 
 use super::leaders::Edge;
-use super::{Monitor, shares, unread};
+use super::{IDLE_GROUPS_MAX, Monitor, shares, unread};
 
 /// The other broker makes each answer without a pause.
 const GROUPS_PER_REQUEST: usize = 100;
@@ -87,7 +87,7 @@ impl<E: Env> Monitor<E> {
         }
         let (here, there) = join(self.groups(), join_all(asked)).await;
         let mut commits: Vec<Commit> = there.into_iter().flatten().flatten().collect();
-        let mut here: Vec<_> = here.into_iter().flatten().flatten().collect();
+        let mut here = Vec::from_iter(here.into_iter().flatten().flat_map(|it| it.groups));
         let shares = shares::add_offsets(&self.context, &mut here).await;
         for group in here {
             for (name, offsets) in &group.offsets {
@@ -112,10 +112,13 @@ impl<E: Env> Monitor<E> {
     async fn commits_at(&self, image: &Image, broker: BrokerId) -> Option<Vec<Commit>> {
         let request = ListGroupsRequest::default();
         let listed = self.leaders.call(image, broker, &request).await?;
-        let (shared, others): (Vec<_>, _) =
+        let (shared, mut others): (Vec<_>, _) =
             (listed.groups.into_iter()).partition(|it| it.group_type == "share");
         let ids = shared.into_iter().map(|it| it.group_id).collect();
         let mut commits = (self.share_lags_at(image, broker, ids).await).unwrap_or_default();
+        // The list does not say which have committed last.
+        let mut idle = 0..IDLE_GROUPS_MAX;
+        others.retain(|it| it.group_state != "Empty" || idle.next().is_some());
         for groups in others.chunks(GROUPS_PER_REQUEST) {
             commits.extend(self.offsets_at(image, broker, groups).await?);
         }

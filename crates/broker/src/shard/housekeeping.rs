@@ -13,20 +13,24 @@ use super::{Shard, Slot};
 /// Each replica needs several syncs to move the start of its log, and the syncs of producers wait
 /// behind them. So the logs of a shard take turns.
 const RETENTION_PAUSE_MS: i64 = 20;
+/// So many producers are checked for expiry before such a pause.
+const PRODUCERS_MAX: usize = 20_000;
 /// The smallest segment that [`Partition::roll_for_compaction`] closes.
 const INTERNAL_SEGMENT_BYTES_MIN: u64 = 8 << 20;
 
 impl<E: Env> Shard<E> {
-    /// Checks the partitions, up to the next one that deletes or closes segments.
+    /// Checks the partitions, up to the next one that deletes or closes segments, or up to many producers.
     pub(super) fn keep_house(&mut self) {
         let now = self.work.now().mono;
         let after = self
             .cleaned_up
             .take()
             .map_or(Bound::Unbounded, Bound::Excluded);
+        let mut producers = 0;
         for (id, slot) in self.slots.range_mut((after, Bound::Unbounded)) {
-            if let Slot::Open(hosted) = slot
-                && hosted.partition.clean_up(&mut self.work)
+            let Slot::Open(hosted) = slot else { continue };
+            producers += hosted.partition.replica.producers().len();
+            if (hosted.partition.clean_up(&mut self.work) || producers >= PRODUCERS_MAX)
                 && !types::mutant!("OWN-retention-at-once")
             {
                 self.cleaned_up = Some(*id);

@@ -50,16 +50,19 @@ impl GroupCoordinator {
         let passes = |filter: &BTreeSet<String>, name: &str| {
             filter.is_empty() || filter.contains(&name.to_ascii_lowercase())
         };
-        let group_ids: BTreeSet<&Str> = self
-            .groups
-            .keys()
-            .chain(soft.groups.keys())
-            .chain(self.pending.group_ids())
-            .collect();
-        group_ids
+        let mut unlogged = BTreeSet::from_iter(soft.groups.keys().chain(self.pending.group_ids()));
+        unlogged.retain(|id| !self.groups.contains_key(*id));
+        let unlogged = unlogged
             .into_iter()
-            .filter_map(|group_id| {
-                let (group_type, state, protocol_type) = match self.find(soft, group_id)? {
+            .filter_map(|id| Some((id, self.find(soft, id)?)));
+        let logged = self
+            .groups
+            .iter()
+            .map(|(id, it)| (id, Self::find_stored(soft, id, it)));
+        logged
+            .chain(unlogged)
+            .filter_map(|(group_id, found)| {
+                let (group_type, state, protocol_type) = match found {
                     Found::Incremental(group) => (
                         group.type_name(),
                         group.state_name(&self.image),

@@ -57,7 +57,7 @@ pub use offset_delete::OffsetDelete;
 pub use offset_fetch::{
     OffsetFetchGroup, OffsetFetchTopic, merge_offset_fetch, split_offset_fetch,
 };
-pub use sample_groups::{GroupSample, SampleGroups};
+pub use sample_groups::{GroupSample, GroupSamples, SampleGroups};
 pub use share_group_heartbeat::ShareGroupHeartbeat;
 pub use share_offsets::{AlterShareOffsets, DeleteShareOffsets, ListSharePartitions};
 pub use streams_group_heartbeat::{StreamsAnswer, StreamsGroupHeartbeat};

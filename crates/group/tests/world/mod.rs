@@ -395,6 +395,7 @@ pub fn encodes(api: &str, version: i16, response: &Response) {
         ("AlterShareOffsets", Response::AlterShareOffsets(it)) => encode(it, version),
         ("DeleteShareOffsets", Response::DeleteShareOffsets(it)) => encode(it, version),
         ("ListSharePartitions", Response::ListSharePartitions(Ok(_)))
+        | ("SampleGroups", Response::SampleGroups(Ok(_)))
         | ("StateWorkDone", Response::StateWorkDone(()))
         | ("DeleteTopics", Response::DeleteTopics(Ok(()))) => {}
         (api, response) => panic!("{api} is answered with {response:?}"),

@@ -1,5 +1,7 @@
 //! Metrics of the groups that this node coordinates.
 
+use std::cmp::Reverse;
+
 use broker::monitor::GroupLag;
 
 use super::text::{Labels, Text};
@@ -8,11 +10,14 @@ use super::text::{Labels, Text};
 const ID_BYTES_MAX: usize = 255;
 const ROWS_MAX: usize = 100_000;
 
-pub(super) fn write(text: &mut Text, all: &[GroupLag]) {
+pub(super) fn write(text: &mut Text, all: &[GroupLag], omitted: usize) {
     let rows_of = |group: &GroupLag| group.topics.iter().map(|(_, it)| it.len()).sum::<usize>();
     let mut partitions = Vec::with_capacity(all.iter().map(rows_of).sum::<usize>().min(ROWS_MAX));
     let (mut groups, mut topics) = (Vec::new(), Vec::new());
-    for group in all {
+    // Groups that nobody uses any more must not take the rows of the others.
+    let mut by_use = Vec::from_iter(all);
+    by_use.sort_unstable_by_key(|it| (it.idle_since.map(Reverse), &it.group_id));
+    for group in by_use {
         let rows = rows_of(group);
         if group.group_id.len() > ID_BYTES_MAX || groups.len() + partitions.len() + rows >= ROWS_MAX
         {
@@ -28,9 +33,9 @@ pub(super) fn write(text: &mut Text, all: &[GroupLag]) {
     }
     text.gauge(
         "ottla_consumergroups_omitted",
-        "Groups without series: their id is too long, or there are too many offsets.",
+        "Groups without series: their id is too long, or there are too many groups or offsets.",
     )
-    .set(all.len() - groups.len());
+    .set(omitted + all.len() - groups.len());
     text.gauge("kafka_consumergroup_members", "Members of the group.")
         .of(&groups, |it| it.members);
     text.gauge(
@@ -68,4 +73,35 @@ pub(super) fn write(text: &mut Text, all: &[GroupLag]) {
     .of_known(&topics, |lags| {
         lags.iter().map(|it| it.records).sum::<Option<i64>>()
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use types::TimestampMs;
+
+    use super::*;
+
+    #[test]
+    fn old_groups_leave_their_rows_to_those_in_use() {
+        let group = |id: String, idle_since: Option<i64>| GroupLag {
+            group_id: id.into(),
+            members: usize::from(idle_since.is_none()),
+            idle_since: idle_since.map(TimestampMs),
+            topics: Vec::new(),
+        };
+        let mut all = Vec::from_iter((0..ROWS_MAX).map(|it| group(it.to_string(), Some(1))));
+        all.extend([
+            group("crashed".into(), Some(2)),
+            group("running".into(), None),
+        ]);
+        let mut text = Text::default();
+        write(&mut text, &all, 10);
+        for part in [
+            "\"crashed\"",
+            "\"running\"",
+            "ottla_consumergroups_omitted 12\n",
+        ] {
+            assert!(text.0.contains(part), "{part}");
+        }
+    }
 }

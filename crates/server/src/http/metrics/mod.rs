@@ -86,7 +86,7 @@ impl Metrics {
         }
         if has_names {
             partitions::write_each(&mut text, sample, &partitions);
-            groups::write(&mut text, &sample.groups);
+            groups::write(&mut text, &sample.groups, sample.groups_omitted);
             clients::write(&mut text, &sample.pushes);
         } else {
             text.0.push_str("# Topics and groups are left out, because clients need a login or rights to see them. Set ottla.http.listener to show them here.\n");
