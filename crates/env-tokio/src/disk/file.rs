@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -24,6 +24,8 @@ const VECTOR_MAX: usize = 1024;
 /// For larger reads, check the length of the file first, so that a wrong length does not allocate
 /// too much memory.
 const UNCHECKED_READ_MAX: usize = 1 << 20;
+/// The first large read of a file counts as cold.
+const UNREAD: u32 = 1 << 31;
 
 #[derive(Clone, Debug)]
 pub struct TokioFile {
@@ -43,6 +45,8 @@ pub(super) struct OpenFile {
     dead: AtomicBool,
     /// Cleared if the file system does not support `RWF_NOWAIT`.
     nowait: AtomicBool,
+    /// A bit for each of the last large reads: whether the page cache lacked some of it. It is [`UNREAD`] at first.
+    misses: AtomicU32,
     waiters: Mutex<Waiters>,
     /// The threads that close the descriptor.
     closer: Pool,
@@ -67,6 +71,7 @@ impl OpenFile {
             writable,
             dead: AtomicBool::new(false),
             nowait: AtomicBool::new(true),
+            misses: AtomicU32::new(UNREAD),
             waiters: Mutex::default(),
             closer,
             open_files,
@@ -147,6 +152,28 @@ impl OpenFile {
         Ok(filled)
     }
 
+    /// Fills `block`, and tells the readers of the volume what it needs from the device.
+    fn read_large(&self, offset: u64, block: &mut Block) -> io::Result<usize> {
+        let mut filled = 0;
+        if !self.direct {
+            if self.misses.load(Ordering::Relaxed) == UNREAD {
+                // Otherwise the kernel would read megabytes ahead, at its own pace. It is only advice.
+                let _ = rustix::fs::fadvise(self.fd(), 0, None, rustix::fs::Advice::Random);
+            }
+            let cached = self.read_cached(offset, block)?;
+            // Threads can overwrite each other's bits. That only changes who waits.
+            let misses = self.misses.load(Ordering::Relaxed) << 1 | u32::from(cached.is_err());
+            self.misses.store(misses, Ordering::Relaxed);
+            match cached {
+                Ok(all) => return Ok(all),
+                Err(part) => filled = part,
+            }
+        }
+        let rest = block.as_mut().len() - filled;
+        let step = self.volume.readers.note_large_read(rest, Instant::now());
+        self.read_blocking(offset, block, filled, step)
+    }
+
     /// Fills `block` from the page cache. Returns `Ok` with the number of bytes if it is complete,
     /// or `Err` with the number of bytes if the rest must be read from the disk.
     fn read_cached(&self, offset: u64, block: &mut Block) -> io::Result<Result<usize, usize>> {
@@ -154,7 +181,9 @@ impl OpenFile {
         let mut filled = 0;
         while filled < room.len() {
             let at = offset.saturating_add(filled as u64);
-            let mut vector = [IoSliceMut::new(&mut room[filled..])];
+            // The kernel starts to read all that is missing of this part.
+            let end = room.len().min(filled + LARGE_READ_BYTES);
+            let mut vector = [IoSliceMut::new(&mut room[filled..end])];
             match rustix::io::preadv2(self.fd(), &mut vector, at, ReadWriteFlags::NOWAIT) {
                 Ok(0) => break,
                 Ok(n) => filled += n,
@@ -288,8 +317,10 @@ impl File for TokioFile {
                     Err(filled) => begun = Some((block, filled)),
                 }
             }
-            let is_large = file.direct && len >= LARGE_READ_BYTES;
-            let threads = match is_large {
+            let is_large =
+                len >= LARGE_READ_BYTES && (file.direct || file.nowait.load(Ordering::Relaxed));
+            let is_cold = file.direct || file.misses.load(Ordering::Relaxed) != 0;
+            let threads = match is_large && is_cold {
                 true => &file.volume.readers.large,
                 false => &file.volume.readers.other,
             };
@@ -298,11 +329,10 @@ impl File for TokioFile {
                 // New memory can take milliseconds, so the caller's thread does not get it.
                 let (mut block, filled) =
                     begun.unwrap_or_else(|| (buffers.take(len, file.direct), 0));
-                let step = match is_large {
-                    true => file.volume.readers.note_large_read(len, Instant::now()),
-                    false => len,
+                let filled = match is_large {
+                    true => file.read_large(offset, &mut block)?,
+                    false => file.read_blocking(offset, &mut block, filled, len)?,
                 };
-                let filled = file.read_blocking(offset, &mut block, filled, step)?;
                 Ok(block.freeze(filled))
             };
             threads.run(read).await

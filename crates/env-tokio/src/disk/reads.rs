@@ -1,7 +1,7 @@
 //! Keeps the reads of old records from filling the queue of a busy device.
 //!
 //! A sync is several operations of the device in a row, and each waits for the reads before it. So
-//! while syncs are slow, large direct reads run one at a time, and on a slow device in
+//! while syncs are slow, large reads run one at a time, and on a slow device in
 //! steps (docs/decisions/0081-cloud-disks.md). But consumers and followers must
 //! catch up, so this ends when they read too little (docs/decisions/0062-stalls.md).
 
@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use super::DiskOptions;
 use crate::pool::Pool;
 
-/// A direct read of this size or more is large.
+/// A read of this size or more is large.
 pub(super) const LARGE_READ_BYTES: usize = 256 << 10;
 /// After a slow sync, the device counts as busy for so long.
 const BUSY: Duration = Duration::from_secs(1);
 /// How often the rates of reads and writes are compared.
 const INTERVAL: Duration = Duration::from_millis(200);
-/// Reads run one at a time only while they have so many times the rate of writes.
+/// Reads go in steps only while they have so many times the rate of writes.
 const LEAD: u64 = 2;
 /// A step of such a read has what the device can move in this time.
 const STEP: Duration = Duration::from_millis(3);
@@ -26,7 +26,7 @@ const STEP: Duration = Duration::from_millis(3);
 /// The threads that read from one file system.
 #[derive(Debug)]
 pub(super) struct Readers {
-    /// Each of its jobs calls [`Readers::note_large_read`] first.
+    /// For large reads that probably need the device. Those call [`Readers::note_large_read`] first.
     pub(super) large: Pool,
     pub(super) other: Pool,
     slow_sync: Duration,
@@ -39,12 +39,21 @@ pub(super) struct Readers {
 struct Load {
     busy_until: Instant,
     interval_start: Instant,
-    /// The bytes of the large direct reads in this interval.
+    /// The bytes of the large reads in this interval.
     read: u64,
-    /// Whether these had less than their [`LEAD`] in the interval before.
-    are_reads_behind: bool,
+    pace: Pace,
     /// What the device has moved in a [`STEP`] of its best interval. `None` before the first one.
     step_bytes: Option<usize>,
+}
+
+/// How large reads go while the device is busy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pace {
+    Steps,
+    /// One whole read at a time, after an interval without their [`LEAD`].
+    Serial,
+    /// They were slower than writes even without steps.
+    Parallel,
 }
 
 impl Readers {
@@ -58,7 +67,7 @@ impl Readers {
                 busy_until: now,
                 interval_start: now,
                 read: 0,
-                are_reads_behind: false,
+                pace: Pace::Steps,
                 step_bytes: None,
             }),
         }
@@ -83,15 +92,23 @@ impl Readers {
             let written = self.written.swap(0, Ordering::Relaxed);
             // After a long time without reads, their rate says nothing.
             let is_recent = elapsed < 10 * INTERVAL;
-            load.are_reads_behind = load.read / LEAD < written && is_recent;
+            load.pace = if load.read / LEAD >= written || !is_recent {
+                Pace::Steps
+            } else if load.read > written || load.pace == Pace::Steps {
+                Pace::Serial
+            } else {
+                Pace::Parallel
+            };
             let moved = (load.read + written) as f64 * STEP.div_duration_f64(elapsed);
             load.step_bytes = load.step_bytes.max(is_recent.then_some(moved as usize));
             (load.interval_start, load.read) = (now, 0);
         }
         load.read += bytes as u64;
-        let is_serial = now < load.busy_until && !load.are_reads_behind;
+        let is_serial = now < load.busy_until && load.pace != Pace::Parallel;
         self.large.set_serial(is_serial);
-        let step = load.step_bytes.filter(|_| is_serial);
+        let step = load
+            .step_bytes
+            .filter(|_| is_serial && load.pace == Pace::Steps);
         step.map_or(bytes, |it| {
             (it / LARGE_READ_BYTES).max(1) * LARGE_READ_BYTES
         })
@@ -171,6 +188,15 @@ mod tests {
     }
 
     #[test]
+    fn reads_without_their_lead_first_give_up_their_steps() {
+        let device = Device::new();
+        device.sync(0, 20);
+        device.0.note_write(10 * MIB as u64);
+        assert_eq!(device.0.note_large_read(MIB, device.at(200)), MIB);
+        assert!(device.0.large.is_serial());
+    }
+
+    #[test]
     fn reads_that_do_not_catch_up_are_parallel_again() {
         let device = Device::new();
         device.sync(0, 20);
@@ -178,7 +204,8 @@ mod tests {
         for (ms, mib, is_serial) in [
             (50, 30, true),
             (300, 15, true),
-            (600, 30, false),
+            (500, 9, true),
+            (700, 15, false),
             (900, 1, true),
         ] {
             assert_eq!(device.is_serial(ms, mib * MIB), is_serial, "{ms}");

@@ -440,6 +440,28 @@ async fn the_readers_hear_of_writes_slow_syncs_and_large_direct_reads() {
 }
 
 #[tokio::test]
+async fn a_large_read_gets_what_the_page_cache_lacks() {
+    let (scratch, disk) = (Scratch::new("cold"), TokioDisk::new(DiskOptions::default()));
+    let file = disk
+        .open(&scratch.0.join("file"), OpenOptions::CREATE)
+        .await
+        .unwrap();
+    let content: Bytes = (0..3_000_000).map(|at| (at % 251) as u8).collect();
+    file.write_at(0, vec![content.clone()]).await.unwrap();
+    file.sync(SyncKind::Data).await.unwrap();
+    for cached in [0, 700_000, 3_000_000] {
+        rustix::fs::fadvise(
+            file.open_file().fd(),
+            cached,
+            None,
+            rustix::fs::Advice::DontNeed,
+        )
+        .unwrap();
+        assert!(file.read_at(5, 4 << 20).await.unwrap() == content[5..]);
+    }
+}
+
+#[tokio::test]
 async fn a_read_in_steps_gets_all_bytes() {
     let (scratch, disk) = (
         Scratch::new("steps"),
