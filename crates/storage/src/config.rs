@@ -64,7 +64,7 @@ pub struct LogConfig {
     /// Buffered or direct I/O. Direct I/O is used only if the file system supports it.
     pub mode: OpenMode,
     /// With `Direct`: a log uses buffered I/O until its writes have this size on average (see
-    /// `write_sizes`). Zero: never.
+    /// `write_sizes`). It is also the unit of the limits in `late_readers`.
     pub direct_bytes_min: usize,
     /// Whether to allocate disk space for a segment in advance.
     pub preallocate: bool,

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use env::{Disk, File, OpenMode};
-use types::{mutant, sometimes};
+use types::{NextOffset, mutant, sometimes};
 
 use crate::directory::Directory;
 use crate::job::{Failure, Writer, step};
@@ -38,6 +38,8 @@ struct Waiting<D: Disk> {
     direct_bytes_min: usize,
     /// They follow each other in the file.
     pieces: VecDeque<Piece>,
+    /// The offset after their batches.
+    end: NextOffset,
     /// The number of pieces that were ever added.
     added: u64,
     /// It counts the memory of all logs.
@@ -82,6 +84,7 @@ impl<D: Disk> Deferred<D> {
                 writer: writer.clone(),
                 direct_bytes_min,
                 pieces: VecDeque::new(),
+                end: NextOffset(0),
                 added: 0,
                 memory: memory.clone(),
             })
@@ -90,8 +93,10 @@ impl<D: Disk> Deferred<D> {
             waiting.writer.segment, writer.segment,
             "a segment is written before it is closed"
         );
+        waiting.direct_bytes_min = direct_bytes_min;
         for chunk in chunks {
             waiting.add(chunk);
+            waiting.end = chunk.place.mark.offset;
         }
     }
 
@@ -122,23 +127,29 @@ impl<D: Disk> Deferred<D> {
     }
 
     async fn write_waiting(&self, dir: Option<&Directory<D>>) -> io::Result<()> {
-        let Some((writer, is_large, start, blocks, added)) = self.lock().as_deref().map(|it| {
+        let Some((writer, large_upto, start, blocks, added)) = self.lock().as_deref().map(|it| {
             let start = it.pieces[0].start;
             let blocks = Vec::from_iter(it.pieces.iter().map(|piece| piece.blocks.clone()));
             let is_large = blocks.iter().map(Bytes::len).sum::<usize>() >= it.direct_bytes_min;
-            (it.writer.clone(), is_large, start, blocks, it.added)
+            (
+                it.writer.clone(),
+                is_large.then_some(it.end),
+                start,
+                blocks,
+                it.added,
+            )
         }) else {
             return Ok(());
         };
-        let dir = dir.filter(|_| is_large && writer.mode == OpenMode::Buffered);
+        let dir = dir.filter(|_| large_upto.is_some() && writer.mode == OpenMode::Buffered);
         // The log's own handle is slower, but it needs no descriptor and always works.
         let (mut file, permit) = (writer.file, dir.and_then(|it| it.budget().try_turn()));
-        if let (Some(dir), Some(_)) = (dir, &permit) {
+        if let (Some(dir), Some(end), Some(_)) = (dir, large_upto, &permit) {
             let path = dir.segment_file(writer.segment, names::LOG);
             let options = files::WRITE.mode(OpenMode::Direct);
             if let Ok(direct) = dir.disk().open(&path, options).await {
                 sometimes!(Uncommon: "deferred writes bypass the page cache");
-                dir.assume_direct(writer.segment);
+                dir.assume_direct(end);
                 file = direct;
             }
         }

@@ -3,11 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use env::Disk;
 use tokio::sync::SemaphorePermit;
+use types::NextOffset;
 use types::mutant;
 
 use crate::config::LogIdentity;
@@ -33,8 +34,10 @@ pub(crate) struct Directory<D: Disk> {
     /// `None` for the metadata log, and for reads.
     journal: Option<Arc<Journal>>,
     deferred: Arc<Deferred<D>>,
-    /// The last segment that was, or may have been, written with direct I/O.
+    /// The offset after the last batch that was, or may have been, written with direct I/O.
     direct_upto: AtomicI64,
+    /// What fetches have got from files since the last append, without reads that jump.
+    bytes_read: AtomicUsize,
     is_outdated: AtomicBool,
 }
 
@@ -52,7 +55,8 @@ impl<D: Disk> Directory<D> {
             budget: FileBudget::new(usize::MAX),
             journal,
             deferred: Deferred::new(),
-            direct_upto: AtomicI64::new(-1),
+            direct_upto: AtomicI64::new(0),
+            bytes_read: AtomicUsize::new(0),
             is_outdated: AtomicBool::new(false),
         }
     }
@@ -104,14 +108,21 @@ impl<D: Disk> Directory<D> {
         &self.deferred
     }
 
-    /// All segments up to this one count as written with direct I/O.
-    pub(crate) fn assume_direct(&self, segment: i64) {
-        self.direct_upto.fetch_max(segment, Ordering::Relaxed);
+    /// All batches before `end` count as written with direct I/O.
+    pub(crate) fn assume_direct(&self, end: NextOffset) {
+        self.direct_upto.fetch_max(end.0, Ordering::Relaxed);
     }
 
-    /// Whether the page cache probably has the segment. Data from direct I/O is not in it.
-    pub(crate) fn is_cached(&self, segment: i64) -> bool {
-        segment > self.direct_upto.load(Ordering::Relaxed)
+    pub(crate) fn direct_end(&self) -> NextOffset {
+        NextOffset(self.direct_upto.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn note_read(&self, bytes: usize) {
+        self.bytes_read.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take_bytes_read(&self) -> usize {
+        self.bytes_read.swap(0, Ordering::Relaxed)
     }
 
     /// Writes what was deferred. This must precede each other write to the active segment.

@@ -141,7 +141,7 @@ impl<D: Disk> Log<D> {
             probe,
             close_files,
             steps,
-            defer: defers.then_some(match self.config.mode {
+            defer: defers.then_some(match write_files.mode_of_large_writes(&self.config) {
                 // Such a write opens the file, so it must be larger than others.
                 OpenMode::Direct => self.config.direct_bytes_min.saturating_mul(2),
                 OpenMode::Buffered => usize::MAX,
@@ -220,8 +220,8 @@ impl<D: Disk> Log<D> {
     pub fn finish_job(&mut self, done: JobDone<D>) -> JobOutcome {
         let worked_alone = self.running.finish_job();
         self.housekeeping.finish(&done, worked_alone);
-        if let Some(writer) = (done.writer.as_ref()).filter(|it| it.mode == OpenMode::Direct) {
-            self.dir.assume_direct(writer.segment);
+        if (done.writer.as_ref()).is_some_and(|it| it.mode == OpenMode::Direct) {
+            self.dir.assume_direct(done.written.mark.offset);
         }
         self.write_files.set_writer(done.writer);
         if worked_alone {

@@ -15,7 +15,7 @@
 //! | [`journal`] | one sync for the small writes of many logs |
 //! | `deferred` | writes to a segment that wait until more have come |
 //! | `housekeeping`, `snapshots`, `write_files`, `running` | other tasks of jobs, their open files, and which are running |
-//! | `write_sizes` | whether a log writes enough for direct I/O |
+//! | `write_sizes`, `late_readers` | whether a log writes with direct I/O |
 //! | `damage`, `log_start`, `directory` | damaged records, the start of the log, its directory |
 //! | [`read`], [`read_ahead`], [`time_lookup`] | reads by offset, in advance, and by time |
 //! | [`proof`], `selection` | which batches belong to the log, and which of them a read returns |
@@ -97,6 +97,7 @@ pub mod state;
 
 pub mod dir;
 mod file_budget;
+mod late_readers;
 mod leases;
 pub mod log_dir;
 pub mod logs;

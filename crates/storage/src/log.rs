@@ -420,7 +420,7 @@ impl<D: Disk> Log<D> {
         closed
     }
 
-    /// Frees the indexes and file handles that reads have loaded.
+    /// Frees the indexes and file handles of the segments that are not being read.
     pub fn release_readers(&mut self) {
         self.segments.release();
     }

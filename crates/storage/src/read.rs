@@ -53,14 +53,14 @@ enum Kind<D: Disk> {
 pub(crate) struct FilePlan<D: Disk> {
     pub(crate) dir: Arc<Directory<D>>,
     pub(crate) mode: OpenMode,
+    /// Later records went through the page cache.
+    pub(crate) direct_end: NextOffset,
     pub(crate) interval: u32,
     /// The segment, with `size` and `next` as far as it is written.
     pub(crate) row: SegmentRow,
     /// The size of the whole segment.
     pub(crate) total: u32,
     pub(crate) file: FileCell<D>,
-    /// Whether it uses the page cache in spite of `mode`.
-    pub(crate) is_cached: bool,
     pub(crate) replaced: Replaced,
     /// The indexes, which the first read loads. For the active segment, only the needed part.
     pub(crate) index: IndexCell,
@@ -210,15 +210,15 @@ impl<D: Disk> Log<D> {
         FilePlan {
             before: self.before(number),
             dir: self.dir_for_reads.clone(),
-            mode: match self.dir.is_cached(row.base) {
+            mode: match self.is_cached(from) {
                 true => OpenMode::Buffered,
                 false => self.config.mode,
             },
+            direct_end: self.dir.direct_end(),
             interval: self.config.index_interval_bytes,
             row,
             total,
             file: Arc::clone(file),
-            is_cached: false,
             replaced: Arc::clone(replaced),
             index,
             from,
@@ -235,9 +235,9 @@ impl<D: Disk> Log<D> {
     pub(crate) fn guess_io_mode(&self) {
         let active = self.segments.active().base();
         if self.tail.mark().position >= PIECE_BYTES_MAX {
-            self.dir.assume_direct(active);
-        } else if let Some(last) = self.segments.rows().last() {
-            self.dir.assume_direct(last.base);
+            self.dir.assume_direct(self.log_end_offset());
+        } else {
+            self.dir.assume_direct(NextOffset(active));
         }
     }
 
@@ -402,12 +402,23 @@ impl<D: Disk> FilePlan<D> {
         ends.is_some_and(|(first, last)| last > first + self.widest_interval() + self.max_bytes)
     }
 
-    pub(crate) fn may_keep_a_file(&self) -> bool {
+    /// The open file. Without a spare descriptor, one in the other mode will do.
+    pub(crate) fn handle(&self) -> Option<&D::File> {
+        let other = || {
+            self.file
+                .handles()
+                .next()
+                .filter(|_| !self.may_keep_a_file())
+        };
+        self.file.handle(self.mode).get().or_else(other)
+    }
+
+    fn may_keep_a_file(&self) -> bool {
         (self.dir.budget()).may_keep_reader(self.dir.disk().open_files() + 1)
     }
 
     pub(crate) fn lacks_descriptor(&self) -> bool {
-        self.file.handle.get().is_none() && !self.may_keep_a_file()
+        self.handle().is_none() && !self.may_keep_a_file()
     }
 
     fn io(&self, error: &io::Error) -> ReadError {
@@ -439,16 +450,12 @@ impl<D: Disk> FilePlan<D> {
     }
 
     async fn open(&self) -> Result<D::File, ReadError> {
-        let (handle, mode) = match self.is_cached {
-            true => (&self.file.cached, OpenMode::Buffered),
-            false => (&self.file.handle, self.mode),
-        };
-        if let Some(file) = handle.get() {
+        if let Some(file) = self.handle() {
             return Ok(file.clone());
         }
         let path = self.dir.segment_file(self.row.base, names::LOG);
         let disk = self.dir.disk();
-        let file = match disk.open(&path, OpenOptions::READ.mode(mode)).await {
+        let file = match disk.open(&path, OpenOptions::READ.mode(self.mode)).await {
             // Some file systems do not support direct I/O.
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                 disk.open(&path, OpenOptions::READ).await
@@ -461,7 +468,7 @@ impl<D: Disk> FilePlan<D> {
             return Ok(file);
         }
         // Another read may have opened it first. Both handles can be used.
-        Ok(handle.get_or_init(|| file).clone())
+        Ok(self.file.handle(self.mode).get_or_init(|| file).clone())
     }
 
     /// The indexes of the closed segment. They are loaded, or rebuilt if they are missing.
@@ -589,6 +596,7 @@ impl<D: Disk> FilePlan<D> {
                 self.check_not_replaced()?;
                 match opened {
                     Ok(file) => self.read_and_check(&file, span).await,
+                    Err(error) if is_starved(&error) => Err(ReadError::Starved),
                     Err(_) => self.read_and_check(&file, span).await,
                 }
             }

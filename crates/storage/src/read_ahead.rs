@@ -7,7 +7,7 @@
 //!
 //! A segment that was written without the page cache is read without it, too. But a piece that is
 //! read a second time goes through the page cache, so that further readers spare the disk. That also
-//! holds for reads that are not made ahead.
+//! holds for reads that are not made ahead. If many reads are repeated, the first reader uses it, too.
 //!
 //! Nothing is read ahead for a reader that jumps around ([`crate::read_history`]).
 //!
@@ -152,6 +152,9 @@ impl<D: Disk> ReadAhead<D> {
         }
         let len = chunks.iter().map(Bytes::len).sum::<usize>() as u32;
         let is_sequential = lock(&plan.file.history).add_read(end - len..end, next);
+        if is_sequential {
+            plan.dir.note_read(len as usize);
+        }
         // Each piece would take a descriptor.
         if goes_on && is_sequential && !plan.lacks_descriptor() {
             self.begin_after(plan, &index, end);
@@ -162,7 +165,7 @@ impl<D: Disk> ReadAhead<D> {
     /// Starts the read of the plan, if it continues one without pieces, its file is open, and a
     /// quarter of the memory is free.
     pub(crate) fn prepare(&self, plan: FilePlan<D>) {
-        let (Some(index), Some(_)) = (plan.index.get().cloned(), plan.file.handle.get()) else {
+        let (Some(index), Some(_)) = (plan.index.get().cloned(), plan.handle()) else {
             return;
         };
         let has_place = |all: &[Prepared<D>]| {
@@ -277,12 +280,17 @@ impl<D: Disk> ReadAhead<D> {
         let Some(room) = self.make_room(&span, &mut pieces) else {
             return;
         };
-        let is_cached = is_read_again(plan, number);
-        lock(&plan.file.history).add_pieces(number..number + 1);
-        sometimes!(Rare: "a piece is read again, through the page cache" if is_cached);
+        // Its own reader may have begun in this piece, so only its end tells.
+        let mode = mode_for(plan, number, Offset(i64::MAX));
+        sometimes!(Rare: "a piece is read again, through the page cache" if mode != plan.mode);
+        let from = Offset(plan.row.base + offset);
         let piece = FilePlan {
-            is_cached,
-            from: Offset(plan.row.base + offset),
+            mode: if from.is_before(plan.direct_end) {
+                mode
+            } else {
+                OpenMode::Buffered
+            },
+            from,
             max: NextOffset(plan.row.next),
             max_bytes: (span.end - span.start) as usize,
             ..plan.clone()
@@ -351,21 +359,25 @@ async fn read_file<D: Disk>(
     // The read can start in a piece that this reader has finished. The end of its first batch is not there.
     let number = plan.first_span(index).end.saturating_sub(1) / piece_bytes;
     let plan = FilePlan {
-        is_cached: is_read_again(plan, number),
+        mode: mode_for(plan, number, plan.from),
         ..plan.clone()
     };
     let known_start = lock(&plan.file.history).position_of(plan.from);
     let read = plan.run_from(known_start).await?;
-    let pieces = read.start / piece_bytes..read.end() / piece_bytes;
-    lock(&plan.file.history).add_pieces(pieces);
+    let mut history = lock(&plan.file.history);
+    match read.bytes.is_empty() {
+        true => history.cancel_read(number, plan.from),
+        false => history.add_pieces(read.start / piece_bytes..read.end() / piece_bytes),
+    }
     Ok(read)
 }
 
-/// Whether a read in this piece should use the page cache, although its segment does not.
-fn is_read_again<D: Disk>(plan: &FilePlan<D>, number: u32) -> bool {
-    plan.mode == OpenMode::Direct
-        && lock(&plan.file.history).has_piece(number)
-        && (plan.file.cached.get().is_some() || plan.may_keep_a_file())
+/// The I/O mode for a read in this piece that begins now.
+fn mode_for<D: Disk>(plan: &FilePlan<D>, number: u32, from: Offset) -> OpenMode {
+    match lock(&plan.file.history).begin_read(number, from) {
+        true => OpenMode::Buffered,
+        false => plan.mode,
+    }
 }
 
 /// Polls it once, so that the disk starts to work.

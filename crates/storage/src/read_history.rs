@@ -1,6 +1,6 @@
 //! What was read from a segment. [`crate::read_ahead`] decides by it what to read next, and how.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use types::Offset;
@@ -10,18 +10,26 @@ const READS_MAX: usize = 128;
 /// A share group often uses only a part of a read, so its next read starts inside that one. This
 /// counts for only so many reads, because all reads together can cover the segment.
 const NEWEST_READS: usize = 4;
+/// One reader repeats a read now and then, for example after a long pause. So a segment counts as
+/// shared only from this [score](ReadHistory::repeats) on.
+const SHARED_MIN: u32 = 12;
+const SCORE_MAX: u32 = 256;
 
 #[derive(Default)]
 pub(crate) struct ReadHistory {
     /// Each reader's last read, oldest first: its positions, and the offset after it if that is known.
     reads: Vec<(Range<u32>, Option<Offset>)>,
-    /// The pieces that were read to their end.
-    pieces: BTreeSet<u32>,
+    /// For each piece: a read from this offset, or from an earlier one, repeats another.
+    pieces: BTreeMap<u32, Offset>,
+    /// It rises by two for a repeated read of the file, and falls by one for any other.
+    repeats: u32,
+    was_read: bool,
 }
 
 impl ReadHistory {
     /// Returns whether the read continues an earlier one, or may continue the segment before.
     pub(crate) fn add_read(&mut self, read: Range<u32>, next: Option<Offset>) -> bool {
+        self.was_read = true;
         let newest = self.reads.len().saturating_sub(NEWEST_READS);
         let ends_there = self.reads.iter().position(|it| it.0.end == read.start);
         let continued = ends_there.or_else(|| {
@@ -41,12 +49,35 @@ impl ReadHistory {
         Some(read.0.end)
     }
 
-    pub(crate) fn add_pieces(&mut self, numbers: Range<u32>) {
-        self.pieces.extend(numbers);
+    /// Counts a read of the file that begins now. Returns whether further readers will probably want its bytes.
+    pub(crate) fn begin_read(&mut self, piece: u32, from: Offset) -> bool {
+        let is_repeated = self.pieces.get(&piece).is_some_and(|last| from <= *last);
+        if is_repeated {
+            self.repeats = (self.repeats + 2).min(SCORE_MAX);
+        } else if !types::mutant!("FET-late/c") {
+            self.repeats = self.repeats.saturating_sub(1);
+            self.pieces.insert(piece, from);
+        }
+        is_repeated || self.repeats >= SHARED_MIN
     }
 
-    pub(crate) fn has_piece(&self, number: u32) -> bool {
-        self.pieces.contains(&number)
+    /// The first batch was too large for the read, so its reader will ask again.
+    pub(crate) fn cancel_read(&mut self, piece: u32, from: Offset) {
+        if self.pieces.get(&piece) == Some(&from) {
+            self.pieces.insert(piece, from.plus(-1));
+        }
+    }
+
+    /// Whether it was read since the last call, and a reader is still before `end`.
+    pub(crate) fn check_use(&mut self, end: u32) -> bool {
+        std::mem::take(&mut self.was_read)
+            && self.reads.iter().any(|it| it.0.end < end)
+            && !types::mutant!("FET-late/b")
+    }
+
+    /// These pieces are read to their end.
+    pub(crate) fn add_pieces(&mut self, numbers: Range<u32>) {
+        self.pieces.extend(numbers.map(|it| (it, Offset(i64::MAX))));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, OnceLock};
 
-use env::{Disk, Wall};
+use env::{Disk, OpenMode, Wall};
 use partition::{EpochCache, LogState};
 use records::BatchHeader;
 
@@ -18,9 +18,8 @@ pub(crate) type FileCell<D> = Arc<ReadFile<D>>;
 
 /// The file of a segment, as its readers share it. The first reader opens it.
 pub(crate) struct ReadFile<D: Disk> {
-    pub(crate) handle: OnceLock<D::File>,
-    /// If `handle` bypasses the page cache, this one does not.
-    pub(crate) cached: OnceLock<D::File>,
+    direct: OnceLock<D::File>,
+    buffered: OnceLock<D::File>,
     pub(crate) history: Mutex<ReadHistory>,
     /// A read could not use the index files, and has built this one from the batches.
     pub(crate) rebuilt_index: Mutex<Option<Box<SegmentIndex>>>,
@@ -29,8 +28,8 @@ pub(crate) struct ReadFile<D: Disk> {
 impl<D: Disk> Default for ReadFile<D> {
     fn default() -> Self {
         ReadFile {
-            handle: OnceLock::new(),
-            cached: OnceLock::new(),
+            direct: OnceLock::new(),
+            buffered: OnceLock::new(),
             history: Mutex::default(),
             rebuilt_index: Mutex::default(),
         }
@@ -38,8 +37,15 @@ impl<D: Disk> Default for ReadFile<D> {
 }
 
 impl<D: Disk> ReadFile<D> {
-    fn open_handles(&self) -> usize {
-        self.handle.get().iter().chain(&self.cached.get()).count()
+    pub(crate) fn handle(&self, mode: OpenMode) -> &OnceLock<D::File> {
+        match mode {
+            OpenMode::Direct => &self.direct,
+            OpenMode::Buffered => &self.buffered,
+        }
+    }
+
+    pub(crate) fn handles(&self) -> impl Iterator<Item = &D::File> {
+        self.direct.get().into_iter().chain(self.buffered.get())
     }
 }
 
@@ -106,8 +112,8 @@ impl<D: Disk> Segment<D> {
         segment.set_index(index);
         // The name of the segment still leads to the old file, so nobody may open it.
         segment.file = Arc::new(ReadFile {
-            handle: OnceLock::from(file.clone()),
-            cached: OnceLock::from(file),
+            direct: OnceLock::from(file.clone()),
+            buffered: OnceLock::from(file),
             ..ReadFile::default()
         });
         segment.is_out_of_place = true;
@@ -155,15 +161,15 @@ impl<D: Disk> Segment<D> {
 
     /// Closes the file that readers opened. Returns the number of closed files.
     pub(crate) fn close_file(&mut self) -> usize {
-        if self.is_out_of_place || self.file.open_handles() == 0 {
+        if self.is_out_of_place || self.file.handles().count() == 0 {
             return 0;
         }
-        std::mem::take(&mut self.file).open_handles()
+        std::mem::take(&mut self.file).handles().count()
     }
 
-    /// Closes the file, and drops the indexes if they can be loaded again.
+    /// Closes the file, and drops the indexes if they can be loaded again. A segment that is being read keeps both.
     pub(crate) fn release(&mut self) {
-        if self.is_out_of_place {
+        if self.is_out_of_place || lock(&self.file.history).check_use(self.row.size) {
             return;
         }
         self.file = FileCell::<D>::default();
@@ -264,7 +270,14 @@ impl<D: Disk> Active<D> {
 
     /// Closes the file that readers opened. Returns the number of closed files.
     pub(crate) fn close_file(&mut self) -> usize {
-        std::mem::take(&mut self.file).open_handles()
+        std::mem::take(&mut self.file).handles().count()
+    }
+
+    /// Closes that file, unless it is being read.
+    pub(crate) fn release(&mut self) {
+        if !lock(&self.file.history).check_use(u32::MAX) {
+            self.close_file();
+        }
     }
 
     /// Rolls back to `place`.

@@ -241,7 +241,7 @@ impl<D: Disk> Segments<D> {
     /// Closes files, and drops indexes that can be loaded again.
     pub(crate) fn release(&mut self) {
         self.closed.iter_mut().for_each(Segment::release);
-        self.active.close_file();
+        self.active.release();
     }
 }
 

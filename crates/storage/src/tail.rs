@@ -357,7 +357,16 @@ impl Tail {
             self.written += 1;
             self.drop_repeated_chunk();
         }
-        self.evict(cache_bytes);
+        if cache_bytes == 0 || types::mutant!("FET-late/d") {
+            return self.evict(cache_bytes);
+        }
+        // A batch can be larger than the cache, and must not leave before its readers come.
+        self.evict_while(|tail| {
+            let (bytes, chunk) = (tail.cached_bytes(), &tail.chunks[0]);
+            let mut leaving = (tail.batches.iter())
+                .take_while(|it| (it.segment, it.position) < (chunk.segment, chunk.end));
+            bytes > cache_bytes && leaving.all(|it| bytes > 2 * it.size as usize)
+        });
     }
 
     /// If the carry of the last written chunk contains the whole chunk before it, that one is not

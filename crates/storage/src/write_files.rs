@@ -10,6 +10,7 @@ use crate::config::LogConfig;
 use crate::file_budget::FileBudget;
 use crate::job::Writer;
 use crate::journal::{AWAITED_ENTRY_BYTES_MAX, ENTRY_BYTES_MAX, STRAY_ENTRY_BYTES_MAX};
+use crate::late_readers::LateReaders;
 use crate::write_sizes::Sizes;
 
 pub(crate) struct WriteFiles<D: Disk> {
@@ -18,6 +19,7 @@ pub(crate) struct WriteFiles<D: Disk> {
     /// Allows the two files to stay open.
     permit: Option<Arc<OwnedSemaphorePermit>>,
     sizes: Sizes,
+    pub(crate) late_readers: LateReaders,
 }
 
 impl<D: Disk> WriteFiles<D> {
@@ -27,6 +29,7 @@ impl<D: Disk> WriteFiles<D> {
             claims: None,
             permit: None,
             sizes: Sizes::default(),
+            late_readers: LateReaders::default(),
         }
     }
 
@@ -72,8 +75,15 @@ impl<D: Disk> WriteFiles<D> {
     /// The I/O mode for a job of this size. Direct I/O is faster only for large jobs.
     fn mode(&self, bytes: usize, config: &LogConfig) -> OpenMode {
         match self.sizes.with(bytes, config.direct_bytes_min).are_large {
-            true => config.mode,
+            true => self.mode_of_large_writes(config),
             false => OpenMode::Buffered,
+        }
+    }
+
+    pub(crate) fn mode_of_large_writes(&self, config: &LogConfig) -> OpenMode {
+        match self.late_readers.need_page_cache() {
+            true => OpenMode::Buffered,
+            false => config.mode,
         }
     }
 

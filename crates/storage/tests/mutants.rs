@@ -17,7 +17,7 @@ mod mutants {
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use common::{checkpoints, costs, deferred, follower, journal, metadata_log, upkeep};
+use common::{checkpoints, costs, deferred, follower, journal, late_readers, metadata_log, upkeep};
 use mutants::{compaction, crashes, damage, failures, offsets, owners};
 
 type Check = fn();
@@ -68,6 +68,22 @@ const MUTANTS: &[(&str, Check)] = &[
     (
         "FET-hint",
         offsets::a_read_of_the_last_batch_expects_few_bytes,
+    ),
+    (
+        "FET-late",
+        late_readers::a_log_uses_the_page_cache_in_proportion_to_its_reads,
+    ),
+    (
+        "FET-late/b",
+        late_readers::a_segment_keeps_its_history_while_it_is_read,
+    ),
+    (
+        "FET-late/c",
+        late_readers::readers_in_step_share_the_page_cache,
+    ),
+    (
+        "FET-late/d",
+        late_readers::a_batch_that_is_larger_than_the_cache_stays_for_a_while,
     ),
     ("FET-pieces", offsets::pieces_that_were_read_make_room),
     (

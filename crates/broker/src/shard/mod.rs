@@ -36,6 +36,7 @@ mod tails;
 mod timers;
 mod waiting;
 mod work;
+mod write_rate;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -265,6 +265,8 @@ impl<E: Env> Partition<E> {
                         failed = Some((token, append_error(&error)));
                         break;
                     }
+                    let is_affordable = work.write_rate.allows(batch.0.len(), now.mono);
+                    (self.driver.log).serve_late_readers(batch.0.len(), is_affordable);
                     self.followers.wake();
                     if !types::mutant!("FET-rest") {
                         // The next fetch must find the batch if it is acknowledged by then.

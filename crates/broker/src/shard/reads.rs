@@ -54,7 +54,11 @@ impl<E: Env> Partition<E> {
                 }
             }
         };
-        answer.lacks_acknowledged = matches!(fetch.reader, Reader::Consumer { .. })
+        let is_consumer = matches!(fetch.reader, Reader::Consumer { .. });
+        if is_consumer && let Some(plan) = &answer.plan {
+            self.driver.log.note_consumer(plan.records.size_hint());
+        }
+        answer.lacks_acknowledged = is_consumer
             && self.owed_to_readers().is_some()
             && (answer.rest.is_none() || mutant!("FET-behind"));
         let end = self.replica.log_end();

@@ -17,6 +17,7 @@ use super::log_starts::LogStarts;
 use super::open::{OPENINGS_MAX, OpenLog};
 use super::recovery::Tally;
 use super::timers::{Timer, Timers};
+use super::write_rate::WriteRate;
 use crate::flight::ShardRecorder;
 use crate::log_driver::Done;
 use crate::replication::{Fetched, Fetchers};
@@ -64,6 +65,7 @@ pub(crate) struct Work<E: Env> {
     pub log_jobs: usize,
     pub fetchers: Fetchers<E>,
     pub(super) log_starts: LogStarts,
+    pub(super) write_rate: WriteRate,
     /// What recovery has found so far.
     pub tally: Tally,
     /// How many logs and coordinators of the start are not ready yet.
@@ -95,6 +97,7 @@ impl<E: Env> Work<E> {
             log_jobs: 0,
             fetchers: Fetchers::new(),
             log_starts: LogStarts::default(),
+            write_rate: WriteRate::default(),
             tally: Tally::default(),
             recovering: 0,
             dirty: Vec::new(),

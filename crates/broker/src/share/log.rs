@@ -49,6 +49,15 @@ impl<E: Env> Log<'_, E> {
         unsynced: Unsynced,
     ) -> Result<Found, ErrorCode> {
         let answer = self.plan(offset, bytes, news, unsynced).await?;
+        self.run(offset, answer).await
+    }
+
+    /// Reads what the shard has [planned](Log::plan).
+    pub async fn run(
+        &self,
+        offset: Offset,
+        answer: FetchAnswer<E::Disk>,
+    ) -> Result<Found, ErrorCode> {
         match answer.error {
             ErrorCode::NONE => {}
             ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::UNKNOWN_LEADER_EPOCH => {
@@ -105,7 +114,7 @@ impl<E: Env> Log<'_, E> {
         Ok(found.map(|it| it.offset))
     }
 
-    async fn plan(
+    pub async fn plan(
         &self,
         offset: Offset,
         bytes: usize,

@@ -24,6 +24,8 @@ const KEPT_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct Shares {
     registry: Mutex<Registry>,
     pub(super) reads: Arc<Semaphore>,
+    /// A read that needs a file changes to these permits, so that backlogs do not delay the other queues.
+    pub(super) file_reads: Arc<Semaphore>,
     pub(super) kept_bytes: Arc<Semaphore>,
 }
 
@@ -47,6 +49,7 @@ impl Default for Shares {
         Shares {
             registry: Mutex::default(),
             reads: Arc::new(Semaphore::new(READS_MAX)),
+            file_reads: Arc::new(Semaphore::new(READS_MAX)),
             kept_bytes: Arc::new(Semaphore::new(KEPT_BYTES_MAX)),
         }
     }

@@ -7,6 +7,16 @@ use crate::heap;
 use crate::many_files::fetch_of;
 use crate::site::{Site, Wire, await_a_record, frame, limits};
 
+/// Creates 500 partitions, and sends the fetch. Returns the topic, a producer and the consumer.
+async fn begin_fetch(env: &world::SimEnv, request: &FetchRequest) -> (Str, Wire, Wire) {
+    let (mut producer, topic) = (Wire::connect(env).await, Str::from("orders"));
+    producer.create(&topic, 500).await;
+    producer.pause(5_000).await;
+    let mut consumer = Wire::connect(env).await;
+    consumer.send(&frame(request, 12)).await;
+    (topic, producer, consumer)
+}
+
 /// A producer sends 100 records to one of 500 partitions, while a fetch of so many partitions waits.
 /// Returns the bytes that were allocated meanwhile.
 fn cost_beside_a_fetch_of(partitions: i32) -> u64 {
@@ -18,11 +28,7 @@ fn cost_beside_a_fetch_of(partitions: i32) -> u64 {
         ..fetch_of(partitions)
     };
     Site::new(limits(), &[]).client(|env| async move {
-        let (mut producer, topic) = (Wire::connect(&env).await, Str::from("orders"));
-        producer.create(&topic, 500).await;
-        producer.pause(5_000).await;
-        let mut consumer = Wire::connect(&env).await;
-        consumer.send(&frame(&request, 12)).await;
+        let (topic, mut producer, mut consumer) = begin_fetch(&env, &request).await;
         let (_, before) = heap::allocated();
         for _ in 0..100 {
             producer.ask(&produce(&topic, 2), 9, 5_000).await.unwrap();
@@ -49,11 +55,7 @@ pub fn a_fetch_without_a_session_asks_again_only_where_something_is_new() {
         ..fetch_of(500)
     };
     Site::new(limits(), &[]).client(|env| async move {
-        let (mut producer, topic) = (Wire::connect(&env).await, Str::from("orders"));
-        producer.create(&topic, 500).await;
-        producer.pause(5_000).await;
-        let mut consumer = Wire::connect(&env).await;
-        consumer.send(&frame(&request, 12)).await;
+        let (topic, mut producer, mut consumer) = begin_fetch(&env, &request).await;
         consumer.pause(100).await;
         let mut costs = Vec::new();
         for index in [499, 499, 8] {

@@ -105,6 +105,7 @@ const OWN: &[(&str, fn())] = &[
     ("FET-turns/b", crate::many_files::files_take_turns_even_if_the_requests_keep_their_order),
     ("FET-turns/c", crate::many_files::the_next_turn_is_read_while_the_consumer_is_busy),
     ("FET-turns/d", crate::many_files::a_consumer_that_has_paused_gets_whole_answers),
+    ("SHR-backlog", crate::queues::backlogs_do_not_delay_a_queue_that_is_in_memory),
     ("FET-wide", crate::many_files::only_a_fetch_of_few_files_reads_ahead),
     ("FET-in-turn", crate::acknowledged::a_fetch_waits_for_all_shards_at_the_same_time),
     ("FET-in-turn", crate::acknowledged::a_fetch_that_is_woken_waits_for_no_further_sync),

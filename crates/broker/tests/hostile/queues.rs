@@ -65,6 +65,25 @@ pub fn new_records_do_not_wait_long_for_the_disk_of_another_partition() {
 }
 
 #[test]
+pub fn backlogs_do_not_delay_a_queue_that_is_in_memory() {
+    let mut cluster = cluster();
+    // After the restart, their records are only in files.
+    let old = Vec::from_iter((0..9).map(|it| cluster.queue(&format!("old-{it}"), &[2], 1)));
+    cluster.world.kill(cluster.nodes[2]);
+    cluster.world.start(cluster.nodes[2]);
+    cluster.wait(15_000);
+    let new = cluster.queue("new", &[2], 1);
+    let mut behind = Worker::join(&mut cluster, 2, &Vec::from_iter(&old));
+    let mut worker = Worker::join(&mut cluster, 2, &[&new]);
+    assert_eq!(worker.fetch(&mut cluster, 9, None).offsets, [0]);
+    cluster.ask(2, produce(&new, 1), 12);
+
+    cluster.world.stall_disk(cluster.nodes[2], 60 * SECOND_NS);
+    behind.fetch(&mut cluster, 9, None);
+    assert_eq!(worker.fetch(&mut cluster, 1, None).offsets, [1]);
+}
+
+#[test]
 pub fn a_steady_producer_with_acks_1_does_not_hold_fetches() {
     let mut cluster = cluster();
     let tasks = cluster.queue("tasks", &[2], 1);

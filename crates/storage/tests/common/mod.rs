@@ -14,6 +14,7 @@ pub mod deferred;
 pub mod enumerator;
 pub mod follower;
 pub mod journal;
+pub mod late_readers;
 pub mod metadata_log;
 pub mod ten;
 pub mod upkeep;

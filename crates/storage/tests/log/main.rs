@@ -19,6 +19,7 @@ mod follower;
 mod full_disk;
 mod journal;
 mod kafka_segments;
+mod late_readers;
 mod logs;
 mod misplaced_batches;
 mod misplaced_swarm;

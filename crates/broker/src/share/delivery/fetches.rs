@@ -298,20 +298,38 @@ async fn read_once<E: Env>(
     unsynced: Unsynced,
 ) -> ReadDone {
     let (context, mut turn, mut bytes) = (log.context, None, 0);
-    if let Some(basket) = basket {
+    let is_wanted = || {
+        basket
+            .and_then(Weak::upgrade)
+            .is_some_and(|it| it.wants(&log.partition).is_some())
+    };
+    if basket.is_some() {
         turn = context.shares.reads.clone().acquire_owned().await.ok();
         bytes = match context.shares.kept_bytes.available_permits() {
             ..READ_BYTES => UNKEPT_BYTES,
             _ => READ_BYTES,
         };
-        if basket
-            .upgrade()
-            .is_none_or(|it| it.wants(&log.partition).is_none())
-        {
+        if !is_wanted() {
             return ReadDone::Unwanted;
         }
     }
-    match log.read(offset, bytes, news, unsynced).await {
+    let answer = match log.plan(offset, bytes, news, unsynced).await {
+        Ok(answer) => answer,
+        Err(error) => return ReadDone::Failed(error),
+    };
+    if answer
+        .plan
+        .as_ref()
+        .is_some_and(|it| it.records.reads_file())
+        && !mutant!("SHR-backlog")
+    {
+        drop(turn);
+        turn = context.shares.file_reads.clone().acquire_owned().await.ok();
+        if !is_wanted() {
+            return ReadDone::Unwanted;
+        }
+    }
+    match log.run(offset, answer).await {
         Ok(Found::Batches(chunks, aborted)) => {
             let bytes_max = context.config.limits.decompressed_bytes_max;
             let decompresses = rules.need_records();

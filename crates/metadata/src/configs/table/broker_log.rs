@@ -16,7 +16,7 @@ keys! {
     "ottla.disk.threads" Int "16" [Between(1, 1024)] Medium ReadOnly
         "How many direct writes each file system has under way. Syncs have twice as many threads, and those of the journal and the metadata have their own. Reads have as many, up to a limit of two for each core. That limit is at least four. Raise it for a disk that is slow for one operation, but does many at once. The default is two for each core, but 16 to 64." Implemented;
     "ottla.disk.direct" Boolean "true" [Any] Medium ReadOnly
-        "Whether logs are written with direct I/O, without the page cache. This is faster if the disk supports it." Implemented;
+        "Whether large writes may use direct I/O, without the page cache. This is faster if the disk supports it." Implemented;
     "log.dir.failure.timeout.ms" Long "30000" [AtLeast(1)] Low ReadOnly
         "How long a broker stays up when it cannot tell the controller that a directory failed." NoEffect("The broker stays up and keeps trying.");
     "cordoned.log.dirs" List "" [Any] Medium PerBroker

@@ -1,0 +1,85 @@
+//! While readers are behind the tail, or all consumers pause, a log writes through the page cache
+//! (docs/decisions/0087-lagging-groups.md).
+//!
+//! Those writes cost more CPU time. So they last only for a multiple of the bytes that were read, and
+//! one look at old records does not slow a log down for long.
+
+use std::ops::Range;
+
+use env::Disk;
+use types::{Offset, mutant, sometimes};
+
+use crate::log::Log;
+
+/// Reads and pauses count when they add up to so many of the smallest direct writes: by default, to 1 MiB.
+const READ_WRITES_MIN: usize = 32;
+/// Each change of the I/O mode costs a sync, so it lasts for so many of those writes: 32 MiB.
+const CREDIT_WRITES_MIN: usize = 1024;
+const CREDIT_BYTES_MAX: usize = u32::MAX as usize;
+/// The next pause of a reader can be so many times as long as its last.
+const CREDIT_PER_BYTE: usize = 2;
+/// Consumers count as gone when they have missed so many times the bytes that they got, or 1 GiB.
+const PATIENCE_PER_BYTE: usize = 16;
+const PATIENCE_BYTES_MAX: usize = 1 << 30;
+
+#[derive(Default)]
+pub(crate) struct LateReaders {
+    /// The bytes from files that have not counted yet.
+    read: usize,
+    /// How many more bytes go through the page cache.
+    credit: usize,
+    /// The bytes that were appended since a consumer last got records.
+    unread: usize,
+    /// After so many more, its consumers count as gone.
+    patience: usize,
+    /// The records that went there before the credit last ran out.
+    cached: Range<Offset>,
+}
+
+impl LateReaders {
+    pub(crate) fn need_page_cache(&self) -> bool {
+        self.credit > 0 && !mutant!("FET-late")
+    }
+}
+
+impl<D: Disk> Log<D> {
+    /// A consumer gets about so many bytes.
+    pub fn note_consumer(&mut self, bytes: usize) {
+        let late = &mut self.write_files.late_readers;
+        late.unread = 0;
+        late.patience = (late.patience + PATIENCE_PER_BYTE * bytes).min(PATIENCE_BYTES_MAX);
+    }
+
+    /// Call it after each append, with its bytes. If that `is_affordable`, a log whose readers need its
+    /// files goes on to write through the page cache.
+    pub fn serve_late_readers(&mut self, appended: usize, is_affordable: bool) {
+        let (unit, end) = (self.config.direct_bytes_min, self.written_end());
+        let read_min = unit.saturating_mul(READ_WRITES_MIN);
+        let credit_min = unit.saturating_mul(CREDIT_WRITES_MIN).max(1);
+        let late = &mut self.write_files.late_readers;
+        let had_credit = late.credit > 0;
+        late.credit = late.credit.saturating_sub(appended);
+        late.read += self.dir_for_reads.take_bytes_read();
+        if !is_affordable {
+            (late.read, late.credit) = (0, late.credit.min(credit_min));
+        } else if late.read > read_min {
+            sometimes!(Uncommon: "a log uses the page cache for readers that are behind");
+            let earned = late.credit + CREDIT_PER_BYTE * std::mem::take(&mut late.read);
+            late.credit = earned.max(credit_min).min(CREDIT_BYTES_MAX);
+        } else if late.patience > 0 && late.unread > read_min.max(self.tail.cached_bytes()) {
+            sometimes!(Uncommon: "a log uses the page cache while its consumers pause");
+            late.credit = late.credit.max(credit_min);
+        }
+        if had_credit && late.credit == 0 {
+            late.cached = self.dir.direct_end().position()..end.position();
+        }
+        late.unread = late.unread.saturating_add(appended);
+        late.patience = late.patience.saturating_sub(appended);
+    }
+
+    /// Whether the page cache probably has the record. Data from direct I/O is not in it.
+    pub(crate) fn is_cached(&self, offset: Offset) -> bool {
+        !offset.is_before(self.dir.direct_end())
+            || self.write_files.late_readers.cached.contains(&offset)
+    }
+}
