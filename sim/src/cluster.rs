@@ -6,7 +6,7 @@ use types::BrokerId;
 use world::{Damage, Profile};
 
 use crate::faults::ambush::Cue;
-use crate::faults::kinds::DiskFull;
+use crate::faults::kinds::{DiskFull, StallDisk};
 use crate::faults::{Fault, Planned, Target};
 use crate::history::Redundancy;
 use crate::scenario::{Cluster, Operation, Role, Scenario, node_id};
@@ -40,14 +40,35 @@ pub(crate) fn has_full_disk(scenario: &Scenario) -> bool {
     scenario.plans(|fault| matches!(fault, Fault::DiskFullForGood(_)))
 }
 
-/// Whether a full disk is the only fault, lasts to the end of the faults, and leaves enough replicas.
-pub(crate) fn has_one_full_disk(scenario: &Scenario) -> bool {
+/// The other nodes have time to take over from a disk that hangs for so long.
+pub(crate) const HANG_MS: u64 = 24_000;
+/// Before that, logs can still be opening, or outside their ISRs.
+pub(crate) const HANG_FROM_MS: u64 = 3_000;
+
+/// Whether a full or hung disk is the only fault, lasts to the end of the faults, and leaves enough replicas.
+pub(crate) fn has_one_bad_disk(scenario: &Scenario) -> bool {
     let (cluster, world) = (&scenario.cluster, &scenario.world);
-    let is_long = |ms| scenario.storm_ms >= 10_000 && ms >= scenario.storm_ms;
-    matches!(
-        scenario.faults[..],
-        [Planned { on: Target::Leader(_), fault: Fault::DiskFull(DiskFull { ms, .. }), .. }] if is_long(ms)
-    ) && cluster.replicas() > cluster.min_isr()
+    let [
+        Planned {
+            on: Target::Leader(_),
+            fault,
+            at_ms,
+        },
+    ] = &scenario.faults[..]
+    else {
+        return false;
+    };
+    let (ms, ms_min) = match *fault {
+        Fault::DiskFull(DiskFull { ms, .. }) => (ms, 10_000),
+        Fault::StallDisk(StallDisk { ms })
+            if cluster.founders().len() >= 3 && *at_ms >= HANG_FROM_MS =>
+        {
+            (ms, HANG_MS)
+        }
+        _ => return false,
+    };
+    (ms_min..=ms).contains(&scenario.storm_ms)
+        && cluster.replicas() > cluster.min_isr()
         && scenario.warm_up_ms >= 10_000
         && scenario.operator.is_none()
         && !(world.network || world.disk_errors || world.disk_slow || world.damage)

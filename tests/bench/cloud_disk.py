@@ -102,6 +102,7 @@ def set_until_the_end(stack, path, value):
 
 
 def mount(stack, args):
+    """Returns the process of the device."""
     image = stack.enter_context(tempfile.NamedTemporaryFile(prefix="ottla-disk-")).name
     fuse = os.open("/dev/fuse", os.O_RDWR)
     run(f"mount -i -t fuse -o fd={fuse},rootmode=100000,user_id=0,group_id=0,allow_other cloud-disk", image, pass_fds=[fuse])
@@ -118,9 +119,10 @@ def mount(stack, args):
     run(MKFS[args.fs], loop)
     run("mount", loop, args.folder)
     stack.callback(run, "umount --lazy", args.folder)
+    return device
 
 
-def main():
+def parser():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     add = parser.add_argument
     add("folder", type=Path, metavar="FOLDER")
@@ -129,7 +131,11 @@ def main():
     add("--mbps", type=int, default=125, help="MB per second, read and written")
     add("--gib", type=int, default=4, help="the size of the disk, which takes as much memory")
     add("--fs", choices=MKFS, default="xfs", help="the file system")
-    args = parser.parse_args()
+    return parser
+
+
+def main():
+    args = parser().parse_args()
     if os.geteuid() != 0:
         raise SystemExit("only root can mount a disk: run this with sudo")
     args.folder.mkdir(exist_ok=True)

@@ -117,8 +117,8 @@ def reading(nodes, ottla):
     return partial(ottla, "bench consume --topic tiny --connections 2 --warm-up 0s -d 1s")
 
 
-def compressing(records, nodes, ottla):
-    ottla("topic create packed -c compression.type=gzip")
+def compressing(codec, records, nodes, ottla):
+    ottla(f"topic create packed -c compression.type={codec} -c compression.zstd.level=19")
     return partial(ottla, f"bench produce --topic packed --batch {records} --connections 2 --in-flight 16 --acks 1 --warm-up 0s -d 1s")
 
 
@@ -183,8 +183,9 @@ NEIGHBOURS = {
     "a follower copies 720,000 tiny batches": Case(2, catching_up),
     "two consumers read these batches": Case(1, reading),
     "a follower copies 900 MB of 300 partitions": Case(2, catching_up_widely),
-    "two clients send batches of 64 KB that the node must compress": Case(1, partial(compressing, 63)),
-    "the same with 800 KB": Case(1, partial(compressing, 800)),
+    "two clients send batches of 64 KB that the node must compress": Case(1, partial(compressing, "gzip", 63)),
+    "the same with 800 KB": Case(1, partial(compressing, "gzip", 800)),
+    "the same with 100 KB, and level 19 of zstd": Case(1, partial(compressing, "zstd", 100)),
     "200 clients ask for the metadata of 8,000 partitions": Case(1, listing),
     "1,000 clients begin a TLS handshake": Case(1, connecting, has_tls=True),
     "600 connections of another machine take no answers, and the load has a consumer": Case(

@@ -12,9 +12,10 @@ use storage::LogConfig;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::{Mono, TopicPartition, mutant, sometimes};
 
-use crate::context::{Context, shard_of};
+use crate::context::Context;
 use crate::first_batches;
 use crate::shard::Produce;
+use crate::shard_map::place_among;
 
 /// The pools are in so many lists, each with its own lock.
 const LISTS: usize = 64;
@@ -69,7 +70,7 @@ impl Credits {
     }
 
     fn pool(&self, partition: TopicPartition) -> Arc<Semaphore> {
-        let list = &self.lists[shard_of(&partition, LISTS)];
+        let list = &self.lists[place_among(&partition, LISTS)];
         let mut pools = list.lock().unwrap_or_else(PoisonError::into_inner);
         let known = pools.iter().find(|(id, _)| *id == partition);
         known

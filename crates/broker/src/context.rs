@@ -20,6 +20,7 @@ use crate::first_batches::FirstBatches;
 use crate::flight::FlightRecorder;
 use crate::forward::ControllerHandle;
 use crate::guard::{Guard, SaslConfig};
+use crate::log_dirs::hangs::Withdrawal;
 use crate::log_dirs::moves::Moves;
 use crate::membership::evidence::Suspects;
 use crate::memory::Memory;
@@ -27,6 +28,7 @@ use crate::monitor::{Counters, Pushes, Tracer};
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
 use crate::shard::{Produce, ShardMessage};
+use crate::shard_map::ShardMap;
 use crate::share::dead_letters::DeadLetterSender;
 use crate::share::registry::Shares;
 use crate::share::state::StateLanes;
@@ -44,6 +46,8 @@ pub(crate) struct Context<E: Env> {
     pub applied: watch::Receiver<Arc<Image>>,
     /// Whether the node was admitted, and serves clients.
     pub is_ready: watch::Receiver<bool>,
+    pub withdrawal: Withdrawal,
+    pub shard_map: Arc<ShardMap>,
     pub shards: Vec<mpsc::Sender<ShardMessage<E::Disk>>>,
     pub logs: Logs<E::Disk>,
     pub moves: Moves,
@@ -141,7 +145,7 @@ impl<E: Env> Context<E> {
 
     /// Which shard owns a partition.
     pub fn shard_of(&self, partition: &TopicPartition) -> usize {
-        shard_of(partition, self.shards.len())
+        self.shard_map.shard_of(partition)
     }
 
     /// Refuses the batches if their shard has stopped.
@@ -187,11 +191,4 @@ impl<T> ByShard<T> {
             None => self.0.push((shard, vec![item])),
         }
     }
-}
-
-/// Which of `shards` owns a partition: fixed for the partition's life, and spread evenly.
-pub(crate) fn shard_of(partition: &TopicPartition, shards: usize) -> usize {
-    let id = u128::from_be_bytes(partition.topic_id.0);
-    let folded = (id as u64) ^ ((id >> 64) as u64);
-    (folded.wrapping_add(partition.partition.0 as u64) % shards as u64) as usize
 }

@@ -277,6 +277,9 @@ pub(crate) async fn dispatch<E: Env>(
     if !is_admitted(context, peer).await {
         return close(Reason::Starting, "this node is not ready yet");
     }
+    if context.withdrawal.is_withdrawn() && !peer.claims_node {
+        return close(Reason::DiskHangs, "the disk of this node hangs");
+    }
     let meter = Meter::new(context, peer, key, client_id);
     if meter.wait().await
         && let Some(span) = &peer.span

@@ -73,6 +73,7 @@ mod log_dirs;
 mod log_driver;
 mod replication;
 mod shard;
+mod shard_map;
 mod share;
 mod slice;
 mod transactions;

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-use env::{Clock, Connection, Env, Listener, Mono, Network, Spawner, race};
+use env::{Clock, Connection, Env, Listener, Mono, Network, Spawner, race3};
 use futures_util::FutureExt;
 
 use crate::connection;
@@ -21,9 +21,9 @@ const PAUSE_MS_MAX: i64 = 1_000;
 const REPORT_MS: i64 = 60_000;
 
 /// How many connections beyond `max.connections` are reserved for other nodes. Each shard of a follower
-/// has one to each leader, and other nodes are probably as large as this one.
+/// has one or two to each leader, and other nodes are probably as large as this one.
 pub(crate) fn reserved_for_nodes(shards: usize) -> usize {
-    ADDRESSES * (2 * shards).max(64)
+    ADDRESSES * (3 * shards).max(64)
 }
 
 /// So many addresses are needed to take all reserved connections.
@@ -154,7 +154,11 @@ pub(crate) async fn accept_loop<E: Env>(
         };
         let id = context.next_connection_id();
         let serving = connection::serve(context.clone(), connection, id, index, must_be_node);
-        let served = race(context.stopping.clone().wait(), serving);
+        let served = race3(
+            context.stopping.clone().wait(),
+            context.withdrawal.next().wait(),
+            serving,
+        );
         context.counters.on_listener(index, |it| it.opened += 1);
         let node = context.clone();
         // An `async` block would reserve memory for `served` twice.

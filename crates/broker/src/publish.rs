@@ -17,11 +17,12 @@ use storage::Logs;
 use tokio::sync::{mpsc, oneshot};
 use types::{NextOffset, TopicPartition, Uuid, mutant};
 
-use crate::context::shard_of;
 use crate::shard::{Asked, Install, ShardMessage};
+use crate::shard_map::ShardMap;
 use crate::strays;
 
 pub(crate) struct Publisher<D: Disk> {
+    pub shard_map: Arc<ShardMap>,
     pub shards: Vec<mpsc::Sender<ShardMessage<D>>>,
     pub image: watch::Sender<Arc<Image>>,
     /// Gets every image.
@@ -86,6 +87,7 @@ impl<D: Disk> Publisher<D> {
                         && registration.candidates().any(|id| id == me)
                         && !(registration.last_known_elr.contains(&me) && mutant!("OWN-30"))
                         && !new.lacks_directory(&registration, me);
+                    self.shard_map.fix(|| new.brokers().count());
                     self.logs.set_owner(&topic.name, partition);
                     let install = Install {
                         expects_log: is_first && is_trusted && !mutant!("OTT-d/b"),
@@ -132,7 +134,7 @@ impl<D: Disk> Publisher<D> {
 
     async fn tell(&self, partition: &TopicPartition, message: ShardMessage<D>) {
         // A shard stops only when the node stops.
-        let _ = self.shards[shard_of(partition, self.shards.len())]
+        let _ = self.shards[self.shard_map.shard_of(partition)]
             .send(message)
             .await;
     }

@@ -59,6 +59,8 @@ reasons! {
     Idle = "idle",
     /// The node was not admitted to its cluster yet.
     Starting = "starting",
+    /// The disk with the metadata log hangs.
+    DiskHangs = "disk_hangs",
     /// `max.connections`, on a listener that must stay open for other nodes.
     Connections = "connections",
     /// `max.connections.per.ip`.

@@ -87,6 +87,7 @@ use sessions::Sessions;
 
 pub use broker_heartbeat::NO_SESSION;
 pub use delegation_tokens::SentBy;
+pub use placement::choose_replicas;
 pub use record::Record;
 pub use sessions::BrokerGone;
 

@@ -80,23 +80,8 @@ impl<'a> Placer<'a> {
     }
 
     fn place_one(&mut self, wanted: usize) -> PartitionRegistration {
-        let size = self.ring.len();
-        let mut candidates = self.ring.clone();
-        candidates.rotate_left(self.turn % size);
-        candidates[1..].rotate_left(self.turn / size % (size - 1).max(1));
-        candidates.extend(&self.spare);
+        let chosen = choose_replicas(&self.ring, &self.spare, |it| &it.rack, self.turn, wanted);
         self.turn += 1;
-        let mut chosen: Vec<&BrokerRegistration> = Vec::with_capacity(wanted);
-        while chosen.len() < wanted {
-            let in_same_rack = |at: &usize| {
-                chosen
-                    .iter()
-                    .filter(|it| it.rack == candidates[*at].rack)
-                    .count()
-            };
-            let next = (0..candidates.len()).min_by_key(in_same_rack);
-            chosen.push(candidates.remove(next.expect("there are enough brokers")));
-        }
         self.registration(chosen.iter().map(|it| it.id).collect())
     }
 
@@ -111,6 +96,35 @@ impl<'a> Placer<'a> {
             .collect();
         PartitionRegistration::new(replicas, directories, isr)
     }
+}
+
+/// The brokers for the partition with this `turn`, the leader first. Racks should alternate in `ring`.
+///
+/// # Panics
+/// The ring is empty, or there are fewer brokers than `wanted`.
+pub fn choose_replicas<B: Copy, R: PartialEq>(
+    ring: &[B],
+    spare: &[B],
+    rack: impl Fn(B) -> R,
+    turn: usize,
+    wanted: usize,
+) -> Vec<B> {
+    let (size, mut candidates) = (ring.len(), ring.to_vec());
+    candidates.rotate_left(turn % size);
+    candidates[1..].rotate_left(turn / size % (size - 1).max(1));
+    candidates.extend(spare);
+    let mut chosen = Vec::with_capacity(wanted);
+    while chosen.len() < wanted {
+        let in_same_rack = |at: &usize| {
+            chosen
+                .iter()
+                .filter(|it| rack(**it) == rack(candidates[*at]))
+                .count()
+        };
+        let next = (0..candidates.len()).min_by_key(in_same_rack);
+        chosen.push(candidates.remove(next.expect("there are enough brokers")));
+    }
+    chosen
 }
 
 /// If a new partition starts below its min ISR, it commits nothing, so its fenced replicas are eligible.

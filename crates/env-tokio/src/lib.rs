@@ -14,6 +14,7 @@
 pub mod clock;
 pub mod disk;
 pub mod entropy;
+mod names;
 pub mod net;
 mod pool;
 mod repoll;

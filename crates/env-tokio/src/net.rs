@@ -2,12 +2,15 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 
 use env::{Connection, Listener, Network};
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
+
+use crate::names::Names;
 
 /// How many connections may wait in the kernel to be accepted.
 const BACKLOG: i32 = 1024;
@@ -20,15 +23,19 @@ pub struct SocketBuffers {
 }
 
 /// The machine's network.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct TokioNetwork {
+    names: Arc<Names>,
     buffers: SocketBuffers,
 }
 
 impl TokioNetwork {
     #[must_use]
     pub fn new(buffers: SocketBuffers) -> TokioNetwork {
-        TokioNetwork { buffers }
+        TokioNetwork {
+            names: Arc::default(),
+            buffers,
+        }
     }
 }
 
@@ -51,7 +58,7 @@ impl Network for TokioNetwork {
             };
         }
         let mut last = None;
-        for address in resolve(host, port).await? {
+        for address in tokio::net::lookup_host((host, port)).await? {
             match bind(address) {
                 Ok(listener) => return Ok(listener),
                 Err(error) => last = Some(error),
@@ -62,14 +69,11 @@ impl Network for TokioNetwork {
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<TokioConnection> {
         let host = bare(host);
-        let mut last = None;
-        for address in resolve(host, port).await? {
-            match TcpStream::connect(address).await {
-                Ok(stream) => return TokioConnection::new(stream, None),
-                Err(error) => last = Some(error),
-            }
-        }
-        Err(last.unwrap_or_else(|| no_address(host)))
+        let stream = match host.parse::<IpAddr>() {
+            Ok(address) => TcpStream::connect((address, port)).await,
+            Err(_) => Box::pin(self.names.connect(host, port)).await,
+        };
+        TokioConnection::new(stream?, None)
     }
 }
 
@@ -78,13 +82,6 @@ fn bare(host: &str) -> &str {
     host.strip_prefix('[')
         .and_then(|host| host.strip_suffix(']'))
         .unwrap_or(host)
-}
-
-async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(address) = host.parse::<IpAddr>() {
-        return Ok(vec![SocketAddr::new(address, port)]);
-    }
-    Ok(tokio::net::lookup_host((host, port)).await?.collect())
 }
 
 fn no_address(host: &str) -> io::Error {

@@ -187,8 +187,8 @@ impl GroupCoordinator {
     /// Decides whether a group exists, and of which type it is. Offsets alone make a classic group,
     /// also those of an open transaction.
     pub(crate) fn find<'a>(&'a self, soft: &'a Soft, group_id: &Str) -> Option<Found<'a>> {
-        match self.incremental(group_id) {
-            Some(group) => Some(Found::Incremental(group)),
+        match self.groups.get(group_id) {
+            Some(stored) => Some(Self::find_stored(soft, group_id, stored)),
             None => self.view(soft, group_id).map(Found::Classic),
         }
     }

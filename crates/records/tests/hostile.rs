@@ -7,7 +7,7 @@ mod common;
 use bytes::Bytes;
 use common::{Raw, record, varint};
 use ottla_records::compression::{compress, decompress};
-use ottla_records::validate::{Inspect, RECORD_ERRORS_MAX, RejectReason, runs_a_codec};
+use ottla_records::validate::{Inspect, RECORD_ERRORS_MAX, RejectReason, quick_bytes_max};
 use ottla_records::{
     Batch, BatchError, Batches, Codec, CompressionError, Origin, ProducePolicy, RecordViews,
     TargetCodec, validate,
@@ -310,8 +310,8 @@ fn coordinators_may_write_control_batches_and_clients_may_not() {
 
 #[test]
 fn a_caller_can_tell_which_batches_are_costly() {
-    let batch = |codec: Codec| {
-        let mut raw = Raw::new(2, compress(codec, None, &body(2)).to_vec());
+    let batch = |codec: Codec, kib: usize| {
+        let mut raw = Raw::new(2, vec![0; kib << 10]);
         raw.attributes = i16::from(codec.id());
         raw.bytes()
     };
@@ -319,19 +319,23 @@ fn a_caller_can_tell_which_batches_are_costly() {
         compacted: true,
         ..policy()
     };
-    let lz4 = ProducePolicy {
-        target_codec: TargetCodec::Specific {
-            codec: Codec::Lz4,
-            level: None,
-        },
+    let target = |codec, level| ProducePolicy {
+        target_codec: TargetCodec::Specific { codec, level },
         ..policy()
     };
-    let codecs = [Codec::None, Codec::Lz4, Codec::Gzip];
-    let costly = |policy| codecs.map(|codec| runs_a_codec(&batch(codec), &policy));
-    assert_eq!(costly(policy()), [false, false, false]);
-    assert_eq!(costly(compacted), [false, true, true]);
-    assert_eq!(costly(lz4), [true, false, true]);
-    assert!(!runs_a_codec(b"short", &compacted));
+    // 0 stands for another thread.
+    let quick_kib = |kib, policy| {
+        let limit = |codec| quick_bytes_max(&batch(codec, kib), &policy);
+        [Codec::None, Codec::Lz4, Codec::Gzip].map(|it| limit(it).unwrap_or(0) >> 10)
+    };
+    assert_eq!(quick_kib(200, policy()), [512; 3]);
+    assert_eq!(quick_kib(100, compacted), [512; 3]);
+    assert_eq!(quick_kib(200, compacted), [512, 0, 0]);
+    assert_eq!(quick_kib(200, target(Codec::Lz4, None)), [0, 512, 0]);
+    assert_eq!(quick_kib(16, target(Codec::Gzip, None)), [64, 64, 512]);
+    assert_eq!(quick_kib(1, target(Codec::Zstd, Some(19))), [4; 3]);
+    assert_eq!(quick_kib(16, target(Codec::Zstd, Some(19))), [0; 3]);
+    assert!(quick_bytes_max(b"short", &target(Codec::Lz4, None)).is_some());
 }
 
 /// The cost of decision 2: invalid records in a compressed batch are accepted.

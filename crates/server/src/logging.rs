@@ -1,7 +1,10 @@
 //! Logs on stderr, as text or JSON.
 
-use std::io::IsTerminal;
-use std::sync::OnceLock;
+mod queue;
+
+use std::io::{IsTerminal, Write};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -10,8 +13,9 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
+use self::queue::Queue;
 use crate::exit::Failure;
-use crate::output::printable;
+use crate::output::{printable, tell};
 use crate::settings::Settings;
 
 pub(crate) const LEVEL_KEY: &str = "ottla.log.level";
@@ -20,6 +24,8 @@ const HOW: &str = "write a level (`info`), or levels of modules (`warn,ottla_bro
 type ReplaceFilter = Box<dyn Fn(EnvFilter) -> Result<()> + Send + Sync>;
 /// Empty if `--log` was given.
 static REPLACE_FILTER: OnceLock<ReplaceFilter> = OnceLock::new();
+/// Only a node has one. Other commands wait for their reader.
+static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
@@ -50,7 +56,7 @@ pub(crate) fn start(option: Option<&str>, default: &str, format: LogFormat) -> R
         .map_err(|error| Failure::usage(format!("--log {text}: {error}")).next(HOW))?;
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+        .with_writer(stderr)
         // It would report a closed stderr on stderr, and panic.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none());
@@ -71,6 +77,38 @@ pub(crate) fn start(option: Option<&str>, default: &str, format: LogFormat) -> R
         REPLACE_FILTER.get_or_init(|| replace);
     }
     Ok(())
+}
+
+pub(crate) fn stderr() -> Box<dyn Write> {
+    match QUEUE.get() {
+        Some(queue) => Box::new(&**queue),
+        None => Box::new(std::io::stderr()),
+    }
+}
+
+/// From now on, nothing waits for the reader of stderr.
+pub(crate) fn use_a_queue() -> Result<()> {
+    let queue = Queue::start(std::io::stderr(), |lines| {
+        tracing::error!(
+            event = "stderr_overflow",
+            lines,
+            "lines of this log are missing here, because it was read too slowly: check what reads the node's stderr"
+        );
+    })?;
+    let queue = QUEUE.get_or_init(|| queue);
+    let usual = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| match queue.is_empty() {
+        true => usual(panic),
+        false => tell!("{panic}"),
+    }));
+    Ok(())
+}
+
+/// Gives the reader five seconds for the lines that still wait.
+pub(crate) fn finish() {
+    if let Some(queue) = QUEUE.get() {
+        queue.drain(Duration::from_secs(5));
+    }
 }
 
 /// Logs from now on as the settings of a node say, unless `--log` was given.

@@ -40,5 +40,7 @@ fn main() -> ExitCode {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     resolver::use_built_in_sources();
     let args: Vec<_> = std::env::args_os().collect();
-    scripts::run(&args).unwrap_or_else(|| cli::run(args))
+    let code = scripts::run(&args).unwrap_or_else(|| cli::run(args));
+    logging::finish();
+    code
 }

@@ -115,7 +115,7 @@ macro_rules! tell {
 pub(crate) use tell;
 
 pub(crate) fn tell_line(text: fmt::Arguments<'_>) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let _ = crate::logging::stderr().write_all(format!("{text}\n").as_bytes());
 }
 
 /// The name, the description and the schema of a field.

@@ -529,6 +529,28 @@ fn a_closed_stderr() {
     }
 }
 
+#[test]
+fn a_node_ends_although_nobody_reads_its_stderr() {
+    let (_reader, mut writer) = std::os::unix::net::UnixStream::pair().unwrap();
+    writer.set_nonblocking(true).unwrap();
+    while writer.write(&[0; 4_096]).is_ok() {}
+    writer.set_nonblocking(false).unwrap();
+    // It logs some lines, and then fails with a message.
+    let mut node = common::command()
+        .args([
+            "serve",
+            "--listen",
+            "127.0.0.1:0",
+            "--data",
+            "/dev/null/data",
+        ])
+        .stderr(std::os::fd::OwnedFd::from(writer))
+        .spawn()
+        .unwrap();
+    let _watchdog = common::watchdog(&node);
+    assert!(node.wait().unwrap().code().is_some_and(|it| it != 0));
+}
+
 /// `ottla consume t --from-beginning | head -1` ends although no other record arrives.
 #[test]
 fn a_waiting_consumer_with_closed_output_ends() {

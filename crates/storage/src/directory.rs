@@ -122,7 +122,11 @@ impl<D: Disk> Directory<D> {
     }
 
     pub(crate) fn take_bytes_read(&self) -> usize {
-        self.bytes_read.swap(0, Ordering::Relaxed)
+        // Each append asks, and a load costs less than a swap.
+        match self.bytes_read.load(Ordering::Relaxed) {
+            0 => 0,
+            _ => self.bytes_read.swap(0, Ordering::Relaxed),
+        }
     }
 
     /// Writes what was deferred. This must precede each other write to the active segment.

@@ -32,7 +32,7 @@ pub(crate) struct LateReaders {
     unread: usize,
     /// After so many more, its consumers count as gone.
     patience: usize,
-    /// The records that went there before the credit last ran out.
+    /// The records that went through the page cache before the credit last ran out.
     cached: Range<Offset>,
 }
 

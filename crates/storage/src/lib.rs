@@ -102,6 +102,7 @@ mod leases;
 pub mod log_dir;
 pub mod logs;
 pub mod placement;
+pub mod pulse;
 pub mod relocation;
 pub mod reserve;
 

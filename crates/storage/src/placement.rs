@@ -17,6 +17,7 @@ use crate::config::LogIdentity;
 use crate::error::StorageError;
 use crate::log_dir::is_anothers;
 use crate::logs::Logs;
+use crate::pulse::Pulse;
 use crate::recovery::read_metadata;
 
 /// One entry of `log.dirs`.
@@ -27,6 +28,8 @@ pub struct DataDir {
     pub id: Option<Uuid>,
     /// Notify this when a write fails because the disk is full.
     pub ran_out: Arc<Notify>,
+    pub pulse: Arc<Pulse>,
+    hangs: AtomicBool,
     is_full: AtomicBool,
     has_failed: AtomicBool,
 }
@@ -38,6 +41,8 @@ impl DataDir {
             path,
             id,
             ran_out: Arc::default(),
+            pulse: Arc::default(),
+            hangs: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
             has_failed: AtomicBool::new(id.is_none()),
         }
@@ -61,6 +66,16 @@ impl DataDir {
 
     pub fn set_full(&self, is_full: bool) {
         self.is_full.store(is_full, Ordering::Relaxed);
+    }
+
+    /// Whether its [`Pulse`] has stood still for too long.
+    #[must_use]
+    pub fn hangs(&self) -> bool {
+        self.hangs.load(Ordering::Relaxed)
+    }
+
+    pub fn set_hangs(&self, hangs: bool) {
+        self.hangs.store(hangs, Ordering::Relaxed);
     }
 
     fn offline_error(&self) -> StorageError {
@@ -151,6 +166,15 @@ impl Placement {
     #[must_use]
     pub fn is_full(&self, partition: TopicPartition) -> bool {
         self.online().any(DataDir::is_full) && self.home_of(partition).is_full()
+    }
+
+    /// Whether the directory of a log hangs, and is not the first. Takes no lock while none of those hangs.
+    #[must_use]
+    pub fn hangs_in_further_dir(&self, partition: TopicPartition) -> bool {
+        self.dirs[1..].iter().any(DataDir::hangs)
+            && self
+                .dir_of(partition)
+                .is_some_and(|it| it > 0 && self.dirs[it].hangs())
     }
 
     /// All placed logs with their directories.

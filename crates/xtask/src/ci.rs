@@ -57,6 +57,8 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("OWN-815412c", "sim/seeds/815412c.toml"),
     ("OWN-8e35d6", "sim/seeds/8e35d6.toml"),
     ("OWN-9700a7d", "sim/seeds/9700a7d.toml"),
+    ("OWN-hung-disk", "sim/seeds/hung-upkeep.toml"),
+    ("OWN-hung-disk/f", "sim/seeds/hung-upkeep.toml"),
     ("OWN-fetch-limit", "sim/seeds/fetch-limits.toml"),
     ("OWN-passed-over", "sim/seeds/fetch-limits.toml"),
     ("OWN-passed-over/b", "sim/seeds/46.toml"),

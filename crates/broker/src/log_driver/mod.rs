@@ -18,6 +18,7 @@
 mod gathering;
 mod syncs;
 
+use std::sync::Arc;
 use std::task::Poll;
 
 use env::{Clock, Env, Seen};
@@ -29,6 +30,7 @@ use storage::Goal;
 use storage::error::AppendError;
 use storage::job::{JobDone, JobError};
 use storage::log::{Appended, Health, Log};
+use storage::pulse::{DiskWait, Pulse};
 use storage::sync::SyncDone;
 use storage::upkeep::UpkeepDone;
 use tokio::sync::Notify;
@@ -87,9 +89,10 @@ pub(crate) struct LogDriver<E: Env> {
     /// The current fence of the owner.
     fence: Fence,
     /// The fences of the running operations.
-    writing: Option<Fence>,
-    syncing: Option<Fence>,
-    upkeep: Option<Fence>,
+    writing: Option<(Fence, DiskWait)>,
+    syncing: Option<(Fence, DiskWait)>,
+    /// Upkeep may take long. It counts as a wait for the disk only once records wait, too.
+    upkeep: Option<(Fence, Option<DiskWait>)>,
     syncs: Syncs,
     gathering: Gathering,
     /// When to try again after the disk was full. There are no syncs until then.
@@ -209,6 +212,7 @@ impl<E: Env> LogDriver<E> {
     pub fn start<T: 'static>(
         &mut self,
         pace: Pace,
+        pulse: &Arc<Pulse>,
         jobs: &mut Vec<BoxFuture<'static, T>>,
         done: impl Fn(Done<E>) -> T + Copy + Send + Sync + 'static,
     ) {
@@ -216,7 +220,7 @@ impl<E: Env> LogDriver<E> {
             return;
         }
         if let Some(upkeep) = self.log.start_upkeep() {
-            self.upkeep = Some(self.fence);
+            self.upkeep = Some((self.fence, None));
             jobs.push(Box::pin(async move { done(Done::Upkeep(upkeep.await)) }));
         }
         let is_write_held = self.syncing.is_some() && pace.holds_write(self.log.pending_bytes());
@@ -229,7 +233,7 @@ impl<E: Env> LogDriver<E> {
                 Pace::AtOnce | Pace::Gathered => Goal::Prepare,
             };
             if let Some(job) = self.log.start_job(goal) {
-                (self.writing, self.is_used) = (Some(self.fence), true);
+                (self.writing, self.is_used) = (Some((self.fence, pulse.wait())), true);
                 match sync {
                     true => self.gathering.sync_started(),
                     false => self.gathering.write_started(),
@@ -244,9 +248,17 @@ impl<E: Env> LogDriver<E> {
             && !(self.writing.is_some() && self.gathering.holds_sync(pace, unsynced))
             && let Some(sync) = self.log.start_sync(is_awaited)
         {
-            self.syncing = Some(self.fence);
+            self.syncing = Some((self.fence, pulse.wait()));
             self.gathering.sync_started();
             jobs.push(Box::pin(async move { done(Done::Sync(sync.await)) }));
+        }
+        if let Some((_, wait)) = &mut self.upkeep
+            && self.writing.is_none()
+            && self.syncing.is_none()
+            && self.log.pending_bytes() > 0
+            && !types::mutant!("OWN-hung-disk/f")
+        {
+            wait.get_or_insert_with(|| pulse.wait());
         }
         self.log.announce_sync(self.syncs.awaited_end());
     }
@@ -280,18 +292,33 @@ impl<E: Env> LogDriver<E> {
     /// Processes a finished operation. Returns the events for the owner, in order. `ran_out` is
     /// notified if the disk is full.
     pub fn finish(&mut self, env: &E, ran_out: &Notify, done: Done<E>) -> Vec<Event> {
-        let (fence, had_room, outcome) = match done {
+        let ((fence, wait), had_room, outcome) = match done {
             Done::Write(done) => {
                 let had_room = !done.ran_out_of_room();
-                (self.writing.take(), had_room, self.log.finish_job(done))
+                (
+                    self.writing.take().unzip(),
+                    had_room,
+                    self.log.finish_job(done),
+                )
             }
             Done::Sync(done) => {
                 let had_room = !done.ran_out_of_room();
-                (self.syncing.take(), had_room, self.log.finish_sync(done))
+                (
+                    self.syncing.take().unzip(),
+                    had_room,
+                    self.log.finish_sync(done),
+                )
             }
-            Done::Upkeep(done) => (self.upkeep.take(), true, self.log.finish_upkeep(done)),
+            Done::Upkeep(done) => (
+                (self.upkeep.take().map(|it| it.0), None),
+                true,
+                self.log.finish_upkeep(done),
+            ),
         };
         let fence = fence.expect("what ends was begun");
+        if let Some(mut wait) = wait {
+            wait.is_progress = outcome.durable > self.told.1 && !types::mutant!("OWN-hung-disk/d");
+        }
         if !had_room {
             ran_out.notify_one();
         }

@@ -7,7 +7,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use env::{Clock, Env, race, watch};
+use env::{Clock, Env, race3, watch};
 use metadata::{BrokerRegistration, Image};
 use protocol::broker_registration_request::{Feature, Listener};
 use protocol::{BrokerHeartbeatRequest, BrokerRegistrationRequest, Str};
@@ -15,6 +15,7 @@ use types::{ErrorCode, Uuid, mutant, sometimes};
 
 use super::clean_stop;
 use crate::context::Context;
+use crate::log_dirs::hangs::must_make_way;
 use crate::quorum::QuorumError;
 use crate::wait::{pause, within};
 
@@ -172,19 +173,25 @@ impl<E: Env> Lifecycle<E> {
             let image = images.borrow_and_update().clone();
             let dirs = self.context.logs.placement().dirs().iter();
             let offline = dirs.filter(|dir| !dir.is_online()).filter_map(|dir| dir.id);
+            // A single broker serves each partition as soon as its log is open.
+            let is_opening = !*self.are_logs_open.borrow()
+                && image.has_several_brokers()
+                && !image.is_active(config.node_id);
             let request = BrokerHeartbeatRequest {
                 broker_id: config.node_id.0,
                 broker_epoch,
                 current_metadata_offset: image.position().0.0 - 1,
                 offline_log_dirs: offline.collect(),
-                // A single broker serves each partition as soon as its log is open.
-                want_fence: !*self.are_logs_open.borrow()
-                    && image.has_several_brokers()
-                    && !image.is_active(config.node_id),
+                want_fence: is_opening || must_make_way(&self.context),
                 ..Default::default()
             };
-            let is_opening = request.want_fence;
-            let Ok(response) = controller.ask(request).await else {
+            let response = controller.ask(request).await;
+            // Clients leave after the fencing, so that they find new leaders. They return when the metadata are current.
+            let hangs = must_make_way(&self.context);
+            if hangs || !response.as_ref().is_ok_and(|it| it.is_fenced) {
+                self.context.withdrawal.set(hangs);
+            }
+            let Ok(response) = response else {
                 pause(env, RETRY_MS).await;
                 continue;
             };
@@ -195,7 +202,8 @@ impl<E: Env> Lifecycle<E> {
             let is_news = |new: &Arc<Image>| {
                 new.position() != image.position() && !new.is_active(config.node_id)
             };
-            let news = race(
+            let news = race3(
+                self.context.withdrawal.is_due.notified(),
                 images.wait_for(is_news),
                 self.are_logs_open
                     .wait_for(|are_open| is_opening && *are_open),

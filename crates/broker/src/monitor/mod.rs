@@ -224,6 +224,12 @@ impl<E: Env> Monitor<E> {
         *self.context.is_ready.borrow()
     }
 
+    /// Whether the node refuses clients because its disk hangs.
+    #[must_use]
+    pub fn is_withdrawn(&self) -> bool {
+        self.context.withdrawal.is_withdrawn()
+    }
+
     /// Whether the node knows a leader of the quorum. Otherwise its metadata may be old.
     #[must_use]
     pub fn knows_controller(&self) -> bool {

@@ -43,6 +43,7 @@ use crate::quorum::{Found, QuorumHandle, QuorumParts, QuorumTask, missed, voters
 use crate::rejections::{self, Rejections};
 use crate::replication::{Replication, send_isr_changes};
 use crate::shard::{Tally, log_recovery};
+use crate::shard_map::ShardMap;
 use crate::share::dead_letters::DeadLetterSender;
 use crate::share::state::StateLanes;
 use crate::slice::huge_batches_max;
@@ -173,7 +174,9 @@ impl<E: Env> Node<E> {
         let (errands, errand_queue) = Errands::new();
         let shards = Shards::start(&env, &logs, &config, &image, &replication, errands);
         let is_broker = config.cluster.roles != Roles::Controller;
+        let shard_map = Arc::new(ShardMap::new(shards.queues.len()));
         let publisher = Publisher {
+            shard_map: shard_map.clone(),
             shards: shards.queues.clone(),
             image: image_sender,
             applied: applied_sender,
@@ -209,6 +212,8 @@ impl<E: Env> Node<E> {
         let connections = limits.open_files.connections.min(Semaphore::MAX_PERMITS);
         let bytes = limits.queued_request_bytes_max;
         let session_bytes = bytes / SESSIONS_PART;
+        // Each shard of each follower has one or two.
+        let node_sessions = limits.fetch_sessions_max.saturating_mul(config.shards);
         let ahead_bytes =
             (bytes / READ_AHEAD_PART).min(READ_AHEAD_SHARD_BYTES_MAX * config.shards.clamp(2, 8));
         let huge_batches = huge_batches_max(limits, config.shards);
@@ -232,6 +237,8 @@ impl<E: Env> Node<E> {
             image,
             applied,
             is_ready,
+            withdrawal: log_dirs::hangs::Withdrawal::new(),
+            shard_map,
             controller,
             connection_slots: Arc::new(Semaphore::new(connections)),
             node_slots: Arc::new(Semaphore::new(node_connections)),
@@ -244,7 +251,7 @@ impl<E: Env> Node<E> {
             first_batches: shards.first_batches.clone(),
             fetch_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),
             memory: Memory::new(bytes - session_bytes - ahead_bytes),
-            node_session_slots: Slots::new(limits.fetch_sessions_max, session_bytes),
+            node_session_slots: Slots::new(node_sessions, session_bytes),
             node_memory: Memory::new(bytes / NODES_PART),
             read_ahead: ReadAhead::new(ahead_bytes, limits.read_ahead_piece_bytes),
             rejections,
@@ -267,7 +274,10 @@ impl<E: Env> Node<E> {
             shards,
             quorum,
         };
-        node.tasks.spawn("disk-watch", disk.run());
+        let hangs = log_dirs::hangs::watch(context.clone());
+        node.tasks.spawn("disk-watch", async {
+            futures_util::future::join(disk.run(), hangs).await;
+        });
         node.serve(listeners);
         if is_broker {
             node.tasks.spawn(

@@ -44,6 +44,7 @@ pub(super) enum Message {
     ChangeVoters(VoterChange, Reply<Result<(), ChangeRefusal>>),
     Sample(Reply<QuorumSample>),
     SnapshotDamaged,
+    StepDown,
     Reconfigure(BTreeMap<String, String>),
     Stop,
 }
@@ -123,6 +124,11 @@ impl QuorumHandle {
     /// Tells the task to write a new snapshot, because one cannot be read.
     pub async fn snapshot_damaged(&self) {
         let _ = self.messages.send(Message::SnapshotDamaged).await;
+    }
+
+    /// If this node leads and is not the only voter, it acts as if it had lost its majority.
+    pub async fn step_down(&self) {
+        let _ = self.messages.send(Message::StepDown).await;
     }
 
     /// Tells the task to publish the image with other settings of this node.

@@ -290,6 +290,9 @@ impl<E: Env> QuorumTask<E> {
                     }
                     Some(Message::Sample(reply)) => drop(reply.send(self.sample())),
                     Some(Message::SnapshotDamaged) => self.quorum.snapshots.make_due(),
+                    Some(Message::StepDown) => self
+                        .quorum
+                        .step(Input::TimerFired(raft::Timer::CheckQuorum)),
                     Some(Message::Reconfigure(settings)) => {
                         self.quorum.replay.reconfigure(settings)
                     }

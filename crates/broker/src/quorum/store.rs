@@ -108,8 +108,9 @@ impl<E: Env> Store<E> {
     pub fn start(&mut self, env: &E, logs: &Logs<E::Disk>, may_cut: bool, jobs: &mut Jobs<E>) {
         let Some(&Change::Cut(cut, fence)) = self.queue.front() else {
             if let Some(driver) = &mut self.driver {
+                let pulse = &logs.placement().dirs()[0].pulse;
                 // The metadata log has few batches, so there is little to gather.
-                driver.start(Pace::AtOnce, jobs, Job::Log);
+                driver.start(Pace::AtOnce, pulse, jobs, Job::Log);
             }
             return;
         };

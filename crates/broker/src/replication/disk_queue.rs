@@ -2,6 +2,7 @@
 //!
 //! A network is often faster than a disk. Each sync that a producer needs would wait behind these bytes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use types::{Mono, mutant};
@@ -15,31 +16,53 @@ const BYTES_PER_MS: usize = 512 << 10;
 /// They get an answer after this time anyway. The waiting bytes can be for another disk, which is stuck.
 const PATIENCE_MS: i64 = 1_000;
 
+/// So many queues for each log directory catch up with their full limit. More of them share it.
+const FULL_SHARES: usize = 4;
+/// With a smaller part of the limit, the disk would get too many small writes.
+const PARTS_MAX: usize = 16;
+
+/// Counts the queues of a node in which partitions catch up. Each holds a clone.
+pub(super) struct CatchUp {
+    pub log_dirs: usize,
+}
+
 /// The copied bytes of one partition that wait for the disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Waiting {
     pub bytes: usize,
-    pub is_outside_isr: bool,
+    /// It is outside the ISR, and tries to get in.
+    pub catches_up: bool,
 }
 
-/// The waiting bytes of all partitions of a fetcher.
+/// The waiting bytes of the partitions that a shard copies from one leader.
 #[derive(Default)]
 pub(super) struct DiskQueue {
     bytes: usize,
     catch_up_bytes: usize,
+    catching_up: usize,
+    catch_up: Option<Arc<CatchUp>>,
     /// `replica.fetch.max.bytes`
     pub partition_bytes_max: usize,
     /// `replica.fetch.response.max.bytes`
     pub answer_bytes_max: usize,
     shortest_fetch: Option<Duration>,
-    closed_since: Option<Mono>,
 }
+
+/// Since when a fetcher has been granted nothing.
+#[derive(Default)]
+pub(super) struct Refusal(Option<Mono>);
 
 impl DiskQueue {
     pub fn replace(&mut self, before: Waiting, now: Waiting) {
-        let catch_up = |it: Waiting| if it.is_outside_isr { it.bytes } else { 0 };
+        let catch_up = |it: Waiting| if it.catches_up { it.bytes } else { 0 };
         self.bytes = self.bytes + now.bytes - before.bytes;
         self.catch_up_bytes = self.catch_up_bytes + catch_up(now) - catch_up(before);
+        self.catching_up += usize::from(now.catches_up);
+        self.catching_up -= usize::from(before.catches_up);
+    }
+
+    pub fn any_catches_up(&self) -> bool {
+        self.catching_up > 0
     }
 
     pub fn fetch_took(&mut self, time: Duration) {
@@ -55,18 +78,19 @@ impl DiskQueue {
     }
 
     /// How many bytes the next answer may have for partitions that catch up.
-    pub fn grant(&mut self, now: Mono) -> usize {
+    pub fn grant(&mut self, now: Mono, all: &Arc<CatchUp>, refusal: &mut Refusal) -> usize {
+        self.catch_up = self.any_catches_up().then(|| all.clone());
         let room = self.catch_up_room();
-        if room.is_none() && now < self.closed_since.get_or_insert(now).after_ms(PATIENCE_MS) {
+        if room.is_none() && now < refusal.0.get_or_insert(now).after_ms(PATIENCE_MS) {
             return 0;
         }
-        self.closed_since = None;
-        room.unwrap_or(0) + self.partition_bytes_max.max(1)
+        refusal.0 = None;
+        room.unwrap_or(0) + self.share_of(self.partition_bytes_max).max(1)
     }
 
     /// Whether the last grant was nothing, and there is room now.
-    pub fn has_reopened(&self) -> bool {
-        self.closed_since.is_some() && self.catch_up_room().is_some()
+    pub fn has_reopened(&self, refusal: &Refusal) -> bool {
+        refusal.0.is_some() && self.catch_up_room().is_some()
     }
 
     fn catch_up_room(&self) -> Option<usize> {
@@ -77,9 +101,15 @@ impl DiskQueue {
         } else {
             self.catch_up_bytes
         };
-        limit
-            .min(ANSWERS_AHEAD * self.answer_bytes_max)
+        self.share_of(limit.min(ANSWERS_AHEAD * self.answer_bytes_max))
             .checked_sub(used)
+    }
+
+    fn share_of(&self, bytes: usize) -> usize {
+        self.catch_up.as_ref().map_or(bytes, |all| {
+            let (queues, full) = (Arc::strong_count(all) - 1, FULL_SHARES * all.log_dirs);
+            bytes * full / queues.clamp(full, full * PARTS_MAX)
+        })
     }
 }
 
@@ -89,10 +119,10 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    fn waiting(mib: usize, is_outside_isr: bool) -> Waiting {
+    fn waiting(mib: usize, catches_up: bool) -> Waiting {
         Waiting {
             bytes: mib * MIB,
-            is_outside_isr,
+            catches_up,
         }
     }
 
@@ -104,15 +134,45 @@ mod tests {
         }
     }
 
+    fn one_disk() -> Arc<CatchUp> {
+        Arc::new(CatchUp { log_dirs: 1 })
+    }
+
+    #[test]
+    fn many_fetchers_share_the_limit() {
+        let (all, behind) = (one_disk(), waiting(0, true));
+        let mut queues = [(); 32].map(|()| queue());
+        for queue in &mut queues {
+            queue.replace(Waiting::default(), behind);
+            queue.grant(Mono(0), &all, &mut Refusal::default());
+        }
+        let grants = queues
+            .iter_mut()
+            .map(|it| it.grant(Mono(0), &all, &mut Refusal::default()));
+        assert_eq!(grants.sum::<usize>(), 12 * MIB);
+        for queue in &mut queues[4..] {
+            queue.replace(behind, Waiting::default());
+            queue.grant(Mono(0), &all, &mut Refusal::default());
+        }
+        assert_eq!(
+            queues[0].grant(Mono(0), &all, &mut Refusal::default()),
+            3 * MIB
+        );
+    }
+
     #[test]
     fn a_full_queue_gets_one_answer_a_second() {
-        let mut queue = queue();
+        let (mut queue, all, mut refusal) = (queue(), one_disk(), Refusal::default());
         queue.replace(Waiting::default(), waiting(3, true));
-        let grants = [0, 999, 1_000, 1_001].map(|ms| queue.grant(Mono(0).after_ms(ms)));
+        let grants =
+            [0, 999, 1_000, 1_001].map(|ms| queue.grant(Mono(0).after_ms(ms), &all, &mut refusal));
         assert_eq!(grants, [0, 0, MIB, 0]);
-        assert!(!queue.has_reopened());
+        assert!(!queue.has_reopened(&refusal));
         queue.replace(waiting(3, true), waiting(3, false));
-        assert!(queue.has_reopened(), "the partition has joined the ISR");
+        assert!(
+            queue.has_reopened(&refusal),
+            "the partition has joined the ISR"
+        );
     }
 
     #[test]
@@ -120,7 +180,7 @@ mod tests {
         let mut queue = queue();
         let grants = [500, 10, 500, 0].map(|ms| {
             queue.fetch_took(Duration::from_millis(ms));
-            queue.grant(Mono(0)) / MIB
+            queue.grant(Mono(0), &one_disk(), &mut Refusal::default()) / MIB
         });
         assert_eq!(grants, [21, 8, 8, 3]);
     }

@@ -1,4 +1,4 @@
-//! The fetches of one shard: one connection and one request at a time for each leader.
+//! The fetches of one shard: for each leader and [`Lane`], one connection and one request at a time.
 //!
 //! A fetch is a job of the shard, so records go from the socket to the log within one task.
 //!
@@ -18,7 +18,7 @@ use protocol::{FetchRequest, FetchResponse, Str};
 use tokio::sync::{mpsc, oneshot};
 use types::{BrokerId, Mono, PartitionIndex, TopicPartition, mutant, sometimes};
 
-use super::disk_queue::{DiskQueue, Waiting};
+use super::disk_queue::{DiskQueue, Refusal, Waiting};
 use super::exchange::{Exchange, FollowUp};
 use super::session::{self, Ask, Session};
 use super::window::{Load, Window};
@@ -34,16 +34,33 @@ pub(crate) struct Demand {
     /// `None` while it pauses.
     pub ask: Option<Ask>,
     pub waiting: Waiting,
+    pub lane: Lane,
+}
+
+/// An answer waits for its slowest read. So old records come on a connection of their own
+/// (docs/decisions/0089-large-clusters.md).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Lane {
+    #[default]
+    Current,
+    /// The replica is outside the ISR, and lacks committed records.
+    Backlog,
 }
 
 pub(crate) struct Fetchers<E: Env> {
-    by_leader: BTreeMap<BrokerId, Fetcher<E>>,
+    by_leader: BTreeMap<BrokerId, Leader<E>>,
     flights: u64,
 }
 
-struct Fetcher<E: Env> {
+struct Leader<E: Env> {
     partitions: BTreeMap<TopicPartition, Demand>,
     disk_queue: DiskQueue,
+    /// One for each lane.
+    fetchers: [Fetcher<E>; 2],
+}
+
+struct Fetcher<E: Env> {
+    refusal: Refusal,
     /// Whether the leader has said on this link that it takes reports. An older one would count
     /// records that are not synced.
     takes_reports: bool,
@@ -95,22 +112,24 @@ impl<E: Env> Fetchers<E> {
     }
 
     pub fn set(&mut self, leader: BrokerId, partition: TopicPartition, demand: Demand) {
-        let fetcher = self.by_leader.entry(leader).or_insert_with(Fetcher::new);
-        if !fetcher.partitions.contains_key(&partition) {
-            // The broker was just elected, so it is probably back.
-            fetcher.failures = 0;
-            fetcher.window.narrow();
+        let from = self.by_leader.entry(leader).or_insert_with(Leader::new);
+        if !from.partitions.contains_key(&partition) {
+            for fetcher in &mut from.fetchers {
+                // The broker was just elected, so it is probably back.
+                fetcher.failures = 0;
+                fetcher.window.narrow();
+            }
         }
-        fetcher.set(partition, demand);
+        from.set(partition, demand);
     }
 
     pub fn remove(&mut self, leader: BrokerId, partition: TopicPartition) {
-        if let Some(fetcher) = self.by_leader.get_mut(&leader) {
-            fetcher.set(partition, Demand::default());
-            fetcher.partitions.remove(&partition);
-            if fetcher.partitions.is_empty() {
+        if let Some(from) = self.by_leader.get_mut(&leader) {
+            from.set(partition, Demand::default());
+            from.partitions.remove(&partition);
+            if from.partitions.is_empty() {
                 sometimes!(Common: "a fetcher ends while its fetch is under way"
-                    if fetcher.flight.is_some());
+                    if from.fetchers.iter().any(|it| it.flight.is_some()));
                 self.by_leader.remove(&leader);
             }
         }
@@ -125,24 +144,27 @@ impl<E: Env> Fetchers<E> {
         done: fn(Box<Fetched<E>>) -> T,
     ) -> Option<Mono> {
         let mut next = None::<Mono>;
-        for (&leader, fetcher) in &mut self.by_leader {
-            if fetcher.link.is_some() && env.buggify("fetcher opens a new session") {
-                fetcher.drop_link();
-            }
-            // A report needs a fetch before it, even an empty one.
-            let has_work = !fetcher.session.is_empty() || !fetcher.reports.is_empty();
-            if fetcher.flight.is_none() && has_work {
-                let image = shared.image();
-                let due = fetcher.due(&image);
-                if due > env.clock().mono() && !env.buggify("fetch early") {
-                    next = Some(next.map_or(due, |next| next.min(due)));
-                    continue;
+        for (&leader, from) in &mut self.by_leader {
+            for fetcher in &mut from.fetchers {
+                if fetcher.link.is_some() && env.buggify("fetcher opens a new session") {
+                    fetcher.drop_link();
                 }
-                self.flights += 1;
-                let fetch = fetcher.fetch(env, shared, &image, leader, self.flights);
-                jobs.push(Box::pin(fetch.map(move |it| done(Box::new(it)))));
+                // A report needs a fetch before it, even an empty one.
+                let has_work = !fetcher.session.is_empty() || !fetcher.reports.is_empty();
+                if fetcher.flight.is_none() && has_work {
+                    let image = shared.image();
+                    let due = fetcher.due(&image);
+                    if due > env.clock().mono() && !env.buggify("fetch early") {
+                        next = Some(next.map_or(due, |next| next.min(due)));
+                        continue;
+                    }
+                    self.flights += 1;
+                    let request = fetcher.next_request(env, shared, &image, &mut from.disk_queue);
+                    let fetch = fetcher.fetch(env, shared, &image, request, leader, self.flights);
+                    jobs.push(Box::pin(fetch.map(move |it| done(Box::new(it)))));
+                }
+                fetcher.report(shared);
             }
-            fetcher.report(shared);
         }
         next
     }
@@ -154,10 +176,14 @@ impl<E: Env> Fetchers<E> {
         fetched: Fetched<E>,
     ) -> Vec<(TopicPartition, FetchPosition, PartitionData)> {
         let mut answers = Vec::new();
-        let Some(fetcher) = self.by_leader.get_mut(&fetched.leader) else {
+        let Some(from) = self.by_leader.get_mut(&fetched.leader) else {
             return answers;
         };
-        let Some(flight) = fetcher.flight.take_if(|it| it.number == fetched.flight) else {
+        let found = from.fetchers.iter_mut().find_map(|fetcher| {
+            let flight = fetcher.flight.take_if(|it| it.number == fetched.flight)?;
+            Some((fetcher, flight))
+        });
+        let Some((fetcher, flight)) = found else {
             sometimes!(Rare: "an answer arrives for an earlier fetcher");
             return answers;
         };
@@ -178,7 +204,7 @@ impl<E: Env> Fetchers<E> {
         (fetcher.link, fetcher.failures) = (Some(link), 0);
         fetcher.session.answered(response.session_id);
         fetcher.set_takes_reports(response.ottla_takes_reports);
-        fetcher.disk_queue.fetch_took(now.since(flight.began));
+        from.disk_queue.fetch_took(now.since(flight.began));
         fetcher.window.answered(now, Load::of(&response));
         for topic in response.responses {
             for data in topic.partitions {
@@ -194,11 +220,45 @@ impl<E: Env> Fetchers<E> {
     }
 }
 
+impl<E: Env> Leader<E> {
+    fn new() -> Leader<E> {
+        Leader {
+            partitions: BTreeMap::new(),
+            disk_queue: DiskQueue::default(),
+            fetchers: [Fetcher::new(), Fetcher::new()],
+        }
+    }
+
+    fn set(&mut self, partition: TopicPartition, demand: Demand) {
+        let before = self
+            .partitions
+            .insert(partition, demand)
+            .unwrap_or_default();
+        self.disk_queue.replace(before.waiting, demand.waiting);
+        if before.lane != demand.lane {
+            sometimes!(Common: "a follower changes its lane");
+            self.fetchers[before.lane as usize].set(partition, None, None, false);
+        }
+        let has_room = self.disk_queue.has_room_for(demand.waiting);
+        self.fetchers[demand.lane as usize].set(partition, before.ask, demand.ask, has_room);
+        if before.waiting.catches_up && !self.disk_queue.any_catches_up() {
+            // This closes its connection.
+            self.fetchers[Lane::Backlog as usize] = Fetcher::new();
+        }
+        for fetcher in &mut self.fetchers {
+            if self.disk_queue.has_reopened(&fetcher.refusal)
+                && let Some(flight) = &mut fetcher.flight
+            {
+                flight.interrupt();
+            }
+        }
+    }
+}
+
 impl<E: Env> Fetcher<E> {
     fn new() -> Fetcher<E> {
         Fetcher {
-            partitions: BTreeMap::new(),
-            disk_queue: DiskQueue::default(),
+            refusal: Refusal::default(),
             takes_reports: false,
             reports: BTreeMap::new(),
             session: Session::default(),
@@ -210,17 +270,16 @@ impl<E: Env> Fetcher<E> {
         }
     }
 
-    fn set(&mut self, partition: TopicPartition, demand: Demand) {
-        let Demand { ask, waiting } = demand;
-        let before = self
-            .partitions
-            .insert(partition, demand)
-            .unwrap_or_default();
-        self.disk_queue.replace(before.waiting, waiting);
-        self.note_sync(partition, before.ask, ask);
-        let may_be_ahead = self.takes_reports && self.disk_queue.has_room_for(waiting);
-        let ask = ask.filter(|ask| !ask.at.is_ahead() || may_be_ahead);
-        if (self.session.set(partition, ask) || self.disk_queue.has_reopened())
+    fn set(
+        &mut self,
+        partition: TopicPartition,
+        before: Option<Ask>,
+        ask: Option<Ask>,
+        has_room: bool,
+    ) {
+        self.note_sync(partition, before, ask);
+        let ask = ask.filter(|ask| !ask.at.is_ahead() || (self.takes_reports && has_room));
+        if self.session.set(partition, ask)
             && let Some(flight) = &mut self.flight
         {
             flight.interrupt();
@@ -271,6 +330,7 @@ impl<E: Env> Fetcher<E> {
         env: &E,
         shared: &Replication,
         image: &Image,
+        request: FetchRequest,
         leader: BrokerId,
         flight: u64,
     ) -> impl Future<Output = Fetched<E>> + use<E> {
@@ -288,7 +348,7 @@ impl<E: Env> Fetcher<E> {
             link: self.link.take(),
             dialer: shared.dialer.clone(),
             address: address(image, leader, &shared.listener),
-            request: self.next_request(env, image),
+            request,
             timeout_ms: image.broker_config().replica_socket_timeout_ms,
             follow_ups: received,
         };
@@ -314,11 +374,17 @@ impl<E: Env> Fetcher<E> {
         })
     }
 
-    fn next_request(&mut self, env: &E, image: &Image) -> FetchRequest {
+    fn next_request(
+        &mut self,
+        env: &E,
+        shared: &Replication,
+        image: &Image,
+        queue: &mut DiskQueue,
+    ) -> FetchRequest {
         let settings = image.broker_config();
-        self.disk_queue.partition_bytes_max = settings.replica_fetch_max_bytes as usize;
-        self.disk_queue.answer_bytes_max = settings.replica_fetch_response_max_bytes as usize;
-        let catch_up_bytes = self.disk_queue.grant(env.clock().mono());
+        queue.partition_bytes_max = settings.replica_fetch_max_bytes as usize;
+        queue.answer_bytes_max = settings.replica_fetch_response_max_bytes as usize;
+        let catch_up_bytes = queue.grant(env.clock().mono(), &shared.catch_up, &mut self.refusal);
         let limit = |is_tiny, bytes| if is_tiny { 1 } else { bytes };
         let partition_bytes = limit(
             env.buggify("fetch one batch of each partition"),

@@ -30,11 +30,12 @@ use metadata::Image;
 use types::Uuid;
 
 pub(crate) use disk_queue::Waiting;
-pub(crate) use fetchers::{Demand, Fetched, Fetchers};
+pub(crate) use fetchers::{Demand, Fetched, Fetchers, Lane};
 pub(crate) use isr_changes::send_isr_changes;
 pub(crate) use session::Ask;
 pub(crate) use throttle::{Deposit, Throttle};
 
+use disk_queue::CatchUp;
 use isr_changes::IsrChanges;
 
 use crate::config::BrokerConfig;
@@ -45,6 +46,7 @@ pub(crate) struct Replication {
     listener: String,
     dialer: Dialer,
     image: watch::Receiver<Arc<Image>>,
+    catch_up: Arc<CatchUp>,
     pub isr_changes: IsrChanges,
     pub leader_throttle: Arc<Throttle>,
     pub follower_throttle: Throttle,
@@ -56,6 +58,9 @@ impl Replication {
             listener: config.inter_broker_listener().to_owned(),
             dialer: config.security.to_brokers.clone(),
             image,
+            catch_up: Arc::new(CatchUp {
+                log_dirs: 1 + config.more_log_dirs.len(),
+            }),
             isr_changes: IsrChanges::default(),
             leader_throttle: Arc::default(),
             follower_throttle: Throttle::default(),

@@ -12,12 +12,14 @@ use types::{BrokerId, ErrorCode, LeaderEpoch, LogPosition, Mono, NextOffset, Off
 
 use super::partition::Partition;
 use super::work::Work;
-use crate::replication::{Ask, Demand, Waiting, backoff_ms};
+use crate::replication::{Ask, Demand, Lane, Waiting, backoff_ms};
 
 /// How often a paused follower checks whether the throttle lets it go on.
 const RECHECK_MS: i64 = 500;
 /// A partition that cannot be copied is logged after so many failures in a row.
 const FAILURES_TO_REPORT: u32 = 12;
+/// Producers wait for a follower that has just caught up. So it keeps its lane for so many answers.
+const GRACE_ANSWERS: u8 = 3;
 
 #[derive(Default)]
 pub(crate) struct Following {
@@ -25,7 +27,11 @@ pub(crate) struct Following {
     leader: Option<BrokerId>,
     pub paused_until: Option<Mono>,
     failures: u32,
-    /// See [`Partition::stays_out_for_room`].
+    /// Whether the last answers have left it behind the leader's high watermark.
+    is_behind: bool,
+    /// So many more such answers do not count.
+    grace: u8,
+    /// See [`Partition::stays_out_for_disk`].
     pub stays_out: bool,
     /// The producers in the answer that has caused a cut.
     pub producers: Vec<ProducerRow>,
@@ -39,6 +45,14 @@ impl Following {
     /// Fetches again without a pause.
     pub fn resume(&mut self) {
         (self.paused_until, self.failures) = (None, 0);
+    }
+
+    fn answered(&mut self, is_behind: bool) {
+        self.is_behind = is_behind && self.grace == 0;
+        self.grace = match is_behind {
+            true => self.grace.saturating_sub(1),
+            false => GRACE_ANSWERS,
+        };
     }
 
     fn copied(&mut self, end: NextOffset, bytes: usize) {
@@ -68,11 +82,21 @@ impl<E: Env> Partition<E> {
             work.fetchers.remove(before, self.id);
         }
         if let Some(leader) = leader {
+            let ask = self.ask(work);
+            let catches_up =
+                !self.registration.isr.contains(&work.config.me) && !self.following.stays_out;
+            let has_backlog =
+                catches_up && self.following.is_behind && !types::mutant!("REP-catch-up/b");
             let demand = Demand {
-                ask: self.ask(work),
+                ask,
                 waiting: Waiting {
                     bytes: self.following.waiting_bytes(self.replica.held_end()),
-                    is_outside_isr: !self.registration.isr.contains(&work.config.me),
+                    catches_up,
+                },
+                lane: if has_backlog {
+                    Lane::Backlog
+                } else {
+                    Lane::Current
                 },
             };
             work.fetchers.set(leader, self.id, demand);
@@ -83,7 +107,7 @@ impl<E: Env> Partition<E> {
         if self.following.paused_until.is_none() {
             self.following.paused_until = self.throttled_until(work);
         }
-        self.following.stays_out = self.stays_out_for_room(work);
+        self.following.stays_out = self.stays_out_for_disk(work);
         let counts_as_copied = !self.following.stays_out;
         // Only a fetch that counts tells an empty log to start anew. Such a log has nothing to free.
         let is_empty = !self.replica.log_start().is_before(self.replica.log_end());
@@ -148,6 +172,9 @@ impl<E: Env> Partition<E> {
             false => self.copy(work, asked, answer, records),
         });
         let following = &mut self.following;
+        if result.is_ok() {
+            following.answered(self.replica.log_end().0 < data.high_watermark);
+        }
         if end < self.replica.log_end() {
             following.copied(self.replica.log_end(), bytes);
         }
@@ -181,7 +208,7 @@ impl<E: Env> Partition<E> {
         if !self.lacks_room(work) {
             return Ok(());
         }
-        self.leave_isr_for_room(work);
+        self.leave_isr_for_disk(work);
         Err(ErrorCode::KAFKA_STORAGE_ERROR)
     }
 

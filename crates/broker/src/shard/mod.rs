@@ -363,6 +363,9 @@ impl<E: Env> Shard<E> {
                 Slot::Open(hosted) => {
                     hosted.partition.check_followers(work, lag_ms_max);
                     hosted.partition.review_condition(work);
+                    if hosted.partition.hangs(work) {
+                        hosted.partition.leave_isr_for_disk(work);
+                    }
                     &hosted.partition.registration
                 }
                 Slot::Opening(opening) => {

@@ -13,6 +13,7 @@ use partition::{Acks, Condition, Cut, Effect, Gate, Input, Replica, ReplicaConfi
 use protocol::Str;
 use records::BatchHeader;
 use storage::error::AppendError;
+use storage::pulse::Pulse;
 use types::{ErrorCode, NextOffset, Offset, TopicPartition};
 
 use super::appends::append_error;
@@ -43,6 +44,8 @@ pub(crate) struct Partition<E: Env> {
     pub config: Arc<TopicConfig>,
     pub replica: Replica,
     pub driver: LogDriver<E>,
+    /// That of its log directory.
+    pulse: Arc<Pulse>,
     /// Dropping this stops the running compaction pass.
     pub compaction: Option<watch::Sender<()>>,
     /// The last state from the controller.
@@ -88,6 +91,12 @@ impl<E: Env> Partition<E> {
             config: install.config.clone(),
             replica,
             driver: LogDriver::new(install.partition, open.log, fence),
+            pulse: work
+                .logs
+                .placement()
+                .home_of(install.partition)
+                .pulse
+                .clone(),
             compaction: None,
             registration: install.registration.clone(),
             alarm: Alarm::default(),
@@ -355,7 +364,9 @@ impl<E: Env> Partition<E> {
                     false => Pace::Gathered,
                 };
             let before = work.jobs.len();
-            (self.driver).start(pace, &mut work.jobs, move |done| Job::Log(id, done));
+            (self.driver).start(pace, &self.pulse, &mut work.jobs, move |done| {
+                Job::Log(id, done)
+            });
             work.log_jobs += work.jobs.len() - before;
         }
         self.update_fetcher(work);

@@ -63,12 +63,17 @@ impl<E: Env> Work<E> {
 }
 
 impl<E: Env> Partition<E> {
-    /// Records were refused here, because the disk is full. Producers need not wait for this replica,
-    /// if there are enough others. The next refusal repeats a report that gets lost.
-    pub fn leave_isr_for_room(&self, work: &Work<E>) {
+    /// The disk hangs, or has refused records because it is full. Producers need not wait for this replica,
+    /// if there are enough others. The next check or refusal repeats a report that gets lost.
+    pub fn leave_isr_for_disk(&self, work: &Work<E>) {
         let stays = self.replica.is_leader() && types::mutant!("OWN-full-leader");
-        if self.registration.isr.len() > self.min_isr() && !stays {
-            sometimes!(Common: "a replica with a full disk leaves the ISR");
+        // A hung leader cannot even help other replicas to catch up.
+        let needed = match self.replica.is_leader() && self.hangs(work) {
+            true => 1,
+            false => self.min_isr(),
+        };
+        if self.registration.isr.len() > needed && !stays {
+            sometimes!(Common: "a replica with a full disk leaves the ISR" if self.lacks_room(work));
             work.treat(self.id, &self.registration, Defect::Unusable);
         }
     }
@@ -79,9 +84,16 @@ impl<E: Env> Partition<E> {
     }
 
     /// Whether it must not ask to join the ISR. An idle partition would take it back, and elect it.
-    pub fn stays_out_for_room(&self, work: &Work<E>) -> bool {
+    pub fn stays_out_for_disk(&self, work: &Work<E>) -> bool {
         let isr = &self.registration.isr;
-        !isr.contains(&work.config.me) && isr.len() >= self.min_isr() && self.lacks_room(work)
+        !isr.contains(&work.config.me)
+            && isr.len() >= self.min_isr()
+            && (self.lacks_room(work) || self.hangs(work))
+    }
+
+    /// If the first directory hangs, the whole broker is fenced instead.
+    pub fn hangs(&self, work: &Work<E>) -> bool {
+        work.logs.placement().hangs_in_further_dir(self.id) && !types::mutant!("OWN-hung-disk/c")
     }
 
     pub fn min_isr(&self) -> usize {
@@ -122,7 +134,7 @@ impl<E: Env> Partition<E> {
         let faulty = self.driver.log.faulty().first().map(|range| range.from);
         let report = self.condition.review(&self.replica, faulty, now);
         work.report(self.id, &self.registration, report);
-        // Nothing else tells a follower that there is room again.
+        // Nothing else tells a follower that its disk works again.
         if self.condition != before || self.following.stays_out {
             work.dirty.push(self.id);
         }

@@ -29,7 +29,7 @@ impl<E: Env> Shard<E> {
             ShardMessage::Produce(batches) => batches.into_iter().for_each(|it| self.produce(it)),
             ShardMessage::RefusedForRoom(partition) => {
                 if let Ok((partition, work)) = self.open_slot(&partition) {
-                    partition.leave_isr_for_room(work);
+                    partition.leave_isr_for_disk(work);
                 }
             }
             ShardMessage::Verified(asked, answer) => {

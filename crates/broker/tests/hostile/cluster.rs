@@ -30,6 +30,11 @@ pub fn host(id: i32) -> String {
 
 impl Cluster {
     pub fn new(settings: &[(&str, &str)]) -> Cluster {
+        Cluster::with_dirs(settings, &[])
+    }
+
+    /// Each node has these log directories after its first.
+    pub fn with_dirs(settings: &[(&str, &str)], dirs: &[&str]) -> Cluster {
         let mut profile = Profile::calm();
         profile.disk.damage = Damage::Reported;
         let mut world = World::new(1, profile);
@@ -41,6 +46,7 @@ impl Cluster {
             config.rack = Some(format!("rack-{id}"));
             config.cluster_id = Some(Uuid([7; 16]).into());
             config.shards = 1;
+            config.more_log_dirs = dirs.iter().map(Into::into).collect();
             config.listeners = vec![ListenerConfig {
                 advertised: Some((host(id), PORT)),
                 ..config.listeners.remove(0)

@@ -10,7 +10,7 @@ use crate::site::{PORT, Wire, make};
 
 impl Cluster {
     /// The sorted milliseconds of so many small records, with a pause after each.
-    fn times_to_produce(&mut self, topic: &Str, records: usize, pause_ms: u64) -> Vec<u64> {
+    pub fn times_to_produce(&mut self, topic: &Str, records: usize, pause_ms: u64) -> Vec<u64> {
         self.times_of(&produce(topic, 1), records, pause_ms)
     }
 
@@ -111,6 +111,24 @@ pub fn partitions_that_catch_up_wait_for_the_disk() {
     // Each sync ends the wait of the fetch.
     cluster.wait(6_000);
     assert_eq!(cluster.copied_bytes("large") / 100_000, 200);
+}
+
+#[test]
+pub fn producers_do_not_wait_for_the_reads_of_a_backlog() {
+    let mut cluster = Cluster::new(&[("ottla.log.cache.bytes", "1000000")]);
+    let (old, orders) = (
+        cluster.create("old", &[1]),
+        cluster.create("orders", &[1, 2]),
+    );
+    cluster.times_of(&produce(&old, 100_000), 200, 0);
+    *cluster.descriptors[1].slow_dir.lock().unwrap() = Some("/data/old-0".into());
+    cluster.reassign(&old, &[1, 2]);
+    cluster.wait(1_000);
+    let times = cluster.times_to_produce(&orders, 20, 30);
+    assert!(times[19] < 50, "{times:?}");
+    assert_eq!(cluster.leader_and_isr(&old).1, [1], "it still copies");
+    cluster.wait(30_000);
+    assert_eq!(cluster.leader_and_isr(&old).1, [1, 2]);
 }
 
 #[test]

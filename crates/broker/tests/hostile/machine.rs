@@ -24,6 +24,10 @@ pub struct Descriptors {
     is_stuck: AtomicBool,
     /// This directory reports no free space.
     pub full_dir: Mutex<Option<PathBuf>>,
+    /// Syncs of the files in this directory wait.
+    pub hung_dir: Mutex<Option<PathBuf>>,
+    /// Each read in this directory takes 300 ms.
+    pub slow_dir: Mutex<Option<PathBuf>>,
     /// The first segments of logs with this in their path fail the second time that they are opened
     /// for reading.
     trouble: Mutex<Option<(&'static str, BTreeMap<PathBuf, usize>)>>,
@@ -38,6 +42,8 @@ impl Descriptors {
             is_stuck: AtomicBool::new(false),
             trouble: Mutex::default(),
             full_dir: Mutex::default(),
+            slow_dir: Mutex::default(),
+            hung_dir: Mutex::default(),
         })
     }
 
@@ -133,7 +139,9 @@ pub struct MachineDisk {
 #[derive(Clone)]
 pub struct MachineFile {
     inner: <<SimEnv as Env>::Disk as Disk>::File,
-    _open: Arc<Open>,
+    open: Arc<Open>,
+    path: Arc<Path>,
+    clock: <SimEnv as Env>::Clock,
 }
 
 impl MachineDisk {
@@ -163,14 +171,19 @@ impl Disk for MachineDisk {
             true => Err(io::Error::from_raw_os_error(TOO_MANY_OPEN_FILES)),
         };
         let (files, clock) = (self.descriptors.clone(), self.clock.clone());
-        let inner = self.inner.open(path, options);
+        let (inner, path) = (self.inner.open(path, options), Arc::from(path));
         async move {
             while files.is_stuck.load(Ordering::Relaxed) {
                 clock.sleep_until(clock.mono().after_ms(10)).await;
             }
             let open = open?;
             let inner = inner.await?;
-            Ok(MachineFile { inner, _open: open })
+            Ok(MachineFile {
+                inner,
+                open,
+                path,
+                clock,
+            })
         }
     }
 
@@ -220,13 +233,25 @@ impl Disk for MachineDisk {
     }
 }
 
+fn is_in(path: &Path, dir: &Mutex<Option<PathBuf>>) -> bool {
+    dir.lock().unwrap().iter().any(|it| path.starts_with(it))
+}
+
 impl File for MachineFile {
     fn read_at(
         &self,
         offset: u64,
         len: usize,
     ) -> impl Future<Output = io::Result<Bytes>> + Send + 'static {
-        self.inner.read_at(offset, len)
+        let pause = || self.clock.sleep_until(self.clock.mono().after_ms(300));
+        let pause = is_in(&self.path, &self.open.0.slow_dir).then(pause);
+        let read = self.inner.read_at(offset, len);
+        async move {
+            if let Some(pause) = pause {
+                pause.await;
+            }
+            read.await
+        }
     }
 
     fn write_at(
@@ -238,7 +263,14 @@ impl File for MachineFile {
     }
 
     fn sync(&self, kind: SyncKind) -> impl Future<Output = io::Result<()>> + Send + 'static {
-        self.inner.sync(kind)
+        let (files, path, clock) = (self.open.0.clone(), self.path.clone(), self.clock.clone());
+        let sync = self.inner.sync(kind);
+        async move {
+            while is_in(&path, &files.hung_dir) {
+                clock.sleep_until(clock.mono().after_ms(10)).await;
+            }
+            sync.await
+        }
     }
 
     fn allocate(

@@ -26,6 +26,7 @@ mod founding;
 mod full_disk;
 mod gathering;
 mod handshakes;
+mod hung_disks;
 mod large_requests;
 mod log_dirs;
 mod logins;

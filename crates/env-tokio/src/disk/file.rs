@@ -48,8 +48,8 @@ pub(super) struct OpenFile {
     /// A bit for each of the last large reads: whether the page cache lacked some of it. It is [`UNREAD`] at first.
     misses: AtomicU32,
     waiters: Mutex<Waiters>,
-    /// The threads that close the descriptor.
-    closer: Pool,
+    /// The threads that cut and close the file.
+    pool: Pool,
     /// The counter of open files.
     open_files: Arc<AtomicUsize>,
 }
@@ -60,7 +60,7 @@ impl OpenFile {
         volume: Arc<Volume>,
         direct: bool,
         writable: bool,
-        closer: Pool,
+        pool: Pool,
         open_files: Arc<AtomicUsize>,
     ) -> OpenFile {
         open_files.fetch_add(1, Ordering::Relaxed);
@@ -73,7 +73,7 @@ impl OpenFile {
             nowait: AtomicBool::new(true),
             misses: AtomicU32::new(UNREAD),
             waiters: Mutex::default(),
-            closer,
+            pool,
             open_files,
         }
     }
@@ -234,7 +234,7 @@ impl Drop for OpenFile {
     /// its blocks, which takes milliseconds for a large file.
     fn drop(&mut self) {
         let (fd, open_files) = (self.fd.take(), Arc::clone(&self.open_files));
-        self.closer.push(Box::new(move || {
+        self.pool.push(Box::new(move || {
             drop(fd);
             open_files.fetch_sub(1, Ordering::Relaxed);
         }));
@@ -259,7 +259,7 @@ impl TokioFile {
         work: impl FnOnce(&OpenFile) -> io::Result<T> + Send + 'static,
     ) -> impl Future<Output = io::Result<T>> + Send + 'static {
         let file = Arc::clone(&self.file);
-        self.shared.pool.run(move || work(&file))
+        self.file.pool.run(move || work(&file))
     }
 }
 

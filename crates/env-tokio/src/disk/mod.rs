@@ -47,6 +47,8 @@ pub struct DiskOptions {
     /// Threads for directories, and for opening and closing files. Each file system has as many for writes
     /// that are large or `Direct`.
     pub threads_max: usize,
+    /// Each of these directories has its own threads for what is in it, because its disk can hang alone.
+    pub separate_dirs: Vec<PathBuf>,
     /// Each file system has so many threads for large `Direct` reads, and as many for other reads.
     pub read_threads_max: usize,
     /// How many operations can wait for these threads. Others wait until there is room.
@@ -73,6 +75,7 @@ impl Default for DiskOptions {
     fn default() -> Self {
         DiskOptions {
             threads_max: 16,
+            separate_dirs: Vec::new(),
             read_threads_max: 4,
             queue_max: 1024,
             sync_threads_max: 32,
@@ -95,6 +98,8 @@ pub struct TokioDisk {
 struct Shared {
     options: DiskOptions,
     pool: Pool,
+    /// One for each of [`DiskOptions::separate_dirs`].
+    separate_pools: Vec<Pool>,
     buffers: Arc<Buffers>,
     reclaimer: Reclaimer,
     /// By device number.
@@ -108,9 +113,11 @@ impl TokioDisk {
     /// Threads are started when they are needed.
     #[must_use]
     pub fn new(options: DiskOptions) -> TokioDisk {
+        let pool = || Pool::new("ottla-disk", options.threads_max, options.queue_max);
         TokioDisk {
             shared: Arc::new(Shared {
-                pool: Pool::new("ottla-disk", options.threads_max, options.queue_max),
+                pool: pool(),
+                separate_pools: options.separate_dirs.iter().map(|_| pool()).collect(),
                 buffers: Arc::new(Buffers::new(
                     options.buffers_kept_bytes_max,
                     options.huge_pages_bytes_max,
@@ -140,18 +147,28 @@ impl TokioDisk {
     fn run<T: Send + 'static>(
         &self,
         path: &Path,
-        work: impl FnOnce(&Shared, &Path) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&Arc<Shared>, &Path) -> io::Result<T> + Send + 'static,
     ) -> impl Future<Output = io::Result<T>> + Send + 'static {
         let shared = Arc::clone(&self.shared);
-        let path = path.to_owned();
-        self.shared.pool.run(move || work(&shared, &path))
+        let (pool, path) = (self.shared.pool_of(path), path.to_owned());
+        pool.run(move || work(&shared, &path))
     }
 }
 
 impl Shared {
+    fn pool_of(&self, path: &Path) -> &Pool {
+        let index = self
+            .options
+            .separate_dirs
+            .iter()
+            .position(|dir| path.starts_with(dir));
+        index.map_or(&self.pool, |index| &self.separate_pools[index])
+    }
+
     fn release_unused(&self) {
         self.buffers.release_unused();
         self.pool.release_unused();
+        self.separate_pools.iter().for_each(Pool::release_unused);
         // Its holder can wait for a disk.
         if let Ok(volumes) = self.volumes.try_lock() {
             volumes.values().for_each(|it| it.release_unused_threads());
@@ -201,7 +218,7 @@ impl Shared {
                 volume,
                 direct,
                 options.write,
-                shared.pool.clone(),
+                shared.pool_of(path).clone(),
                 Arc::clone(&shared.open_files),
             ),
         ))
@@ -248,11 +265,9 @@ impl Disk for TokioDisk {
         path: &Path,
         options: OpenOptions,
     ) -> impl Future<Output = io::Result<TokioFile>> + Send + 'static {
-        let shared = Arc::clone(&self.shared);
-        let path = path.to_owned();
-        self.shared
-            .pool
-            .run(move || Shared::open(&shared, &path, options))
+        self.run(path, move |shared, path| {
+            Shared::open(shared, path, options)
+        })
     }
 
     fn rename(

@@ -18,6 +18,14 @@ impl Scratch {
         std::fs::create_dir_all(&dir).unwrap();
         Scratch(dir)
     }
+
+    /// A new file with so many bytes, and its content.
+    async fn file_of(&self, disk: &TokioDisk, len: usize) -> (TokioFile, Bytes) {
+        let (path, content) = (self.0.join("file"), Bytes::from(pattern(len, 0)));
+        let file = disk.open(&path, OpenOptions::CREATE).await.unwrap();
+        file.write_at(0, vec![content.clone()]).await.unwrap();
+        (file, content)
+    }
 }
 
 impl Drop for Scratch {
@@ -378,9 +386,7 @@ async fn writes_and_reads_do_not_wait_for_the_threads_that_open_files() {
     });
     let path = scratch.0.join("file");
     let file = disk.open(&path, OpenOptions::CREATE).await.unwrap();
-    let (_release, released) = std::sync::mpsc::channel::<()>();
-    let block = move || released.iter().for_each(drop);
-    disk.shared.pool.push(Box::new(block));
+    let _release = block_a_thread(&disk);
     let write_and_read = async {
         // Some file systems cannot allocate.
         let _ = file.allocate(0, 4096, Allocation::Extend).await;
@@ -389,6 +395,31 @@ async fn writes_and_reads_do_not_wait_for_the_threads_that_open_files() {
     };
     let read = tokio::time::timeout(Duration::from_secs(120), write_and_read).await;
     assert_eq!(read.expect("nothing is stuck").unwrap(), "record");
+}
+
+#[tokio::test]
+async fn a_separate_directory_does_not_wait_for_the_threads_of_others() {
+    let scratch = Scratch::new("separate");
+    let disk = TokioDisk::new(DiskOptions {
+        threads_max: 1,
+        separate_dirs: vec![scratch.0.clone()],
+        ..DiskOptions::default()
+    });
+    let _release = block_a_thread(&disk);
+    let roll = async {
+        scratch.file_of(&disk, 100).await.0.set_len(10).await?;
+        disk.sync_dir(&scratch.0).await
+    };
+    let rolled = tokio::time::timeout(Duration::from_secs(120), roll).await;
+    rolled.expect("nothing is stuck").unwrap();
+}
+
+/// Until the result is dropped.
+fn block_a_thread(disk: &TokioDisk) -> std::sync::mpsc::Sender<()> {
+    let (release, released) = std::sync::mpsc::channel();
+    let wait = move || released.iter().for_each(drop);
+    disk.shared.pool.push(Box::new(wait));
+    release
 }
 
 #[tokio::test]
@@ -442,12 +473,7 @@ async fn the_readers_hear_of_writes_slow_syncs_and_large_direct_reads() {
 #[tokio::test]
 async fn a_large_read_gets_what_the_page_cache_lacks() {
     let (scratch, disk) = (Scratch::new("cold"), TokioDisk::new(DiskOptions::default()));
-    let file = disk
-        .open(&scratch.0.join("file"), OpenOptions::CREATE)
-        .await
-        .unwrap();
-    let content: Bytes = (0..3_000_000).map(|at| (at % 251) as u8).collect();
-    file.write_at(0, vec![content.clone()]).await.unwrap();
+    let (file, content) = scratch.file_of(&disk, 3_000_000).await;
     file.sync(SyncKind::Data).await.unwrap();
     for cached in [0, 700_000, 3_000_000] {
         rustix::fs::fadvise(
@@ -467,12 +493,7 @@ async fn a_read_in_steps_gets_all_bytes() {
         Scratch::new("steps"),
         TokioDisk::new(DiskOptions::default()),
     );
-    let file = disk
-        .open(&scratch.0.join("file"), OpenOptions::CREATE)
-        .await
-        .unwrap();
-    let content: Bytes = (0..10_000).map(|at| (at % 251) as u8).collect();
-    file.write_at(0, vec![content.clone()]).await.unwrap();
+    let (file, content) = scratch.file_of(&disk, 10_000).await;
     for len in [9_000, 20_000] {
         let mut block = disk.shared.buffers.take(len, false);
         let filled = file

@@ -37,7 +37,7 @@ pub(super) fn decompress(data: &[u8], limit: usize) -> Result<Vec<u8>, Compressi
         read_all(Codec::Lz4, FrameDecoder::new(frame), data.len(), limit)
     };
     match header_with_smaller_blocks(data).map(|header| read(&header)) {
-        Some(Ok(bytes)) => Ok(bytes),
+        Some(done @ (Ok(_) | Err(CompressionError::LimitExceeded { .. }))) => done,
         _ => read(&[]),
     }
 }

@@ -129,6 +129,15 @@ pub fn compress(codec: Codec, level: Option<i32>, data: &[u8]) -> Bytes {
 /// The compressed size says little: 4 KB can hold 128 MiB.
 pub const QUICK_BYTES_MAX: usize = 512 << 10;
 
+/// The same for the input of [`compress`]. High levels manage only a few megabytes a second.
+pub(crate) fn quick_input_max(codec: Codec, level: Option<i32>) -> usize {
+    match (codec, level) {
+        (Codec::Gzip, Some(7..)) | (Codec::Zstd, Some(10..)) => 4 << 10,
+        (Codec::Gzip, _) | (Codec::Zstd, Some(5..)) => 64 << 10,
+        _ => QUICK_BYTES_MAX,
+    }
+}
+
 /// Decompresses `data` to at most `limit` bytes. In addition, LZ4 needs up to 4 MiB of memory and
 /// Zstandard 8 MiB.
 pub fn decompress(codec: Codec, data: &[u8], limit: usize) -> Result<Bytes, CompressionError> {

@@ -21,7 +21,7 @@ use bytes::{Bytes, BytesMut};
 use types::{ErrorCode, TimestampMs};
 
 use crate::builder::{finish, write_view};
-use crate::compression::{self, Codec, decompress};
+use crate::compression::{self, Codec, QUICK_BYTES_MAX, decompress};
 use crate::layout::{
     ATTRIBUTES_AT, Attributes, BATCH_LENGTH_AT, BatchError, BatchHeader, HEADER_SIZE, LOG_OVERHEAD,
     MAGIC, MAGIC_AT, RECORD_SIZE_MIN, TimestampType, set_log_append_time, set_max_timestamp,
@@ -130,18 +130,31 @@ pub fn validate(bytes: Bytes, policy: &ProducePolicy) -> Result<Validated, Rejec
     })
 }
 
-/// Whether [`validate`] may compress or decompress these records. That takes up to a hundred times
-/// as long as its other work.
+/// Up to how many decompressed bytes [`validate`] is quick for these records. `None` if they are probably
+/// too large for that. A codec takes a hundred times as long as its other work, or more, and cannot pause.
 #[must_use]
-pub fn runs_a_codec(bytes: &[u8], policy: &ProducePolicy) -> bool {
-    let Ok(header) = BatchHeader::parse(bytes) else {
-        return false;
+pub fn quick_bytes_max(bytes: &[u8], policy: &ProducePolicy) -> Option<usize> {
+    const LARGE_BATCH_BYTES: usize = 128 << 10;
+    let is_small = bytes.len() < LARGE_BATCH_BYTES;
+    let parsed = || {
+        let header = BatchHeader::parse(bytes).ok()?;
+        Some((header.attributes.codec().ok()?, header))
     };
-    header.attributes.codec().is_ok_and(|codec| {
-        let compressed = bytes.len().saturating_sub(HEADER_SIZE);
-        target_of(codec, policy) != codec
-            || codec != Codec::None && must_inspect(&header, policy, false, compressed)
-    })
+    if is_small && policy.target_codec == TargetCodec::Producer {
+        return Some(QUICK_BYTES_MAX);
+    }
+    let Some((sent, header)) = parsed() else {
+        return Some(QUICK_BYTES_MAX);
+    };
+    let records = bytes.len().saturating_sub(HEADER_SIZE);
+    match policy.target_codec {
+        TargetCodec::Specific { codec, level } if codec != sent => {
+            let limit = compression::quick_input_max(codec, level);
+            (is_small && records <= limit).then_some(limit)
+        }
+        _ => (is_small || sent == Codec::None || !must_inspect(&header, policy, false, records))
+            .then_some(QUICK_BYTES_MAX),
+    }
 }
 
 fn target_of(codec: Codec, policy: &ProducePolicy) -> Codec {

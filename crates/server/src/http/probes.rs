@@ -54,6 +54,7 @@ pub(super) fn ready(monitor: Option<&Arc<Monitor>>, is_stopping: bool) -> Respon
     let is_broker = config.cluster.roles != Roles::Controller;
     let obstacles = [
         (is_stopping, "the node is stopping"),
+        (monitor.is_withdrawn(), "the disk of the node hangs"),
         (!monitor.knows_controller(), NO_CONTROLLER),
         (
             is_broker && !image.is_active(config.node_id),

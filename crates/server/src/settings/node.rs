@@ -151,6 +151,12 @@ pub(crate) fn disk_options(config: &BrokerConfig, machine: Machine) -> DiskOptio
     let usual = DiskOptions::default();
     DiskOptions {
         threads_max: threads,
+        separate_dirs: config.more_log_dirs.clone(),
+        // A write to the page cache can hang with its disk. A shard must go on serving the other disks.
+        inline_write_bytes_max: match config.more_log_dirs.is_empty() {
+            true => usual.inline_write_bytes_max,
+            false => 0,
+        },
         // A sync waits for the megabytes of all running reads.
         read_threads_max: threads.min((2 * config.shards).max(4)),
         sync_threads_max: 2 * threads,

@@ -9,10 +9,11 @@ use super::Story;
 use super::steps::{
     ambush, calm_down, is_plain, node, operate, plan, set, set_replicas, set_roles, stop,
 };
+use crate::cluster::{HANG_FROM_MS, HANG_MS};
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{
     AfterSync, DamagedEnd, DamagedFile, DiskFull, FailSync, Isolate, Kill, KillClient, LoseLog,
-    Partition, Pause, PauseClient, ReplaceDisk, SlowDisk,
+    Partition, Pause, PauseClient, ReplaceDisk, SlowDisk, StallDisk,
 };
 use crate::faults::{Direction, Fault, Planned, Target};
 use crate::scenario::{Operation, Role, Scenario, Sending};
@@ -41,6 +42,17 @@ pub(super) const STORIES: &[Story] = &[
         nodes: 3,
         suits: |it| is_plain(it) && it.cluster.replicas() > it.cluster.min_isr(),
         tell: fill_one_disk,
+    },
+    Story {
+        name: "one-hung-disk",
+        about: "a leader's disk hangs",
+        nodes: 3,
+        suits: |it| {
+            is_plain(it)
+                && it.cluster.replicas() > it.cluster.min_isr()
+                && it.cluster.founders().len() >= 3
+        },
+        tell: hang_one_disk,
     },
     Story {
         name: "come-back",
@@ -208,6 +220,23 @@ fn fill_one_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         }
         .into(),
     });
+}
+
+/// The same for a disk that never answers.
+fn hang_one_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    calm_down(scenario);
+    scenario.storm_ms = HANG_MS;
+    // These are in the order of their defaults. Otherwise the hung node would first take the others out of the ISRs.
+    set(scenario, "controller.quorum.request.timeout.ms", 700);
+    set(scenario, SESSION, rng.between(2_000, 3_000));
+    set(scenario, "replica.lag.time.max.ms", 10_000);
+    let leader = Target::Leader(rng.index(16));
+    plan(
+        scenario,
+        HANG_FROM_MS + rng.below(500),
+        leader,
+        StallDisk { ms: HANG_MS }.into(),
+    );
 }
 
 /// The fragile broker fails in rounds. The other one keeps its disk, so nothing may be lost.

@@ -7,8 +7,7 @@ use bytes::Bytes;
 use env::{Either, Env, race};
 use metadata::TopicImage;
 use partition::Acks;
-use records::compression::QUICK_BYTES_MAX;
-use records::validate::{ProducePolicy, RejectReason, Rejection, runs_a_codec};
+use records::validate::{ProducePolicy, RejectReason, Rejection, quick_bytes_max};
 use records::{BatchHeader, Validated};
 use storage::Yield;
 use types::{ErrorCode, Mono, PartitionIndex, TopicPartition, Uuid, mutant};
@@ -24,8 +23,6 @@ use crate::wait::until;
 
 /// An answer names so many invalid records at most.
 const RECORD_ERRORS_MAX: usize = 1_000;
-/// A codec needs milliseconds for a batch of this size, and cannot pause. So it runs on another thread.
-const LARGE_BATCH_BYTES: usize = 128 * 1024;
 
 pub(super) struct Refusal {
     pub code: ErrorCode,
@@ -190,10 +187,8 @@ fn validate_quickly(bytes: &Bytes, policy: &ProducePolicy) -> Option<Checked> {
     if mutant!("OWN-stall/c") {
         return Some(validate_within(bytes, policy, usize::MAX));
     }
-    if bytes.len() >= LARGE_BATCH_BYTES && runs_a_codec(bytes, policy) {
-        return None;
-    }
-    Some(validate_within(bytes, policy, QUICK_BYTES_MAX)).filter(|it| !has_codec_failed(it))
+    let limit = quick_bytes_max(bytes, policy)?;
+    Some(validate_within(bytes, policy, limit)).filter(|it| !has_codec_failed(it))
 }
 
 fn validate_within(bytes: &Bytes, policy: &ProducePolicy, decompressed_max: usize) -> Checked {

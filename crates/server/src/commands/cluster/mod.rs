@@ -8,7 +8,7 @@ mod info;
 mod moves;
 pub(crate) mod nodes;
 mod partitions;
-pub(crate) mod placement;
+mod placement;
 mod quorum;
 mod recover;
 mod remove;

@@ -294,9 +294,13 @@ pub(super) async fn plan(
         rack: node.rack,
         is_able: !is_fenced,
         replicas: all.iter().filter(|it| it.to.contains(&node.id)).count(),
+        leaders: all
+            .iter()
+            .filter(|it| it.to.first() == Some(&node.id))
+            .count(),
     };
     let mut brokers: Vec<Broker> = described.brokers.into_iter().map(broker).collect();
-    let (mut rows, mut turns) = (Vec::new(), 0..);
+    let (mut rows, mut by_topic, mut turns) = (Vec::new(), Vec::new(), 0..);
     for topic in topics.chunks(1) {
         let now: Vec<Moved> = each(topic).map(under_way).collect();
         let mut placed = Vec::new();
@@ -309,16 +313,17 @@ pub(super) async fn plan(
             let to = place(&replicas, wish, turn, &mut brokers);
             placed.push(to.map_err(|reason| too_few_nodes(&it.at(), &reason))?);
         }
-        if *wish == Wish::Balance {
-            balance(&mut placed, &mut brokers);
-        }
-        let changes = now
-            .into_iter()
-            .zip(placed)
-            .filter(|(it, to)| *to != it.from || *to != it.to);
-        rows.extend(changes.map(|(it, to)| Moved { to, ..it }));
+        rows.extend(now);
+        by_topic.push(placed);
     }
-    Ok(rows)
+    if *wish == Wish::Balance {
+        balance(&mut by_topic, &mut brokers);
+    }
+    let changes = rows
+        .into_iter()
+        .zip(by_topic.into_iter().flatten())
+        .filter(|(it, to)| *to != it.from || *to != it.to);
+    Ok(changes.map(|(it, to)| Moved { to, ..it }).collect())
 }
 
 fn too_few_nodes(at: &TopicPartition, reason: &str) -> Failure {

@@ -9,6 +9,8 @@ pub(crate) struct Broker {
     pub is_able: bool,
     /// Number of its replicas, with those that were placed just now.
     pub replicas: usize,
+    /// In how many of them it is the preferred leader. Only [`super::balance`] updates this.
+    pub leaders: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +21,7 @@ pub(crate) enum Wish {
     Count(usize),
     /// A replica on each of these nodes.
     Exactly(Vec<i32>),
-    /// As many replicas on each node as on the others. [`super::balance`] does that for a whole topic.
+    /// As many replicas on each node as on the others. [`super::balance`] does that for whole topics.
     Balance,
 }
 
@@ -82,6 +84,8 @@ pub(crate) fn place(
         // Otherwise a single node that has grown would lead everything.
         replicas.sort_unstable();
         replicas.rotate_left(turn % count);
+        // The second replica takes over. That must not always be the same node.
+        replicas[1..].rotate_left(turn / count % (count - 1).max(1));
     }
     Ok(replicas)
 }
@@ -96,6 +100,7 @@ mod tests {
             rack: (!rack.is_empty()).then(|| (*rack).to_owned()),
             is_able: true,
             replicas: 0,
+            leaders: 0,
         };
         (1..).zip(racks).map(broker).collect()
     }
@@ -114,6 +119,10 @@ mod tests {
         assert_eq!(
             place(&[2, 1, 3], &Wish::Count(1), 0, &mut plain).unwrap(),
             [2]
+        );
+        assert_eq!(
+            place(&[2], &Wish::Count(3), 3, &mut plain).unwrap(),
+            [1, 3, 2]
         );
         assert!(place(&[2], &Wish::Count(4), 0, &mut plain).is_err());
         plain[1].is_able = false;

@@ -48,10 +48,14 @@ pub(super) const EVENTS: &[Event] = events! {
         "Nothing after a change of the leader. Otherwise check the free space and `ottla cluster health`.";
     "disk_full" "A disk is full. Producers get an error; everything else goes on."
         "Add space, lower retention.bytes, or delete records or topics.";
+    "disk_hangs" "A disk has synced no records for broker.session.timeout.ms. Other replicas take over where they can."
+        "Check the disk and the kernel's log. The replicas return by themselves when the disk works again.";
     "disk_has_room" "A disk that was full has space again, and takes records."
         "Nothing.";
     "disk_reserve_failed" "The node cannot measure a disk, or cannot reserve space on it."
         "Check the disk with `ottla doctor host`.";
+    "disk_responds" "A disk that hung works again."
+        "Nothing.";
     "duplicate_node_id" "Another process has registered with the node.id of this one."
         "Nothing if that was this node before a crash. Otherwise give one of them another id.";
     "flight_recording_failed" "The node has not written a flight recording, or leaves a replica out of it. Clients notice nothing."
@@ -112,6 +116,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "`ottla cluster health` says whether __share_group_state is available. Repeat a seek or a deletion that has failed.";
     "snapshot_copy_failed" "The node could not copy the cluster metadata from the active controller. It tries again."
         "If it repeats, check the network and the free space.";
+    "stderr_overflow" "The node's stderr was read too slowly, so lines of this log were dropped. They can include audit lines."
+        "Check journald, or the log driver of the container.";
     "torn_tail_cut" "After a crash, the node cut off a write that was not complete."
         "Nothing.";
     "traces_dropped" "Traces of requests did not reach the collector, or not completely. Clients notice nothing."

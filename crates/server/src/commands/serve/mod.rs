@@ -41,6 +41,7 @@ pub(crate) fn run(args: &Serve, output: Output, log: &[(&'static str, String)]) 
     if let Some(count) = args.nodes {
         return nodes::run(args, count, output, log);
     }
+    logging::use_a_queue()?;
     if args.with_parent {
         use rustix::process::{Signal, set_parent_process_death_signal};
         set_parent_process_death_signal(Some(Signal::TERM)).context("cannot follow the parent")?;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::{ArgGroup, Parser};
 use client::{Admin, TopicPartition};
 use env_tokio::TokioEnv;
@@ -18,7 +18,6 @@ use self::directories::Directories;
 use super::client::{Brokers, topic};
 use super::java::{joined, message, plural};
 use super::{Ended, Script, plan, print, say};
-use crate::commands::cluster::placement::{Broker, Wish, place};
 
 /// Move replicas between brokers and between their directories.
 #[derive(Debug, Parser)]
@@ -169,22 +168,24 @@ impl ReassignPartitions {
             );
         }
         let nodes = known_brokers(admin, &self.broker_list).await?;
-        let mut brokers = Vec::from_iter(nodes.into_iter().map(|node| Broker {
-            id: node.id,
-            rack: node.rack.filter(|_| !self.disable_rack_aware),
-            is_able: true,
-            replicas: 0,
-        }));
-        let (mut proposed, mut led) = (Assignment::new(), BTreeMap::<i32, usize>::new());
+        let (mut in_rack, mut ring) = (BTreeMap::<_, usize>::new(), Vec::new());
+        for node in &nodes {
+            let rack = node.rack.as_deref().filter(|_| !self.disable_rack_aware);
+            let rank = in_rack.entry(rack).or_default();
+            *rank += 1;
+            ring.push((*rank, rack, node.id));
+        }
+        ring.sort_unstable();
+        let mut proposed = Assignment::new();
         for (turn, (at, replicas)) in now.iter().enumerate() {
-            let placed = place(&[], &Wish::Count(replicas.len()), turn, &mut brokers);
-            let mut placed = placed.map_err(|why| anyhow!("{at}: {why}"))?;
-            // The broker that leads the fewest partitions comes first.
-            placed.sort_by_key(|id| led.get(id).copied());
-            placed
-                .first()
-                .inspect(|id| *led.entry(**id).or_default() += 1);
-            proposed.insert(at.clone(), placed);
+            let (count, brokers) = (replicas.len().max(1), ring.len());
+            if count > brokers {
+                bail!(
+                    "{at}: {count} replicas need {count} brokers, but --broker-list has {brokers}"
+                );
+            }
+            let chosen = controller::choose_replicas(&ring, &[], |it| it.1, turn, count);
+            proposed.insert(at.clone(), chosen.iter().map(|it| it.2).collect());
         }
         let directories = directories::of(admin, &now).await?.0;
         say!(

@@ -1,0 +1,108 @@
+//! Disks that hang without an error (docs/decisions/0088-slow-surroundings.md).
+//!
+//! The replicas in such a directory leave their ISRs. If it is the first, the node cannot follow the
+//! metadata either. So it asks to be fenced, gives up the lead of the quorum, and *withdraws*: it sends
+//! its clients to other nodes.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use env::Env;
+use metadata::Image;
+use storage::placement::DataDir;
+use tokio::sync::Notify;
+use types::{mutant, sometimes};
+
+use crate::context::Context;
+use crate::stopping::{Stop, Stopping, stop};
+use crate::wait::pause;
+
+/// A disk hangs after so many looks without progress, which take `broker.session.timeout.ms`.
+/// A pause of the whole process counts as one.
+const LOOKS: i64 = 8;
+
+pub(crate) async fn watch<E: Env>(context: Arc<Context<E>>) {
+    let limit_ms = context.image().broker_config().broker_session_timeout_ms;
+    let dirs = context.logs.placement().dirs();
+    let mut still = vec![0; dirs.len()];
+    loop {
+        pause(&context.env, (limit_ms / LOOKS).max(1)).await;
+        for (dir, looks) in dirs.iter().zip(&mut still) {
+            let is_still = dir.pulse.has_stood_still() && !mutant!("OWN-hung-disk");
+            *looks = if is_still { *looks + 1 } else { 0 };
+            mark(dir, *looks >= LOOKS, limit_ms);
+        }
+        match still[0] {
+            ..LOOKS => {}
+            // An active controller can often still fence itself. That is faster than an election.
+            LOOKS => context.withdrawal.is_due.notify_one(),
+            _ if mutant!("OWN-hung-disk/e") => {}
+            _ => context.controller.quorum.step_down().await,
+        }
+    }
+}
+
+fn mark(watched: &DataDir, hangs: bool, limit_ms: i64) {
+    let (dir, hung) = (watched.path.display(), watched.hangs());
+    watched.set_hangs(hangs);
+    if hangs && !hung {
+        tracing::error!(event = "disk_hangs", %dir,
+            "a disk has synced no records for {limit_ms} ms, so other replicas take over where they can: check the disk");
+    } else if hung && !hangs {
+        tracing::info!(event = "disk_responds", %dir, "the disk works again");
+    }
+}
+
+/// Whether other brokers should take over from this one.
+pub(crate) fn must_make_way<E: Env>(context: &Context<E>) -> bool {
+    context.logs.placement().dirs()[0].hangs() && has_successor(&context.image())
+}
+
+/// Whether another broker is in sync in any partition of this one.
+fn has_successor(image: &Image) -> bool {
+    let me = image.node_id();
+    let mut partitions = image.topics().flat_map(|it| it.partitions.values());
+    partitions.any(|it| it.replicas.contains(&me) && it.isr.iter().any(|id| *id != me))
+}
+
+/// Whether the broker refuses clients. It would go on naming itself as their leader.
+pub(crate) struct Withdrawal {
+    /// Wakes the task of the heartbeats, which begins and ends a withdrawal.
+    pub is_due: Notify,
+    is_withdrawn: AtomicBool,
+    connections: Mutex<(Stop, Stopping)>,
+}
+
+impl Withdrawal {
+    pub fn new() -> Withdrawal {
+        Withdrawal {
+            is_due: Notify::new(),
+            is_withdrawn: AtomicBool::new(false),
+            connections: Mutex::new(stop()),
+        }
+    }
+
+    pub fn is_withdrawn(&self) -> bool {
+        self.is_withdrawn.load(Ordering::Relaxed)
+    }
+
+    /// A withdrawal closes all connections, because their requests may wait for the disk. Other nodes connect again.
+    pub fn set(&self, is_withdrawn: bool) {
+        let was_withdrawn = self.is_withdrawn.swap(is_withdrawn, Ordering::Relaxed);
+        if is_withdrawn && !was_withdrawn && !mutant!("OWN-hung-disk/b") {
+            sometimes!(Uncommon: "a broker withdraws because its disk hangs");
+            *self.connections() = stop();
+        }
+    }
+
+    /// Tells when the next withdrawal begins.
+    pub fn next(&self) -> Stopping {
+        self.connections().1.clone()
+    }
+
+    fn connections(&self) -> MutexGuard<'_, (Stop, Stopping)> {
+        self.connections
+            .lock()
+            .expect("no holder of this lock panics")
+    }
+}

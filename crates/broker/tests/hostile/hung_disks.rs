@@ -1,0 +1,126 @@
+//! A disk hangs without an error. Producers must go on before it returns.
+
+use protocol::{ProduceRequest, Str};
+use types::ErrorCode;
+
+use crate::answers::produce;
+use crate::cluster::Cluster;
+use crate::nodes::{Nodes, founder, single};
+use crate::site::{PORT, make};
+
+const MINUTE_NS: u64 = 60_000_000_000;
+/// A session, and the time to notice and to act.
+const TAKEOVER_MS: u64 = 12_000;
+
+fn patient(topic: &str, partition: usize) -> ProduceRequest {
+    let mut request = produce(&topic.into(), 1);
+    request.timeout_ms = 50_000;
+    request.topic_data[0].partition_data[0].index = partition as i32;
+    request
+}
+
+impl Nodes {
+    /// `None` if the node hangs up.
+    fn produce_to(&mut self, n: i32, topic: &str, partition: usize) -> Option<ErrorCode> {
+        let mut request = patient(topic, partition);
+        request.topic_data[0].topic_id =
+            self.ask_at(n, PORT, make(&topic.into()))?.topics[0].topic_id;
+        let answer = self.ask_at(n, PORT, request)?;
+        Some(ErrorCode(
+            answer.responses[0].partition_responses[0].error_code,
+        ))
+    }
+}
+
+#[test]
+pub fn a_broker_with_a_hung_disk_sends_its_clients_to_new_leaders() {
+    // One of them is the active controller.
+    for hung in 1..=3 {
+        let (mut nodes, other) = (Nodes::new(1, 3, founder), hung % 3 + 1);
+        nodes.create(1, "orders", 3);
+        nodes.pause(1_000);
+        let own = nodes
+            .leaders(1, "orders")
+            .iter()
+            .position(|it| *it == hung)
+            .unwrap();
+        let began = nodes.world.now_ns();
+        nodes.world.stall_disk(nodes.machines[&hung], MINUTE_NS);
+        assert_eq!(nodes.produce_to(hung, "orders", own), None);
+        assert!(nodes.ask_at(hung, PORT, make(&"orders".into())).is_none());
+        nodes.pause(500);
+        for (partition, leader) in nodes.leaders(other, "orders").into_iter().enumerate() {
+            assert_eq!(
+                nodes.produce_to(leader, "orders", partition),
+                Some(ErrorCode::NONE)
+            );
+        }
+        assert!((nodes.world.now_ns() - began) / 1_000_000 < TAKEOVER_MS);
+        nodes.pause(8_000);
+        assert_ne!(nodes.quorum(other).leader_id, hung);
+        nodes.pause(60_000);
+        let topic = nodes.ask(hung, make(&"orders".into())).topics.remove(0);
+        assert!(topic.partitions.iter().all(|it| it.isr_nodes.len() == 3));
+    }
+}
+
+#[test]
+fn the_only_broker_waits_for_its_disk() {
+    let mut nodes = Nodes::new(1, 1, single);
+    nodes.create(1, "orders", 1);
+    nodes.pause(1_000);
+    nodes.world.stall_disk(nodes.machines[&1], MINUTE_NS / 2);
+    assert_eq!(nodes.produce_to(1, "orders", 0), Some(ErrorCode::NONE));
+}
+
+/// Topics in the first and in the second directory of each broker. Broker 1 leads them.
+fn on_two_disks() -> (Cluster, [Str; 2]) {
+    let mut cluster = Cluster::with_dirs(&[], &["/more"]);
+    let topics = ["first", "second"].map(|it| cluster.create(it, &[1, 2, 3]));
+    (cluster, topics)
+}
+
+#[test]
+pub fn only_the_replicas_on_a_further_disk_make_way() {
+    for (hung, error, state) in [
+        (1, ErrorCode::REQUEST_TIMED_OUT, (2, vec![2, 3])),
+        (2, ErrorCode::NONE, (1, vec![1, 3])),
+    ] {
+        let (mut cluster, [first, second]) = on_two_disks();
+        *cluster.descriptors[hung].hung_dir.lock().unwrap() = Some("/more".into());
+        let began = cluster.now_ms();
+        let answer = cluster.ask(1, patient(&second, 0), 12);
+        assert_eq!(
+            answer.responses[0].partition_responses[0].error_code,
+            error.0
+        );
+        assert!(cluster.now_ms() - began < TAKEOVER_MS);
+        cluster.wait(5_000);
+        assert_eq!(cluster.leader_and_isr(&second), state);
+        assert_eq!(cluster.leader_and_isr(&first), (1, vec![1, 2, 3]));
+        *cluster.descriptors[hung].hung_dir.lock().unwrap() = None;
+        cluster.wait(6_000);
+        assert_eq!(cluster.leader_and_isr(&second).1, [1, 2, 3]);
+    }
+}
+
+#[test]
+pub fn a_disk_does_not_hang_while_any_log_makes_progress() {
+    let (mut cluster, [_, second]) = on_two_disks();
+    let [_, stuck] = ["third", "stuck"].map(|it| cluster.create(it, &[1, 2, 3]));
+    *cluster.descriptors[2].hung_dir.lock().unwrap() = Some("/more/stuck-0".into());
+    let answer = cluster.ask(
+        1,
+        ProduceRequest {
+            timeout_ms: 100,
+            ..patient(&stuck, 0)
+        },
+        12,
+    );
+    assert_eq!(
+        answer.responses[0].partition_responses[0].error_code,
+        ErrorCode::REQUEST_TIMED_OUT.0
+    );
+    cluster.times_to_produce(&second, 20, 1_000);
+    assert_eq!(cluster.leader_and_isr(&second).1, [1, 2, 3]);
+}
