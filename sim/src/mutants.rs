@@ -406,6 +406,8 @@ pub const MUTANTS: &[Mutant] = &[
         "a read after a failed sync marks intact records as damaged"),
     bug("OWN-815412c", "broker", &["V22"], "",
         "the producers in an empty answer use up the right to a first batch"),
+    bug("OWN-8c6c5d", "storage", &["P3", "P6"], "",
+        "without a snapshot, recovery forgets the producers of deleted batches"),
     bug("OWN-8e35d6", "broker", &["V22", "V5"], "broker",
         "the producers in an empty answer end the wait of a follower, and keep its throttle closed"),
     bug("OWN-hung-disk", "broker", &["V5"], "broker",

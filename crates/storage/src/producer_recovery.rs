@@ -121,8 +121,9 @@ impl<D: Disk> Log<D> {
         Ok(faulty)
     }
 
-    /// The newest valid snapshot that is not after `end`, and its offset. Without one, the start of
-    /// the log. The first job deletes useless snapshots.
+    /// The newest valid snapshot that is not after `end`, and its offset. Without one, offset 0:
+    /// the files can still have deleted batches, whose retries must be recognised.
+    /// The first job deletes useless snapshots.
     async fn newest_snapshot(
         &mut self,
         listing: &Listing,
@@ -149,7 +150,10 @@ impl<D: Disk> Log<D> {
             }
         }
         self.snapshots = Snapshots::new(kept);
-        Ok(found.unwrap_or_else(|| (Vec::new(), self.start.offset().end_before())))
+        if found.is_none() && mutant!("OWN-8c6c5d") {
+            return Ok((Vec::new(), self.start.offset().end_before()));
+        }
+        Ok(found.unwrap_or_default())
     }
 }
 

@@ -11,7 +11,7 @@ use env::{Clock, Env};
 use futures_util::FutureExt;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::{InitProducerIdRequest, Str};
-use records::{BatchBuilder, BatchHeader, Codec};
+use records::{BatchBuilder, Codec};
 use serde::{Deserialize, Serialize};
 use types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 use world::seed::Draw;
@@ -491,14 +491,6 @@ async fn until_acknowledged(
                 // The same is true for all batches in the log. After a restart these can be others.
                 let is_gone = |offset| client.history.may_be_deleted(at, offset);
                 let forgets = forgets || sent.offset.is_some_and(is_gone);
-                // A broker that has forgotten a producer takes the repeated first batch for a new
-                // one. After it has refused that, no later batch may overtake it.
-                let is_awaited = |it: &Sent| {
-                    it.refused
-                        && it.offset.is_some_and(is_gone)
-                        && BatchHeader::parse(&it.bytes).is_ok_and(|it| it.base_sequence.0 == 0)
-                };
-                let forgets = forgets || recent.iter().any(is_awaited);
                 let invariant = match error {
                     ErrorCode::UNKNOWN_PRODUCER_ID => "P7",
                     ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::INVALID_PRODUCER_EPOCH

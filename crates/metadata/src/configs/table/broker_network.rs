@@ -62,7 +62,7 @@ keys! {
     "fetch.max.bytes" Int "57671680" [AtLeast(1024)] Medium ReadOnly
         "The largest response to a fetch." Implemented;
     "max.incremental.fetch.session.cache.slots" Int "1000" [AtLeast(0)] Medium ReadOnly
-        "How many incremental fetch sessions the broker keeps." Implemented;
+        "How many incremental fetch sessions the broker keeps for consumers. Followers have as many for each core." Implemented;
     "fetch.purgatory.purge.interval.requests" Int "1000" [Any] Medium ReadOnly
         "How often, in requests, finished waiting fetches are swept away." NoEffect(PURGATORY);
     "producer.purgatory.purge.interval.requests" Int "1000" [Any] Medium ReadOnly

@@ -16,7 +16,7 @@ keys! {
     "leader.imbalance.check.interval.seconds" Long "300" [AtLeast(1)] High ReadOnly
         "How often the controller looks for leaderships to hand back." Implemented;
     "num.replica.fetchers" Int "1" [AtLeast(1)] High ClusterWide
-        "Threads that copy from each other broker." NoEffect("Each shard has one fetcher for each leader.");
+        "Threads that copy from each other broker." NoEffect("Each shard has its own fetchers for each leader.");
     "num.replica.alter.log.dirs.threads" Int null [Any] High ReadOnly
         "Threads that move replicas between directories." NoEffect("A node moves one replica at a time.");
     "replica.fetch.backoff.ms" Int "1000" [AtLeast(0)] Medium ReadOnly
@@ -56,7 +56,7 @@ keys! {
     "broker.heartbeat.interval.ms" Int "2000" [Any] Medium ReadOnly
         "How often a broker tells the controller that it lives." Implemented;
     "broker.session.timeout.ms" Int "9000" [Any] Medium ReadOnly
-        "After how long without a heartbeat a broker is fenced." Implemented;
+        "After how long without a heartbeat, or with a disk that hangs, a broker is fenced." Implemented;
     "initial.broker.registration.timeout.ms" Int "60000" [Any] Medium ReadOnly
         "How long a starting broker tries to register." NoEffect("A node waits for its quorum without a limit, and logs why.");
     "controller.socket.timeout.ms" Int "30000" [Any] Medium ReadOnly
