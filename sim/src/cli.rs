@@ -359,7 +359,7 @@ struct Alone {
     /// Log level of `replay --trace`, or levels of modules.
     #[arg(long, global = true, value_name = "LEVEL", default_value = "info")]
     log: String,
-    /// Switch on a planted bug, such as REP-01; sim/src/mutants.rs lists them. This needs the feature `mutants`.
+    /// Switch on a planted bug, such as REP-01; sim/src/mutants lists them. This needs the feature `mutants`.
     #[arg(long, global = true, value_name = "BUG")]
     plant: Option<String>,
     #[command(subcommand)]

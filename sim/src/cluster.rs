@@ -174,6 +174,7 @@ pub(crate) fn broker_config(scenario: &Scenario, index: usize) -> BrokerConfig {
                 1 << 20
             },
             journal_bytes: cluster.journal_bytes,
+            journal_bytes_max: cluster.journal_bytes_max,
             segment_bytes_max: cluster.segment_bytes_max,
             read_ahead_piece_bytes: 4 << 10,
             open_files: broker::OpenFiles {

@@ -124,6 +124,9 @@ pub struct Cluster {
     /// The size of the journal. Zero: none.
     #[serde(default)]
     pub journal_bytes: u64,
+    /// How far it can grow.
+    #[serde(default)]
+    pub journal_bytes_max: u64,
     /// Settings in `server.properties`.
     pub configs: std::collections::BTreeMap<String, String>,
     /// How many requests of a connection are read before the first is answered.

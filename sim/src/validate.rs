@@ -36,7 +36,7 @@ fn range_of(key: &str) -> Option<RangeInclusive<i64>> {
         "factor" | "keys" | "poll_records_max" => 1..=1_000_000,
         "value_bytes_max" => 1..=1_000_000,
         "segment_bytes_max" | "queued_bytes_max" => 100..=1 << 30,
-        "journal_bytes" => 0..=1 << 30,
+        "journal_bytes" | "journal_bytes_max" => 0..=1 << 30,
         "version_max" => 4..=i64::from(i16::MAX),
         _ if key.ends_with("_ppm") => 0..=1_000_000,
         _ if key.split('_').any(|word| word == "ms") => 0..=TIME_MS_MAX,

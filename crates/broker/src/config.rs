@@ -87,6 +87,8 @@ pub struct Limits {
     pub disk_reserve_bytes: u64,
     /// The size of the journal in each log directory, or zero for none (`ottla.disk.journal.bytes`).
     pub journal_bytes: u64,
+    /// How far it grows with many busy logs (`ottla.disk.journal.max.bytes`).
+    pub journal_bytes_max: u64,
     /// Largest segment, whatever a topic's settings say. Kafka lets no topic have small ones; tests of
     /// what happens between segments want them.
     pub segment_bytes_max: u32,
@@ -120,6 +122,7 @@ impl Default for Limits {
             decompressed_bytes_max: 128 * 1024 * 1024,
             disk_reserve_bytes: 64 * 1024 * 1024,
             journal_bytes: 128 * 1024 * 1024,
+            journal_bytes_max: 1024 * 1024 * 1024,
             segment_bytes_max: u32::MAX,
         }
     }

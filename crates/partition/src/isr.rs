@@ -193,6 +193,16 @@ impl Replica {
         let before = self.in_sync.followers.get(&follower.id).copied();
         let is_old_process = before.is_some_and(|it| follower.broker_epoch < it.broker_epoch);
         sometimes!(Rare: "an earlier process of a follower fetches" if is_old_process);
+        if !at.is_claim()
+            && !is_old_process
+            && let Some(progress) = self.in_sync.followers.get_mut(&follower.id)
+            && progress.is_close
+            && !mutant!("REP-join/c")
+        {
+            // It stays out for now, so producers must not wait for it.
+            (progress.is_close, progress.aim) = (false, None);
+            return self.advance_high_watermark(out);
+        }
         if is_old_process || !at.is_claim() || !self.counts(follower.id, &at) {
             return;
         }

@@ -426,6 +426,18 @@ impl ProducerState {
         aborted
     }
 
+    /// For a replay that skips deleted batches, which may have markers. All records of the open
+    /// transactions so far are deleted, too. One that goes on begins again with its next batch.
+    pub fn skip_deleted_batches(&mut self) {
+        if mutant!("OWN-deleted-marker") {
+            return;
+        }
+        for id in std::mem::take(&mut self.ongoing).into_values() {
+            let entry = self.producers.get_mut(&id).expect("it has a transaction");
+            entry.current_txn_first_offset = None;
+        }
+    }
+
     /// Undoes the last `apply`.
     pub(crate) fn take_back(&mut self, undo: Undo) {
         match undo.before {

@@ -34,6 +34,7 @@ use crate::digests::{self, digest};
 use crate::proof::{WAYPOINTS_MAX, Waypoint};
 use crate::source::Source;
 use crate::state::Mark;
+use crate::tail::BLOCK;
 
 /// The disk writes a sector completely or not at all.
 pub const SECTOR: usize = 512;
@@ -257,6 +258,15 @@ impl Claim {
         let crc = records::crc32c(&out);
         out.put_u32(crc);
         out.freeze()
+    }
+
+    /// The bytes for its slot. To write a part of a block, the kernel may have to read it first, and the
+    /// shard would wait for that.
+    pub(crate) fn blocks(&self, seed: u32) -> Vec<Bytes> {
+        static ZEROS: [u8; BLOCK as usize] = [0; _];
+        let bytes = self.encode(seed);
+        let missing = bytes.len().next_multiple_of(ZEROS.len()) - bytes.len();
+        vec![bytes, Bytes::from_static(&ZEROS[..missing])]
     }
 
     /// Reads a slot. Returns `None` if it has no complete claim of this log.

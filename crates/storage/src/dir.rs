@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use env::{Disk, EntryKind, File, SyncKind};
+use env::{Disk, DiskEntry, EntryKind, File, SyncKind};
 use types::{BrokerId, ClusterId, Uuid};
 
 use crate::error::StorageError;
@@ -59,7 +59,13 @@ impl LogDir {
             Some(bytes) => Self::parse(&path, &bytes, node_id, cluster_id)?,
             None => Self::format(disk, &path, node_id, cluster_id, fresh_ids).await?,
         };
-        finish_deletions(disk, &path).await?;
+        let entries = disk.list(&path).await.map_err(StorageError::io(&path))?;
+        if !dir.is_new && first_log(&entries).is_none() && !types::mutant!("OWN-first-start") {
+            // The process that formatted it may have ended before this sync. No log may outlive the file.
+            let synced = disk.sync_dir(&path).await;
+            synced.map_err(StorageError::io(&path))?;
+        }
+        finish_deletions(disk, &path, entries).await?;
         Ok(dir)
     }
 
@@ -162,10 +168,7 @@ impl LogDir {
         [fresh_cluster, fresh_directory]: [Uuid; 2],
     ) -> Result<LogDir, StorageError> {
         let entries = disk.list(path).await.map_err(StorageError::io(path))?;
-        if let Some(log) = entries
-            .iter()
-            .find(|entry| entry.kind == EntryKind::Directory && is_log(&entry.name))
-        {
+        if let Some(log) = first_log(&entries) {
             let why = format!(
                 "holds logs ({}) but no {META} that says whose they are",
                 log.name
@@ -222,6 +225,10 @@ fn foreign(dir: &Path, reason: &str) -> StorageError {
     }
 }
 
+fn first_log(entries: &[DiskEntry]) -> Option<&DiskEntry> {
+    (entries.iter()).find(|entry| entry.kind == EntryKind::Directory && is_log(&entry.name))
+}
+
 /// Whether the name looks like a log directory, such as `topic-0`.
 fn is_log(name: &str) -> bool {
     name.rsplit_once('-').is_some_and(|(topic, number)| {
@@ -261,8 +268,12 @@ pub(crate) async fn mark_deleted<D: Disk>(
     Ok(renamed)
 }
 
-async fn finish_deletions<D: Disk>(disk: &D, path: &Path) -> Result<(), StorageError> {
-    for entry in disk.list(path).await.map_err(StorageError::io(path))? {
+async fn finish_deletions<D: Disk>(
+    disk: &D,
+    path: &Path,
+    entries: Vec<DiskEntry>,
+) -> Result<(), StorageError> {
+    for entry in entries {
         if entry.kind == EntryKind::Directory && entry.name.ends_with(names::DELETE_SUFFIX) {
             remove_all(disk, &path.join(entry.name)).await?;
         }

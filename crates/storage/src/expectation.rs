@@ -2,7 +2,7 @@
 //! from the next segment.
 
 use records::BatchHeader;
-use types::{LeaderEpoch, NextOffset, mutant};
+use types::{LeaderEpoch, NextOffset, Offset, mutant};
 
 use crate::claims::{Claim, Claims};
 use crate::proof::Waypoint;
@@ -11,6 +11,7 @@ use crate::torn_tail::Claimed;
 
 pub(crate) struct Expectation<'a> {
     pub(crate) base: i64,
+    pub(crate) log_start: Offset,
     pub(crate) seed: u32,
     pub(crate) is_metadata: bool,
     pub(crate) interval: u32,

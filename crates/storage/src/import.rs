@@ -91,6 +91,7 @@ impl<D: Disk> Log<D> {
             };
             let expected = Expectation {
                 base,
+                log_start,
                 seed: self.dir.seed(),
                 is_metadata: self.identity().is_metadata(),
                 interval: self.config.index_interval_bytes,

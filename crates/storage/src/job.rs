@@ -681,7 +681,7 @@ impl<D: Disk> Syncing<D> {
 }
 
 pub(crate) async fn write_claim(file: &impl File, claim: &Claim, seed: u32) -> Result<(), Failure> {
-    let written = file.write_at(claim.slot_offset(), vec![claim.encode(seed)]);
+    let written = file.write_at(claim.slot_offset(), claim.blocks(seed));
     written.await.map_err(step("writing a claim"))
 }
 

@@ -13,7 +13,6 @@ use crate::job::{self, Failure, JobDone, JobError, JobOutcome, Plan, Seal, Step}
 use crate::log::{Health, Log};
 use crate::state::Mark;
 use crate::tail::{Chunk, JOB_BYTES_MAX, Place};
-use crate::write_sizes;
 
 /// What the owner of a log needs from a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -175,7 +174,8 @@ impl<D: Disk> Log<D> {
 
     /// What a write of the waiting batches counts as, when the I/O mode is chosen.
     fn counted_size(&self, bytes: usize) -> usize {
-        write_sizes::counted(bytes, self.tail.batches_from(self.written_end()))
+        self.write_files
+            .counted(bytes, self.tail.batches_from(self.written_end()))
     }
 
     /// The writes and closed segments in order, the end of the writes, and the durable mark before

@@ -42,13 +42,17 @@ impl<D: Disk> Log<D> {
             .chain(active)
             .filter(|row| NextOffset(row.next) > from)
             .collect();
+        let first = rows.first().map_or(end, |row| NextOffset(row.base));
+        if from < first && from.position() < self.start.offset() {
+            state.producers.skip_deleted_batches();
+        }
         for row in rows {
             let path = self.dir.segment_file(row.base, names::LOG);
             for mut range in self.replay(&row, from, &mut state).await? {
                 if from < range.to && range.to <= self.start.offset().end_before() {
                     tracing::error!(event = "log_damaged",
-                        path = %path.display(), "deleted batches are damaged, so their \
-                        transactions can seem open: look for hanging transactions");
+                        path = %path.display(), "deleted batches are damaged, so a late retry of one \
+                        can be appended again: check the disk");
                 }
                 range.from = range.from.max(self.start.offset());
                 if range.to > from && !mutant!("OWN-replay") && self.damage.add(range) {
@@ -94,11 +98,17 @@ impl<D: Disk> Log<D> {
         state: &mut LogState,
     ) -> Result<Vec<FaultyRange>, StorageError> {
         let mut faulty = Vec::new();
+        let lost = |state: &mut LogState, first, to| {
+            if from < to && to <= self.start.offset().end_before() {
+                state.producers.skip_deleted_batches();
+            }
+            with_open_transactions(state, first, to)
+        };
         let (mut next_position, mut next) = (0, Offset(row.base));
         let replayed = self.each_proven_batch(row, 0, |position, header, meta| {
             let (base, to) = (header.base_offset, header.next_offset());
             if position > next_position {
-                faulty.push(with_open_transactions(state, next, base.end_before()));
+                faulty.push(lost(state, next, base.end_before()));
             }
             (next_position, next) = (position + header.total_size() as u32, to.position());
             match meta {
@@ -109,14 +119,14 @@ impl<D: Disk> Log<D> {
                 }
                 None if header.attributes.is_control() => {
                     sometimes!(Rare: "the replay of producers meets a damaged marker");
-                    faulty.push(with_open_transactions(state, base, to))
+                    faulty.push(lost(state, base, to))
                 }
                 None => faulty.push(FaultyRange { from: base, to }),
             }
         });
         replayed.await?;
         if next_position < row.size {
-            faulty.push(with_open_transactions(state, next, NextOffset(row.next)));
+            faulty.push(lost(state, next, NextOffset(row.next)));
         }
         Ok(faulty)
     }

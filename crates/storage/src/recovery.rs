@@ -520,6 +520,7 @@ impl<D: Disk> Log<D> {
         self.keep_snapshot(base, &before);
         let expected = Expectation {
             base,
+            log_start: state.log_start,
             seed: self.dir.seed(),
             is_metadata: self.identity().is_metadata(),
             interval: self.config.index_interval_bytes,

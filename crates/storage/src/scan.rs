@@ -40,6 +40,7 @@ pub(crate) struct Scanned {
     pub(crate) torn: Option<u32>,
     /// The state of the log at its end.
     pub(crate) state: LogState,
+    log_start: Offset,
     /// The newest leader epoch.
     epoch: LeaderEpoch,
     /// Damage after `position` whose last offset is not known yet.
@@ -88,6 +89,7 @@ pub(crate) async fn scan_from<D: Disk>(
         faulty: Vec::new(),
         torn: None,
         state: start.state,
+        log_start: expected.log_start,
         epoch: (epoch.filter(|_| mark.position > 0)).unwrap_or(expected.epoch),
         hole: None,
     };
@@ -435,6 +437,9 @@ impl Scanned {
             return;
         }
         self.damaged_to(to, flaw);
+        if to <= self.log_start.end_before() {
+            self.state.producers.skip_deleted_batches();
+        }
         if let Some((first, _)) = self.state.producers.open_transactions().next()
             && let Some((range, _)) = self.faulty.last_mut()
         {

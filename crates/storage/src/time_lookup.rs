@@ -238,17 +238,26 @@ impl<D: Disk> Log<D> {
             .into_iter()
             .reduce(|best, next| if next.1 > best.1 { next } else { best });
         let read = best.map(|(_, _, last)| self.read(Offset(last), self.log_end_offset(), 1, true));
-        let scan = |wanted: &dyn Fn(i64) -> bool| {
-            self.time_plan(Goal::Since(TimestampMs(0)), max, decompressed_max, wanted)
+        let scan = |goal, wanted: &dyn Fn(i64) -> bool| {
+            self.time_plan(goal, max, decompressed_max, wanted)
+        };
+        let everything = Goal::Since(TimestampMs(0));
+        // The time index can name a batch that compaction has emptied.
+        let cut_goal = |base| match base < self.compacted.gaps_to().0 || mutant!("STO-newest-time")
+        {
+            true => everything,
+            false => Goal::Latest,
         };
         let may_be_empty = best.is_some_and(|(_, _, last)| last < self.compacted.gaps_to().0);
         Ok(MaxTimePlan {
             read: read.transpose()?,
-            cut: cut.first().map(|(base, ..)| scan(&|it| it == *base)),
-            unfinished: self.time_plan(Goal::Latest, max, decompressed_max, |it| {
+            cut: cut
+                .first()
+                .map(|(base, ..)| scan(cut_goal(*base), &|it| it == *base)),
+            unfinished: scan(Goal::Latest, &|it| {
                 unfinished.iter().any(|(base, ..)| *base == it)
             }),
-            compacted: may_be_empty.then(|| scan(&|_| true)),
+            compacted: may_be_empty.then(|| scan(everything, &|_| true)),
             max,
             decompressed_max,
         })

@@ -98,6 +98,11 @@ impl<D: Disk> WriteFiles<D> {
         }
     }
 
+    /// See [`Sizes::counted`].
+    pub(crate) fn counted(&self, bytes: usize, batches: usize) -> usize {
+        self.sizes.counted(bytes, batches)
+    }
+
     pub(crate) fn has_large_writes(&self) -> bool {
         self.sizes.are_large
     }

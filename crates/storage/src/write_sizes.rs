@@ -7,11 +7,6 @@
 /// more than the page cache, and producers would wait for the device.
 const BATCHES_COUNTED: usize = 8;
 
-/// The size that counts for a write of so many bytes in so many batches.
-pub(crate) fn counted(bytes: usize, batches: usize) -> usize {
-    bytes * BATCHES_COUNTED / batches.max(BATCHES_COUNTED)
-}
-
 /// The recent writes of a log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sizes {
@@ -21,6 +16,13 @@ pub(crate) struct Sizes {
 }
 
 impl Sizes {
+    /// The size that counts for a write of so many bytes in so many batches. The first write of a
+    /// follower has all that it missed while it was down, so only one of its batches counts.
+    pub(crate) fn counted(self, bytes: usize, batches: usize) -> usize {
+        let most = self.average.map_or(1, |_| BATCHES_COUNTED);
+        bytes * most / batches.max(most)
+    }
+
     /// The same with one more write, unless `bytes` is zero. Writes become large at an average of
     /// `large_min`, and small again below half of that.
     pub(crate) fn with(self, bytes: usize, large_min: usize) -> Sizes {
@@ -54,8 +56,14 @@ mod tests {
 
     #[test]
     fn many_small_batches_count_as_a_small_write() {
-        assert_eq!(counted(64 << 10, 1), 64 << 10);
-        assert_eq!(counted(64 << 10, 64), 8 << 10);
+        let sizes = Sizes::default().with(1, 32 << 10);
+        assert_eq!(sizes.counted(64 << 10, 1), 64 << 10);
+        assert_eq!(sizes.counted(64 << 10, 64), 8 << 10);
+    }
+
+    #[test]
+    fn a_first_write_counts_as_one_of_its_batches() {
+        assert_eq!(Sizes::default().counted(200_000, 20), 10_000);
     }
 
     #[test]

@@ -114,6 +114,19 @@ const MUTANTS: &[(&str, Check)] = &[
         "JRN-tail",
         journal::no_log_opens_if_the_two_newest_groups_are_damaged,
     ),
+    (
+        "JRN-parts",
+        journal::the_journal_grows_if_many_logs_are_slow_to_settle,
+    ),
+    (
+        "JRN-parts/b",
+        journal::the_journal_grows_if_many_logs_are_slow_to_settle,
+    ),
+    (
+        "JRN-parts/c",
+        journal::a_journal_grows_only_at_the_end_of_a_lap,
+    ),
+    ("JRN-parts/d", journal::crashes_while_the_journal_grows),
     ("JRN-reuse", journal::crashes_while_the_ring_turns),
     (
         "JRN-settle",
@@ -153,12 +166,17 @@ const MUTANTS: &[(&str, Check)] = &[
     ("OWN-6637e", metadata_log::power_losses_are_no_damage),
     ("OWN-854", crashes::a_vote_that_is_being_written_stays),
     ("OWN-acae1", metadata_log::no_topic_serves_its_first_block),
+    (
+        "OWN-deleted-marker",
+        damage::a_deleted_transaction_does_not_stay_open,
+    ),
     ("OWN-repaired-snapshot", upkeep::a_repaired_snapshot_stays),
     (
         "OWN-replay",
         damage::a_transaction_whose_marker_is_skipped_is_not_served,
     ),
     ("REP-30/b", follower::crashes_while_truncating),
+    ("STO-newest-time", costs::a_search_by_time_reads_little),
     ("STO-01", crashes::torn_tails_of_unsynced_writes),
     ("STO-01/b", damage::garbage_in_the_last_acknowledged_batch),
     ("STO-01/c", damage::a_flipped_bit_is_not_served),

@@ -56,6 +56,8 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("OWN-48/b", "sim/seeds/9801071.toml"),
     ("OWN-815412c", "sim/seeds/815412c.toml"),
     ("OWN-8e35d6", "sim/seeds/8e35d6.toml"),
+    ("OWN-first-start", "sim/seeds/first-start.toml"),
+    ("OWN-opens-late", "sim/seeds/opens-late.toml"),
     ("OWN-8c6c5d", "sim/seeds/8c6c5d.toml"),
     ("OWN-9700a7d", "sim/seeds/9700a7d.toml"),
     ("OWN-hung-disk", "sim/seeds/hung-upkeep.toml"),

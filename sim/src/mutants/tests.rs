@@ -26,7 +26,7 @@ fn the_list_is_true() {
         let crates = places.remove(name).unwrap_or_default();
         Vec::from_iter(crates).join(", ")
     };
-    for bug in MUTANTS {
+    for bug in MUTANTS.iter() {
         assert_eq!(list(&mut planted, bug.name), bug.at, "{}", bug.name);
         assert_eq!(list(&mut tested, bug.name), bug.tests, "{}", bug.name);
         for id in bug.expected {

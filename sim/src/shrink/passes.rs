@@ -28,7 +28,7 @@ pub(super) fn round(search: &mut Search<'_>) {
     time(search);
 }
 
-const SWITCHES: [fn(&mut Scenario); 12] = [
+const SWITCHES: [fn(&mut Scenario); 13] = [
     |it| it.world.network = false,
     |it| it.world.disk_errors = false,
     |it| it.world.disk_slow = false,
@@ -45,6 +45,7 @@ const SWITCHES: [fn(&mut Scenario); 12] = [
     |it| it.cluster.second_log_dir &= it.operator.is_some(),
     |it| it.cluster.open_files_max = None,
     |it| it.cluster.journal_bytes = 0,
+    |it| it.cluster.journal_bytes_max = 0,
 ];
 
 fn topics(search: &mut Search<'_>) {

@@ -58,6 +58,7 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, count: usize, size: Size) -> Cluster {
         } else {
             0
         },
+        journal_bytes_max: rng.magnitude(64 << 10, 1 << 20),
     }
 }
 
@@ -91,6 +92,7 @@ fn replication(rng: &mut ChaCha8Rng, brokers: u64, configs: &mut BTreeMap<String
     let lag_ms = rng.magnitude(700, 3_000);
     set("replica.lag.time.max.ms", lag_ms);
     set("replica.fetch.wait.max.ms", lag_ms / 3);
+    set("ottla.replica.join.delay.max.ms", 2 * lag_ms);
     set("replica.fetch.backoff.ms", rng.magnitude(50, 500));
     set("replica.fetch.max.bytes", rng.magnitude(50, 1 << 20));
     set("replica.socket.timeout.ms", rng.between(2_000, 5_000));

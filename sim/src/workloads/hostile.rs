@@ -129,6 +129,8 @@ pub async fn one_answer_each(client: &Client) {
         }
         client.history.exercised("pipeline-hung-up");
         hung_up += 1;
+        // A slow disk can still stall, and its node refuses clients meanwhile.
+        client.sleep_ms(2_000).await;
     }
     // The broker's process may have ended once, but not each time.
     client.history.judge("W2", hung_up < PIPELINES_MAX, || {

@@ -3,6 +3,7 @@
 use env::Env;
 use metadata::ResourceType;
 use protocol::DescribeConfigsRequest;
+use protocol::describe_configs_request::DescribeConfigsResource;
 use protocol::describe_configs_response::DescribeConfigsResult;
 use types::ErrorCode;
 
@@ -16,6 +17,8 @@ needs!(DescribeConfigsRequest:
 
 /// About so many bytes of an answer describe one resource.
 const RESOURCE_BYTES: usize = 8 * 1024;
+/// A topic has about so many settings.
+const RESOURCE_KEYS: usize = 35;
 /// Most bytes that are reserved for an answer.
 const RESERVED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -42,23 +45,36 @@ pub(crate) async fn handle<E: Env>(
     });
     let bytes = request.resources.len() * RESOURCE_BYTES;
     call.reserve_answer(bytes.min(RESERVED_BYTES_MAX)).await;
-    let mut response = call.context.image().describe_configs(&request);
-    let mut damaged = None;
-    for (asked, result) in request.resources.iter().zip(&mut response.results) {
-        if asked.resource_type == ResourceType::Broker.number() && result.error_code == 0 {
-            let keys = asked.configuration_keys.iter().flatten();
-            let wants_damaged = keys.clone().any(|it| it == findings::DAMAGED_REPLICAS);
-            if wants_damaged && damaged.is_none() {
-                damaged = Some(findings::find_damaged(call.context).await);
+    let damaged = match request.resources.iter().any(wants_damaged) {
+        true => Some(findings::find_damaged(call.context).await),
+        false => None,
+    };
+    let (context, entries) = (
+        call.context.clone(),
+        request.resources.len() * RESOURCE_KEYS,
+    );
+    let response = move || {
+        let mut response = context.image().describe_configs(&request);
+        for (asked, result) in request.resources.iter().zip(&mut response.results) {
+            if is_broker(asked) && result.error_code == 0 {
+                let keys = asked.configuration_keys.iter().flatten();
+                let damaged = damaged.as_ref().filter(|_| wants_damaged(asked));
+                (result.configs).extend(findings::describe(&context, damaged, keys));
             }
-            let damaged = damaged.as_ref().filter(|_| wants_damaged);
-            result
-                .configs
-                .extend(findings::describe(call.context, damaged, keys));
         }
-    }
-    response.results.extend(refused);
-    call.to.now(&response)
+        response.results.extend(refused);
+        response
+    };
+    Reply::Now(call.to.listing(&call.context.env, entries, response).await)
+}
+
+fn is_broker(resource: &DescribeConfigsResource) -> bool {
+    resource.resource_type == ResourceType::Broker.number()
+}
+
+fn wants_damaged(resource: &DescribeConfigsResource) -> bool {
+    let mut keys = resource.configuration_keys.iter().flatten();
+    is_broker(resource) && keys.any(|it| it == findings::DAMAGED_REPLICAS)
 }
 
 /// Topics and groups have rules of their own. All other settings belong to the cluster.

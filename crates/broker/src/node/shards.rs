@@ -96,7 +96,7 @@ impl<E: Env> Shards<E> {
             first_batches: shard_config.first_batches,
             flight_recorder,
             tasks,
-            journals: start_journals(env, logs, config.limits.journal_bytes, config.open_mode),
+            journals: start_journals(env, logs, &config.limits, config.open_mode),
         }
     }
 
@@ -138,14 +138,15 @@ impl<E: Env> Shards<E> {
 fn start_journals<E: Env>(
     env: &E,
     logs: &Logs<E::Disk>,
-    bytes: u64,
+    limits: &crate::Limits,
     mode: env::OpenMode,
 ) -> Vec<(oneshot::Sender<()>, <E::Spawner as Spawner>::Task)> {
+    let size = storage::journal::Size::new(limits.journal_bytes, limits.journal_bytes_max);
     let mut random = env.entropy().stream("journals", 0);
     let dirs = logs.placement().dirs().iter().enumerate();
     let start = |(index, _)| {
         let id = fresh_id(&mut random);
-        let writer = logs.journal_writer(index, env.clock().clone(), id, bytes, mode);
+        let writer = logs.journal_writer(index, env.clock().clone(), id, size, mode);
         let (keep_running, stop) = oneshot::channel();
         let run = Box::pin(writer.run(async { drop(stop.await) }));
         (keep_running, env.spawner().spawn("journal", run))

@@ -7,12 +7,14 @@
 //! | `session` | what one leader knows about these partitions (KIP-227) |
 //! | `window` | how many bytes a fetch asks for |
 //! | `disk_queue` | how many copied bytes may wait for the disk |
+//! | `backlog` | whether old records keep the disk busy, so that replicas join an ISR later |
 //! | `isr_changes` | sends the ISR changes of all shards to the controller |
 //! | `throttle` | limits the traffic of reassignments (KIP-73) |
 //!
 //! `partition` makes the decisions. `shard/leading.rs` and `shard/following.rs` connect it to these
 //! modules.
 
+mod backlog;
 mod disk_queue;
 mod exchange;
 mod fetchers;
@@ -35,6 +37,7 @@ pub(crate) use isr_changes::send_isr_changes;
 pub(crate) use session::Ask;
 pub(crate) use throttle::{Deposit, Throttle};
 
+use backlog::Backlog;
 use disk_queue::CatchUp;
 use isr_changes::IsrChanges;
 
@@ -47,6 +50,7 @@ pub(crate) struct Replication {
     dialer: Dialer,
     image: watch::Receiver<Arc<Image>>,
     catch_up: Arc<CatchUp>,
+    pub backlog: Backlog,
     pub isr_changes: IsrChanges,
     pub leader_throttle: Arc<Throttle>,
     pub follower_throttle: Throttle,
@@ -61,6 +65,7 @@ impl Replication {
             catch_up: Arc::new(CatchUp {
                 log_dirs: 1 + config.more_log_dirs.len(),
             }),
+            backlog: Backlog::default(),
             isr_changes: IsrChanges::default(),
             leader_throttle: Arc::default(),
             follower_throttle: Throttle::default(),

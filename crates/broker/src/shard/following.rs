@@ -33,6 +33,10 @@ pub(crate) struct Following {
     grace: u8,
     /// See [`Partition::stays_out_for_disk`].
     pub stays_out: bool,
+    /// Until then, its fetches do not count for the ISR.
+    pub joins_after: Option<Mono>,
+    /// The leader may have proposed it for the ISR. Producers wait for it then, so its fetches must count.
+    may_be_joining: bool,
     /// The producers in the answer that has caused a cut.
     pub producers: Vec<ProducerRow>,
     /// The bytes of all copied answers.
@@ -81,10 +85,14 @@ impl<E: Env> Partition<E> {
             sometimes!(Common: "a follower changes its leader");
             work.fetchers.remove(before, self.id);
         }
+        self.following.joins_after = leader.and_then(|_| self.join_delayed_until(work));
         if let Some(leader) = leader {
             let ask = self.ask(work);
-            let catches_up =
-                !self.registration.isr.contains(&work.config.me) && !self.following.stays_out;
+            let is_outside = !self.registration.isr.contains(&work.config.me);
+            self.following.may_be_joining |= is_outside
+                && ask.is_some_and(|it| it.counts_as_copied)
+                && work.config.replication.image().is_active(work.config.me);
+            let catches_up = is_outside && !self.following.stays_out;
             let has_backlog =
                 catches_up && self.following.is_behind && !types::mutant!("REP-catch-up/b");
             let demand = Demand {
@@ -108,12 +116,13 @@ impl<E: Env> Partition<E> {
             self.following.paused_until = self.throttled_until(work);
         }
         self.following.stays_out = self.stays_out_for_disk(work);
-        let counts_as_copied = !self.following.stays_out;
         // Only a fetch that counts tells an empty log to start anew. Such a log has nothing to free.
         let is_empty = !self.replica.log_start().is_before(self.replica.log_end());
-        if self.following.paused_until.is_some() || (is_empty && !counts_as_copied) {
+        if self.following.paused_until.is_some() || (is_empty && self.following.stays_out) {
             return None;
         }
+        let counts_as_copied =
+            is_empty || (!self.following.stays_out && self.following.joins_after.is_none());
         let (at, high_watermark) = if self.condition.is_damaged() {
             // A trial needs an answer even if there are no records, so it names no high watermark.
             (
@@ -131,6 +140,29 @@ impl<E: Env> Partition<E> {
             high_watermark,
             counts_as_copied,
         })
+    }
+
+    /// A partition that has too few replicas in sync, or only one, needs this one at once.
+    fn join_delayed_until(&self, work: &Work<E>) -> Option<Mono> {
+        let (isr, shared) = (&self.registration.isr, &work.config.replication);
+        if isr.contains(&work.config.me)
+            || self.following.may_be_joining
+            || types::mutant!("REP-join")
+        {
+            return None;
+        }
+        let can_wait = isr.len() >= self.min_isr().max(2) || types::mutant!("REP-join/b");
+        let until = (shared.backlog).delays_until(work.now().mono, join_delay_ms_max(work));
+        sometimes!(Uncommon: "a backlog keeps a replica out of the ISR" if can_wait && until.is_some());
+        until.filter(|_| can_wait)
+    }
+
+    /// A throttled replica leaves the disk to the others, and one without room writes nothing.
+    fn fills_disk(&self, work: &Work<E>) -> bool {
+        self.following.is_behind
+            && !self.following.stays_out
+            && !self.registration.isr.contains(&work.config.me)
+            && self.follower_rate(work).is_none()
     }
 
     fn throttled_until(&self, work: &Work<E>) -> Option<Mono> {
@@ -171,10 +203,14 @@ impl<E: Env> Partition<E> {
             true => self.trial_answered(asked, answer, records),
             false => self.copy(work, asked, answer, records),
         });
-        let following = &mut self.following;
         if result.is_ok() {
-            following.answered(self.replica.log_end().0 < data.high_watermark);
+            (self.following).answered(self.replica.log_end().0 < data.high_watermark);
+            self.following.may_be_joining &= data.high_watermark <= asked.log_end.0;
+            if self.fills_disk(work) {
+                (work.config.replication.backlog).note(work.now().mono, join_delay_ms_max(work));
+            }
         }
+        let following = &mut self.following;
         if end < self.replica.log_end() {
             following.copied(self.replica.log_end(), bytes);
         }
@@ -253,6 +289,11 @@ impl<E: Env> Partition<E> {
         }
         Ok(())
     }
+}
+
+fn join_delay_ms_max<E: Env>(work: &Work<E>) -> i64 {
+    let image = work.config.replication.image();
+    image.broker_config().replica_join_delay_max_ms
 }
 
 fn leader_answer(data: &PartitionData) -> Result<LeaderAnswer, ErrorCode> {

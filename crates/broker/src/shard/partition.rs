@@ -374,6 +374,7 @@ impl<E: Env> Partition<E> {
             self.driver.deadline(),
             self.requests.next_check,
             self.following.paused_until,
+            self.following.joins_after,
         ];
         let deadline = deadlines.into_iter().flatten().min();
         (work.timers).set(&mut self.alarm, deadline, Timer::Partition(id));

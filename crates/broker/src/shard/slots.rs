@@ -243,6 +243,11 @@ impl<E: Env> Shard<E> {
             questions: Questions::default(),
         });
         hosted.partition.condition = opening.condition;
+        // A directory that has failed meanwhile has told only the logs that were open.
+        let dir = work.logs.placement().home_of(install.partition);
+        if !dir.is_online() && !types::mutant!("OWN-opens-late") {
+            hosted.partition.driver.reopen();
+        }
         hosted.install(work, install);
         for (produce, _) in opening.batches {
             hosted.produce(work, produce);

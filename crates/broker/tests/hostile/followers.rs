@@ -132,6 +132,29 @@ pub fn producers_do_not_wait_for_the_reads_of_a_backlog() {
 }
 
 #[test]
+pub fn a_replica_joins_after_the_backlog_unless_it_is_needed() {
+    let mut cluster = Cluster::new(&[("ottla.log.cache.bytes", "1000000")]);
+    let [old, alone] = ["old", "alone"].map(|name| cluster.create(name, &[1]));
+    let orders = cluster.create("orders", &[1, 3]);
+    cluster.times_of(&produce(&old, 100_000), 200, 0);
+    *cluster.descriptors[1].slow_dir.lock().unwrap() = Some("/data/old-0".into());
+    cluster.reassign(&old, &[1, 2]);
+    cluster.wait(1_000);
+    for (topic, replicas) in [(&alone, &[1, 2][..]), (&orders, &[1, 3, 2])] {
+        cluster.times_to_produce(topic, 1, 0);
+        cluster.reassign(topic, replicas);
+    }
+    cluster.wait(300);
+    let in_sync = |cluster: &mut Cluster| {
+        [&old, &alone, &orders].map(|it| cluster.leader_and_isr(it).1.contains(&2))
+    };
+    assert_eq!(in_sync(&mut cluster), [false, true, false]);
+    assert!(cluster.times_to_produce(&orders, 1, 0)[0] < 50);
+    cluster.wait(25_000);
+    assert_eq!(in_sync(&mut cluster), [true; 3]);
+}
+
+#[test]
 fn only_the_registered_follower_can_report_a_sync() {
     let mut cluster = Cluster::new(&[]);
     let topic = cluster.create("orders", &[1, 2]);

@@ -45,6 +45,8 @@ const OWN: &[(&str, fn())] = &[
     ("REP-ahead/f", crate::followers::a_follower_fetches_on_while_two_answers_wait_for_its_disk),
     ("REP-catch-up", crate::followers::partitions_that_catch_up_wait_for_the_disk),
     ("REP-catch-up/b", crate::followers::producers_do_not_wait_for_the_reads_of_a_backlog),
+    ("REP-join", crate::followers::a_replica_joins_after_the_backlog_unless_it_is_needed),
+    ("REP-join/b", crate::followers::a_replica_joins_after_the_backlog_unless_it_is_needed),
     ("CMP-turns", crate::compaction::the_next_pass_begins_at_once_on_any_shard),
     ("CMP-load", crate::coordinator::nine_megabytes_of_commits_are_compacted),
     ("STO-checkpoint/c", crate::opening::a_clean_start_causes_no_checkpoint),

@@ -23,6 +23,7 @@ const OWN_DEFAULTS: &[&str] = &[
     "log.cleaner.dedupe.buffer.size",
     "log.dirs",
     "max.connections",
+    "ottla.disk.journal.max.bytes",
     "ottla.disk.threads",
     "ottla.log.cache.bytes",
     "queued.max.request.bytes",
@@ -113,6 +114,7 @@ pub(crate) fn broker_config(
             fetch_sessions_max: positive(broker.max_incremental_fetch_session_cache_slots),
             decompressed_bytes_max: positive(broker.max_decompressed_message_bytes),
             journal_bytes: u64::try_from(broker.disk_journal_bytes).unwrap_or(0),
+            journal_bytes_max: u64::try_from(broker.disk_journal_max_bytes).unwrap_or(0),
             disk_reserve_bytes: u64::try_from(broker.disk_reserve_bytes).unwrap_or(0),
             ..Limits::default()
         },
@@ -140,6 +142,13 @@ pub(crate) fn own_default(
         "listeners" => fixed(&default_listeners(settings)),
         "log.dirs" => fixed(DEFAULT_DIR),
         RECEIVE_BUFFER | SEND_BUFFER => fixed("-1"),
+        // A start after a crash loads the journals of all directories.
+        "ottla.disk.journal.max.bytes" => {
+            let share = machine.memory? / 4 / log_dirs(settings).ok()?.len() as u64;
+            let how =
+                "default: a quarter of the memory for all log directories, at most 1 GiB each";
+            (share < 1 << 30).then(|| (share.to_string(), how.to_owned()))
+        }
         key => machine::default_of(key, machine).map(|(value, how)| (value.to_string(), how)),
     }
 }

@@ -1,8 +1,8 @@
 //! The bytes of a journal.
 //!
 //! A *group* has the entries of one sync. It begins at a block boundary, so no write touches an
-//! earlier group. Its *position* counts the bytes of all groups before it. The file has two rings,
-//! `stride` bytes apart, with the same groups.
+//! earlier group. Its *position* counts the bytes of all groups before it. Each
+//! [part](super::space) of the file has two rings, `stride` bytes apart, with the same groups.
 //!
 //! A group begins with the id of its file. The id is random, because producers choose most bytes of
 //! a file, and could otherwise forge a group.
@@ -15,6 +15,8 @@ use crate::state::Mark;
 use crate::tail::BLOCK;
 
 const HEADER: usize = 16 + 8 + 8 + 4 + 4;
+/// The stride is a multiple of a block. Its low bits count the parts after the first.
+pub(super) const PARTS_MAX: u64 = BLOCK as u64;
 const CRC: usize = 4;
 const ENTRY_HEADER: usize = 2 + 16 + 8 + (8 + 8 + 4 + 4) + 4;
 
@@ -80,6 +82,8 @@ pub(super) struct Group {
     /// The logs of all groups before this position have settled.
     pub(super) settled: u64,
     pub(super) stride: u32,
+    /// Includes the part of the next group, so recovery notices if that was cut off.
+    pub(super) parts: u32,
 }
 
 impl Group {
@@ -88,7 +92,12 @@ impl Group {
         (HEADER + entries + CRC).next_multiple_of(BLOCK as usize) as u64
     }
 
-    /// `entries` are the parts of all entries. `buffer` gives memory of a size.
+    /// A shorter file has lost both copies of something.
+    pub(super) fn file_bytes_min(&self) -> u64 {
+        u64::from(2 * self.parts - 1) * u64::from(self.stride)
+    }
+
+    /// `entries` are the pieces of all entries. `buffer` gives memory of a size.
     pub(super) fn encode<'a>(
         &self,
         id: Uuid,
@@ -103,31 +112,33 @@ impl Group {
         out.put_slice(&id.0);
         out.put_u64(self.position);
         out.put_u64(self.settled);
-        out.put_u32(self.stride);
+        out.put_u32(self.stride + self.parts - 1);
         out.put_u32(entry_bytes as u32);
-        entries.for_each(|part| out.put_slice(part));
+        entries.for_each(|piece| out.put_slice(piece));
         rest.fill(0);
         rest[..CRC].copy_from_slice(&records::crc32c(body).to_be_bytes());
         Bytes::from_owner(buffer).slice(..len)
     }
 
-    /// The header at the start of `bytes`, and the end of its entries. Both may be damaged.
+    /// The header at the start of `bytes`, and the size of its entries. Both may be damaged.
     pub(super) fn header(id: Uuid, bytes: &[u8]) -> Option<(Group, usize)> {
         let mut header = bytes.get(..HEADER)?.strip_prefix(&id.0)?;
+        let (position, settled, layout) = (header.get_u64(), header.get_u64(), header.get_u32());
         let group = Group {
-            position: header.get_u64(),
-            settled: header.get_u64(),
-            stride: header.get_u32(),
+            position,
+            settled,
+            stride: layout - layout % BLOCK,
+            parts: layout % BLOCK + 1,
         };
-        Some((group, HEADER + header.get_u32() as usize))
+        Some((group, header.get_u32() as usize))
     }
 
     /// The group at the start of `bytes`, with its entries, if it is complete.
-    pub(super) fn decode(id: Uuid, bytes: &Bytes) -> Option<(Group, Bytes)> {
-        let (group, end) = Group::header(id, bytes)?;
-        let (body, rest) = bytes.split_at_checked(end)?;
+    pub(super) fn decode(id: Uuid, bytes: &[u8]) -> Option<(Group, &[u8])> {
+        let (group, len) = Group::header(id, bytes)?;
+        let (body, rest) = bytes.split_at_checked(HEADER + len)?;
         rest.starts_with(&records::crc32c(body).to_be_bytes())
-            .then(|| (group, bytes.slice(HEADER..end)))
+            .then(|| (group, &body[HEADER..]))
     }
 }
 

@@ -11,7 +11,7 @@
 //!   brings back what a truncation has removed.
 //! * A new log can have the name and the topic id of an earlier one. It numbers its claims from
 //!   another place ([`first_claim`]), so the old entries do not follow its floor.
-//! * The place of an entry is used again only when its log has settled ([`writer`]).
+//! * The place of an entry is used again only when its log has settled ([`space`]).
 //! * Only one sync of a file learns that the disk has lost data. So a log and the journal never sync
 //!   a file at the same time, and a failure is kept until the node stops. The entries stay, too.
 //! * No claim proves an entry yet, so each is written twice ([`format`]).
@@ -21,8 +21,10 @@
 mod files;
 mod format;
 mod memory;
+mod reader;
 mod replay;
 mod settling;
+mod space;
 mod successor;
 mod writer;
 
@@ -41,6 +43,7 @@ pub(crate) use self::files::OpenFiles;
 pub(crate) use self::format::Entry;
 use self::format::file_name;
 pub(crate) use self::memory::Memory;
+pub use self::space::Size;
 use self::successor::Successor;
 pub(crate) use self::successor::{Announcer, Handover};
 pub use self::writer::Writer;

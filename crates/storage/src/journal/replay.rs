@@ -8,12 +8,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use env::{Disk, File, OpenOptions, SyncKind};
+use env::{Disk, File, SyncKind};
 use records::BatchHeader;
 use types::{Uuid, mutant, sometimes};
 
-use super::format::{Group, id_of};
-use super::writer::GROUP_BYTES_MAX;
+use super::format::id_of;
+use super::reader::{Content, read_pieces};
 use super::{Entry, Journal, follows};
 use crate::claims::{Claim, Claims};
 use crate::error::StorageError;
@@ -24,10 +24,7 @@ use crate::logs::Logs;
 use crate::names::{JOURNAL_MARKER_PREFIX, JOURNAL_PREFIX};
 use crate::proof::{Waypoint, Waypoints};
 use crate::state::{Mark, StateFile};
-use crate::tail::BLOCK;
 use crate::{files, names};
-
-const PIECE_BYTES: usize = 1 << 20;
 
 impl<D: Disk> Log<D> {
     /// Writes the log's batches from the journal to its segment again. Returns the claims with what
@@ -86,9 +83,9 @@ impl<D: Disk> Log<D> {
 
     /// A claim from a file that cannot be read as a whole. It need not be the newest.
     async fn readable_claim(&self) -> Result<Option<Claim>, StorageError> {
-        let path = self.dir.file(names::CLAIMS);
-        match Content::read(self.dir.disk(), &path).await {
-            Ok(file) => Ok(Claim::newest(&file.bytes, self.dir.seed())),
+        let (path, mut bytes) = (self.dir.file(names::CLAIMS), Vec::new());
+        match read_pieces(self.dir.disk(), &path, |it| bytes.extend_from_slice(it)).await {
+            Ok(_) => Ok(Claim::newest(&bytes, self.dir.seed())),
             Err(error) if is_starved(&error) => Err(StorageError::io(&path)(error)),
             Err(_) => Ok(None),
         }
@@ -238,9 +235,9 @@ impl Journal {
         let (mut files, mut by_log) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         for id in journals {
             let path = self.path(id);
-            let content = Content::read(disk, &path).await;
+            let content = Content::read(disk, &path, id).await;
             let content = content.map_err(StorageError::io(&path))?;
-            let Some(entries) = content.entries(id, marked.contains(&id)) else {
+            let Some(entries) = content.entries(marked.contains(&id)) else {
                 return Ok(Err(path));
             };
             let logs: &mut BTreeSet<_> = files.entry(id).or_default();
@@ -262,80 +259,3 @@ impl Journal {
 
 const DAMAGED: &str = "the journal is missing, or both copies of a part of it are damaged, so any log \
     in this directory may lack its newest records: see \"A damaged journal\" in docs/operating/disks.md";
-
-/// The bytes of a file, with zeros in the place of blocks that cannot be read.
-struct Content {
-    bytes: Bytes,
-    unreadable: BTreeSet<u64>,
-}
-
-impl Content {
-    async fn read<D: Disk>(disk: &D, path: &Path) -> io::Result<Content> {
-        let file = disk.open(path, OpenOptions::READ).await?;
-        // After an error, the piece is read block by block.
-        let (len, mut careful_to) = (file.len().await?, 0);
-        let (mut bytes, mut unreadable) = (Vec::new(), BTreeSet::new());
-        bytes.try_reserve_exact(len as usize)?;
-        while (bytes.len() as u64) < len {
-            let at = bytes.len();
-            let piece = if at < careful_to {
-                BLOCK as usize
-            } else {
-                PIECE_BYTES
-            };
-            match file.read_at(at as u64, piece).await {
-                Ok(read) => bytes.extend_from_slice(&read),
-                Err(error) if is_starved(&error) => return Err(error),
-                Err(_) if at >= careful_to => {
-                    careful_to = at + PIECE_BYTES;
-                    continue;
-                }
-                Err(_) => drop(unreadable.insert(at as u64)),
-            }
-            bytes.resize(len.min((at + piece) as u64) as usize, 0);
-        }
-        let bytes = bytes.into();
-        Ok(Content { bytes, unreadable })
-    }
-
-    /// The entries that logs may need. `None` if some are missing.
-    fn entries(&self, id: Uuid, has_marker: bool) -> Option<Vec<(Entry<String>, Bytes)>> {
-        let blocks = (0..self.bytes.len()).step_by(BLOCK as usize);
-        let groups = blocks.filter_map(|at| Group::decode(id, &self.bytes.slice(at..)));
-        let groups: BTreeMap<_, _> = groups.map(|it| (it.0.position, it)).collect();
-        let Some((_, (newest, _))) = groups.last_key_value() else {
-            return (!has_marker && self.unreadable.len() < 2).then(Vec::new);
-        };
-        if has_marker && self.bytes.len() < newest.stride as usize {
-            return None;
-        }
-        // Both copies of a still newer group could be there, each with another bad block.
-        let stride = u64::from(newest.stride);
-        let reach = Group::len(GROUP_BYTES_MAX as usize).min(stride / 2);
-        let near_copy = |at: &u64| at + stride - reach..at + stride + reach;
-        if (self.unreadable.iter()).any(|at| self.unreadable.range(near_copy(at)).next().is_some())
-        {
-            return None;
-        }
-        let (mut position, mut entries) = (newest.settled, Vec::new());
-        while position <= newest.position {
-            let mut rest = groups.get(&position)?.1.clone();
-            position += Group::len(rest.len());
-            while !rest.is_empty() {
-                entries.push(Entry::decode(&mut rest)?);
-            }
-        }
-        // The group at `position` may be torn. But a later one began only when that one was durable.
-        let is_lost = self.has_header_after(id, position, newest.stride) && !mutant!("JRN-tail");
-        (!is_lost).then_some(entries)
-    }
-
-    /// No checksum proves the header of a damaged group, so both copies must agree.
-    fn has_header_after(&self, id: Uuid, position: u64, stride: u32) -> bool {
-        let header = |at| Group::header(id, self.bytes.get(at..)?);
-        (0..self.bytes.len()).step_by(BLOCK as usize).any(|at| {
-            header(at).is_some_and(|it| it.0.position > position)
-                && header(at) == header(at + stride as usize)
-        })
-    }
-}

@@ -1,7 +1,5 @@
 //! Decides when the logs of a journal write their segments, and when they settle.
 
-use std::sync::atomic::Ordering;
-
 use env::{Clock, Disk, race};
 use futures_util::future::{FutureExt, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -9,7 +7,7 @@ use types::{mutant, sometimes};
 
 use super::writer::{RETRY_MS, Writer};
 
-/// Logs settle after this time, or when half of the ring is in use.
+/// Logs settle after this time, or when half of a ring is in use.
 const SETTLE_MS: i64 = 30_000;
 /// At most so many logs settle at once.
 const SETTLING_MAX: usize = 32;
@@ -34,7 +32,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         loop {
             self.is_used.notified().await;
             let half_full = async {
-                while !self.is_half_used() {
+                while !self.space().is_half_used() {
                     self.is_half_full.notified().await;
                 }
             };
@@ -86,7 +84,7 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     /// Returns whether all logs of the groups so far have settled. A log that has failed learns it
     /// with its next sync.
     pub(super) async fn settle_all(&self) -> bool {
-        let head = self.head.load(Ordering::SeqCst);
+        let head = self.space().head();
         let mut logs: Vec<_> = self.journal.lock().unsettled.keys().copied().collect();
         if !logs.is_empty() && mutant!("JRN-reuse") {
             logs.clear();
@@ -94,15 +92,19 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         let mut is_settled = true;
         let mut rest = &logs[..];
         while !rest.is_empty() {
-            let taken = self.head.load(Ordering::SeqCst) - head;
-            let count = logs_due(logs.len(), rest.len(), taken, self.free_bytes());
+            let taken = self.space().head() - head;
+            let free = match self.journal.is_open() {
+                true => self.space().free_bytes(),
+                false => 0,
+            };
+            let count = logs_due(logs.len(), rest.len(), taken, free);
             let (some, others) = rest.split_at(count.min(rest.len()));
             rest = others;
             let results = join_all(some.iter().map(|log| self.journal.settle(*log))).await;
             is_settled &= results.iter().all(Result::is_ok);
         }
         if is_settled {
-            self.settled.fetch_max(head, Ordering::SeqCst);
+            self.space().settle(head, logs.len());
         }
         is_settled
     }

@@ -1,8 +1,4 @@
-//! Writes the groups of a journal. [`super::settling`] frees their space.
-//!
-//! Invariant: *recorded* <= *settled* <= *head* <= *recorded* + the size of a ring. Recovery needs
-//! all groups from the `settled` of the newest group on. So space is free only when a later group
-//! has recorded that.
+//! Writes the groups of a journal. [`super::space`] has their places, and [`super::settling`] frees them.
 //!
 //! The file exists only while it is needed: from the first entry until the node stops, the disk is
 //! full, or a write fails.
@@ -13,8 +9,7 @@ use std::iter;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +19,7 @@ use tokio::sync::Notify;
 use types::{Uuid, mutant, sometimes};
 
 use super::format::Group;
+use super::space::{Size, Space};
 use super::{Journal, Limits, Queued};
 use crate::error::StorageError;
 use crate::files;
@@ -32,9 +28,6 @@ use crate::tail::BLOCK;
 
 /// How long to wait after a failure.
 pub(super) const RETRY_MS: i64 = 5_000;
-const RING_BYTES_MIN: u64 = 8 * BLOCK as u64;
-/// With its header, a group then fits into a buffer of 2 MiB.
-pub(super) const GROUP_BYTES_MAX: u64 = (2 << 20) - BLOCK as u64;
 /// A smaller group goes to the page cache, because that needs no other thread.
 const DIRECT_GROUP_BYTES_MIN: u64 = 64 << 10;
 /// A small group that reaches new blocks is followed by so many zeros at most.
@@ -54,12 +47,9 @@ pub struct Writer<D: Disk, C> {
     pub(super) clock: C,
     id: Uuid,
     mode: OpenMode,
-    /// Zero if the journal is off.
-    ring_bytes: u64,
-    /// The position of the next group.
-    pub(super) head: AtomicU64,
-    /// The logs of all groups before this position have settled.
-    pub(super) settled: AtomicU64,
+    size: Size,
+    /// Only the futures of one task share it.
+    space: Mutex<Space>,
     /// Both are notified after each group, for different tasks.
     pub(super) is_used: Notify,
     pub(super) is_active: Notify,
@@ -71,9 +61,7 @@ struct Rings<D: Disk> {
     file: D::File,
     /// The same file for large groups, if it can have direct I/O.
     direct: Option<D::File>,
-    /// The `settled` of the newest durable group.
-    recorded: u64,
-    /// The positions whose blocks have never been written.
+    /// The positions that still get zeros. Further parts get none: their disk has no bytes to spare.
     unwritten: Range<u64>,
     has_marker: bool,
     /// It takes no more groups, and is deleted when all logs have settled.
@@ -82,30 +70,23 @@ struct Rings<D: Disk> {
 
 impl<D: Disk> Logs<D> {
     /// The writer for the journal of the log directory with the index `dir`. `id` must be random.
-    /// The file grows to about `bytes`. With zero, the writer only deletes the files of earlier
-    /// processes. `mode` is for large writes.
+    /// With a `size` of zero, it only deletes the files of earlier processes. `mode` is for large writes.
     pub fn journal_writer<C>(
         &self,
         dir: usize,
         clock: C,
         id: Uuid,
-        bytes: u64,
+        size: Size,
         mode: OpenMode,
     ) -> Writer<D, C> {
-        let ring_bytes = (bytes / 2).next_multiple_of(u64::from(BLOCK));
         Writer {
             journal: self.journals[dir].clone(),
             disk: self.disk.clone(),
             clock,
             id,
             mode,
-            ring_bytes: if bytes == 0 {
-                0
-            } else {
-                ring_bytes.max(RING_BYTES_MIN)
-            },
-            head: AtomicU64::new(0),
-            settled: AtomicU64::new(0),
+            size,
+            space: Mutex::new(Space::new(size)),
             is_used: Notify::new(),
             is_active: Notify::new(),
             is_half_full: Notify::new(),
@@ -116,7 +97,7 @@ impl<D: Disk> Logs<D> {
 impl<D: Disk, C: Clock> Writer<D, C> {
     /// Runs until `stop` completes. Then all logs settle, and the file is deleted.
     pub async fn run(self, stop: impl Future<Output = ()>) {
-        (self.journal.deferred_memory).set_limit(self.ring_bytes as usize / 2);
+        (self.journal.deferred_memory).set_limit(self.size.ring_bytes() as usize / 2);
         race(self.write_until(stop), self.look_after_logs()).await;
     }
 
@@ -148,7 +129,8 @@ impl<D: Disk, C: Clock> Writer<D, C> {
                 return false;
             }
             state.limits = self.limits();
-            let entries = state.take_group(self.group_bytes_max() as usize);
+            self.space().note_logs(state.unsettled.len());
+            let entries = state.take_group(self.size.group_bytes_max() as usize);
             if !state.queue.is_empty() {
                 self.journal.wake.notify_one();
             }
@@ -205,20 +187,21 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         if rings.is_none() {
             let created = rings.insert(self.create().await.map_err(failed)?);
             // Recovery takes a shorter file for one that was cut.
-            created.file.set_len(self.stride()).await.map_err(failed)?;
+            created
+                .file
+                .set_len(self.size.stride())
+                .await
+                .map_err(failed)?;
             let synced = self.disk.sync_dir(&self.journal.dir).await;
             synced.map_err(failed)?;
         }
         let rings = rings.as_mut().expect("opened above");
-        // One block stays free for an empty group, which records that more space is free.
-        let needed = Group::len(entries.iter().map(|it| it.len).sum()) + Group::len(0);
-        let fits =
-            |recorded| self.head.load(Ordering::SeqCst) + needed <= recorded + self.ring_bytes;
-        if !fits(rings.recorded) && rings.recorded < self.settled.load(Ordering::SeqCst) {
+        let len = group_len(entries);
+        if !self.space().fits(len) && self.space().has_news() {
             sometimes!(Rare: "a full journal records that logs have settled");
             self.write(rings, &[]).await.map_err(failed)?;
         }
-        if !fits(rings.recorded) {
+        if !self.space().fits(len) {
             return Ok(false);
         }
         self.write(rings, entries).await.map_err(failed)?;
@@ -236,12 +219,12 @@ impl<D: Disk, C: Clock> Writer<D, C> {
             OpenMode::Direct => (self.disk.open(&path, files::WRITE.mode(self.mode)).await).ok(),
             OpenMode::Buffered => None,
         };
-        let head = self.head.load(Ordering::SeqCst);
+        self.space().begin_file();
+        let head = self.space().head();
         Ok(Rings {
             file,
             direct,
-            recorded: self.settled.load(Ordering::SeqCst),
-            unwritten: head..head + self.ring_bytes,
+            unwritten: head..head + self.size.ring_bytes(),
             has_marker: false,
             is_retired: false,
         })
@@ -254,24 +237,23 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     }
 
     async fn write(&self, rings: &mut Rings<D>, entries: &[Queued]) -> io::Result<()> {
-        let stride = self.stride();
-        let group = Group {
-            position: self.head.load(Ordering::SeqCst),
-            settled: self.settled.load(Ordering::SeqCst),
-            stride: u32::try_from(stride).expect("the setting has a limit"),
-        };
-        let parts = entries.iter().flat_map(|entry| {
+        let place = self.space().place(group_len(entries));
+        let (group, at) = (place.group, place.at);
+        if place.grows && !mutant!("JRN-parts/d") {
+            sometimes!(Uncommon: "the journal gets another part");
+            // The group tells recovery to expect this size.
+            rings.file.set_len(group.file_bytes_min()).await?;
+            rings.file.sync(SyncKind::Urgent).await?;
+        }
+        let pieces = entries.iter().flat_map(|entry| {
             iter::once(&entry.header[..]).chain(entry.batches.iter().map(|it| &it[..]))
         });
-        let bytes = group.encode(self.id, parts, |len| self.disk.write_buffer(len));
-        let (at, head) = (
-            group.position % self.ring_bytes,
-            group.position + bytes.len() as u64,
-        );
-        let is_large = bytes.len() as u64 >= DIRECT_GROUP_BYTES_MIN.min(self.group_bytes_max());
+        let bytes = group.encode(self.id, pieces, |len| self.disk.write_buffer(len));
+        let is_large =
+            bytes.len() as u64 >= DIRECT_GROUP_BYTES_MIN.min(self.size.group_bytes_max());
         let mut buffers = vec![bytes];
         if !is_large {
-            buffers.extend(self.zeros_after(rings, group.position..head));
+            buffers.extend(self.zeros_after(rings, group.position..place.end));
         }
         let direct = rings.direct.as_ref().filter(|_| is_large);
         sometimes!(Uncommon: "the journal bypasses the page cache" if direct.is_some());
@@ -279,17 +261,19 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         let copy = async {
             match mutant!("JRN-copy") {
                 true => Ok(()),
-                false => file.write_at(stride + at, buffers.clone()).await,
+                false => {
+                    file.write_at(self.size.stride() + at, buffers.clone())
+                        .await
+                }
             }
         };
         let (copy, first) = future::join(copy, file.write_at(at, buffers.clone())).await;
         copy.and(first)?;
         file.sync(SyncKind::Urgent).await?;
-        rings.recorded = group.settled;
-        self.head.store(head, Ordering::SeqCst);
+        self.space().advance(&place);
         self.is_used.notify_one();
         self.is_active.notify_one();
-        if self.is_half_used() {
+        if self.space().is_half_used() {
             self.is_half_full.notify_one();
         }
         Ok(())
@@ -301,10 +285,10 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         if group.end <= rings.unwritten.start {
             return None;
         }
-        let step = (self.ring_bytes / 64)
+        let step = (self.size.ring_bytes() / 64)
             .min(ZEROS_MAX)
             .next_multiple_of(u64::from(BLOCK));
-        let end_of_ring = (group.start + 1).next_multiple_of(self.ring_bytes);
+        let end_of_ring = (group.start + 1).next_multiple_of(self.size.ring_bytes());
         let mut end = (group.end + step).min(end_of_ring);
         if !mutant!("JRN-zeros") {
             end = end.min(rings.unwritten.end);
@@ -323,39 +307,17 @@ impl<D: Disk, C: Clock> Writer<D, C> {
         }
     }
 
-    pub(super) fn is_half_used(&self) -> bool {
-        self.used() >= self.ring_bytes / 2
-    }
-
-    /// The space that new groups can be sure of. Zero if the journal takes none.
-    pub(super) fn free_bytes(&self) -> u64 {
-        let last_group = Group::len(self.group_bytes_max() as usize) + Group::len(0);
-        match self.journal.is_open() {
-            true => self.ring_bytes.saturating_sub(self.used() + last_group),
-            false => 0,
-        }
-    }
-
-    fn used(&self) -> u64 {
-        self.head.load(Ordering::SeqCst) - self.settled.load(Ordering::SeqCst)
+    pub(super) fn space(&self) -> MutexGuard<'_, Space> {
+        self.space.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// `None` if the journal is off.
     fn limits(&self) -> Option<Limits> {
-        (self.ring_bytes > 0).then(|| Limits {
-            group_bytes: self.group_bytes_max() as usize,
-            log_bytes: (self.ring_bytes / 16).min(LOG_BYTES_MAX) as usize,
-            busy_bytes: (self.ring_bytes / 64) as usize,
+        (self.size.ring_bytes() > 0).then(|| Limits {
+            group_bytes: self.size.group_bytes_max() as usize,
+            log_bytes: (self.size.ring_bytes() / 16).min(LOG_BYTES_MAX) as usize,
+            busy_bytes: (self.size.ring_bytes() / 64) as usize,
         })
-    }
-
-    /// A group is not split, so it can reach beyond the end of its ring.
-    fn stride(&self) -> u64 {
-        self.ring_bytes + Group::len(self.group_bytes_max() as usize)
-    }
-
-    fn group_bytes_max(&self) -> u64 {
-        (self.ring_bytes / 4).min(GROUP_BYTES_MAX)
     }
 
     pub(super) async fn pause(&self, ms: i64) {
@@ -365,6 +327,10 @@ impl<D: Disk, C: Clock> Writer<D, C> {
     fn path(&self) -> PathBuf {
         self.journal.path(self.id)
     }
+}
+
+fn group_len(entries: &[Queued]) -> u64 {
+    Group::len(entries.iter().map(|it| it.len).sum())
 }
 
 impl<D: Disk, C> Drop for Writer<D, C> {

@@ -74,12 +74,22 @@ pub fn a_truncation_opens_no_earlier_segment() {
 }
 
 pub fn a_search_by_time_reads_little() {
-    let (disk, log) = filled(&settings(1_000_000));
+    let (disk, mut log) = filled(&settings(1_000_000));
     for time in [0, 400, 1_000, 1_400, 1_999] {
         let search = log.offset_for_timestamp(TimestampMs(time), log.log_end_offset(), 1 << 20);
         let bytes = bytes_read(&disk, || {
             let found = now(search.unwrap().run(&mut ())).unwrap();
             assert_eq!(found.unwrap().offset, Offset(time));
+        });
+        assert!(bytes < 50_000, "{bytes}");
+    }
+    for start in [1, 1_001] {
+        log.delete_records_before(Offset(start));
+        flush(&mut log, true);
+        let search = log.offset_of_max_timestamp(log.log_end_offset(), 1 << 20);
+        let bytes = bytes_read(&disk, || {
+            let found = now(search.unwrap().run(&mut ())).unwrap();
+            assert_eq!(found.unwrap().offset, Offset(1_999));
         });
         assert!(bytes < 50_000, "{bytes}");
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use env::{Clock, Disk, EntryKind, OpenMode, Wall, watch};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
+use storage::journal::Size;
 use storage::{JobOutcome, LogConfig, LogIdentity, Logs, StorageError};
 use types::{Mono, NextOffset, Offset, PartitionIndex, Uuid};
 
@@ -71,10 +72,10 @@ impl Node {
     }
 
     pub fn start_with(disk: MemDisk, journal_bytes: u64) -> Node {
-        Node::new(disk, journal_bytes, false)
+        Node::new(disk, Size::new(journal_bytes, 0), false)
     }
 
-    pub fn new(disk: MemDisk, journal_bytes: u64, is_slow: bool) -> Node {
+    pub fn new(disk: MemDisk, size: Size, is_slow: bool) -> Node {
         let logs = Logs::new(disk.clone(), "/data".into(), 1000);
         let id = Uuid(u128::from(disk.calls()).to_be_bytes());
         let (stop, mut stopped) = watch::channel(());
@@ -83,7 +84,7 @@ impl Node {
             time: clock,
             slow_disk: is_slow.then(|| disk.clone()),
         };
-        let writer = logs.journal_writer(0, clock, id, journal_bytes, OpenMode::Direct);
+        let writer = logs.journal_writer(0, clock, id, size, OpenMode::Direct);
         let writer = writer
             .run(async move { stopped.changed().map(drop).await })
             .boxed();
@@ -433,6 +434,15 @@ pub fn crashes_while_the_journal_comes_and_goes() {
     each_crash("marker", &disk, from, check).unwrap();
 }
 
+/// The log gets an entry, and then cannot settle.
+fn block(node: &mut Node, log: &mut Log<MemDisk>) {
+    node.commit(log, 100, &mut Story::default());
+    node.write(log, 100, &mut Story::default());
+    node.disk.fail(Some(FAILED_SYNCS));
+    assert!(flush(log, true).unwrap().error.is_some());
+    node.disk.fail(None);
+}
+
 /// The second file begins in the middle of its rings, and its zeros must end at its first group.
 pub fn zeros_for_later_groups_replace_no_earlier_one() {
     let (mut node, mut story) = (Node::start_with(empty(), 1 << 20), Story::default());
@@ -453,11 +463,7 @@ pub fn zeros_for_later_groups_replace_no_earlier_one() {
     }
     // A log that cannot settle needs the first group, while the other one fills the ring.
     let mut failed = node.open(1, &mut Story::default());
-    node.commit(&mut failed, 100, &mut Story::default());
-    node.write(&mut failed, 100, &mut Story::default());
-    node.disk.fail(Some(FAILED_SYNCS));
-    assert!(flush(&mut failed, true).unwrap().error.is_some());
-    node.disk.fail(None);
+    block(&mut node, &mut failed);
     for _ in 0..130 {
         node.commit(&mut log, 100, &mut story);
     }
@@ -483,5 +489,79 @@ pub fn no_log_opens_if_the_two_newest_groups_are_damaged() {
             places.iter().for_each(|at| bytes[*at] ^= 1);
         });
         assert_eq!(Node::start(disk).try_open(0).is_ok(), opens, "{places:?}");
+    }
+}
+
+/// A journal of up to three parts, and three logs. The story is that of the first.
+fn growing() -> (Node, [Log<MemDisk>; 3], Story) {
+    let size = Size::new(JOURNAL_BYTES, 3 * JOURNAL_BYTES);
+    let (mut node, mut story) = (Node::new(empty(), size, false), Story::default());
+    let first = node.open(0, &mut story);
+    let [second, third] = [1, 2].map(|it| node.open(it, &mut Story::default()));
+    let mut logs = [first, second, third];
+    for log in &mut logs {
+        log.set_config(LogConfig {
+            segment_bytes: 1 << 20,
+            ..settings()
+        });
+    }
+    (node, logs, story)
+}
+
+/// Each log gets a group of one block in each round.
+fn take_turns(node: &mut Node, logs: &mut [Log<MemDisk>], rounds: usize, story: &mut Story) {
+    for _ in 0..rounds {
+        node.commit(&mut logs[0], 10, story);
+        for log in &mut logs[1..] {
+            node.commit(log, 10, &mut Story::default());
+        }
+    }
+}
+
+fn parts(node: &Node) -> usize {
+    let file = node.disk.read(&journals(&node.disk)[0]).unwrap();
+    file.len().div_ceil(2 * STRIDE)
+}
+
+pub fn the_journal_grows_if_many_logs_are_slow_to_settle() {
+    let (mut node, mut logs, mut story) = growing();
+    take_turns(&mut node, &mut logs[..1], 20, &mut story);
+    assert_eq!(parts(&node), 1);
+    take_turns(&mut node, &mut logs, 12, &mut story);
+    assert_eq!(parts(&node), 2);
+    block(&mut node, &mut logs[2]);
+    for _ in 0..20 {
+        take_turns(&mut node, &mut logs[..2], 1, &mut story);
+        assert_complete(&node.lose_power(), &story);
+    }
+    assert_eq!(parts(&node), 3);
+}
+
+pub fn crashes_while_the_journal_grows() {
+    let (mut node, mut logs, mut story) = growing();
+    take_turns(&mut node, &mut logs, 2, &mut story);
+    let from = node.disk.op_count();
+    take_turns(&mut node, &mut logs[..1], 3, &mut story);
+    let judge = |disk: &MemDisk, ops| judge(disk, &settings(), &story, ops);
+    each_crash("growth", &node.disk, from, judge).unwrap();
+
+    let disk = node.lose_power();
+    disk.damage(&journals(&disk)[0], |bytes| bytes.truncate(2 * STRIDE));
+    assert!(Node::start(disk).try_open(0).is_err(), "a part is cut off");
+}
+
+/// More logs come at any point of a lap, while the groups of the lap before are still needed.
+pub fn a_journal_grows_only_at_the_end_of_a_lap() {
+    for earlier in 2..10 {
+        let (mut node, mut logs, mut story) = growing();
+        // So the logs do not settle just when a lap ends.
+        take_turns(&mut node, &mut logs[..1], 3, &mut story);
+        node.pass_ms(30_000);
+        take_turns(&mut node, &mut logs[..1], earlier, &mut story);
+        block(&mut node, &mut logs[2]);
+        for _ in 0..5 {
+            take_turns(&mut node, &mut logs[..2], 1, &mut story);
+            assert_complete(&node.lose_power(), &story);
+        }
     }
 }

@@ -96,7 +96,14 @@ fn a_log_with_large_writes_gives_the_journal_only_tiny_ones() {
 /// One log announces an entry of `bytes` during its sync, and a second log gives one afterwards.
 /// Returns whether that one is durable after `then`.
 fn is_served(is_slow: bool, bytes: usize, then: fn(&mut Node, &mut common::Log<MemDisk>)) -> bool {
-    let (mut node, story) = (Node::new(empty(), 2 << 20, is_slow), &mut Story::default());
+    let (mut node, story) = (
+        Node::new(
+            empty(),
+            ottla_storage::journal::Size::new(2 << 20, 0),
+            is_slow,
+        ),
+        &mut Story::default(),
+    );
     let [mut busy, mut other] = [0, 1].map(|it| node.open(it, story));
     busy.set_config(LogConfig::default());
     for _ in 0..2 {
@@ -435,4 +442,39 @@ fn logs_sync_their_own_files_if_the_journal_cannot_grow() {
     node.commit(&mut log, 100, &mut story);
     assert!(journals(&node.disk).is_empty());
     assert_complete(&node.lose_power(), &story);
+}
+
+#[test]
+fn the_journal_grows_if_many_logs_are_slow_to_settle() {
+    journal::the_journal_grows_if_many_logs_are_slow_to_settle();
+}
+
+#[test]
+fn crashes_while_the_journal_grows() {
+    journal::crashes_while_the_journal_grows();
+}
+
+#[test]
+fn a_journal_grows_only_at_the_end_of_a_lap() {
+    journal::a_journal_grows_only_at_the_end_of_a_lap();
+}
+
+#[test]
+fn a_claim_fills_whole_blocks() {
+    let (mut node, _log, _) = unsettled();
+    node.pass_ms(30_000);
+    let claims = node.disk.read(&common::dir().join(names::CLAIMS)).unwrap();
+    assert_eq!(claims.len() % BLOCK, 0);
+}
+
+/// Recovery reads a mebibyte at a time.
+#[test]
+fn a_group_can_lie_in_two_pieces_of_the_file() {
+    let (mut node, mut story) = (Node::start_with(empty(), 8 << 20), Story::default());
+    let mut log = node.open(0, &mut story);
+    log.set_config(LogConfig::default());
+    (0..60).for_each(|_| node.commit(&mut log, 19_000, &mut story));
+    let disk = node.lose_power();
+    disk.damage(&journals(&disk)[0], |bytes| bytes[4 << 20..].fill(0));
+    assert_complete(&disk, &story);
 }

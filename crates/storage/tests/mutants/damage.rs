@@ -1,6 +1,7 @@
 //! Checks with files that are damaged or cannot be read.
 
 use std::io::ErrorKind;
+use std::path::PathBuf;
 
 use ottla_storage::{LogConfig, ReadError};
 use records::{Codec, TransactionResult};
@@ -198,13 +199,7 @@ pub fn a_transaction_whose_marker_is_skipped_is_not_served() {
             now(model.log.take().close()).unwrap();
         }
         let disk = &model.disk;
-        for name in disk
-            .names(&dir())
-            .iter()
-            .filter(|it| it.ends_with(".snapshot"))
-        {
-            disk.remove(&dir().join(name));
-        }
+        snapshots(disk).iter().for_each(|it| disk.remove(it));
         disk.damage(&dir().join(format!("{:020}.log", 0)), |bytes| {
             bytes[at] ^= 1
         });
@@ -212,6 +207,51 @@ pub fn a_transaction_whose_marker_is_skipped_is_not_served() {
         let faulty: Vec<_> = found.faulty.iter().map(|it| (it.from.0, it.to.0)).collect();
         assert_eq!((faulty, found.alarms.len()), (vec![(1, 3)], 1));
     }
+}
+
+fn snapshots(disk: &MemDisk) -> Vec<PathBuf> {
+    let names = disk.names(&dir()).into_iter();
+    let names = names.filter(|it| it.ends_with(".snapshot"));
+    names.map(|it| dir().join(it)).collect()
+}
+
+/// Producer 10 has committed before the start of the log. The transaction of producer 11 goes on at 3.
+pub fn a_deleted_transaction_does_not_stay_open() {
+    // The marker is damaged in the active segment, or in a closed one. Or its segment is gone.
+    let open_after = [&[][..], &[4], &[2, 3]].map(|rolls: &[i64]| {
+        let mut model = Model::new(large(), compaction::SETTINGS);
+        let mut in_marker = 0;
+        for offset in 0..5 {
+            if rolls.contains(&offset) {
+                let state = model.log.state.clone();
+                model.log.roll(&state, env::Wall(0));
+            }
+            match offset {
+                0 => model.write(10, Codec::None, &[(0, Some(100))]),
+                2 => {
+                    in_marker = model.log.size_bytes() as usize + 70;
+                    model.end(10, TransactionResult::Commit);
+                }
+                _ => model.write(11, Codec::None, &[(1, Some(100))]),
+            }
+            flush(&mut model.log, true);
+        }
+        model.log.delete_records_before(Offset(3));
+        flush(&mut model.log, true);
+        let disk = &model.disk;
+        if let Some(newest) = snapshots(disk).last() {
+            disk.damage(newest, |bytes| bytes[20] ^= 1);
+        }
+        match rolls.len() {
+            2 => assert_eq!(model.log.segments(), 1),
+            _ => disk.damage(&segment(), |bytes| bytes[in_marker] ^= 1),
+        }
+        let (_, found) = open(disk, &large()).unwrap();
+        assert_eq!(found.faulty, []);
+        let open = found.state.producers.open_transactions();
+        Vec::from_iter(open.map(|(first, id)| (first.0, id.0)))
+    });
+    assert_eq!(open_after, [[(3, 11)]; 3]);
 }
 
 pub fn a_batch_of_another_partition() {

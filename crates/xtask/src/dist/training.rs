@@ -14,7 +14,7 @@ const HOT_COUNT: u32 = 10_000;
 
 /// The usual limits of 3000 and 325 make the program too large, and no faster. The second applies
 /// where code without a profile calls a hot function.
-const LESS_INLINING: &str = "-Cllvm-args=-hot-callsite-threshold=400 -inlinehint-threshold=50";
+const LESS_INLINING: &str = "-Cllvm-args=-hot-callsite-threshold=300 -inlinehint-threshold=50";
 
 /// The counts must fit the hot functions as they are compiled later.
 const ALL_FOR_SPEED: &str = "-Cllvm-args=-force-remove-attribute=optsize";
