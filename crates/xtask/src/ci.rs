@@ -48,7 +48,7 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("FET-prepared", "sim/seeds/fetch-turns.toml"),
     ("FET-unsynced", "sim/seeds/fetch-unsynced.toml"),
     ("GRP-absent", "sim/seeds/9200b3c.toml"),
-    ("GRP-absent/b", "sim/seeds/97016f8.toml"),
+    ("GRP-absent/b", "sim/seeds/absent-reload.toml"),
     ("JRN-slot", "sim/seeds/9401316.toml"),
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),
