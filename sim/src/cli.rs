@@ -10,9 +10,10 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
+use tracing_subscriber::prelude::*;
 use world::TraceOptions;
 use world::meta::{self, Ask, MetaError, Verdict};
 
@@ -633,14 +634,15 @@ fn replay_scenario(
         tail: tail.unwrap_or(0),
     };
     if tail.is_some() {
-        let filter = EnvFilter::try_new(log).map_err(|error| SimError::Log(error.to_string()))?;
+        let filter = log
+            .parse::<Targets>()
+            .map_err(|error| SimError::Log(error.to_string()))?;
         // The broker's log, with simulated time.
-        let log = tracing_subscriber::fmt()
-            .with_env_filter(filter)
+        let log = tracing_subscriber::fmt::layer()
             .with_timer(WorldTime)
             .with_writer(io::stderr)
             .log_internal_errors(false);
-        log.init();
+        tracing_subscriber::registry().with(filter).with(log).init();
     }
     let (mut outcome, _) = run_scenario(&scenario, trace);
     let mut other = String::new();

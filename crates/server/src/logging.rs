@@ -9,9 +9,11 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::ValueEnum;
 use tracing::level_filters::LevelFilter;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+use tracing_subscriber::prelude::*;
+use tracing_subscriber::{Registry, fmt, reload};
 
 use self::queue::Queue;
 use crate::exit::Failure;
@@ -21,9 +23,8 @@ use crate::settings::Settings;
 pub(crate) const LEVEL_KEY: &str = "ottla.log.level";
 const HOW: &str = "write a level (`info`), or levels of modules (`warn,ottla_broker=debug`)";
 
-type ReplaceFilter = Box<dyn Fn(EnvFilter) -> Result<()> + Send + Sync>;
 /// Empty if `--log` was given.
-static REPLACE_FILTER: OnceLock<ReplaceFilter> = OnceLock::new();
+static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 /// Only a node has one. Other commands wait for their reader.
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
@@ -51,30 +52,22 @@ pub(crate) fn variables(filter: &Option<String>, format: LogFormat) -> Vec<(&'st
 /// # Errors
 /// The option is invalid.
 pub(crate) fn start(option: Option<&str>, default: &str, format: LogFormat) -> Result<()> {
+    // Templates of deployments often leave a variable empty.
+    let option = option.filter(|it| !it.is_empty());
     let text = option.unwrap_or(default);
-    let filter = EnvFilter::try_new(text)
-        .map_err(|error| Failure::usage(format!("--log {text}: {error}")).next(HOW))?;
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+    let (filter, handle) = reload::Layer::new(parse("--log ", text)?);
+    let filtered = Registry::default().with(filter);
+    let lines = fmt::layer()
         .with_writer(stderr)
         // It would report a closed stderr on stderr, and panic.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none());
-    // The two builders have different types.
-    macro_rules! install {
-        ($builder:expr) => {{
-            let builder = $builder.with_filter_reloading();
-            let handle = builder.reload_handle();
-            builder.init();
-            Box::new(move |filter| Ok(handle.reload(filter)?))
-        }};
+    match format {
+        LogFormat::Text => filtered.with(lines.fmt_fields(Printable)).init(),
+        LogFormat::Json => filtered.with(lines.json().flatten_event(true)).init(),
     }
-    let replace: ReplaceFilter = match format {
-        LogFormat::Text => install!(builder.fmt_fields(Printable)),
-        LogFormat::Json => install!(builder.json().flatten_event(true)),
-    };
     if option.is_none() {
-        REPLACE_FILTER.get_or_init(|| replace);
+        FILTER.get_or_init(|| handle);
     }
     Ok(())
 }
@@ -114,20 +107,37 @@ pub(crate) fn finish() {
 /// Logs from now on as the settings of a node say, unless `--log` was given.
 pub(crate) fn follow(settings: &Settings) -> Result<()> {
     let filter = filter_of(settings)?;
-    REPLACE_FILTER
-        .get()
-        .map_or(Ok(()), |replace| replace(filter))
+    Ok(FILTER.get().map_or(Ok(()), |it| it.reload(filter))?)
 }
 
-pub(crate) fn filter_of(settings: &Settings) -> Result<EnvFilter> {
-    let text = settings.get(LEVEL_KEY).unwrap_or("info").trim();
-    // The library takes a misspelt level for a module, and logs nothing else.
-    let has_level = |part: &str| {
-        part.contains('=') || (!part.is_empty() && part.parse::<LevelFilter>().is_ok())
+pub(crate) fn filter_of(settings: &Settings) -> Result<Targets> {
+    parse(
+        &format!("{LEVEL_KEY}="),
+        settings.get(LEVEL_KEY).unwrap_or("info"),
+    )
+}
+
+/// `source` stands before `text` in the error.
+fn parse(source: &str, text: &str) -> Result<Targets> {
+    // The library's parser takes a misspelt level for a module, and logs nothing else.
+    let level = |name: &str| {
+        name.parse::<LevelFilter>()
+            .ok()
+            .filter(|_| !name.is_empty())
     };
-    let filter = EnvFilter::try_new(text).ok();
-    let filter = filter.filter(|_| text.split(',').all(has_level));
-    Ok(filter.ok_or_else(|| Failure::usage(format!("{LEVEL_KEY}={text} is invalid")).next(HOW))?)
+    let is_module = |name: &str| {
+        name.chars()
+            .all(|it| it.is_alphanumeric() || "_:".contains(it))
+    };
+    let add = |filter: Targets, part: &str| match part.split_once('=') {
+        Some((module, name)) => {
+            is_module(module).then_some(filter.with_target(module, level(name)?))
+        }
+        None => Some(filter.with_default(level(part)?)),
+    };
+    let parts = text.trim_end_matches([',', ' ']).split(',');
+    let filter = parts.map(str::trim).try_fold(Targets::new(), add);
+    Ok(filter.ok_or_else(|| Failure::usage(format!("{source}{text} is invalid")).next(HOW))?)
 }
 
 /// Keeps an event on one line, whatever the ids in it contain.
@@ -138,5 +148,31 @@ impl<'a> FormatFields<'a> for Printable {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
         out.write_str(&printable(&text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::Level;
+
+    use super::*;
+
+    #[test]
+    fn a_filter_has_levels_of_modules_and_nothing_else() {
+        let filter = parse("", "WARN, ottla_broker=debug,ottla_broker::quorum=off,").unwrap();
+        assert!(filter.would_enable("ottla_broker::shard", &Level::DEBUG));
+        assert!(!filter.would_enable("ottla_broker::quorum", &Level::ERROR));
+        assert!(filter.would_enable("ottla", &Level::WARN));
+        assert!(!filter.would_enable("ottla", &Level::INFO));
+        for bad in [
+            "",
+            "inof",
+            "ottla=",
+            "ottla=inof",
+            "ottla-broker=info",
+            "[span]=info",
+        ] {
+            assert!(parse("", bad).is_err(), "{bad}");
+        }
     }
 }
