@@ -22,6 +22,7 @@ use crate::forward::ControllerHandle;
 use crate::guard::{Guard, SaslConfig};
 use crate::log_dirs::hangs::Withdrawal;
 use crate::log_dirs::moves::Moves;
+use crate::membership::departures::Departures;
 use crate::membership::evidence::Suspects;
 use crate::memory::Memory;
 use crate::monitor::{Counters, Pushes, Tracer};
@@ -85,6 +86,7 @@ pub(crate) struct Context<E: Env> {
     pub flight_recorder: Option<FlightRecorder>,
     pub surplus_reports: SurplusReports,
     pub suspects: Suspects,
+    pub departures: Arc<Departures>,
     pub stopping: Stopping,
     /// Ports that the listeners are bound to, in the order of the configuration.
     pub bound_ports: Vec<u16>,

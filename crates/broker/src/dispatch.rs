@@ -10,6 +10,7 @@ use env::{Clock, Env};
 use futures_util::future::BoxFuture;
 use protocol::frame::decode_request_header;
 use protocol::{ApiKey, Message, Reader, Request};
+use types::mutant;
 
 use crate::answer::{Outcome, Reply, Responder};
 use crate::api::{self, Call};
@@ -162,7 +163,9 @@ apis! {
 }
 
 /// How long the request of a client waits for a node that is starting. Then the client should try another.
-const STARTING_MS: i64 = 10_000;
+const STARTING_SECONDS: u32 = 10;
+/// The same if other brokers serve. A client can hear of this node's admission before the node does.
+const STARTING_AMONG_OTHERS_MS: i64 = 50;
 
 /// Says whether the listener of `peer` serves an API. One that is both for clients and for the quorum looks to clients like
 /// that of a Kafka broker.
@@ -185,16 +188,34 @@ async fn is_admitted<E: Env>(context: &Context<E>, peer: &Peer) -> bool {
     {
         return true;
     }
+    Box::pin(is_ready_soon(context)).await
+}
+
+async fn is_ready_soon<E: Env>(context: &Context<E>) -> bool {
     let mut is_ready = context.is_ready.clone();
-    matches!(
-        Box::pin(within(
-            &context.env,
-            STARTING_MS,
-            is_ready.wait_for(|it| *it)
-        ))
-        .await,
-        Some(Ok(()))
-    )
+    for _ in 0..STARTING_SECONDS {
+        let is_last = others_serve(context) && !mutant!("OWN-starting");
+        let ms = if is_last {
+            STARTING_AMONG_OTHERS_MS
+        } else {
+            1_000
+        };
+        let ready = within(&context.env, ms, is_ready.wait_for(|it| *it));
+        if ready.await.is_some() || is_last {
+            break;
+        }
+    }
+    *context.is_ready.borrow()
+}
+
+fn others_serve<E: Env>(context: &Context<E>) -> bool {
+    // Without a controller, nobody fences the brokers that have died.
+    let has_controller = context.controller.quorum.status.borrow().leader.is_some();
+    let image = context.applied.borrow();
+    has_controller
+        && image
+            .brokers()
+            .any(|it| it.id != image.node_id() && it.is_active())
 }
 
 fn find(key: i16) -> Option<&'static Served> {

@@ -8,8 +8,7 @@
 
 use std::sync::Arc;
 
-use env::Disk;
-use env::watch;
+use env::{Clock, Disk, Env, watch};
 use group::GroupCoordinator;
 use metadata::names::OFFSETS_TOPIC;
 use metadata::{Delta, Image, ReplicaChange, TopicImage};
@@ -17,6 +16,7 @@ use storage::Logs;
 use tokio::sync::{mpsc, oneshot};
 use types::{NextOffset, TopicPartition, Uuid, mutant};
 
+use crate::membership::departures::Departures;
 use crate::shard::{Asked, Install, ShardMessage};
 use crate::shard_map::ShardMap;
 use crate::strays;
@@ -30,6 +30,7 @@ pub(crate) struct Publisher<D: Disk> {
     /// `None` on a node that is only a controller.
     pub incarnation_id: Option<Uuid>,
     pub logs: Logs<D>,
+    pub departures: Arc<Departures>,
 }
 
 impl<D: Disk> Publisher<D> {
@@ -39,8 +40,8 @@ impl<D: Disk> Publisher<D> {
     }
 
     /// Publishes `new` to this node.
-    pub async fn publish(&self, disk: &D, new: Image, history: &strays::History) {
-        let new = Arc::new(new);
+    pub async fn publish(&self, env: &impl Env<Disk = D>, new: Image, history: &strays::History) {
+        let (disk, new) = (env.disk(), Arc::new(new));
         let registered = new
             .broker(new.node_id())
             .map(|broker| broker.incarnation_id);
@@ -52,6 +53,7 @@ impl<D: Disk> Publisher<D> {
                 strays::sweep(disk, &self.logs, &new, history).await;
             }
             self.tell_shards(&new, is_first).await;
+            (self.departures).note(env.clock().mono(), &self.image.borrow(), &new);
             self.image.send_replace(new.clone());
         } else if is_first && mutant!("OTT-h") {
             strays::sweep(disk, &self.logs, &new, history).await;

@@ -118,7 +118,6 @@ impl Pool {
         (0..state.surplus).for_each(|_| shared.work.notify_one());
     }
 
-    #[cfg(test)]
     pub(crate) fn is_serial(&self) -> bool {
         self.owner.0.lock().is_serial
     }

@@ -243,6 +243,21 @@ pub trait File: Clone + Send + Sync + 'static {
         len: usize,
     ) -> impl Future<Output = io::Result<Bytes>> + Send + 'static;
 
+    /// As [`File::read_at`], but returns what `check` makes of the bytes. If another thread reads, it
+    /// may also check, so that both are done before the caller needs them.
+    ///
+    /// # Errors
+    /// As for [`File::read_at`].
+    fn read_then<T: Send + 'static>(
+        &self,
+        offset: u64,
+        len: usize,
+        check: impl FnOnce(Bytes) -> T + Send + 'static,
+    ) -> impl Future<Output = io::Result<T>> + Send + 'static {
+        let read = self.read_at(offset, len);
+        async { read.await.map(check) }
+    }
+
     /// Writes all `buffers` one after another, starting at `offset`.
     ///
     /// # Errors

@@ -165,30 +165,19 @@ impl<D: Disk> Deferred<D> {
     }
 
     /// Reads `len` bytes at `start` from the file of `segment`, with the blocks that it still lacks.
-    pub(crate) async fn read(
+    /// Returns what `check` makes of them.
+    pub(crate) async fn read_then<T: Send + 'static>(
         &self,
         file: &D::File,
         segment: i64,
         start: u32,
         len: usize,
-    ) -> io::Result<Bytes> {
+        check: impl FnOnce(Bytes) -> T + Send + 'static,
+    ) -> io::Result<T> {
         // A piece can leave while the file is read, so it is taken first.
         let missing = self.pieces_in(segment, start, len);
-        let read = file.read_at(u64::from(start), len).await?;
-        if missing.is_empty() || mutant!("DEF-read") {
-            return Ok(read);
-        }
-        sometimes!(Uncommon: "a read gets deferred blocks");
-        // The space of all pieces is allocated, so the file is long enough for them.
-        let mut bytes = read.to_vec();
-        for piece in missing {
-            let from = piece.start.max(start);
-            let blocks = &piece.blocks[(from - piece.start) as usize..];
-            let place = bytes.get_mut((from - start) as usize..).unwrap_or_default();
-            let len = place.len().min(blocks.len());
-            place[..len].copy_from_slice(&blocks[..len]);
-        }
-        Ok(bytes.into())
+        let check = move |read| check(with_pieces(read, start, missing));
+        file.read_then(u64::from(start), len, check).await
     }
 
     fn pieces_in(&self, segment: i64, start: u32, len: usize) -> Vec<Piece> {
@@ -207,6 +196,24 @@ impl<D: Disk> Deferred<D> {
     fn lock(&self) -> MutexGuard<'_, Option<Box<Waiting<D>>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Lays the `missing` pieces over what was read at `start`.
+fn with_pieces(read: Bytes, start: u32, missing: Vec<Piece>) -> Bytes {
+    if missing.is_empty() || mutant!("DEF-read") {
+        return read;
+    }
+    sometimes!(Uncommon: "a read gets deferred blocks");
+    // The space of all pieces is allocated, so the file is long enough for them.
+    let mut bytes = read.to_vec();
+    for piece in missing {
+        let from = piece.start.max(start);
+        let blocks = &piece.blocks[(from - piece.start) as usize..];
+        let place = bytes.get_mut((from - start) as usize..).unwrap_or_default();
+        let len = place.len().min(blocks.len());
+        place[..len].copy_from_slice(&blocks[..len]);
+    }
+    bytes.into()
 }
 
 impl<D: Disk> Waiting<D> {

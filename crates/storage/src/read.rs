@@ -319,7 +319,7 @@ impl<D: Disk> ReadPlan<D> {
         matches!(&self.kind, Kind::File(plan) if plan.min_one)
     }
 
-    /// Whether the read must open its file, although the node is short of file descriptors.
+    /// Whether the read must open a file, although the node is short of file descriptors.
     #[must_use]
     pub fn lacks_descriptor(&self) -> bool {
         matches!(&self.kind, Kind::File(plan) if plan.lacks_descriptor())
@@ -418,7 +418,7 @@ impl<D: Disk> FilePlan<D> {
     }
 
     pub(crate) fn lacks_descriptor(&self) -> bool {
-        self.handle().is_none() && !self.may_keep_a_file()
+        (self.handle().is_none() || self.index.get().is_none()) && !self.may_keep_a_file()
     }
 
     fn io(&self, error: &io::Error) -> ReadError {
@@ -575,8 +575,8 @@ impl<D: Disk> FilePlan<D> {
             self.open().await.ok()?,
             position + records::HEADER_SIZE as u32,
         );
-        let header = self.read(&file, position, end).await.ok()?;
-        Some(BatchHeader::parse(&header).ok()?.total_size())
+        let size = |header: Bytes| Some(BatchHeader::parse(&header).ok()?.total_size());
+        self.read_then(&file, position, end, size).await.ok()?
     }
 
     /// Reads the batches in `span`.
@@ -604,20 +604,26 @@ impl<D: Disk> FilePlan<D> {
         }
     }
 
-    /// Reads whole blocks from `from` to `to`.
-    async fn read(&self, file: &D::File, from: u32, to: u32) -> Result<Bytes, ReadError> {
+    /// Reads whole blocks, and returns what `check` makes of the bytes from `from` to `to`.
+    async fn read_then<T: Send + 'static>(
+        &self,
+        file: &D::File,
+        from: u32,
+        to: u32,
+        check: impl FnOnce(Bytes) -> T + Send + 'static,
+    ) -> Result<T, ReadError> {
         let block = OpenMode::ALIGNMENT as u32;
         let (start, skip) = (from - from % block, (from % block) as usize);
         let len = to.saturating_sub(start).next_multiple_of(block) as usize;
         let deferred = self.dir.deferred();
-        let bytes = deferred.read(file, self.row.base, start, len).await;
-        let bytes = bytes.map_err(|error| self.io(&error))?;
-        let end = (to.saturating_sub(start) as usize).min(bytes.len());
-        Ok(bytes.slice(skip.min(end)..end))
+        let read = deferred.read_then(file, self.row.base, start, len, move |bytes| {
+            let end = (to.saturating_sub(start) as usize).min(bytes.len());
+            check(bytes.slice(skip.min(end)..end))
+        });
+        read.await.map_err(|error| self.io(&error))
     }
 
     async fn read_and_check(&self, file: &D::File, span: &Span) -> Result<Checked, ReadError> {
-        let bytes = self.read(file, span.start, span.end).await?;
         let wanted = Wanted {
             from: self.from,
             max: self.max,
@@ -625,16 +631,20 @@ impl<D: Disk> FilePlan<D> {
             max_bytes: self.max_bytes,
             min_one: self.min_one,
         };
-        let (part, next) = wanted.select(&bytes, span, &self.row, self.dir.seed())?;
-        Ok(Checked {
-            start: span.start + part.start as u32,
-            // Readers count only what they get, so a small part must not keep a large buffer.
-            bytes: match part.len() < bytes.len() / 4 * 3 {
-                true => Bytes::copy_from_slice(&bytes[part]),
-                false => bytes.slice(part),
-            },
-            next,
-        })
+        let (span, row, seed) = (span.clone(), self.row, self.dir.seed());
+        let read = self.read_then(file, span.start, span.end, move |bytes| {
+            let (part, next) = wanted.select(&bytes, &span, &row, seed)?;
+            Ok(Checked {
+                start: span.start + part.start as u32,
+                // Readers count only what they get, so a small part must not keep a large buffer.
+                bytes: match part.len() < bytes.len() / 4 * 3 {
+                    true => Bytes::copy_from_slice(&bytes[part]),
+                    false => bytes.slice(part),
+                },
+                next,
+            })
+        });
+        read.await?
     }
 
     /// Finds the batches for the plan in checked `batches`, up to `left` bytes. Returns their start

@@ -60,11 +60,11 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
         ),
         false => (None, image),
     };
-    let suspects = call.context.suspects.at(call.context.env.clock().mono());
+    let now = call.context.env.clock().mono();
+    let suspects = call.context.suspects.at(now);
     let brokers: Vec<_> = call
         .brokers(&image, true)
-        // librdkafka forgets a new leader if the old one leaves the list in the same answer.
-        .filter(|(broker, _)| !broker.fenced || suspects.contains(&broker.id))
+        .filter(|(broker, _)| !broker.fenced || call.context.departures.is_recent(now, broker.id))
         .map(|(broker, (host, port))| MetadataResponseBroker {
             node_id: broker.id.0,
             host,

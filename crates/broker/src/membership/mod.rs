@@ -6,6 +6,7 @@
 //! * `clean_stop`: remembers that all logs were closed
 //! * `voter`: a controller registers, and becomes a voter
 //! * `evidence`: the active controller notices at once that the process of a broker has ended
+//! * `departures`: clients still see a broker for a moment after it was fenced
 
 pub(crate) mod join;
 pub(crate) mod returning;
@@ -15,4 +16,5 @@ pub(crate) mod clean_stop;
 
 pub(crate) mod voter;
 
+pub(crate) mod departures;
 pub(crate) mod evidence;

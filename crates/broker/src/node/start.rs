@@ -175,7 +175,9 @@ impl<E: Env> Node<E> {
         let shards = Shards::start(&env, &logs, &config, &image, &replication, errands);
         let is_broker = config.cluster.roles != Roles::Controller;
         let shard_map = Arc::new(ShardMap::new(shards.queues.len()));
+        let departures = Arc::default();
         let publisher = Publisher {
+            departures: Arc::clone(&departures),
             shard_map: shard_map.clone(),
             shards: shards.queues.clone(),
             image: image_sender,
@@ -263,6 +265,7 @@ impl<E: Env> Node<E> {
             stopping: tasks.stopping.clone(),
             bound_ports,
             suspects: evidence::Suspects::default(),
+            departures,
             connection_ids: AtomicU64::new(1),
             config,
         });

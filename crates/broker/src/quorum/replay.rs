@@ -105,7 +105,7 @@ impl<E: Env> Replay<E> {
                 if env.buggify("quorum: publish late") {
                     pause(&env, 50).await;
                 }
-                publisher.publish(env.disk(), image, &history).await;
+                publisher.publish(&env, image, &history).await;
                 Job::Published(end)
             }));
         }

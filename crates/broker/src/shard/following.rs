@@ -146,7 +146,7 @@ impl<E: Env> Partition<E> {
     fn join_delayed_until(&self, work: &Work<E>) -> Option<Mono> {
         let (isr, shared) = (&self.registration.isr, &work.config.replication);
         if isr.contains(&work.config.me)
-            || self.following.may_be_joining
+            || (self.following.may_be_joining && !types::mutant!("REP-join/d"))
             || types::mutant!("REP-join")
         {
             return None;

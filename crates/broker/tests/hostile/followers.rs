@@ -155,6 +155,27 @@ pub fn a_replica_joins_after_the_backlog_unless_it_is_needed() {
 }
 
 #[test]
+pub fn a_backlog_does_not_delay_a_replica_that_is_proposed_already() {
+    let mut cluster = Cluster::new(&[("ottla.log.cache.bytes", "1000000")]);
+    let (old, orders) = (
+        cluster.create("old", &[1]),
+        cluster.create("orders", &[1, 3]),
+    );
+    cluster.times_of(&produce(&old, 100_000), 200, 0);
+    *cluster.descriptors[1].slow_dir.lock().unwrap() = Some("/data/old-0".into());
+    cluster.descriptors[2].stick(true);
+    cluster.reassign(&orders, &[1, 3, 2]);
+    cluster.reassign(&old, &[1, 2]);
+    cluster.wait(100);
+    // The controller cannot confirm the proposal.
+    cluster.world.stall_disk(cluster.nodes[0], 3_000_000_000);
+    cluster.descriptors[2].stick(false);
+    cluster.wait(1_000);
+    let times = cluster.times_to_produce(&orders, 10, 30);
+    assert!(times[9] < 100, "{times:?}");
+}
+
+#[test]
 fn only_the_registered_follower_can_report_a_sync() {
     let mut cluster = Cluster::new(&[]);
     let topic = cluster.create("orders", &[1, 2]);

@@ -42,6 +42,7 @@ mod queues;
 mod quorum;
 mod quotas;
 mod replication;
+mod restarts;
 mod revocations;
 mod rewriting;
 mod rights;

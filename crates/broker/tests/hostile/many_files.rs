@@ -7,13 +7,20 @@ use protocol::{FetchRequest, Records, Str};
 use world::{DiskProfile, Profile};
 
 use crate::answers::{fetch, produce};
-use crate::site::{Site, Wire, limits};
+use crate::site::{Site, Wire, limits, pause};
 
 pub const PARTITIONS: i32 = 24;
 pub const READ_MS: i64 = 20;
 
 /// Each partition has several pieces. Nobody has read them, so they are only in files.
 pub fn filled(open_files: OpenFiles) -> Site {
+    filled_with(Limits {
+        open_files,
+        ..limits()
+    })
+}
+
+fn filled_with(limits: Limits) -> Site {
     let disk = DiskProfile {
         read_ns: READ_MS as u64 * 1_000_000,
         at_once_ppm: 0,
@@ -21,8 +28,7 @@ pub fn filled(open_files: OpenFiles) -> Site {
     };
     let limits = Limits {
         read_ahead_piece_bytes: 8_192,
-        open_files,
-        ..limits()
+        ..limits
     };
     let mut site = Site::with(
         Profile {
@@ -86,6 +92,20 @@ fn first_batches(site: &mut Site, partitions: i32) -> (i64, u64) {
 pub fn a_fetch_reads_several_files_at_a_time() {
     let (ms, _) = first_batches(&mut filled(limits().open_files), PARTITIONS);
     assert!((READ_MS..8 * READ_MS).contains(&ms), "{ms}");
+}
+
+/// Each index has three files, and each read takes 300 ms.
+#[test]
+pub fn a_fetch_loads_several_indexes_at_a_time() {
+    let mut site = filled_with(Limits {
+        segment_bytes_max: 12_000,
+        ..limits()
+    });
+    site.kill_and_start();
+    site.client(|env| async move { pause(&env, 5_000).await });
+    *site.descriptors.slow_dir.lock().unwrap() = Some("/data".into());
+    let (ms, _) = first_batches(&mut site, PARTITIONS);
+    assert!((3_000..12_000).contains(&ms), "{ms}");
 }
 
 #[test]

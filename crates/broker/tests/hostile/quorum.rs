@@ -566,8 +566,8 @@ pub fn a_lost_heartbeat_is_repeated_within_the_session() {
     });
     for second in 0..20 {
         cluster.pause(1_000);
-        let metadata = cluster.ask(1, protocol::MetadataRequest::default());
-        assert_eq!(metadata.brokers.len(), 2, "after {second} s");
+        let active = cluster.ask(1, protocol::DescribeClusterRequest::default());
+        assert_eq!(active.brokers.len(), 2, "after {second} s");
     }
 }
 

@@ -283,6 +283,15 @@ impl File for TokioFile {
         offset: u64,
         len: usize,
     ) -> impl Future<Output = io::Result<Bytes>> + Send + 'static {
+        self.read_then(offset, len, |bytes| bytes)
+    }
+
+    fn read_then<T: Send + 'static>(
+        &self,
+        offset: u64,
+        len: usize,
+        check: impl FnOnce(Bytes) -> T + Send + 'static,
+    ) -> impl Future<Output = io::Result<T>> + Send + 'static {
         let this = self.clone();
         async move {
             let (shared, file) = (&this.shared, &this.file);
@@ -290,7 +299,7 @@ impl File for TokioFile {
                 return Err(unaligned());
             }
             if len == 0 {
-                return Ok(Bytes::new());
+                return Ok(check(Bytes::new()));
             }
             if i64::try_from(offset).is_err() {
                 return Err(io::ErrorKind::InvalidInput.into());
@@ -300,7 +309,7 @@ impl File for TokioFile {
                 let rest = file.len()?.saturating_sub(offset);
                 len = len.min(usize::try_from(rest).unwrap_or(usize::MAX));
                 if len == 0 {
-                    return Ok(Bytes::new());
+                    return Ok(check(Bytes::new()));
                 }
                 if file.direct {
                     len = len.next_multiple_of(OpenMode::ALIGNMENT);
@@ -313,7 +322,7 @@ impl File for TokioFile {
             {
                 let mut block = shared.buffers.take(len, false);
                 match file.read_cached(offset, &mut block)? {
-                    Ok(filled) => return Ok(block.freeze(filled)),
+                    Ok(filled) => return Ok(check(block.freeze(filled))),
                     Err(filled) => begun = Some((block, filled)),
                 }
             }
@@ -335,7 +344,11 @@ impl File for TokioFile {
                 };
                 Ok(block.freeze(filled))
             };
-            threads.run(read).await
+            match threads.is_serial() {
+                // All other reads would wait for the check.
+                true => threads.run(read).await.map(check),
+                false => threads.run(|| read().map(check)).await,
+            }
         }
     }
 

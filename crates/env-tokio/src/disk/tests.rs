@@ -54,6 +54,20 @@ fn pattern(len: usize, salt: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
+async fn the_thread_that_reads_also_checks_unless_reads_are_serial() {
+    let (scratch, [_, disk]) = (Scratch::new("check"), both_ways());
+    let (file, content) = scratch.file_of(&disk, 10_000).await;
+    let threads = &file.open_file().volume().readers.other;
+    for is_serial in [false, true] {
+        threads.set_serial(is_serial);
+        let read = file.read_then(0, 20_000, |bytes| (bytes, std::thread::current().id()));
+        let (bytes, thread) = read.await.unwrap();
+        assert_eq!(bytes, content);
+        assert_eq!(thread == std::thread::current().id(), is_serial);
+    }
+}
+
+#[tokio::test]
 async fn reads_back_what_was_written_whichever_way_it_went() {
     let scratch = Scratch::new("roundtrip");
     for (i, disk) in both_ways().iter().enumerate() {

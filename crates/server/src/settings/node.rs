@@ -345,6 +345,7 @@ mod tests {
         let config = broker_config(&settings(&[]), 2).unwrap();
         assert_eq!(config.limits.open_files.connections, 468);
         assert_eq!(config.limits.open_files.logs, 468);
+        assert_eq!(config.limits.journal_bytes_max, 256 << 20);
         assert_eq!(config.limits.queued_request_bytes_max, 256 << 20);
         // DescribeConfigs shows these values.
         assert_eq!(config.static_configs["max.connections"], "468");

@@ -72,8 +72,7 @@ pub(super) async fn from_files<E: Env>(
     answers: &mut [FetchAnswer<E::Disk>],
     next_turn: Vec<ReadPlan<E::Disk>>,
 ) -> BTreeMap<usize, Read> {
-    let plans = answers.iter().flat_map(|it| &it.plan);
-    let files = plans.filter(|it| it.records.reads_file()).count();
+    let files = plans(answers).filter(|it| it.reads_file()).count();
     if files == 0 {
         return BTreeMap::new();
     }
@@ -83,26 +82,22 @@ pub(super) async fn from_files<E: Env>(
         (files > FILES_AHEAD_MAX || !next_turn.is_empty() || env.buggify("fetch has many files"))
             && !mutant!("FET-wide");
     let ahead = if is_wide { Ahead::Use } else { Ahead::Continue };
-    let (mut reads, mut lacks_descriptors) = (Vec::with_capacity(files), false);
+    let (mut reads, at_once) = (Vec::with_capacity(files), files_at_once(answers));
     for answer in answers {
         let Some(plan) = answer.plan.take_if(|it| it.records.reads_file()) else {
             continue;
         };
-        lacks_descriptors |= plan.records.lacks_descriptor();
         let index = answer.index;
         reads.push(async move {
             rare_pause(env, "read of a file is late", 20).await;
             (index, plan.run(context, ahead).await)
         });
     }
-    // The logs need the last descriptors for their writes.
-    let is_in_turn = lacks_descriptors || mutant!("FET-files");
-    let at_once = if is_in_turn { 1 } else { READS_AT_ONCE };
     let mut reads = stream::iter(reads).buffer_unordered(at_once);
     let (mut results, mut slice) = (BTreeMap::new(), TimeSlice::new(context));
     while let Some((index, read)) = reads.next().await {
         results.insert(index, read);
-        // The check of one read takes milliseconds if its batches are tiny.
+        // A read can be checked on this thread. That takes milliseconds if its batches are tiny.
         if results.len() < files {
             slice.yield_if_due().await;
         }
@@ -115,15 +110,40 @@ pub(super) async fn from_files<E: Env>(
     results
 }
 
+fn plans<D: Disk>(answers: &[FetchAnswer<D>]) -> impl Iterator<Item = &ReadPlan<D>> {
+    answers.iter().flat_map(|it| &it.plan).map(|it| &it.records)
+}
+
+fn files_at_once<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
+    // The logs need the last descriptors for their writes.
+    match plans(answers).any(ReadPlan::lacks_descriptor) || mutant!("FET-files") {
+        true => 1,
+        false => READS_AT_ONCE,
+    }
+}
+
 /// How much more memory the reads can need than their plans say. The first one can keep its excess.
 /// The others run a few at a time, and each frees most of its excess.
 pub(super) async fn excess_max<D: Disk>(answers: &[FetchAnswer<D>]) -> usize {
     let (mut kept, mut freed, mut largest) = (0, 0, 0);
-    for plan in answers.iter().flat_map(|it| &it.plan).map(|it| &it.records) {
-        match plan.must_read_a_batch() {
-            true if !mutant!("OWN-first-batch") => kept += plan.excess_max().await,
+    let mut loads = Vec::new();
+    for plan in plans(answers).filter(|it| it.reads_file()) {
+        loads.push(async move { (plan.must_read_a_batch(), plan.excess_max().await) });
+    }
+    if loads.is_empty() {
+        return 0;
+    }
+    // The index of an old segment must be read first.
+    let at_once = if mutant!("FET-files/b") {
+        1
+    } else {
+        files_at_once(answers)
+    };
+    let mut loads = stream::iter(loads).buffer_unordered(at_once);
+    while let Some((is_first, excess)) = loads.next().await {
+        match is_first {
+            true if !mutant!("OWN-first-batch") => kept += excess,
             false if !mutant!("OWN-later-batch") => {
-                let excess = plan.excess_max().await;
                 (freed, largest) = (freed + excess, largest.max(excess));
             }
             _ => {}

@@ -14,7 +14,7 @@ keys! {
     "security.inter.broker.protocol" String "PLAINTEXT" [OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"])] Medium ReadOnly
         "The security protocol that brokers use among themselves." Implemented;
     "early.start.listeners" List null [Any] High ReadOnly
-        "Listeners that open before the broker has finished starting." NoEffect("All listeners open when the broker is ready.");
+        "Listeners that open before the broker has finished starting." NoEffect("All listeners open at once, and serve clients when the broker is ready.");
     "controller.listener.names" List required [Any] High ReadOnly
         "The listeners on which the controller is reached." Partly(CONTROLLERS);
     "connections.max.idle.ms" Long "600000" [Any] Medium ReadOnly
