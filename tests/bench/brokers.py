@@ -252,14 +252,30 @@ class Floor(OneRun):
         if "-p" in words:
             at = words.index("-p")
             partitions, words = words[at + 1], words[:at] + words[at + 2 :]
-        self.restart(str(self.port), ".", partitions, row.floor, str(os.cpu_count()))
+        self.restart(str(self.port), ".", partitions, self.flags(row), str(os.cpu_count()))
         return [*words, "--topic", "floor"]
+
+    def flags(self, row):
+        return row.floor
 
     def can_run(self, row):
         return bool(row.floor)
 
     def meaning(self, row):
         return {"wcd": "in memory", "wcf": "SYNCED", "wcs": "read"}[row.floor]
+
+
+class PlainFloor(Floor):
+    """The floor without direct I/O and without `sendfile`. It gives each batch to the kernel before it answers, as Kafka does."""
+
+    def flags(self, row):
+        return "wc"
+
+    def can_run(self, row):
+        return bool(row.floor) and row.durability.ottla != "SYNCED"
+
+    def meaning(self, row):
+        return row.durability.ottla
 
 
 class SyncedFloor(Floor):

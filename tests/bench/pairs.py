@@ -13,7 +13,7 @@ from statistics import median
 
 sys.dont_write_bytecode = True
 import network  # noqa: E402
-from brokers import Floor, SyncedFloor, Tansu, parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
+from brokers import Floor, PlainFloor, SyncedFloor, Tansu, parser_with_sides, plain_environment, sides_of, wait_for_the_disk  # noqa: E402
 from chart import bars  # noqa: E402
 from disk import rates  # noqa: E402
 from rows import PEAK, READ, ROWS, WRITTEN  # noqa: E402
@@ -131,7 +131,8 @@ def compare(args, rows, stack):
         peak = median(measure(args, PEAK, sides[-1])["series"][0]["records_per_second"] for _ in range(3))
         print(f"The peak of {sides[-1].name} with one consumer is {peak:.0f} records a second.\n")
         rows = [row.at(peak) for row in rows]
-    others = [(Floor, "floor", args.floor), (SyncedFloor, "synced floor", args.synced_floor), (Tansu, "Tansu", args.tansu)]
+    others = [(Floor, "floor", args.floor), (PlainFloor, "plain floor", args.floor)]
+    others += [(SyncedFloor, "synced floor", args.synced_floor), (Tansu, "Tansu", args.tansu)]
     # These take their ports only when a run begins.
     others = [kind(name, folder, 1, args.port + 10 * at).start(stack, it) for at, (kind, name, it) in enumerate(others, 1) if it]
     results = {}

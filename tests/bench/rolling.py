@@ -33,7 +33,8 @@ class Load(threading.Thread):
     def __init__(self, args, address):
         super().__init__(daemon=True)
         self.args, self.waits, self.errors, self.is_done = args, [], [], False
-        self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "log_level": 0})
+        settings = dict(it.split("=", 1) for it in args.producer)
+        self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "log_level": 0, **settings})
 
     def delivered(self, waits, error, record):
         (self.errors if error else waits).append(error or record.latency())
@@ -115,6 +116,7 @@ def main():
     add("--records", type=int, default=8, help="records of 1 KB in a batch (default: 8)")
     add("--down", type=int, default=10, help="seconds for which the node stays down (default: 10)")
     add("--prime", type=int, default=90, help="seconds of load that Kafka gets first (default: 90)")
+    add("--producer", action="append", default=[], metavar="KEY=VALUE", help="a setting of librdkafka, such as retry.backoff.ms=5")
     add("--cloud-disks", action="store_true", help="give each node a model of a cloud disk; needs root")
     args = parser.parse_args()
     print("| side | step | seconds | p50, ms | p99 | slowest |\n|---|---|--:|--:|--:|--:|")
