@@ -88,7 +88,7 @@ def stat(pid, number):
 
 
 class Brokers:
-    """The nodes of one side. `stack` stops them."""
+    """The nodes of one side. `stack` stops them. In a setting, `{side}` stands for its name, and `{id}` for the node."""
 
     is_kafka = False
 
@@ -146,11 +146,12 @@ class Ottla(Brokers):
         voters = ",".join(f"{id}@{self.network.advertise}:{self.port + 2 * id - 2}" for id in range(1, self.nodes + 1))
         began, processes = time.monotonic(), []
         for id in range(1, self.nodes + 1):
-            command = [program, "serve", f"--node-id={id}", "--data", self.folder / f"data-{id}"]
+            command = [program, "serve", f"--node-id={id}", f"-Xlog.dirs={self.folder}/data-{id}"]
             command += ["-Xcluster.id=MkU3OEVBNTcwNTJENDM2Qk", f"-Xcontroller.quorum.voters={voters}"]
             command += [f"-X{it}" for it in [*self.listeners(id), *self.network.broker_settings()]]
             # As tests/peers/kafka.sh sets them.
-            command += ["-Xgroup.initial.rebalance.delay.ms=0", "-Xgroup.consumer.assignment.interval.ms=0", *settings]
+            command += ["-Xgroup.initial.rebalance.delay.ms=0", "-Xgroup.consumer.assignment.interval.ms=0"]
+            command += [it.replace("{side}", self.name).replace("{id}", str(id)) for it in settings]
             processes.append(self.launch(stack, id, command))
         # A node prints one line when it is ready.
         self.ready_lines = [process.stdout.readline().decode() for process in processes]
@@ -191,7 +192,7 @@ class Kafka(Brokers):
             f"offsets.topic.replication.factor={min(self.nodes, 3)}",
             f"transaction.state.log.replication.factor={min(self.nodes, 3)}",
             *self.network.broker_settings(),
-            *(it.removeprefix("-X") for it in more),
+            *(it.removeprefix("-X").replace("{side}", self.name) for it in more),
         ]
         if self.network.listen != self.network.advertise:
             # Kafka's small fixed buffers would limit it. With -1, the kernel sizes them, as it does for Ottla.

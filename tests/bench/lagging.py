@@ -34,16 +34,23 @@ def offset_after(records, offset):
     return offset
 
 
-def catch_up(side, topic, positions):
-    """Reads what the topic has now. Returns the milliseconds."""
-    began, ends, behind = time.monotonic(), {}, dict(positions)
+def fetch(link, topic, positions, max_wait=0, **limits):
+    """Advances the positions. Returns the high watermarks."""
+    answers = link.fetch(topic, positions, max_wait, **limits)
+    for index, (error, _, records) in answers.items():
+        if error:
+            raise wire.Refused("Fetch", error)
+        positions[index] = offset_after(records, positions[index])
+    return {index: end for index, (_, end, _) in answers.items()}
+
+
+def catch_up(side, topic, positions, ends=(), **limits):
+    """Reads up to the `ends`, or what the topic has now. Returns the milliseconds."""
+    began, ends, behind = time.monotonic(), dict(ends), dict(positions)
     with closing(wire.Connection(side.address, limit=120)) as link:
         while behind:
-            for index, (error, end, records) in link.fetch(topic, behind, max_wait=0).items():
-                if error:
-                    raise wire.Refused("Fetch", error)
-                positions[index] = offset_after(records, positions[index])
-                ends.setdefault(index, end)
+            ends = fetch(link, topic, behind, **limits) | ends
+            positions |= behind
             behind = {index: at for index, at in positions.items() if at < ends[index]}
     return (time.monotonic() - began) * 1e3
 
@@ -97,11 +104,15 @@ def first_pause(args, row, side, topic):
         return {"ms": ms, **of_producer(load), **used()}
 
 
-def fill(args, side, topic, megabytes):
+def fill(args, side, topic, megabytes, options=""):
     """The page cache does not keep these records."""
-    side.ask(args.ottla, f"bench produce --topic {topic} --num-records {megabytes * 1000}")
-    wait_for_the_disk(side.folder)
-    for segment in side.folder.glob(f"**/{topic}-*/*.log"):
+    side.ask(args.ottla, f"bench produce --topic {topic} --num-records {megabytes * 1000} {options}")
+    forget_pages(side.folder, topic)
+
+
+def forget_pages(folder, topic):
+    wait_for_the_disk(folder)
+    for segment in folder.glob(f"**/{topic}-*/*.log"):
         with open(segment) as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
@@ -115,6 +126,55 @@ def from_the_start(args, row, side, topic):
         time.sleep(1)
         times = threads.map(lambda _: catch_up(side, topic, dict.fromkeys(range(row.partitions), 0)), range(row.groups))
         return {"ms": max(times), **of_producer(load), **used()}
+
+
+def slow_sink(args, row, side, topic):
+    """A consumer of old records needs three seconds for each answer."""
+    fill(args, side, topic, 100)
+    positions, times = dict.fromkeys(range(row.partitions), 0), []
+    with closing(wire.Connection(side.address)) as link:
+        for seconds in (0, 3):
+            fetch(link, topic, positions)
+            time.sleep(seconds)
+        used = meter(side)
+        for _ in range(6):
+            began = time.monotonic()
+            fetch(link, topic, positions)
+            times.append((time.monotonic() - began) * 1e3)
+            time.sleep(3)
+    return {"slowest fetch, ms": max(times), **used()}
+
+
+def tasks(args, row, side, topic):
+    """Each task has a connection of its own, and reads 8 MB from the start of one partition. So do Spark and kafka-go."""
+    fill(args, side, topic, 16 * row.partitions)
+    began, used = time.monotonic(), meter(side)
+    with ThreadPoolExecutor(row.groups) as threads:
+        list(threads.map(lambda index: catch_up(side, topic, {index: 0}, {index: 8000}), range(row.partitions)))
+    return {"ms": (time.monotonic() - began) * 1e3, **used()}
+
+
+def small_limit(args, row, side, topic):
+    """Each batch exceeds `max.partition.fetch.bytes`, so an answer has only one."""
+    fill(args, side, topic, 400, row.load)
+    used, indexes = meter(side), range(row.partitions)
+    return {"ms": catch_up(side, topic, dict.fromkeys(indexes, 0), dict.fromkeys(indexes, 1000), max_bytes=65536), **used()}
+
+
+def large_minimum(args, row, side, topic):
+    """Consumers wait for a megabyte of small records."""
+
+    def group(_):
+        positions = dict.fromkeys(range(row.partitions), 0)
+        with closing(wire.Connection(side.address)) as link:
+            while not load.done():
+                fetch(link, topic, positions, 2500, min_bytes=1_000_000)
+
+    used = meter(side)
+    with ThreadPoolExecutor(row.groups + 1) as threads:
+        load = threads.submit(side.ask, args.ottla, f"bench produce --topic {topic} {row.load} --warm-up 500ms -d 4s --output json")
+        list(threads.map(group, range(row.groups)))
+    return {**of_producer(load), **used()}
 
 
 def at_the_end(args, row, side, topic):
@@ -139,6 +199,11 @@ ROWS = [
     Row("first-pause", first_pause, 4, 1, "--rate 40000 --batch 60"),
     Row("backfill", from_the_start, 4, 1, "--rate 40000 --batch 60"),
     Row("start-together", from_the_start, 20, 10, "--rate 200 --record-size 100"),
+    Row("slow-sink", slow_sink, 4, 1, ""),
+    Row("few-tasks", tasks, 48, 2, ""),
+    Row("many-tasks", tasks, 48, 48, ""),
+    Row("small-limit", small_limit, 50, 1, "--batch 250"),
+    Row("large-minimum", large_minimum, 1, 4, "--rate 2000 --batch 1 --record-size 100 --acks 1"),
     Row("large-records", at_the_end, 1, 10, "--rate 1 --batch 1 --connections 1 --record-size 10MB"),
 ]
 

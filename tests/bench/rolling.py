@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Restarts one of three nodes beside a real producer, and shows how long its records wait in each step. Needs confluent-kafka."""
+"""Restarts one of three nodes beside real clients, and shows how long they wait in each step. Needs confluent-kafka."""
 
 import itertools
 import os
@@ -10,11 +10,11 @@ import sys
 import tempfile
 import threading
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 sys.dont_write_bytecode = True
@@ -22,37 +22,68 @@ import cloud_disk  # noqa: E402
 from brokers import parser_with_sides, plain_environment, sides_of  # noqa: E402
 
 NODES = 3
+# With so many, each node is probably a coordinator.
+GROUPS = 6
+RACKS = ["-Xbroker.rack=rack-{id}", "-Xreplica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"]
 RECORD = b"x" * 1000
 # After each step, for the clients to notice it.
 SETTLE_SECONDS = 3
 
 
-class Load(threading.Thread):
-    """Sends records to all partitions in turn. The wait of a record counts for the step in which it was sent."""
+class Clients:
+    """A producer sends records to all partitions in turn, a consumer reads them, and some groups commit all the time."""
 
     def __init__(self, args, address):
-        super().__init__(daemon=True)
-        self.args, self.waits, self.errors, self.is_done = args, [], [], False
-        settings = dict(it.split("=", 1) for it in args.producer)
-        self.producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "log_level": 0, **settings})
+        self.args, self.is_done, self.errors = args, False, []
+        self.settings = {"bootstrap.servers": address, "log_level": 0}
+        # When each wait has begun, and how long it was.
+        self.waits = {"producer": [], "consumer": [], "commit": []}
+        readers = [self.consume, *(partial(self.commit, f"group-{it}") for it in range(GROUPS))]
+        self.threads = [threading.Thread(target=it, daemon=True) for it in [self.produce, *readers * args.consumers]]
+        for thread in self.threads:
+            thread.start()
 
-    def delivered(self, waits, error, record):
-        (self.errors if error else waits).append(error or record.latency())
+    def note(self, who, began, error):
+        if error:
+            self.errors.append(f"{who}: {error}")
+        self.waits[who].append((began, time.time() - began))
 
-    def run(self):
-        began = time.monotonic()
+    def produce(self):
+        settings = dict(it.split("=", 1) for it in self.args.producer)
+        producer, began = Producer({**self.settings, "enable.idempotence": True, **settings}), time.monotonic()
         for number in itertools.takewhile(lambda _: not self.is_done, itertools.count()):
             time.sleep(max(0, began + number / self.args.batches - time.monotonic()))
             for _ in range(self.args.records):
-                self.producer.produce("load", RECORD, partition=number % self.args.partitions, on_delivery=partial(self.delivered, self.waits))
-            self.producer.poll(0)
+                producer.produce("load", RECORD, partition=number % self.args.partitions, on_delivery=self.delivered)
+            producer.poll(0)
+        producer.flush()
+
+    def delivered(self, error, record):
+        self.note("producer", time.time() - (record.latency() or 0), error)
+
+    def consume(self):
+        consumer = Consumer({**self.settings, "group.id": "reader", "enable.auto.commit": False, "client.rack": f"rack-{NODES}"})
+        consumer.assign([TopicPartition("load", index, 0) for index in range(self.args.partitions)])
+        while not self.is_done:
+            if (record := consumer.poll(0.1)) is not None:
+                self.note("consumer", record.timestamp()[1] / 1e3, record.error())
+
+    def commit(self, group):
+        consumer, began = Consumer({**self.settings, "group.id": group}), time.time()
+        while not self.is_done:
+            # After a refusal, the wait goes on.
+            with suppress(KafkaException):
+                consumer.commit(offsets=[TopicPartition("load", 0, 0)], asynchronous=False)
+                self.note("commit", began, None)
+                time.sleep(0.02)
+                began = time.time()
 
     def finish(self):
         self.is_done = True
-        self.join()
-        self.producer.flush()
+        for thread in self.threads:
+            thread.join()
         if self.errors:
-            raise SystemExit(f"a record was refused: {self.errors[0]}")
+            raise SystemExit(self.errors[0])
 
 
 def steps(args, stack, side):
@@ -68,7 +99,7 @@ def steps(args, stack, side):
     time.sleep(5)
     yield "nothing happens"
     with os.fdopen(os.pidfd_open(pid)) as ended:
-        os.kill(pid, signal.SIGTERM)
+        os.kill(pid, signal.SIGKILL if args.kill else signal.SIGTERM)
         select.select([ended], [], [])
     yield "the node stops"
     time.sleep(args.down)
@@ -91,21 +122,20 @@ def measure(args, kind, name, program):
             disk = cloud_disk.parser().parse_args([str(side.folder / f"data-{id}"), "--gib=4"])
             disk.folder.mkdir()
             cloud_disk.mount(stack, disk)
-        side.start(stack, *program, "-Xauto.leader.rebalance.enable=false")
+        side.start(stack, *program, "-Xauto.leader.rebalance.enable=false", *RACKS * args.racks)
         side.ask(args.ottla, f"topic create load -p {args.partitions} -r {NODES} -c min.insync.replicas=2")
-        load, rows = Load(args, side.address), []
-        load.start()
+        clients, rows = Clients(args, side.address), []
         time.sleep(args.prime if side.is_kafka else 15)
-        load.waits, began = [], time.monotonic()
+        began = time.time()
         for step in steps(args, stack, side):
-            rows.append((step, time.monotonic() - began, load.waits))
+            rows.append((step, began, time.time()))
             time.sleep(SETTLE_SECONDS)
-            load.waits, began = [], time.monotonic()
-        load.finish()
-    for step, seconds, waits in rows:
-        waits.sort()
-        cells = [f"{waits[int(share * (len(waits) - 1))] * 1e3:.0f}" for share in (0.5, 0.99, 1)]
-        print("| " + " | ".join([name, step, f"{seconds:.1f}", *cells]) + " |", flush=True)
+            began = time.time()
+        clients.finish()
+    for (who, all_waits), (step, began, ended) in itertools.product(clients.waits.items(), rows):
+        if waits := sorted(wait for at, wait in all_waits if began <= at < ended + SETTLE_SECONDS):
+            cells = [f"{waits[int(share * (len(waits) - 1))] * 1e3:.0f}" for share in (0.5, 0.99, 1)]
+            print("| " + " | ".join([name, who, step, f"{ended - began:.1f}", *cells]) + " |", flush=True)
 
 
 def main():
@@ -117,9 +147,12 @@ def main():
     add("--down", type=int, default=10, help="seconds for which the node stays down (default: 10)")
     add("--prime", type=int, default=90, help="seconds of load that Kafka gets first (default: 90)")
     add("--producer", action="append", default=[], metavar="KEY=VALUE", help="a setting of librdkafka, such as retry.backoff.ms=5")
+    add("--consumers", action="store_true", help="also read the records, and commit offsets")
+    add("--racks", action="store_true", help="the consumer reads from the node that restarts, also where that is a follower")
+    add("--kill", action="store_true", help="stop the node with SIGKILL")
     add("--cloud-disks", action="store_true", help="give each node a model of a cloud disk; needs root")
     args = parser.parse_args()
-    print("| side | step | seconds | p50, ms | p99 | slowest |\n|---|---|--:|--:|--:|--:|")
+    print("| side | who waits | step | seconds | p50, ms | p99 | slowest |\n|---|---|---|--:|--:|--:|--:|")
     for side in sides_of(args):
         measure(args, *side)
 

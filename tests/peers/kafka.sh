@@ -5,7 +5,7 @@
 #   kafka.sh tool CLASS ARG...    run a tool, such as org.apache.kafka.tools.TopicCommand --list ...
 #   kafka.sh stop DIR             stop the nodes in DIR
 # Needs Java 17 or later and Maven. Variables: KAFKA_LIBS (folder for the jars; default: target/peers/kafka), HEAP (heap size;
-# default: 512m), JVM (other flags; default: a fast start), EXTRA (more lines for server.properties), LISTEN and ADVERTISE
+# default: 512m), JVM (other flags; default: a fast start), EXTRA (more lines for server.properties; {id} is the node), LISTEN and ADVERTISE
 # (other addresses for clients and followers), SECURITY (their protocol; default: PLAINTEXT).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -42,7 +42,7 @@ start() {
 }
 
 launch() {
-  local port=$1
+  local port=$1 extra=${EXTRA:-}
   cat >"$dir/$id.properties" <<P
 process.roles=broker,controller
 node.id=$id
@@ -60,7 +60,7 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 group.consumer.assignment.interval.ms=0
-${EXTRA:-}
+${extra//"{id}"/$id}
 P
   tool kafka.tools.StorageTool format -t "$cluster" -c "$dir/$id.properties" >"$dir/$id.log" 2>&1
   setsid java -server -Xmx"${HEAP:-512m}" ${JVM:--XX:+UseSerialGC -XX:TieredStopAtLevel=1} -Djava.awt.headless=true "$logging" \

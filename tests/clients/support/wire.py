@@ -263,9 +263,9 @@ class Connection:
             raise Refused(f"ListOffsets {topic}-{partition}", code)
         return offset
 
-    def fetch(self, topic, positions, max_wait=200, max_bytes=1 << 20):
+    def fetch(self, topic, positions, max_wait=200, max_bytes=1 << 20, min_bytes=1):
         """Fetch v4 of {partition: offset}: {partition: (error, high watermark, bytes)}."""
-        body = struct.pack(">iiiibi", -1, max_wait, 1, 8 << 20, 0, 1) + string(topic)
+        body = struct.pack(">iiiibi", -1, max_wait, min_bytes, 8 << 20, 0, 1) + string(topic)
         body += struct.pack(">i", len(positions))
         for partition, offset in positions.items():
             body += struct.pack(">iqi", partition, offset, max_bytes)
