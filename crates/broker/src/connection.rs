@@ -21,6 +21,7 @@ use env::{Clock, Connection, Either, Env, Network, race};
 use security::Principal;
 use security::sasl::Session;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use types::Mono;
 
 pub(crate) use self::handshakes::Handshakes;
 use crate::answer::Reply;
@@ -62,6 +63,8 @@ pub(crate) struct Peer {
     /// The login that is under way began before this node had the users.
     pub began_without_users: bool,
     pub has_produced: bool,
+    /// From then on, a request waits again until this node would have noticed the death of a broker.
+    pub next_notice: Mono,
     pub throttle: Throttle,
     pub sessions: Sessions,
     pub fetch_turns: Arc<Mutex<Turns>>,
@@ -155,6 +158,7 @@ pub(crate) async fn serve<E: Env>(
         sasl: (security.sasl.as_ref()).map(|it| Box::new(Session::new(it.session_ms_max))),
         is_refused: false,
         has_produced: false,
+        next_notice: Mono(0),
         began_without_users: false,
         throttle: Throttle::default(),
         claims_node: false,

@@ -241,6 +241,7 @@ fn committed(world: &mut World, topic: &str) -> Option<i64> {
         group_id: group_id(),
         topics: None,
         require_stable: true,
+        needs_proof: false,
     }));
     match response {
         Response::OffsetFetchGroup(response) => {

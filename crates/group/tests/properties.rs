@@ -367,6 +367,7 @@ impl History {
                 group_id,
                 topics: (!all).then(Vec::new),
                 require_stable: false,
+                needs_proof: false,
             }),
             Step::DeleteOffsets { topic } => Request::OffsetDelete(OffsetDelete {
                 request: OffsetDeleteRequest {

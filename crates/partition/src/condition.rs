@@ -27,6 +27,8 @@ const OTHER_FAILURES_MAX: u32 = 256;
 pub struct Condition {
     /// See [`Defect::DroppedAppends`].
     dropped_appends_in: Option<LeaderEpoch>,
+    /// The disk was not the reason for that, so the replica can lead the next epoch.
+    can_go_on: bool,
     unreadable: Unreadable,
     damage: Option<Damage>,
 }
@@ -68,11 +70,13 @@ struct Damage {
 }
 
 impl Condition {
-    /// The leader of `epoch` has dropped appends that followers may have.
+    /// The replica has closed its log in `epoch`, and so dropped appends that others may have. If the
+    /// log `was_sound`, it has all that was written, and so all committed records.
     #[must_use]
-    pub fn after_dropped_appends(epoch: LeaderEpoch) -> Condition {
+    pub fn after_dropped_appends(self, epoch: LeaderEpoch, was_sound: bool) -> Condition {
         Condition {
             dropped_appends_in: Some(epoch),
+            can_go_on: was_sound && (self.can_go_on || self.allows_role_in(epoch)),
             ..Condition::default()
         }
     }
@@ -107,18 +111,19 @@ impl Condition {
         if replica.is_offline() {
             return Defect::Unusable.report(now, None);
         }
-        if !self.allows_role_in(now.leader_epoch) {
-            sometimes!(Uncommon: "a replica has dropped appends of its epoch");
-            return Defect::DroppedAppends.report(now, None);
-        }
-        let first = self.first_damaged(faulty, replica.log_start());
-        let first = first.filter(|_| !(replica.is_leader() && mutant!("STO-42")));
-        self.damage = first.map(|from| self.damage_at(from, now));
         let extent = Some(Extent {
             last_epoch: replica.last_epoch().unwrap_or(LeaderEpoch::NONE),
             log_end: replica.log_end(),
             high_watermark: replica.high_watermark(),
         });
+        if !self.allows_role_in(now.leader_epoch) {
+            sometimes!(Uncommon: "a replica has dropped appends of its epoch");
+            let can_lead = self.can_go_on && faulty.is_none();
+            return Defect::DroppedAppends.report(now, extent.filter(|_| can_lead));
+        }
+        let first = self.first_damaged(faulty, replica.log_start());
+        let first = first.filter(|_| !(replica.is_leader() && mutant!("STO-42")));
+        self.damage = first.map(|from| self.damage_at(from, now));
         if let Some(damage) = self.damage {
             sometimes!(Uncommon: "a replica reports damage");
             return Defect::Damaged(damage.found_in).report(now, extent);

@@ -10,8 +10,8 @@ use crate::report::{Extent, Health, Report};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
-    /// The leader dropped appends in this epoch, because its disk was full. Followers may have them,
-    /// so it must not give their offsets to other records in the same epoch.
+    /// The leader dropped appends in this epoch, because its disk was full or its log has moved. Followers
+    /// may have them, so it must not give their offsets to other records in the same epoch.
     DroppedAppends,
     /// Records cannot be read. The replica has not fetched after this epoch.
     Damaged(LeaderEpoch),

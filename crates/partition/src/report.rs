@@ -9,7 +9,8 @@ use types::{LeaderEpoch, NextOffset, PartitionEpoch};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Health {
     Sound = 1,
-    /// The log cannot be written now. It has lost nothing that was synced.
+    /// The log cannot be written now. It has lost nothing that was synced. With an [`Extent`], it has
+    /// lost nothing that was written, and only needs a new leader epoch.
     Unusable = 2,
     /// Some records cannot be read. The replica will cut them off.
     Damaged = 3,

@@ -332,7 +332,10 @@ fn dispatch(cli: Cli) -> Result<Exit> {
         Command::Serve(_) => Some("info"),
         // The simulator logs by itself, with simulated time.
         #[cfg(feature = "simulator")]
-        Command::Sim(_) => None,
+        Command::Sim(_) => {
+            logging::check(cli.log.as_deref())?;
+            None
+        }
         // It first opens the log with the old marks of damage, and would report them as errors.
         Command::Log(ref args) if args.rereads() => Some("off"),
         _ => Some("warn"),

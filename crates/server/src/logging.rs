@@ -47,6 +47,12 @@ pub(crate) fn variables(filter: &Option<String>, format: LogFormat) -> Vec<(&'st
         .collect()
 }
 
+/// Refuses an option that [`start`] would refuse.
+#[cfg(feature = "simulator")]
+pub(crate) fn check(option: Option<&str>) -> Result<()> {
+    (option.filter(|it| !it.is_empty())).map_or(Ok(()), |text| parse("--log ", text).map(drop))
+}
+
 /// Starts logging. `option` is a level (`info`), or a list with levels of modules (`info,ottla_broker=debug`).
 ///
 /// # Errors

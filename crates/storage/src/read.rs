@@ -83,6 +83,8 @@ pub(crate) struct Checked {
     pub(crate) bytes: Bytes,
     /// The offset after the last batch, if there is one.
     pub(crate) next: Offset,
+    /// The size of the first batch, if it was too large.
+    pub(crate) refused_bytes: Option<usize>,
 }
 
 impl Checked {
@@ -516,10 +518,23 @@ impl<D: Disk> FilePlan<D> {
     /// Reads the batches.
     pub(crate) async fn run(&self) -> Result<Checked, ReadError> {
         let index = self.index().await?;
-        if !self.min_one && self.is_first_batch_too_large(&index).await {
+        if self.min_one {
+            return self.read_span(&self.span(&index)).await;
+        }
+        if lock(&self.file.history).is_too_large(self.from, self.max_bytes) {
             return Ok(Checked::default());
         }
-        self.read_span(&self.span(&index)).await
+        let read = match self.size_above_limit(&index).await {
+            None => self.read_span(&self.span(&index)).await?,
+            refused_bytes => Checked {
+                refused_bytes,
+                ..Checked::default()
+            },
+        };
+        if let Some(bytes) = read.refused_bytes {
+            lock(&self.file.history).add_refused(self.from, bytes);
+        }
+        Ok(read)
     }
 
     /// The same if the position of the first batch may be known. The index is not exact, so `run` also
@@ -554,19 +569,19 @@ impl<D: Disk> FilePlan<D> {
         index.span(self.from.0 - self.row.base, 0, self.row.size, self.last_tag)
     }
 
-    /// Whether each interval that can have the first batch is a single batch above the limit. This
-    /// reads only their headers.
-    async fn is_first_batch_too_large(&self, index: &SegmentIndex) -> bool {
+    /// The least size of the first batch, if each interval that can have it is a single batch above the
+    /// limit. This reads only their headers.
+    async fn size_above_limit(&self, index: &SegmentIndex) -> Option<usize> {
         let span = self.first_span(index);
-        let mut start = span.start;
+        let (mut start, mut least) = (span.start, usize::MAX);
         for (end, _) in span.intervals {
             let len = (end - start) as usize;
             if len <= self.max_bytes || self.batch_size_at(start).await != Some(len) {
-                return false;
+                return None;
             }
-            start = end;
+            (start, least) = (end, least.min(len));
         }
-        start > span.start
+        (start > span.start).then_some(least)
     }
 
     /// `None` after an error, which the full read then reports.
@@ -636,6 +651,7 @@ impl<D: Disk> FilePlan<D> {
             let (part, next) = wanted.select(&bytes, &span, &row, seed)?;
             Ok(Checked {
                 start: span.start + part.start as u32,
+                refused_bytes: wanted.refused_bytes(&bytes, &part),
                 // Readers count only what they get, so a small part must not keep a large buffer.
                 bytes: match part.len() < bytes.len() / 4 * 3 {
                     true => Bytes::copy_from_slice(&bytes[part]),

@@ -64,7 +64,7 @@ struct Piece<D: Disk> {
     reading: Reading,
     /// A reader has continued with the next piece.
     is_read: bool,
-    /// No reader has used it since [`ReadAhead::forget_idle`].
+    /// No reader has used or approached it since [`ReadAhead::forget_idle`].
     is_idle: bool,
 }
 
@@ -138,8 +138,8 @@ impl<D: Disk> ReadAhead<D> {
             Some(_) => Default::default(),
             None => self.take(plan, start).await,
         };
-        let mut next = None;
-        if chunks.is_empty() {
+        let (mut next, had_pieces) = (None, !chunks.is_empty());
+        if !had_pieces {
             let read = match prepared {
                 Some(read) => read,
                 None => read_file(plan, &index, self.piece_bytes).await?,
@@ -157,7 +157,7 @@ impl<D: Disk> ReadAhead<D> {
         }
         // Each piece would take a descriptor.
         if goes_on && is_sequential && !plan.lacks_descriptor() {
-            self.begin_after(plan, &index, end);
+            self.begin_after(plan, &index, end, had_pieces);
         }
         Ok(chunks)
     }
@@ -204,10 +204,12 @@ impl<D: Disk> ReadAhead<D> {
         })
     }
 
-    /// Starts to read the pieces that follow a read up to `end`.
-    fn begin_after(&self, plan: &FilePlan<D>, index: &SegmentIndex, end: u32) {
+    /// Starts to read the pieces that follow a read up to `end`. A reader without pieces gets few: it may
+    /// only take a look, or come so seldom that they are gone.
+    fn begin_after(&self, plan: &FilePlan<D>, index: &SegmentIndex, end: u32, had_pieces: bool) {
         let used = (self.units - self.room.available_permits()) * UNIT_BYTES as usize;
-        let reads = if used < DEEP_BYTES_MAX { 4 } else { 1 };
+        let is_deep = used < DEEP_BYTES_MAX && (had_pieces || mutant!("FET-slow/b"));
+        let reads = if is_deep { 4 } else { 1 };
         let ahead = plan.max_bytes.saturating_mul(reads).min(AHEAD_BYTES_MAX) as u32;
         let until = end.saturating_add(ahead).min(plan.row.size);
         for number in end / self.piece_bytes..=until / self.piece_bytes {
@@ -269,7 +271,10 @@ impl<D: Disk> ReadAhead<D> {
     /// Starts to read a piece, if it is completely written and there is memory for it.
     fn begin(&self, plan: &FilePlan<D>, index: &SegmentIndex, number: u32) {
         let mut pieces = self.pieces();
-        if pieces.iter().any(|piece| piece.is(plan, number)) {
+        if let Some(piece) = pieces.iter_mut().find(|piece| piece.is(plan, number)) {
+            if !mutant!("FET-slow") {
+                piece.is_idle = false;
+            }
             return;
         }
         let from = number * self.piece_bytes;

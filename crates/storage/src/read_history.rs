@@ -24,6 +24,8 @@ pub(crate) struct ReadHistory {
     /// It rises by two for a repeated read of the file, and falls by one for any other.
     repeats: u32,
     was_read: bool,
+    /// Oldest first: a read from this offset begins with a batch of at least this size.
+    refused: Vec<(Offset, usize)>,
 }
 
 impl ReadHistory {
@@ -66,6 +68,19 @@ impl ReadHistory {
         if self.pieces.get(&piece) == Some(&from) {
             self.pieces.insert(piece, from.plus(-1));
         }
+    }
+
+    /// The reader will ask for this batch in each fetch, until its partition is the first with records.
+    pub(crate) fn add_refused(&mut self, from: Offset, bytes: usize) {
+        if self.refused.len() == READS_MAX {
+            self.refused.remove(0);
+        }
+        self.refused.push((from, bytes));
+    }
+
+    pub(crate) fn is_too_large(&self, from: Offset, max_bytes: usize) -> bool {
+        (self.refused.iter()).any(|it| it.0 == from && it.1 > max_bytes)
+            && !types::mutant!("FET-refused")
     }
 
     /// Whether it was read since the last call, and a reader is still before `end`.

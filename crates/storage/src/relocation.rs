@@ -1,27 +1,37 @@
 //! Moves a log to another log directory of the node.
 //!
-//! 1. Copy the closed segments while the log is in use. A start deletes such an unfinished copy.
+//! 1. Copy the closed segments and their indexes while the log is in use. A start deletes such an unfinished copy.
 //! 2. When the owner has closed the log, copy the rest and give the copy its real name. Now there are
 //!    two equal logs. A start uses the one that the metadata names ([`crate::placement`]).
 //! 3. When the metadata names the new directory, delete the old log. Only now can the log be opened
 //!    again, so no record is ever written to a copy that a start would not choose.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use env::{Disk, File, OpenOptions, SyncKind};
+use futures_util::future::{join, join_all};
+use types::mutant;
 
+use crate::closed_segments::load_index;
 use crate::compaction::{CompactionError, Cursor};
 use crate::config::LogIdentity;
-use crate::dir::{remove_all, remove_dir};
+use crate::dir::{mark_deleted, remove_all};
+use crate::directory::Directory;
 use crate::error::StorageError;
+use crate::job::write_side_file;
 use crate::leases::Lease;
 use crate::logs::Logs;
 use crate::source::Source;
 use crate::state::{SegmentRow, StateFile};
 use crate::{files, names};
 
-const PIECE_BYTES: usize = 1 << 20;
+/// So much is written before a sync. The syncs of producers wait behind it: 17 ms at 125 MB/s.
+const PIECE_BYTES: usize = 2 << 20;
+/// So many files are copied at a time while the log is closed.
+const FILES_AT_ONCE: usize = 12;
 
 pub struct Relocation<D> {
     logs: Logs<D>,
@@ -29,9 +39,15 @@ pub struct Relocation<D> {
     to: usize,
     source: PathBuf,
     copy: PathBuf,
-    /// The segments that are in the copy.
-    copied: Vec<SegmentRow>,
+    /// The segments that are in the copy, by their base offsets.
+    copied: BTreeMap<i64, Copied>,
     lease: Option<Lease>,
+}
+
+struct Copied {
+    row: SegmentRow,
+    /// The suffixes of the index files that came along.
+    indexes: Vec<&'static str>,
 }
 
 impl<D: Disk> Logs<D> {
@@ -58,7 +74,7 @@ impl<D: Disk> Logs<D> {
             to,
             source,
             copy,
-            copied: Vec::new(),
+            copied: BTreeMap::new(),
             lease: None,
         })
     }
@@ -76,7 +92,7 @@ impl<D: Disk> Relocation<D> {
     ) -> Result<(), StorageError> {
         for row in self.forget_changed_segments().await? {
             match self.copy_segment(&row, &pace).await {
-                Ok(()) => self.copied.push(row),
+                Ok(indexes) => drop(self.copied.insert(row.base, Copied { row, indexes })),
                 Err(CompactionError::Disk(error)) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(StorageError::io(&self.copy)(error));
                 }
@@ -90,7 +106,7 @@ impl<D: Disk> Relocation<D> {
     /// The size of the segments that step 1 has copied.
     #[must_use]
     pub fn copied_bytes(&self) -> u64 {
-        self.copied.iter().map(|row| u64::from(row.size)).sum()
+        self.copied.values().map(|it| u64::from(it.row.size)).sum()
     }
 
     /// Waits until the owner has closed the log, and keeps it closed.
@@ -148,13 +164,10 @@ impl<D: Disk> Relocation<D> {
         placement.set(identity.topic_partition(), self.to, false);
         // If the new directory has just failed, the old log is the only one.
         placement.path_for(identity.topic_partition())?;
-        remove_dir(
-            &self.logs.disk,
-            &self.source,
-            &identity.dir_name(),
-            identity.topic_id,
-        )
-        .await
+        let (disk, name) = (&self.logs.disk, identity.dir_name());
+        let old = mark_deleted(disk, &self.source, &name, identity.topic_id).await?;
+        drop(self.lease);
+        remove_all(disk, &old).await
     }
 
     /// Deletes the copy, before a successful [`Relocation::switch`]. The log stays where it was.
@@ -178,55 +191,84 @@ impl<D: Disk> Relocation<D> {
                 "the log is deleted or damaged",
             ));
         };
-        let (copied, missing) = state
-            .segments
-            .iter()
-            .partition(|row| self.copied.contains(row));
-        self.copied = copied;
+        let (mut before, mut missing) = (std::mem::take(&mut self.copied), Vec::new());
+        for row in state.segments {
+            match before.remove(&row.base).filter(|it| it.row == row) {
+                Some(copied) => drop(self.copied.insert(row.base, copied)),
+                None => missing.push(row),
+            }
+        }
         Ok(missing)
     }
 
-    /// Checks each batch, because compaction or a truncation can change the file meanwhile.
+    /// Checks each batch, because compaction or a truncation can change the file meanwhile. Returns the
+    /// suffixes of the copied index files.
     async fn copy_segment<F: Future<Output = ()>>(
         &self,
         row: &SegmentRow,
         pace: &impl Fn(usize) -> F,
-    ) -> Result<(), CompactionError> {
-        let (from, to) = self
+    ) -> Result<Vec<&'static str>, CompactionError> {
+        let (from, mut to) = self
             .open_both(&names::segment_file(row.base, names::LOG))
             .await?;
-        let mut source = Source::<D>::new(Some(from), u64::from(row.size));
-        let (mut cursor, mut position) = (Cursor::start(row, self.identity.seed()), 0);
+        let mut source = Source::<D>::new(Some(from), u64::from(row.size)).reading_ahead();
+        let mut cursor = Cursor::start(row, self.identity.seed());
         while let Some(piece) = cursor.read(&mut source, PIECE_BYTES).await? {
             let mut len = 0;
             cursor.each_batch(piece.clone(), |batch| len += batch.bytes().len())?;
-            to.write_at(position, vec![piece.slice(..len)]).await?;
-            position += len as u64;
+            to.append(piece.slice(..len)).await?;
             pace(len).await;
         }
-        Ok(to.sync(SyncKind::All).await?)
+        let (synced, indexes) = join(to.finish(), self.copy_index(row)).await;
+        Ok(synced.and(indexes)?)
+    }
+
+    /// Copies nothing unless the index is intact, and belongs to these batches.
+    async fn copy_index(&self, row: &SegmentRow) -> io::Result<Vec<&'static str>> {
+        let (disk, _turn) = (&self.logs.disk, self.logs.budget.turn().await);
+        let dir = Directory::new(disk.clone(), self.source.clone(), self.identity.clone());
+        let index = match load_index(&dir, row.base, row.size, row.chain).await {
+            Ok(Some(index)) if index.has_all_tags() && !mutant!("MOV-indexes") => index,
+            _ => return Ok(Vec::new()),
+        };
+        let mut writes = Vec::new();
+        for (suffix, bytes) in index.files(dir.index_seed(row.chain)) {
+            let path = self.copy.join(names::segment_file(row.base, suffix));
+            writes.push(async move { write_side_file(disk, &path, bytes).await.map(|()| suffix) });
+        }
+        join_all(writes).await.into_iter().collect()
     }
 
     async fn copy_rest(&self) -> io::Result<()> {
         for outdated in self.other_files(&self.copy).await? {
             files::remove(&self.logs.disk, &self.copy.join(outdated)).await?;
         }
-        for name in self.other_files(&self.source).await? {
-            let (from, to) = self.open_both(&name).await?;
-            for position in (0..from.len().await?).step_by(PIECE_BYTES) {
-                let piece = from.read_at(position, PIECE_BYTES).await?;
-                to.write_at(position, vec![piece]).await?;
-            }
-            to.sync(SyncKind::All).await?;
+        for names in self.other_files(&self.source).await?.chunks(FILES_AT_ONCE) {
+            // All must end before an error lets the copy be deleted.
+            let copies = join_all(names.iter().map(|name| self.copy_file(name))).await;
+            copies.into_iter().collect::<io::Result<()>>()?;
         }
         self.logs.disk.sync_dir(&self.copy).await
     }
 
-    /// The names in `dir`, except those of copied segments.
+    async fn copy_file(&self, name: &str) -> io::Result<()> {
+        let _turn = self.logs.budget.turn().await;
+        let (from, mut to) = self.open_both(name).await?;
+        let len = from.len().await?;
+        for position in (0..len).step_by(PIECE_BYTES) {
+            let piece = from.read_at(position, PIECE_BYTES.min((len - position) as usize));
+            to.append(piece.await?).await?;
+        }
+        to.finish().await
+    }
+
+    /// The names in `dir`, except those of copied files.
     async fn other_files(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let is_copied = |name: &str| match names::parse_segment_file(name) {
-            Some((base, names::LOG)) => self.copied.iter().any(|row| row.base == base),
-            _ => false,
+        let is_copied = |name: &str| {
+            names::parse_segment_file(name).is_some_and(|(base, suffix)| {
+                let copied = self.copied.get(&base);
+                copied.is_some_and(|it| suffix == names::LOG || it.indexes.contains(&suffix))
+            })
         };
         let entries = self.logs.disk.list(dir).await?.into_iter();
         Ok(entries
@@ -236,15 +278,36 @@ impl<D: Disk> Relocation<D> {
     }
 
     /// Opens a file of the log, and creates an empty one in the copy.
-    async fn open_both(&self, name: &str) -> io::Result<(D::File, D::File)> {
+    async fn open_both(&self, name: &str) -> io::Result<(D::File, NewFile<D>)> {
         let disk = &self.logs.disk;
         let from = disk
             .open(&self.source.join(name), OpenOptions::READ)
             .await?;
-        let to = disk
+        let file = disk
             .open(&self.copy.join(name), OpenOptions::CREATE)
             .await?;
-        to.set_len(0).await?;
-        Ok((from, to))
+        file.set_len(0).await?;
+        Ok((from, NewFile { file, len: 0 }))
+    }
+}
+
+/// A file of the copy. Only its last piece waits for the disk.
+struct NewFile<D: Disk> {
+    file: D::File,
+    len: u64,
+}
+
+impl<D: Disk> NewFile<D> {
+    async fn append(&mut self, piece: Bytes) -> io::Result<()> {
+        let position = self.len;
+        if position > 0 && !mutant!("MOV-flush") {
+            self.file.sync(SyncKind::Data).await?;
+        }
+        self.len += piece.len() as u64;
+        self.file.write_at(position, vec![piece]).await
+    }
+
+    async fn finish(self) -> io::Result<()> {
+        self.file.sync(SyncKind::All).await
     }
 }

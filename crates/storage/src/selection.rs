@@ -76,6 +76,13 @@ impl Wanted {
         }
         Ok((part, next))
     }
+
+    /// The size of the first batch, if it was too large for the [selected](Wanted::select) `part` of `bytes`.
+    pub(crate) fn refused_bytes(&self, bytes: &[u8], part: &Range<usize>) -> Option<usize> {
+        let header = BatchHeader::parse(part.is_empty().then(|| &bytes[part.start..])?).ok()?;
+        let size = header.total_size();
+        (size > self.max_bytes && self.from.is_before(header.next_offset())).then_some(size)
+    }
 }
 
 /// The proven batches with their positions in `bytes`, which are too few if the file is too short.

@@ -165,6 +165,23 @@ const MUTANTS: &[(&str, Check)] = &[
     ("OWN-4baa7", owners::a_half_created_log_is_deleted),
     ("OWN-6637e", metadata_log::power_losses_are_no_damage),
     ("OWN-854", crashes::a_vote_that_is_being_written_stays),
+    (
+        "FET-refused",
+        costs::a_batch_above_the_limit_is_looked_at_once,
+    ),
+    (
+        "FET-slow",
+        costs::little_is_read_in_vain_for_a_slow_consumer,
+    ),
+    (
+        "FET-slow/b",
+        costs::little_is_read_in_vain_for_a_slow_consumer,
+    ),
+    ("MOV-flush", costs::a_move_syncs_in_small_steps),
+    (
+        "MOV-indexes",
+        costs::a_move_copies_few_files_while_the_log_is_closed,
+    ),
     ("OWN-acae1", metadata_log::no_topic_serves_its_first_block),
     (
         "OWN-deleted-marker",

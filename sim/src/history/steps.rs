@@ -84,7 +84,7 @@ impl StepObserver for Steps {
     ) {
         let at = replica.partition();
         self.history.lock().check_refusals(replica, effects);
-        if replica.is_offline() {
+        if (effects.iter()).any(|it| matches!(it, partition::Effect::WentOffline { .. })) {
             let nodes = &mut self.history.lock().nodes;
             nodes.entry(self.node).or_default().failing.insert(at);
         }

@@ -254,9 +254,13 @@ impl Watcher {
         if self.syncs.is_multiple_of(7)
             && self.has_sound_files(node)
             && let Some(path) = world.path_of(node, file)
-            && FileKind::of(&path) == Some(FileKind::Claims)
         {
-            (self.recovery).claiming(world, &self.site.history, node, path.as_ref());
+            let (history, file) = (&self.site.history, path.as_ref());
+            match FileKind::of(&path) {
+                Some(FileKind::Claims) => self.recovery.claiming(world, history, node, file),
+                Some(FileKind::Journal) => recovery::judge_journal(world, history, node, file),
+                _ => {}
+            }
         }
         if self.site.awaits_a_sync()
             && let Some(path) = world.path_of(node, file)

@@ -10,7 +10,7 @@ use env::Seen;
 use records::{BatchHeader, Batches};
 use storage::claims::Claims;
 use storage::state::{CleanMarker, StateFile, Truncation};
-use storage::{names, producer_snapshot};
+use storage::{journal, names, producer_snapshot};
 use types::{NextOffset, Offset, TopicPartition};
 use world::{NodeId, SeenAt, World};
 
@@ -18,6 +18,9 @@ use crate::cluster::LOG_DIRS;
 use crate::history::{History, METADATA};
 use crate::oracles::log::show;
 use crate::scenario::node_id;
+
+/// A larger journal takes long to read, and seldom uses a place again.
+const CHECKED_JOURNAL_BYTES_MAX: u64 = 512 << 10;
 
 #[derive(Default)]
 pub(super) struct RecoveryFiles {
@@ -179,6 +182,19 @@ impl RecoveryFiles {
             && !(self.broken).contains(&(node, state.identity.topic_partition()));
         is_sound.then_some(state)
     }
+}
+
+/// Checks a journal whose sync begins, on a disk without damage.
+pub(super) fn judge_journal(world: &World, history: &History, node: NodeId, path: &Path) {
+    if world.file_len(node, path) > CHECKED_JOURNAL_BYTES_MAX {
+        return;
+    }
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_whole = journal::has_needed_groups(&name, &world.written_bytes(node, path));
+    history.judge("L6", is_whole, || {
+        let id = node.index() + 1;
+        format!("{name} on node {id} lacks a group that recovery would need")
+    });
 }
 
 /// The segment and the position of a checkpoint. Its first part has the format of the marker.

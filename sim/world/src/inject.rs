@@ -322,6 +322,15 @@ impl World {
         file.visible.read(0, (pages * PAGE) as usize)
     }
 
+    /// The length of a file. It is zero if the file does not exist.
+    #[must_use]
+    pub fn file_len(&self, node: NodeId, path: &Path) -> u64 {
+        let mut core = self.core();
+        let tree = &core.disk_of(node.0).tree;
+        let file = tree.lookup(path).ok().and_then(|ino| tree.file(ino));
+        file.map_or(0, |it| it.visible.len())
+    }
+
     /// The durable content of a file. Returns `None` if the file does not exist.
     #[must_use]
     pub fn durable_bytes(&self, node: NodeId, path: &Path) -> Option<Bytes> {

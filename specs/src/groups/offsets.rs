@@ -181,6 +181,7 @@ pub(super) fn fetch(require_stable: bool) -> OffsetFetchGroup {
         member: None,
         topics,
         require_stable,
+        needs_proof: false,
     }
 }
 

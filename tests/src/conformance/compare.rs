@@ -347,7 +347,9 @@ pub fn document(sessions: &[Session], differences: &Differences) -> String {
     }
     out.push_str(
         "Beyond these requests: like Kafka, the node replaces bytes that are not UTF-8. But it refuses a text that then exceeds 32,767 bytes.\n\
-         A consumer that is far behind gets [smaller answers](decisions/0078-files-take-turns.md) than its `fetch.max.bytes` allows.\n\n",
+         A consumer that is far behind gets [smaller answers](decisions/0078-files-take-turns.md) than its `fetch.max.bytes` allows.\n\
+         Metadata lists a fenced broker for [one more second](decisions/0092-restarts-and-early-checks.md).\n\
+         A fetch of stable offsets [writes a tombstone](decisions/0094-coordinators-prove-themselves.md) to a replicated `__consumer_offsets`.\n\n",
     );
     out.push_str("## What is compared\n\n| API | Exchanges |\n|---|---|\n");
     for (api, (exchanges, _)) in &count {

@@ -12,6 +12,7 @@ use super::Call;
 use super::repeats::Repeats;
 use crate::answer::Reply;
 use crate::guard::{ClusterAction, Describe, Group, TransactionalId, needs};
+use crate::membership::evidence;
 use crate::rejections::Reason;
 use crate::{auto_create, coordinators};
 
@@ -70,6 +71,14 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: FindCoordinatorRe
         },
         _ => Some((ErrorCode::INVALID_REQUEST, None)),
     };
+    // Only tools ask about several keys.
+    if let [key] = &keys[..]
+        && let Some(leader) = coordinators::leader_of(&call.context.image(), topic, key)
+        && leader != call.context.config.node_id
+        && !types::mutant!("GRP-dead")
+    {
+        evidence::await_new_leaders(call.context, call.peer, |it| it == leader).await;
+    }
     let refusal = |key: &str| check(key).err().map(|code| (code, None));
     let find = |key: &str| match refusal(key).or(error) {
         Some(error) => Err(error),

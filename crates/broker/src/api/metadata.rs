@@ -28,7 +28,7 @@ const MANY_PARTITIONS: usize = 1_000;
 
 pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataRequest) -> Reply {
     if request.topics.as_ref().is_some_and(|it| !it.is_empty()) {
-        evidence::await_new_leaders(call.context).await;
+        evidence::await_new_leaders(call.context, call.peer, |_| true).await;
     }
     let version = call.to.version;
     let image = call.context.image();

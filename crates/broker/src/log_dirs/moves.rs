@@ -1,16 +1,17 @@
-//! Moves replicas between the directories of this node, one at a time. [`storage::relocation`] has
-//! the steps. A restart forgets the moves that are not finished.
+//! Moves replicas between the directories of this node. A directory takes part in one move at a time.
+//! [`storage::relocation`] has the steps. A restart forgets the moves that are not finished.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use env::{Clock, Either, Env, race};
+use env::{Clock, Either, Env, Spawner, race};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use metadata::Image;
 use storage::relocation::Relocation;
 use storage::{LogIdentity, StorageError};
-use tokio::sync::{Notify, oneshot};
-use types::{TopicPartition, sometimes};
+use tokio::sync::{Notify, RwLock, RwLockReadGuard, oneshot};
+use types::{TopicPartition, mutant, sometimes};
 
 use super::assignments::hosted;
 use crate::context::Context;
@@ -28,6 +29,8 @@ const REST_BYTES: u64 = 1 << 20;
 const ROUNDS_MAX: u32 = 6;
 /// The time for a closed segment to reach the disk. It doubles with each round that copies nothing.
 const ROLL_MS: i64 = 50;
+/// The throttle gets so much at a time, because it limits the wait for one charge.
+const PACE_BYTES: usize = 128 << 10;
 
 /// The unfinished moves.
 #[derive(Default)]
@@ -37,30 +40,34 @@ pub(crate) struct Moves {
     /// A replica is closed until the controller knows its new directory.
     pub(super) switched: Notify,
     throttle: Throttle,
+    /// A move reads this while its log is closed. A node that stops writes it, because it could not
+    /// close such a log cleanly, and all its replicas would count as crashed.
+    pub closing: RwLock<()>,
 }
 
 pub(crate) struct Target {
     /// The place of the directory in `log.dirs`.
     pub dir: usize,
     pub copied_bytes: AtomicU64,
+    /// A later request names another directory.
+    replaced: Notify,
 }
 
 impl Moves {
     pub fn add(&self, partition: TopicPartition, to: usize) {
-        if !self.is_wanted(partition, to) {
-            let target = Target {
-                dir: to,
-                copied_bytes: AtomicU64::new(0),
-            };
-            self.targets().insert(partition, Arc::new(target));
-            self.added.notify_one();
+        let mut targets = self.targets();
+        if targets.get(&partition).is_some_and(|it| it.dir == to) {
+            return;
         }
-    }
-
-    fn is_wanted(&self, partition: TopicPartition, to: usize) -> bool {
-        self.targets()
-            .get(&partition)
-            .is_some_and(|it| it.dir == to)
+        let target = Target {
+            dir: to,
+            copied_bytes: AtomicU64::new(0),
+            replaced: Notify::new(),
+        };
+        if let Some(earlier) = targets.insert(partition, Arc::new(target)) {
+            earlier.replaced.notify_one();
+        }
+        self.added.notify_one();
     }
 
     pub fn targets(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Arc<Target>>> {
@@ -79,32 +86,49 @@ enum MoveError {
 }
 
 pub(crate) async fn run<E: Env>(context: Arc<Context<E>>) {
-    let moves = &context.moves;
+    let (moves, placement) = (&context.moves, context.logs.placement());
+    let (mut running, mut users) = (FuturesUnordered::new(), BTreeMap::new());
     loop {
-        let next = moves
-            .targets()
-            .first_key_value()
-            .map(|(id, to)| (*id, to.dir));
-        let Some((id, to)) = next else {
-            moves.added.notified().await;
-            continue;
-        };
-        if let Some(identity) = identity(&context.image(), id) {
-            let (log, dir) = (
-                identity.dir_name(),
-                context.logs.placement().dirs()[to].path.display(),
-            );
-            match move_log(&context, identity, to).await {
-                Ok(()) => tracing::info!(log, %dir, "a replica is in the requested directory"),
-                Err(MoveError::Replaced) => continue,
-                Err(error) => tracing::error!(event = "replica_move_failed", log, %dir, %error,
-                    "moving a replica has failed: check where it is, and request the move again"),
+        // With a part of a throttled rate, a move might never catch up with its producers.
+        let runs_alone = rate(&context) < i64::MAX || mutant!("MOV-alone");
+        for (&id, target) in moves.targets().iter() {
+            if runs_alone && !running.is_empty() {
+                break;
+            }
+            let dirs = [placement.dir_of(id).unwrap_or(target.dir), target.dir];
+            if (users.iter()).all(|(dir, user)| *user != id && !dirs.contains(dir)) {
+                users.extend(dirs.map(|dir| (dir, id)));
+                running.push(carry_out(&context, id, target.clone()));
             }
         }
-        moves
-            .targets()
-            .retain(|other, target| (*other, target.dir) != (id, to));
+        if running.is_empty() {
+            moves.added.notified().await;
+        } else if let Either::First(ended) = race(running.next(), moves.added.notified()).await {
+            users.retain(|_, user| Some(*user) != ended);
+            // Thousands of moves can end without a wait, for example if their topic was deleted.
+            context.env.spawner().give_way().await;
+        }
     }
+}
+
+/// Returns the partition when its move has ended.
+async fn carry_out<E: Env>(
+    context: &Context<E>,
+    id: TopicPartition,
+    target: Arc<Target>,
+) -> TopicPartition {
+    if let Some(identity) = identity(&context.image(), id) {
+        let log = identity.dir_name();
+        let dir = context.logs.placement().dirs()[target.dir].path.display();
+        match move_log(context, identity, &target).await {
+            Ok(()) => tracing::info!(log, %dir, "a replica is in the requested directory"),
+            Err(MoveError::Replaced) => {}
+            Err(error) => tracing::error!(event = "replica_move_failed", log, %dir, %error,
+                "moving a replica has failed: check where it is, and request the move again"),
+        }
+    }
+    (context.moves.targets()).retain(|_, other| !Arc::ptr_eq(other, &target));
+    id
 }
 
 fn identity(image: &Image, id: TopicPartition) -> Option<LogIdentity> {
@@ -119,9 +143,9 @@ fn identity(image: &Image, id: TopicPartition) -> Option<LogIdentity> {
 async fn move_log<E: Env>(
     context: &Context<E>,
     identity: LogIdentity,
-    to: usize,
+    target: &Target,
 ) -> Result<(), MoveError> {
-    let id = identity.topic_partition();
+    let (id, to) = (identity.topic_partition(), target.dir);
     let from = context
         .logs
         .placement()
@@ -134,32 +158,32 @@ async fn move_log<E: Env>(
     let reported = within(&context.env, REPORT_TIMEOUT_MS, assigned(context, id, from));
     reported.await.ok_or(MoveError::Unreported)?;
     let mut relocation = context.logs.relocate(identity, to).await?;
-    if let Err(error) = copy(context, id, to, &mut relocation).await {
-        sometimes!(Uncommon: "a move to another log directory is cancelled");
-        relocation.cancel().await;
-        return Err(error);
-    }
+    let _closing = match copy(context, id, target, &mut relocation).await {
+        Ok(closing) => closing,
+        Err(error) => {
+            sometimes!(Uncommon: "a move to another log directory is cancelled");
+            relocation.cancel().await;
+            return Err(error);
+        }
+    };
     sometimes!(Common: "a replica moves to another log directory");
     context.moves.switched.notify_one();
     assigned(context, id, to).await;
     Ok(relocation.finish().await?)
 }
 
-async fn copy<E: Env>(
-    context: &Context<E>,
+async fn copy<'a, E: Env>(
+    context: &'a Context<E>,
     id: TopicPartition,
-    to: usize,
+    target: &Target,
     relocation: &mut Relocation<E::Disk>,
-) -> Result<(), MoveError> {
-    let replaced = async {
-        while context.moves.is_wanted(id, to) {
-            context.moves.added.notified().await;
-        }
-    };
-    match race(copy_while_open(context, id, relocation), replaced).await {
+) -> Result<RwLockReadGuard<'a, ()>, MoveError> {
+    let copying = copy_while_open(context, id, target, relocation);
+    match race(copying, target.replaced.notified()).await {
         Either::First(copied) => copied?,
         Either::Second(()) => return Err(MoveError::Replaced),
     }
+    let closing = context.moves.closing.read().await;
     let close = async {
         loop {
             super::reopen(context, id).await;
@@ -168,13 +192,15 @@ async fn copy<E: Env>(
     };
     let Either::First(locked) = race(relocation.lock(), close).await;
     locked?;
-    Ok(relocation.switch().await?)
+    relocation.switch().await?;
+    Ok(closing)
 }
 
 /// Each round closes the active segment, and copies what was written during the round before.
 async fn copy_while_open<E: Env>(
     context: &Context<E>,
     id: TopicPartition,
+    target: &Target,
     relocation: &mut Relocation<E::Disk>,
 ) -> Result<(), StorageError> {
     let rest_bytes = if context.env.buggify("move: leave no rest") {
@@ -194,7 +220,7 @@ async fn copy_while_open<E: Env>(
         sometimes!(Uncommon: "a move copies segments while the log is open");
         pause(&context.env, roll_ms).await;
         relocation
-            .copy_closed_segments(|bytes| pace(context, id, bytes))
+            .copy_closed_segments(|bytes| pace(context, target, bytes))
             .await?;
         if relocation.copied_bytes() == before {
             roll_ms *= 2;
@@ -203,23 +229,20 @@ async fn copy_while_open<E: Env>(
     Ok(())
 }
 
-async fn pace<E: Env>(context: &Context<E>, id: TopicPartition, bytes: usize) {
+async fn pace<E: Env>(context: &Context<E>, target: &Target, bytes: usize) {
     let (clock, moves) = (context.env.clock(), &context.moves);
-    if let Some(target) = moves.targets().get(&id) {
-        target
-            .copied_bytes
-            .fetch_add(bytes as u64, Ordering::Relaxed);
+    (target.copied_bytes).fetch_add(bytes as u64, Ordering::Relaxed);
+    for paid in (0..bytes).step_by(PACE_BYTES) {
+        let (bytes, rate) = ((bytes - paid).min(PACE_BYTES), rate(context).unsigned_abs());
+        moves.throttle.charge(clock.mono(), bytes, rate);
+        if let Some(at) = moves.throttle.closed_until(clock.mono()) {
+            clock.sleep_until(at).await;
+        }
     }
-    let rate = context
-        .image()
-        .broker_config()
-        .replica_alter_log_dirs_io_max_bytes_per_second;
-    moves
-        .throttle
-        .charge(clock.mono(), bytes, rate.unsigned_abs());
-    if let Some(at) = moves.throttle.closed_until(clock.mono()) {
-        clock.sleep_until(at).await;
-    }
+}
+
+fn rate<E: Env>(context: &Context<E>) -> i64 {
+    (context.image().broker_config()).replica_alter_log_dirs_io_max_bytes_per_second
 }
 
 /// Waits until the metadata has the replica in this directory, or in no directory that works.

@@ -13,8 +13,9 @@ use futures_util::FutureExt;
 use futures_util::stream::FuturesUnordered;
 use metadata::{BrokerRegistration, Image};
 use protocol::ApiVersionsRequest;
-use types::{BrokerId, Mono};
+use types::{BrokerId, Mono, mutant};
 
+use crate::connection::Peer;
 use crate::context::Context;
 use crate::link::Link;
 use crate::log_driver::next_job;
@@ -28,6 +29,8 @@ const SUSPECT_MS: i64 = 1_000;
 
 /// A process that dies closes its connections one by one. This node may learn so much later than a client.
 const NOTICE_MS: i64 = 10;
+/// A connection waits for that only once in this time, because tools ask about one topic after the other.
+const NOTICE_INTERVAL_MS: i64 = 250;
 
 /// Brokers whose connection has just ended.
 #[derive(Default)]
@@ -46,18 +49,29 @@ impl Suspects {
 }
 
 /// Waits until the partitions of a broker that has just died have new leaders, at most [`SUSPECT_MS`].
+/// It waits only for a broker that `matters`.
 ///
-/// A client asks for metadata as soon as it loses a connection. If the answer has no new leader,
-/// librdkafka can take a second to ask again.
-pub(crate) async fn await_new_leaders<E: Env>(context: &Context<E>) {
+/// A client asks for its leader or coordinator as soon as it loses a connection. If the answer has no
+/// new one, librdkafka can take a second to ask again.
+pub(crate) async fn await_new_leaders<E: Env>(
+    context: &Context<E>,
+    peer: &mut Peer,
+    matters: impl Fn(BrokerId) -> bool,
+) {
     if !context.image().has_several_brokers() {
         return;
     }
     let (env, mut images) = (&context.env, context.image.clone());
-    pause(env, NOTICE_MS).await;
+    let now = env.clock().mono();
+    if peer.next_notice <= now || mutant!("OWN-notice") {
+        peer.next_notice = now.after_ms(NOTICE_INTERVAL_MS);
+        pause(env, NOTICE_MS).await;
+    }
     let are_fenced = |image: &Arc<Image>| {
         let suspects = context.suspects.at(env.clock().mono());
-        !suspects.iter().any(|id| image.is_active(*id))
+        !suspects
+            .iter()
+            .any(|id| matters(*id) && image.is_active(*id))
     };
     // A suspicion can also end without a new image.
     let settled = async {

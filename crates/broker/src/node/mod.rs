@@ -97,6 +97,12 @@ impl<E: Env> Node<E> {
             .broker(config.node_id)
             .filter(|_| has_company)
             .map(|broker| broker.epoch);
+        // After a timeout, it still keeps further moves waiting.
+        let mut moves_ended = std::pin::pin!(self.context.moves.closing.write());
+        let _no_moves = match config.more_log_dirs.is_empty() || types::mutant!("MOV-stop") {
+            true => None,
+            false => within(env, patience_ms / 4, &mut moves_ended).await,
+        };
         let settings = image.broker_config();
         if let Some(epoch) = broker_epoch
             && settings.controlled_shutdown_enable

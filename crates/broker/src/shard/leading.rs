@@ -135,8 +135,7 @@ impl<E: Env> Partition<E> {
         let lacks_start =
             (Offset(0)..answer.log_start.min(wanted.offset)).contains(&wanted.log_start);
         answer.has_news = (lacks_start && !is_told)
-            || (work.config.followers_serve
-                && (NextOffset(0)..committed).contains(&wanted.high_watermark));
+            || (work.config.followers_serve && holds_up_consumers(wanted, committed));
         answer
     }
 
@@ -180,6 +179,15 @@ impl<E: Env> Partition<E> {
         let follower = self.replica.followers_with(offset).find(is_near);
         follower.filter(|_| !is_near(&work.config.me))
     }
+}
+
+/// A follower serves consumers only after its first answer in an epoch, and up to the high watermark
+/// that it knows.
+fn holds_up_consumers(wanted: &FetchPartition, committed: NextOffset) -> bool {
+    // A session forgets what it has told in a new epoch, and in some other cases.
+    let may_be_first = wanted.number.is_some() && wanted.told_log_start == Offset(-1);
+    (may_be_first && !types::mutant!("REP-rack"))
+        || (NextOffset(0)..committed).contains(&wanted.high_watermark)
 }
 
 fn position_of(wanted: &FetchPartition) -> FetchPosition {

@@ -14,7 +14,7 @@ use env::{BrokerSet, Env, Seen};
 use partition::{Condition, Cut, Defect};
 use storage::error::StorageError;
 use storage::log::Health;
-use types::{ErrorCode, Mono, TopicPartition, mutant};
+use types::{ErrorCode, Mono, NextOffset, TopicPartition, mutant};
 
 use super::Shard;
 use super::coordinator::{self, Coordinator, Event, Question};
@@ -53,6 +53,13 @@ pub(super) struct Opening {
     mode: Mode,
     is_removed: bool,
     condition: Condition,
+    before_move: Option<BeforeMove>,
+}
+
+/// What the replica knew when its log was closed for a move. The files do not say it.
+struct BeforeMove {
+    written_end: NextOffset,
+    high_watermark: NextOffset,
 }
 
 impl Opening {
@@ -67,6 +74,7 @@ impl Opening {
             mode,
             is_removed: false,
             condition: Condition::default(),
+            before_move: None,
         })
     }
 
@@ -105,6 +113,24 @@ impl Opening {
         self.questions.refuse_overdue(now);
         for (produce, _) in self.batches.extract_if(.., |(_, at)| *at <= now) {
             produce.refuse(ErrorCode::REQUEST_TIMED_OUT);
+        }
+    }
+
+    /// Only a sync proves records. A faulty disk can have lost the others without a trace.
+    fn continue_after_move<E: Env>(&mut self, log: &mut OpenLog<E>) {
+        let Some(before) = &self.before_move else {
+            return;
+        };
+        let (found, registration) = (&mut log.recovered, &self.install.registration);
+        found.high_watermark = found.high_watermark.max(Some(before.high_watermark));
+        (log.log).set_high_watermark(before.high_watermark.min(found.log_end));
+        if found.log_end < before.written_end
+            && registration.replicas.len() > 1
+            && registration.has_leader()
+            && !mutant!("MOV-shorter")
+        {
+            self.condition =
+                (self.condition).after_dropped_appends(registration.leader_epoch, false);
         }
     }
 
@@ -230,7 +256,8 @@ impl<E: Env> Shard<E> {
         self.work.dirty.push(partition);
     }
 
-    fn host(&mut self, mut opening: Opening, log: OpenLog<E>) -> Slot<E> {
+    fn host(&mut self, mut opening: Opening, mut log: OpenLog<E>) -> Slot<E> {
+        opening.continue_after_move(&mut log);
         let (work, install) = (&mut self.work, opening.install);
         work.tally += log.tally;
         let mut hosted = Box::new(Hosted {
@@ -310,13 +337,25 @@ impl<E: Env> Shard<E> {
             let registration = &partition.registration;
             let has_followers =
                 registration.leader == work.config.me && registration.replicas.len() > 1;
-            if has_followers && !mutant!("OTT-c") {
-                opening.condition = Condition::after_dropped_appends(registration.leader_epoch);
-            }
             let log = partition.driver.log;
+            let is_sound = log.health() == Health::Online;
+            opening.before_move = (log.health() != Health::Full).then(|| BeforeMove {
+                written_end: partition.replica.written_end(),
+                high_watermark: partition.replica.high_watermark(),
+            });
+            if has_followers && !mutant!("OTT-c") {
+                let (epoch, is_sound) = (
+                    registration.leader_epoch,
+                    is_sound && !mutant!("MOV-resigns"),
+                );
+                opening.condition = partition.condition.after_dropped_appends(epoch, is_sound);
+            }
             if log.health() == Health::Full && (mutant!("STO-11") || mutant!("STO-15")) {
                 let epochs = partition.replica.log_state().epochs.clone();
                 opening.start(work, Source::RolledBack(Box::new(log), epochs));
+            } else if is_sound && !mutant!("MOV-pause") {
+                // The disk was not full. If the log moves, it opens as soon as the move lets it.
+                work.open_in(id, 0);
             } else {
                 work.open_in(id, RETRY_MS);
             }

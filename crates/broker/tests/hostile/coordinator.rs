@@ -138,7 +138,7 @@ pub fn told_of_the_last_commit() -> [Result<i64, ErrorCode>; 2] {
 }
 
 pub const READ_AGAIN: [Result<i64, ErrorCode>; 2] =
-    [Err(ErrorCode::COORDINATOR_NOT_AVAILABLE), Ok(COMMITS - 1)];
+    [Err(ErrorCode::NOT_COORDINATOR), Ok(COMMITS - 1)];
 
 #[test]
 fn a_log_that_cannot_be_read_is_read_again() {

@@ -62,3 +62,20 @@ pub fn a_topic_that_was_replaced_meanwhile_has_no_offsets() {
     cluster.descriptors[2].stick(false);
     assert_eq!(committed(&mut cluster), Ok(-1));
 }
+
+#[test]
+pub fn stable_offsets_wait_until_the_followers_have_confirmed_the_coordinator() {
+    let mut cluster = while_loading();
+    cluster.descriptors[2].stick(false);
+    cluster.reassign(&"__consumer_offsets".into(), &[2, 3]);
+    cluster.wait(1_000);
+    cluster.world.stall_disk(cluster.nodes[3], 500_000_000);
+    for require_stable in [false, true] {
+        let (mut request, began) = (what_is_committed(), cluster.now_ms());
+        request.require_stable = require_stable;
+        assert_eq!(committed_in(&cluster.ask(2, request, 8)), Ok(7));
+        assert_eq!(cluster.now_ms() - began > 400, require_stable);
+    }
+    let listed = cluster.ask(2, protocol::ListGroupsRequest::default(), 4);
+    assert_eq!(listed.groups.len(), 1);
+}

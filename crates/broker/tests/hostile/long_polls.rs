@@ -47,6 +47,29 @@ pub fn a_fetch_does_not_ask_many_partitions_after_each_record() {
     assert!(many < 8 * one, "{one} and {many} bytes");
 }
 
+/// Each write is one call of the disk, and each sync needs three more.
+#[test]
+pub fn a_fetch_that_waits_for_many_records_does_not_have_each_synced() {
+    let (mut site, topic) = (Site::new(limits(), &[]), Str::from("orders"));
+    let (mut request, mut record) = (await_a_record(&topic, 10_000), produce(&topic, 2));
+    (request.min_bytes, request.max_bytes, record.acks) = (500 * 70, 1 << 20, 1);
+    request.topics[0].partitions[0].partition_max_bytes = 1 << 20;
+    let before = site.disk_calls();
+    site.client(|env| async move {
+        let (mut producer, mut consumer) = (Wire::connect(&env).await, Wire::connect(&env).await);
+        producer.create(&topic, 1).await;
+        producer.pause(100).await;
+        consumer.send(&frame(&request, 12)).await;
+        for _ in 0..500 {
+            producer.ask(&record, 9, 5_000).await.unwrap();
+            producer.pause(2).await;
+        }
+        assert!(consumer.answer::<FetchRequest>(12, 50).await.is_some());
+    });
+    let calls = site.disk_calls() - before;
+    assert!(calls < 1_500, "{calls}");
+}
+
 #[test]
 pub fn a_fetch_without_a_session_asks_again_only_where_something_is_new() {
     let request = FetchRequest {

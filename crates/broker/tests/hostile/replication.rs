@@ -77,7 +77,7 @@ impl Cluster {
         }
     }
 
-    fn fetch(&mut self, broker: i32, topic: &Str, offset: i64, rack: &str) -> PartitionData {
+    pub fn fetch(&mut self, broker: i32, topic: &Str, offset: i64, rack: &str) -> PartitionData {
         let mut request = await_a_record(topic, 50);
         request.rack_id = Str::from(rack);
         request.topics[0].partitions[0].fetch_offset = offset;
@@ -210,6 +210,21 @@ fn a_consumer_reads_in_its_rack() {
     cluster.world.kill(cluster.nodes[3]);
     cluster.wait(1_000);
     assert!(has_records(&cluster.fetch(1, &topic, 0, "rack-3")));
+}
+
+#[test]
+pub fn a_follower_serves_soon_after_an_election_in_a_quiet_partition() {
+    let mut cluster = Cluster::new(&[("replica.selector.class", RACK_AWARE_SELECTOR)]);
+    let topic = cluster.create("orders", &[1, 2, 3]);
+    cluster.fill(&topic, 1);
+    cluster.wait(1_000);
+    cluster.reassign(&topic, &[2, 3]);
+    cluster.wait(100);
+    assert_eq!(
+        cluster.fetch(2, &topic, 0, "rack-3").preferred_read_replica,
+        3
+    );
+    assert!(has_records(&cluster.fetch(3, &topic, 0, "rack-3")));
 }
 
 #[test]
@@ -738,6 +753,8 @@ fn answers_around_a_small_isr() -> (ErrorCode, Result<i64, ErrorCode>) {
         .for_each(|id| cluster.world.kill(cluster.nodes[id]));
     cluster.wait(1_000);
     let refused = cluster.ask(coordinator, commit_of(2), 8);
+    let fetched = committed_in(&cluster.ask(coordinator, what_is_committed(), 8));
+    assert_eq!(fetched, Err(ErrorCode::NOT_COORDINATOR));
     others.for_each(|id| cluster.world.start(cluster.nodes[id]));
     cluster.wait(5_000);
     let committed = committed_in(&cluster.ask(coordinator, what_is_committed(), 8));

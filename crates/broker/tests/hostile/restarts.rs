@@ -63,3 +63,34 @@ pub fn a_broker_that_starts_slowly_sends_clients_to_the_others() {
     cluster.wait(10_000);
     assert_eq!(cluster.leader_and_isr(&topic).1, [1, 2]);
 }
+
+#[test]
+pub fn a_client_is_not_sent_to_a_coordinator_that_has_just_died() {
+    let mut cluster = Cluster::new(&[("offsets.topic.num.partitions", "1")]);
+    let find = |cluster: &mut Cluster, broker| {
+        let request = protocol::FindCoordinatorRequest::default();
+        cluster.ask(broker, request, 3).node_id
+    };
+    find(&mut cluster, 1);
+    cluster.wait(1_000);
+    let dead = find(&mut cluster, 1);
+    cluster.world.stall_disk(cluster.nodes[0], 100_000_000);
+    cluster.world.kill(cluster.nodes[dead as usize]);
+    let next = find(&mut cluster, dead % 3 + 1);
+    assert!(next > 0 && next != dead, "{next}");
+}
+
+#[test]
+pub fn a_tool_that_asks_about_one_topic_after_the_other_seldom_waits() {
+    let mut cluster = Cluster::new(&[]);
+    let request = crate::site::make(&cluster.create("orders", &[1]));
+    let (env, began) = (cluster.world.env(cluster.client), cluster.now_ms());
+    let asking = async move {
+        let mut wire = Wire::at(&env, &host(1), PORT).await;
+        for _ in 0..100 {
+            wire.ask(&request, 12, 1_000).await.expect("an answer");
+        }
+    };
+    cluster.world.block_on(cluster.client, asking).unwrap();
+    assert!(cluster.now_ms() - began < 300);
+}

@@ -30,6 +30,7 @@ impl Change<'_> {
             Health::Lost => self.lose_log(sender),
             // It serves what it can.
             _ if !has_successor => {}
+            Health::Unusable if report.extent.is_some() => {}
             Health::Unusable if !mutant!("OTT-forgotten") => self.doubt(sender),
             Health::Unusable | Health::Damaged => self.disqualify(sender),
         }

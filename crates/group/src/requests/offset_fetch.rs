@@ -13,7 +13,7 @@ use types::{ErrorCode, Uuid, sometimes};
 
 use super::{GroupRequest, With};
 use crate::coordinator::GroupCoordinator;
-use crate::record::OffsetAndMetadata;
+use crate::record::{OffsetAndMetadata, Record};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OffsetFetchGroup {
@@ -25,6 +25,8 @@ pub struct OffsetFetchGroup {
     pub topics: Option<Vec<OffsetFetchTopic>>,
     /// Whether to refuse offsets that an open transaction could change.
     pub require_stable: bool,
+    /// Whether the coordinator must prove that it still is one. It commits a record for that.
+    pub needs_proof: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,6 +43,15 @@ impl Ask<GroupCoordinator> for OffsetFetchGroup {
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
         let With { core, out, .. } = with;
+        if self.needs_proof {
+            // No topic has this name, so the tombstone deletes nothing.
+            out.record(Record::OffsetCommit {
+                group_id: Str::new(),
+                topic: Str::new(),
+                partition: 0,
+                value: None,
+            });
+        }
         out.answer(to, core.fetch_offsets(&self));
     }
 }
@@ -53,6 +64,11 @@ impl GroupRequest for OffsetFetchGroup {
     fn refusal(&self) -> impl FnOnce(ErrorCode) -> OffsetFetchResponseGroup + Send + use<> {
         let mut response = self.refused(ErrorCode::NONE);
         move |error| {
+            // Older Java consumers fail if OffsetFetch has the first of these.
+            let error = match error {
+                ErrorCode::COORDINATOR_NOT_AVAILABLE => ErrorCode::NOT_COORDINATOR,
+                other => other,
+            };
             let partitions = response.topics.iter_mut().flat_map(|it| &mut it.partitions);
             partitions.for_each(|partition| partition.error_code = error.0);
             response.error_code = error.0;
@@ -199,6 +215,7 @@ pub fn split_offset_fetch(version: i16, request: OffsetFetchRequest) -> Vec<Offs
             member: None,
             topics,
             require_stable,
+            needs_proof: false,
         }];
     }
     request
@@ -222,6 +239,7 @@ pub fn split_offset_fetch(version: i16, request: OffsetFetchRequest) -> Vec<Offs
                     .collect()
             }),
             require_stable,
+            needs_proof: false,
         })
         .collect()
 }

@@ -398,6 +398,7 @@ impl Story {
                     topics: (!command.words.is_empty()).then(|| topics.collect()),
                     member: None,
                     require_stable: command.number("stable", true),
+                    needs_proof: false,
                 })
             }
             "delete-offsets" => {

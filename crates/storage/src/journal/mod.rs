@@ -43,6 +43,7 @@ pub(crate) use self::files::OpenFiles;
 pub(crate) use self::format::Entry;
 use self::format::file_name;
 pub(crate) use self::memory::Memory;
+pub use self::reader::has_needed_groups;
 pub use self::space::Size;
 use self::successor::Successor;
 pub(crate) use self::successor::{Announcer, Handover};

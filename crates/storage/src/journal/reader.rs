@@ -9,9 +9,10 @@ use env::{Disk, File, OpenOptions};
 use types::{Uuid, mutant};
 
 use super::Entry;
-use super::format::Group;
+use super::format::{Group, id_of};
 use super::space::GROUP_BYTES_MAX;
 use crate::job::is_starved;
+use crate::names::JOURNAL_PREFIX;
 use crate::tail::BLOCK;
 
 const PIECE_BYTES: u64 = 1 << 20;
@@ -50,6 +51,16 @@ pub(super) async fn read_pieces<D: Disk>(
         at += piece;
     }
     Ok(unreadable)
+}
+
+/// Whether recovery would find all groups that it needs in the file with this name and these bytes.
+#[must_use]
+pub fn has_needed_groups(file_name: &str, bytes: &[u8]) -> bool {
+    id_of(JOURNAL_PREFIX, file_name).is_some_and(|id| {
+        let mut content = Content::default();
+        content.search(id, bytes, true);
+        content.entries(false).is_some()
+    })
 }
 
 #[derive(Default)]

@@ -1,13 +1,18 @@
 //! How much a large log reads from its disk, and keeps in memory.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use records::{BatchHeader, Codec};
-use storage::{LogConfig, names};
-use types::{NextOffset, Offset, TimestampMs};
+use storage::placement::DataDir;
+use storage::relocation::Relocation;
+use storage::{LogConfig, Logs, ReadAhead, names};
+use types::{NextOffset, Offset, TimestampMs, Uuid};
 
 use super::compaction::{Model, SETTINGS};
-use super::{Log, MemDisk, append, batch, config, create, dir, flush, now, open, storage};
+use super::{
+    Log, MemDisk, Op, append, batch, config, create, dir, flush, identity, now, open, storage,
+};
 
 fn settings(segment_bytes: u32) -> LogConfig {
     LogConfig {
@@ -107,4 +112,82 @@ pub fn compaction_reads_a_dirty_segment_twice() {
     let bytes = bytes_read(&model.disk.clone(), || model.compact(1 << 20).unwrap());
     assert!(bytes <= 8 << 20, "{bytes}");
     model.check().unwrap();
+}
+
+pub fn a_batch_above_the_limit_is_looked_at_once() {
+    for sizes in [[20_000, 20_000], [10, 20_000]] {
+        let disk = MemDisk::default();
+        let mut log = create(&disk, &settings(1 << 20));
+        for bytes in sizes.repeat(10) {
+            append(&mut log, &batch(1, 1, bytes, 0), 0);
+        }
+        flush(&mut log, true);
+        let kb = |limit, min_one| {
+            let plan = log.read(Offset(3), NextOffset(20), limit, min_one);
+            now(plan.unwrap().run()).unwrap().bytes / 1_000
+        };
+        let costs = [0, 1].map(|_| bytes_read(&disk, || assert_eq!(kb(5_000, false), 0)));
+        assert!(costs[0] > 0 && costs[1] == 0, "{costs:?}");
+        assert_eq!([kb(5_000, true), kb(21_000, false)], [20, 20]);
+    }
+}
+
+/// Unused pieces expire at the second check. One reader comes after each check, and the other too late.
+pub fn little_is_read_in_vain_for_a_slow_consumer() {
+    for (checks, read_max) in [(1, 2_500_000), (2, 5_500_000)] {
+        let (disk, log) = filled(&settings(4 << 20));
+        let ahead = ReadAhead::new(8 << 20, 1 << 16);
+        let read = bytes_read(&disk, || {
+            let mut from = 0;
+            while from < 1_600 {
+                let plan = log.read(Offset(from), NextOffset(2_000), 100_000, true);
+                from += now(plan.unwrap().run_ahead(&ahead)).unwrap().bytes as i64 / 1_000;
+                (0..checks).for_each(|_| ahead.forget_idle());
+            }
+        });
+        assert!(read < read_max, "{read}");
+    }
+}
+
+fn copied_while_open(disk: &MemDisk) -> Relocation<MemDisk> {
+    let dirs = ["/data", "/other"].map(|it| DataDir::new(it.into(), Some(Uuid::ZERO)));
+    let logs = Logs::in_dirs(disk.clone(), dirs.into(), 100);
+    let mut relocation = now(logs.relocate(identity(), 1)).unwrap();
+    now(relocation.copy_closed_segments(|_| async {})).unwrap();
+    now(relocation.lock()).unwrap();
+    relocation
+}
+
+/// The damaged index is among the few.
+pub fn a_move_copies_few_files_while_the_log_is_closed() {
+    let (disk, _) = filled(&settings(20_000));
+    disk.damage(&first_index(), |bytes| bytes[0] ^= 1);
+    let mut relocation = copied_while_open(&disk);
+    let before = disk.calls();
+    now(relocation.switch()).unwrap();
+    assert!(disk.calls() - before < 150, "{}", disk.calls() - before);
+    let [old, new] = [dir(), "/other/orders-0".into()].map(|dir| {
+        let files = disk.names(&dir).into_iter();
+        Vec::from_iter(files.map(|name| (disk.read(&dir.join(&name)), name)))
+    });
+    assert!(old.len() > 300 && old == new);
+}
+
+pub fn a_move_syncs_in_small_steps() {
+    let disk = MemDisk::default();
+    let mut log = create(&disk, &settings(5 << 20));
+    for _ in 0..18 {
+        append(&mut log, &batch(1, 1, 500_000, 0), 0);
+        flush(&mut log, true);
+    }
+    let (before, mut unsynced, mut most) = (disk.op_count(), BTreeMap::new(), 0);
+    now(copied_while_open(&disk).switch()).unwrap();
+    for op in &disk.ops()[before..] {
+        match op {
+            Op::Write { ino, data, .. } => *unsynced.entry(*ino).or_insert(0) += data.len(),
+            Op::Sync { ino } => most = most.max(unsynced.remove(ino).unwrap_or(0)),
+            _ => {}
+        }
+    }
+    assert_eq!((most, unsynced.len()), (2 << 20, 0));
 }

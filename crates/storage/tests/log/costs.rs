@@ -26,3 +26,23 @@ fn a_search_by_time_reads_little() {
 fn compaction_reads_a_dirty_segment_twice() {
     costs::compaction_reads_a_dirty_segment_twice();
 }
+
+#[test]
+fn a_batch_above_the_limit_is_looked_at_once() {
+    costs::a_batch_above_the_limit_is_looked_at_once();
+}
+
+#[test]
+fn little_is_read_in_vain_for_a_slow_consumer() {
+    costs::little_is_read_in_vain_for_a_slow_consumer();
+}
+
+#[test]
+fn a_move_syncs_in_small_steps() {
+    costs::a_move_syncs_in_small_steps();
+}
+
+#[test]
+fn a_move_copies_few_files_while_the_log_is_closed() {
+    costs::a_move_copies_few_files_while_the_log_is_closed();
+}

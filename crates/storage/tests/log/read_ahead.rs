@@ -294,8 +294,10 @@ fn nothing_is_read_ahead_until_a_reader_continues() {
         next = read(&log, &ahead, Offset(from), 3_000).unwrap().1;
     }
     assert_eq!(disk.calls(), before + 3);
+    next = read(&log, &ahead, next, 3_000).unwrap().1;
+    assert!(disk.calls() > before + 4);
     read(&log, &ahead, next, 3_000).unwrap();
-    assert!(disk.calls() > before + 6);
+    assert!(disk.calls() > before + 7);
 }
 
 #[test]

@@ -7,7 +7,8 @@ use super::Story;
 use super::steps::{ambush, calm_down, is_plain, node, operate, plan, set, set_replicas};
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{
-    CleanRestart, CutLink, IoErrors, Kill, KillClient, Partition, PowerLoss, StallDisk, WallJump,
+    CleanRestart, CutLink, DamagedFile, IoErrors, Kill, KillClient, Partition, PowerLoss,
+    StallDisk, WallJump,
 };
 use crate::faults::{Direction, Fault, Target};
 use crate::scenario::{Operation, Role, Scenario, Team};
@@ -39,6 +40,20 @@ pub(super) const STORIES: &[Story] = &[
         nodes: 3,
         suits: has_two_brokers,
         tell: restart_at_a_marker,
+    },
+    Story {
+        name: "purged-transactions",
+        about: "records of open transactions are deleted, beside the usual faults",
+        nodes: 3,
+        suits: |it| it.pipeline.is_some() && it.producers.is_empty(),
+        tell: purge_transactions,
+    },
+    Story {
+        name: "purged-markers",
+        about: "markers are deleted, and the snapshots that know of them are damaged",
+        nodes: 1,
+        suits: |it| it.pipeline.is_some() && it.producers.is_empty(),
+        tell: purge_markers,
     },
     Story {
         name: "hard-loads",
@@ -406,4 +421,29 @@ fn at(cue: Cue, skip: u64, delay_ms: u64, fault: Fault) -> Fault {
         victim: Victim::Actor,
         fault: Some(Box::new(fault)),
     })
+}
+
+fn purge_transactions(_: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let pipeline = scenario.pipeline.as_mut().expect("it suits the story");
+    (pipeline.purger, pipeline.bookkeeper, pipeline.puppeteer) = (true, false, false);
+    (pipeline.group, pipeline.table_retention_ms) = (None, None);
+}
+
+fn purge_markers(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    purge_transactions(rng, scenario);
+    calm_down(scenario);
+    (scenario.storm_ms, scenario.cluster.segment_bytes_max) = (6_000, 200_000);
+    (scenario.world.damage, scenario.world.quick_disk) = (true, true);
+    for at_ms in (700..5_000).step_by(700) {
+        let fault = DamagedFile {
+            ending: text(".snapshot"),
+            unreadable: false,
+            down_ms: rng.magnitude(1, 30),
+        };
+        let moment = Ambush {
+            delay_ms: rng.below(20),
+            ..ambush(Cue::LogStart, Victim::Actor, fault.into())
+        };
+        plan(scenario, at_ms, Target::All, Fault::Ambush(moment));
+    }
 }

@@ -33,6 +33,13 @@ pub(super) const STORIES: &[Story] = &[
         tell: confuse_twins,
     },
     Story {
+        name: "stale-recovery",
+        about: "a node is killed, and its recovery reads old data",
+        nodes: 1,
+        suits: is_plain,
+        tell: recover_from_stale_reads,
+    },
+    Story {
         name: "stop-then-crash",
         about: "clean stops and crashes alternate under transactions",
         nodes: 1,
@@ -52,6 +59,13 @@ pub(super) const STORIES: &[Story] = &[
         nodes: 1,
         suits: is_plain,
         tell: block_the_journal,
+    },
+    Story {
+        name: "growing-journal",
+        about: "bursts to many logs make the journal grow, beside one busy log",
+        nodes: 1,
+        suits: is_plain,
+        tell: grow_the_journal,
     },
     Story {
         name: "far-behind",
@@ -232,6 +246,19 @@ fn confuse_twins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     plan(scenario, at_ms + 1, Target::All, fault);
 }
 
+/// A running node seldom reads what it has just written.
+fn recover_from_stale_reads(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 2, 2_000);
+    allow_damage(scenario, true);
+    let at_ms = rng.between(500, 1_500);
+    plan(scenario, at_ms, Target::All, Fault::StaleReads);
+    let (cue, kill) = (
+        (Cue::Sync(FileKind::Segment), 0),
+        Kill { down_ms: 1 }.into(),
+    );
+    scenario.faults.push(ambush(at_ms, cue, rng.below(5), kill));
+}
+
 /// Recovery meets the files of an earlier clean stop, which describe a part of the active segment.
 fn stop_then_crash(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     calm_down(scenario);
@@ -308,6 +335,29 @@ fn block_the_journal(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     scenario
         .faults
         .push(ambush(1_000, cue, 0, FailSync { after }.into()));
+}
+
+/// Each process begins with one part, which is enough for the busy log.
+fn grow_the_journal(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    write_steadily(scenario, 1, 3_000);
+    let cluster = &mut scenario.cluster;
+    (cluster.journal_bytes, cluster.journal_bytes_max) = (64 << 10, rng.between(2, 6) << 16);
+    (cluster.open_files_max, cluster.second_log_dir) = (None, false);
+    cluster.segment_bytes_max = 200_000;
+    scenario.consumers.clear();
+    let mut wide = scenario.topics[0].clone();
+    (wide.name, wide.partitions) = (text("load-1"), 12);
+    scenario.topics.push(wide);
+    let bursts = Producer {
+        topic: 1,
+        linger_ms: 250,
+        ..steady_producer(300, 20, 20)
+    };
+    scenario.producers = vec![steady_producer(1_500, 20, 4), bursts];
+    for at_ms in [700, 1_400, 2_100] {
+        let (at_ms, down_ms) = (at_ms + rng.below(300), rng.magnitude(1, 50));
+        plan(scenario, at_ms, Target::All, PowerLoss { down_ms }.into());
+    }
 }
 
 /// The consumers start again from the first offset, and the node's new process has no batches in memory.

@@ -64,6 +64,13 @@ pub(super) const STORIES: &[Story] = &[
         suits: is_plain,
         tell: change_rights,
     },
+    Story {
+        name: "moving-logs",
+        about: "replicas move between two directories all the time, beside the usual faults",
+        nodes: 3,
+        suits: |it| it.cluster.second_log_dir && it.operator.is_some(),
+        tell: move_logs,
+    },
 ];
 
 fn compact_and_delete(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
@@ -337,4 +344,11 @@ fn two_brokers(scenario: &mut Scenario) {
     set_replicas(scenario, 2, 1);
     scenario.cluster.second_log_dir = false;
     set(scenario, "replica.fetch.max.bytes", 1 << 20);
+}
+
+fn move_logs(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    scenario.operator = Some(Operator {
+        operations: vec![Operation::ChangeLogDir],
+        pause_ms_max: rng.magnitude(30, 300),
+    });
 }

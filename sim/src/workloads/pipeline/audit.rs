@@ -16,7 +16,7 @@ use crate::workloads::Client;
 use crate::workloads::audit::fetch;
 
 /// How long after its timeout a transaction can stay open.
-const OVERDUE_MS: u64 = 30_000;
+pub(super) const OVERDUE_MS: u64 = 30_000;
 
 pub(super) async fn run(actor: &mut Actor<'_>) {
     let (client, spec) = (actor.client, actor.spec);

@@ -8,8 +8,8 @@
 //! A reader follows all three topics. Every client notes what it does in the
 //! [journal](crate::oracles::journal), and the audit has the checker judge that.
 //!
-//! The bookkeeper and the puppeteer have groups of their own. They take one step at a time, so they
-//! know what each answer must be.
+//! The bookkeeper and the puppeteer have groups of their own, and the purger has a topic. They take
+//! one step at a time, so they know what each answer must be.
 
 mod spec;
 
@@ -17,6 +17,7 @@ mod bookkeeper;
 mod member;
 mod puppet;
 mod puppeteer;
+mod purger;
 mod reader;
 mod sentry;
 mod straggler;
@@ -62,6 +63,7 @@ fn start(clients: &mut Clients<'_>, scenario: &Scenario) {
 const INPUT: &str = "input";
 const OUTPUT: &str = "output";
 const TABLE: &str = "table-of-input";
+const PURGED: &str = "repartition";
 /// The topics that faults aim at, beside those of the load.
 pub const TARGETS: [&str; 3] = [INPUT, OUTPUT, metadata::names::TRANSACTIONS_TOPIC];
 const GROUP: &str = "pipeline";
@@ -81,6 +83,8 @@ pub enum Role {
     Bookkeeper,
     /// Plays all members of a group.
     Puppeteer,
+    /// Deletes records while its transactions are open.
+    Purger,
     /// Reads the input in a group.
     Member,
     /// Reads everything without a group.
@@ -99,6 +103,7 @@ impl Pipeline {
             ("sentry", Role::Sentry, self.sentry.into()),
             ("bookkeeper", Role::Bookkeeper, self.bookkeeper.into()),
             ("puppeteer", Role::Puppeteer, self.puppeteer.into()),
+            ("purger", Role::Purger, self.purger.into()),
             ("member", Role::Member, members),
             ("reader", Role::Reader, 1),
         ]
@@ -151,6 +156,7 @@ pub async fn run(client: &Client, role: Role) {
             Role::Sentry => sentry::run(&actor).await,
             Role::Bookkeeper => bookkeeper::run(&mut actor).await,
             Role::Puppeteer => puppeteer::run(&mut actor).await,
+            Role::Purger => purger::run(&mut actor).await,
             Role::Member => member::run(&mut actor).await,
             Role::Reader => reader::run(&mut actor).await,
             Role::Auditor => audit::run(&mut actor).await,
@@ -253,7 +259,8 @@ impl Actor<'_> {
 
     async fn create_topics(&self) {
         let (client, mut topics) = (self.client, Vec::new());
-        for (name, partitions) in self.spec.topics() {
+        let purged = self.spec.purger.then_some((PURGED, 1));
+        for (name, partitions) in self.spec.topics().into_iter().chain(purged) {
             // Clocks differ by days.
             let mut topic = NewTopic::new(name)
                 .partitions(partitions)
@@ -271,6 +278,9 @@ impl Actor<'_> {
                     .config("min.cleanable.dirty.ratio", "0.0")
                     .config("segment.ms", segment_ms)
                     .config("delete.retention.ms", ms.to_string());
+            }
+            if name == PURGED {
+                topic = topic.config("segment.ms", "50");
             }
             topics.push(topic);
         }

@@ -21,6 +21,9 @@ pub struct Pipeline {
     /// Whether a client plays all members of a group.
     #[serde(default)]
     pub puppeteer: bool,
+    /// Whether a client deletes records while its transactions are open.
+    #[serde(default)]
+    pub purger: bool,
     /// Whether producers use transaction version 1.
     pub version_1: bool,
     /// The transaction timeout in ms.

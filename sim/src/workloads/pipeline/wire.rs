@@ -37,7 +37,7 @@ pub(super) struct Epoch {
 pub(super) struct Wire<'a> {
     client: &'a Client,
     pub cluster: Cluster<SimEnv>,
-    id: Str,
+    pub id: Str,
     pub is_v2: bool,
 }
 
@@ -82,7 +82,7 @@ impl<'a> Wire<'a> {
             v3_and_below_producer_id: epoch.producer_id,
             v3_and_below_producer_epoch: epoch.number,
             v3_and_below_topics: vec![AddPartitionsToTxnTopic {
-                name: INPUT.into(),
+                name: places[0].topic.clone(),
                 partitions,
             }],
             ..Default::default()
@@ -192,7 +192,7 @@ impl<'a> Wire<'a> {
         })
     }
 
-    fn committed_end(&self, at: &Place) -> i64 {
+    pub fn committed_end(&self, at: &Place) -> i64 {
         let history = &self.client.history;
         let id = history
             .lock()

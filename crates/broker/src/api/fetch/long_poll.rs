@@ -35,6 +35,8 @@ const BYTES_MAX_WHEN_SHORT: usize = 1024 * 1024;
 /// A fetch that waits for `min_bytes` asks all its partitions when one has news. So it pauses in between,
 /// for a millisecond longer each time that it has asked so many.
 const PARTITIONS_PER_PAUSE_MS: usize = 250;
+/// A question costs as much as so many partitions, because it also starts a sync, and plans all records again.
+const QUESTION_PARTITIONS_MIN: usize = 25;
 /// A pause takes at most a second, and a twentieth of `max_wait_ms`.
 const PAUSE_MS_MAX: i64 = 1_000;
 const PAUSES_MIN: i64 = 20;
@@ -132,7 +134,10 @@ impl<E: Env> Poll<E> {
                 self.wait_ms_max = 0;
             }
             if self.bytes_min > 1 && !mutant!("FET-restless") {
-                asked_in_vain += self.wanted.len();
+                asked_in_vain += match mutant!("FET-restless/c") {
+                    true => self.wanted.len(),
+                    false => self.wanted.len().max(QUESTION_PARTITIONS_MIN),
+                };
                 if self.context.env.buggify("fetch has often asked in vain") {
                     asked_in_vain += 20 * PARTITIONS_PER_PAUSE_MS;
                 }

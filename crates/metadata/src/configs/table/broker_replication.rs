@@ -18,7 +18,7 @@ keys! {
     "num.replica.fetchers" Int "1" [AtLeast(1)] High ClusterWide
         "Threads that copy from each other broker." NoEffect("Each shard has its own fetchers for each leader.");
     "num.replica.alter.log.dirs.threads" Int null [Any] High ReadOnly
-        "Threads that move replicas between directories." NoEffect("A node moves one replica at a time.");
+        "Threads that move replicas between directories." NoEffect("A directory takes part in one move at a time.");
     "ottla.replica.join.delay.max.ms" Long "30000" [Between(0, 86400000)] Medium ReadOnly
         "While a node copies old records, as after a restart, its replicas wait up to this time before they join an ISR. Otherwise producers would wait for its busy disk. A replica joins at once if the ISR has one member, or fewer than min.insync.replicas. 0 switches the delay off." Implemented;
     "replica.fetch.backoff.ms" Int "1000" [AtLeast(0)] Medium ReadOnly
