@@ -60,6 +60,7 @@ impl Exit {
             ErrorCode::REQUEST_TIMED_OUT
             | ErrorCode::BROKER_NOT_AVAILABLE
             | ErrorCode::COORDINATOR_NOT_AVAILABLE
+            | ErrorCode::NOT_COORDINATOR
             | ErrorCode::LEADER_NOT_AVAILABLE
             | ErrorCode::NETWORK_EXCEPTION => Exit::Unreachable,
             // The only command that meets UNKNOWN_MEMBER_ID sets the offsets of a group that has members.
