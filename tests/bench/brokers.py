@@ -91,6 +91,8 @@ class Brokers:
     """The nodes of one side. `stack` stops them. In a setting, `{side}` stands for its name, and `{id}` for the node."""
 
     is_kafka = False
+    # A command around each node.
+    wrap = ""
 
     def __init__(self, name, folder, nodes, lowest_port, network=Network()):
         self.name, self.folder, self.nodes, self.network = name, folder / name, nodes, network
@@ -152,7 +154,7 @@ class Ottla(Brokers):
             # As tests/peers/kafka.sh sets them.
             command += ["-Xgroup.initial.rebalance.delay.ms=0", "-Xgroup.consumer.assignment.interval.ms=0"]
             command += [it.replace("{side}", self.name).replace("{id}", str(id)) for it in settings]
-            processes.append(self.launch(stack, id, command))
+            processes.append(self.launch(stack, id, self.wrap.format(id=id).split() + command))
         # A node prints one line when it is ready.
         self.ready_lines = [process.stdout.readline().decode() for process in processes]
         for id, line in enumerate(self.ready_lines, 1):
@@ -198,7 +200,7 @@ class Kafka(Brokers):
             # Kafka's small fixed buffers would limit it. With -1, the kernel sizes them, as it does for Ottla.
             settings += [f"{it}.buffer.bytes=-1" for it in ("socket.send", "socket.receive", "replica.socket.receive")]
         stack.callback(subprocess.run, [KAFKA_SCRIPT, "stop", self.folder], check=False)
-        environment = {**os.environ, "HEAP": "1g", "JVM": JVM, "EXTRA": "\n".join(settings)}
+        environment = {**os.environ, "HEAP": "1g", "JVM": JVM, "WRAP": self.wrap, "EXTRA": "\n".join(settings)}
         environment |= {"LISTEN": self.network.listen, "ADVERTISE": self.network.advertise, "SECURITY": self.network.protocol}
         command = [KAFKA_SCRIPT, "start", self.folder, str(self.port), str(self.nodes)]
         if subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, check=False).returncode != 0:

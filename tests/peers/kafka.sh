@@ -6,7 +6,7 @@
 #   kafka.sh stop DIR             stop the nodes in DIR
 # Needs Java 17 or later and Maven. Variables: KAFKA_LIBS (folder for the jars; default: target/peers/kafka), HEAP (heap size;
 # default: 512m), JVM (other flags; default: a fast start), EXTRA (more lines for server.properties; {id} is the node), LISTEN and ADVERTISE
-# (other addresses for clients and followers), SECURITY (their protocol; default: PLAINTEXT).
+# (other addresses for clients and followers), SECURITY (their protocol; default: PLAINTEXT), WRAP (a command around each node; {id} as above).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 libs=${KAFKA_LIBS:-$here/../../target/peers/kafka}
@@ -42,7 +42,7 @@ start() {
 }
 
 launch() {
-  local port=$1 extra=${EXTRA:-}
+  local port=$1 extra=${EXTRA:-} wrap=${WRAP:-}
   cat >"$dir/$id.properties" <<P
 process.roles=broker,controller
 node.id=$id
@@ -63,7 +63,7 @@ group.consumer.assignment.interval.ms=0
 ${extra//"{id}"/$id}
 P
   tool kafka.tools.StorageTool format -t "$cluster" -c "$dir/$id.properties" >"$dir/$id.log" 2>&1
-  setsid java -server -Xmx"${HEAP:-512m}" ${JVM:--XX:+UseSerialGC -XX:TieredStopAtLevel=1} -Djava.awt.headless=true "$logging" \
+  setsid ${wrap//"{id}"/$id} java -server -Xmx"${HEAP:-512m}" ${JVM:--XX:+UseSerialGC -XX:TieredStopAtLevel=1} -Djava.awt.headless=true "$logging" \
     -cp "$libs/*" kafka.Kafka "$dir/$id.properties" >>"$dir/$id.log" 2>&1 </dev/null &
   echo $! >"$dir/$id.pid"
 }
