@@ -25,6 +25,7 @@ use types::Mono;
 
 pub(crate) use self::handshakes::Handshakes;
 use crate::answer::Reply;
+use crate::api::farewell::Farewell;
 use crate::context::Context;
 use crate::fetch_session::Sessions;
 use crate::fetch_turns::Turns;
@@ -55,6 +56,7 @@ pub(crate) struct Peer {
     pub claims_node: bool,
     /// Whether it has claimed that, has logged in, and has the right to act as a node.
     pub is_node: bool,
+    pub farewell: Farewell,
     pub identity: Arc<Identity>,
     /// `None` on a listener without SASL.
     pub sasl: Option<Box<Session>>,
@@ -162,6 +164,7 @@ pub(crate) async fn serve<E: Env>(
         began_without_users: false,
         throttle: Throttle::default(),
         claims_node: false,
+        farewell: Farewell::default(),
         listener,
         sessions: Sessions::new(context.fetch_session_slots.clone()),
         fetch_turns: Arc::default(),

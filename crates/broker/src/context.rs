@@ -28,6 +28,7 @@ use crate::memory::Memory;
 use crate::monitor::{Counters, Pushes, Tracer};
 use crate::producer_ids::ProducerIds;
 use crate::rejections::Rejections;
+use crate::replication::Replication;
 use crate::shard::{Produce, ShardMessage};
 use crate::shard_map::ShardMap;
 use crate::share::dead_letters::DeadLetterSender;
@@ -52,6 +53,7 @@ pub(crate) struct Context<E: Env> {
     pub shards: Vec<mpsc::Sender<ShardMessage<E::Disk>>>,
     pub logs: Logs<E::Disk>,
     pub moves: Moves,
+    pub replication: Arc<Replication>,
     pub controller: ControllerHandle<E>,
     pub producer_ids: ProducerIds<E>,
     pub shares: Arc<Shares>,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use env::Env;
 use group::{GroupCoordinator, GroupRequest};
+use metadata::Image;
 use metadata::names::OFFSETS_TOPIC;
-use metadata::{Image, PartitionRegistration};
 use state_machine::Kind;
 use tokio::sync::oneshot;
 use types::{BrokerId, ErrorCode, TopicPartition};
@@ -33,21 +33,8 @@ pub(crate) fn partition_of(
 }
 
 pub(crate) fn leader_of(image: &Image, topic: &str, key: &str) -> Option<BrokerId> {
-    Some(registration_of(image, topic, key)?.leader)
-}
-
-/// Whether another broker could become the coordinator of `key`.
-pub(crate) fn is_replicated(image: &Image, topic: &str, key: &str) -> bool {
-    registration_of(image, topic, key).is_some_and(|it| it.replicas.len() > 1)
-}
-
-fn registration_of<'a>(
-    image: &'a Image,
-    topic: &str,
-    key: &str,
-) -> Option<&'a PartitionRegistration> {
     let index = partition_of(image, topic, key).ok()?.partition;
-    Some(image.topic(topic)?.partition(index.0)?)
+    Some(image.topic(topic)?.partition(index.0)?.leader)
 }
 
 /// The partitions of `topic` whose coordinators run on this node.

@@ -301,6 +301,7 @@ pub(crate) async fn dispatch<E: Env>(
     if context.withdrawal.is_withdrawn() && !peer.claims_node {
         return close(Reason::DiskHangs, "the disk of this node hangs");
     }
+    peer.farewell.note(key);
     let meter = Meter::new(context, peer, key, client_id);
     if meter.wait().await
         && let Some(span) = &peer.span

@@ -61,6 +61,8 @@ reasons! {
     Starting = "starting",
     /// The disk with the metadata log hangs.
     DiskHangs = "disk_hangs",
+    /// The node is cut off from the others, so the client should get its metadata elsewhere.
+    CutOff = "cut_off",
     /// `max.connections`, on a listener that must stay open for other nodes.
     Connections = "connections",
     /// `max.connections.per.ip`.

@@ -130,6 +130,11 @@ impl<E: Env> Cluster<E> {
         self.allow_auto_create = allow;
     }
 
+    /// Switches [`ClientOptions::accepts_stale_offsets`] off, before offsets decide a change.
+    pub fn require_current_offsets(&mut self) {
+        self.options.accepts_stale_offsets = false;
+    }
+
     /// The environment.
     #[must_use]
     pub fn env(&self) -> &E {

@@ -101,7 +101,9 @@ impl<E: Env> Cluster<E> {
         }
         let version_min = places.values().map(|p| p.version_min()).max().unwrap_or(0);
         let timeout_ms = i32::try_from(self.options().request_timeout.as_millis());
+        let ottla_accepts_stale = self.options().accepts_stale_offsets;
         let build = |version: i16, items| ListOffsetsRequest {
+            ottla_accepts_stale,
             replica_id: -1,
             isolation_level: if version >= 2 { isolation as i8 } else { 0 },
             timeout_ms: timeout_ms.unwrap_or(i32::MAX),

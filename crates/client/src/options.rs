@@ -30,6 +30,9 @@ pub struct ClientOptions {
     pub metadata_max_age: Duration,
     /// The largest response to accept, in bytes. Default: 128 MiB.
     pub response_bytes_max: usize,
+    /// Whether a leader of Ottla that is cut off from its cluster may tell where its log ends. A successor can
+    /// have more records. But tools need this to read from the last node that runs. Default: `false`.
+    pub accepts_stale_offsets: bool,
 }
 
 impl ClientOptions {
@@ -49,6 +52,7 @@ impl ClientOptions {
             backoff_max: Duration::from_secs(1),
             metadata_max_age: Duration::from_secs(300),
             response_bytes_max: 128 * 1024 * 1024,
+            accepts_stale_offsets: false,
         })
     }
 

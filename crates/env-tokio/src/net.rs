@@ -3,10 +3,11 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use env::{Connection, Listener, Network};
 use rustix::io::Errno;
-use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -176,6 +177,9 @@ fn concerns_one_connection(error: &io::Error) -> bool {
 /// Other peers may be far away, so the kernel sizes their buffers.
 const LOCAL_SEND_BUFFER_BYTES: usize = 512 << 10;
 
+/// Linux would wait two hours, but firewalls and NATs forget an idle connection after minutes.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new().with_time(Duration::from_secs(60));
+
 /// A TCP connection with `TCP_NODELAY`, and with `SO_KEEPALIVE` to notice a dead peer, as in Kafka.
 #[derive(Debug)]
 pub struct TokioConnection {
@@ -187,7 +191,7 @@ pub struct TokioConnection {
 impl TokioConnection {
     fn new(stream: TcpStream, send_bytes: Option<usize>) -> io::Result<TokioConnection> {
         stream.set_nodelay(true)?;
-        SockRef::from(&stream).set_keepalive(true)?;
+        SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
         let peer_addr = canonical(stream.peer_addr()?);
         let local_addr = canonical(stream.local_addr()?);
         let local = (peer_addr.ip() == local_addr.ip()).then_some(LOCAL_SEND_BUFFER_BYTES);

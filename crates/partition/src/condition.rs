@@ -29,6 +29,8 @@ pub struct Condition {
     dropped_appends_in: Option<LeaderEpoch>,
     /// The disk was not the reason for that, so the replica can lead the next epoch.
     can_go_on: bool,
+    /// The log has lost records that may be committed. A new epoch is not enough then.
+    is_short: bool,
     unreadable: Unreadable,
     damage: Option<Damage>,
 }
@@ -77,7 +79,34 @@ impl Condition {
         Condition {
             dropped_appends_in: Some(epoch),
             can_go_on: was_sound && (self.can_go_on || self.allows_role_in(epoch)),
+            is_short: self.is_short,
             ..Condition::default()
+        }
+    }
+
+    /// The log was opened again in `epoch`, and lacks records that were written to it.
+    #[must_use]
+    pub fn of_short_log(epoch: LeaderEpoch) -> Condition {
+        Condition {
+            dropped_appends_in: Some(epoch),
+            is_short: true,
+            ..Condition::default()
+        }
+    }
+
+    #[must_use]
+    pub fn is_short(&self) -> bool {
+        self.is_short
+    }
+
+    /// Call this before the replica takes a role. If an election has overtaken the resignation of a
+    /// short log, it resigns again.
+    pub fn follow(&mut self, now: impl FnOnce() -> Membership) {
+        if let Some(now) = self.is_short.then(now)
+            && self.allows_role_in(now.leader_epoch)
+        {
+            self.is_short = now.standing == Standing::Eligible && now.has_successor;
+            self.dropped_appends_in = self.is_short.then_some(now.leader_epoch);
         }
     }
 
@@ -106,6 +135,7 @@ impl Condition {
         &mut self,
         replica: &Replica,
         faulty: Option<Offset>,
+        is_compacted: bool,
         now: Membership,
     ) -> Option<Report> {
         if replica.is_offline() {
@@ -123,6 +153,9 @@ impl Condition {
         }
         let first = self.first_damaged(faulty, replica.log_start());
         let first = first.filter(|_| !(replica.is_leader() && mutant!("STO-42")));
+        // The leader may have dropped a tombstone or a marker that the records before the damage need.
+        let repairs_all = is_compacted && !mutant!("CMP-repair");
+        let first = first.map(|at| if repairs_all { replica.log_start() } else { at });
         self.damage = first.map(|from| self.damage_at(from, now));
         if let Some(damage) = self.damage {
             sometimes!(Uncommon: "a replica reports damage");
@@ -194,6 +227,28 @@ mod tests {
             condition.read_failed(Offset(from));
         }
         condition.first_damaged(None, Offset(0))
+    }
+
+    #[test]
+    fn a_short_log_takes_no_role_while_it_is_eligible_and_has_a_successor() {
+        for (standing, has_successor, is_allowed) in [
+            (Standing::Eligible, true, false),
+            (Standing::Eligible, false, true),
+            (Standing::Outside, true, true),
+        ] {
+            let short = Condition::of_short_log(LeaderEpoch(3));
+            let mut moved_again = short.after_dropped_appends(LeaderEpoch(3), true);
+            moved_again.follow(|| Membership {
+                leader: BrokerId(1),
+                leader_epoch: LeaderEpoch(4),
+                partition_epoch: types::PartitionEpoch(4),
+                standing,
+                has_other_copy: true,
+                has_successor,
+            });
+            assert_eq!(moved_again.allows_role_in(LeaderEpoch(4)), is_allowed);
+            assert!(!moved_again.can_go_on);
+        }
     }
 
     #[test]

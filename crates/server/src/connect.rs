@@ -113,6 +113,8 @@ impl Connect {
         let mut options = ClientOptions::new(&self.bootstrap)
             .map_err(|error| Failure::usage(format!("--bootstrap: {error}")))?;
         options.security = security(self.command_config.as_deref()).map_err(exit::configuration)?;
+        // Commands that change something with an offset switch this off.
+        options.accepts_stale_offsets = true;
         Ok(options.client_id(&self.client_id).timeout(self.timeout))
     }
 

@@ -55,6 +55,9 @@ pub struct Decision<Record, Response> {
     pub transaction: Option<Producer>,
     /// Work for the host ([`Host::carry_out`]). It waits for the commit like a reply.
     pub orders: Vec<Response>,
+    /// A record that changes nothing, for replies that must not come from a replaced leader. Such
+    /// a leader cannot commit it. It is written if there are no `records`, and the log has followers.
+    pub proof: Option<Record>,
 }
 
 impl<Record, Response> Default for Decision<Record, Response> {
@@ -64,6 +67,7 @@ impl<Record, Response> Default for Decision<Record, Response> {
             replies: Vec::new(),
             transaction: None,
             orders: Vec::new(),
+            proof: None,
         }
     }
 }

@@ -77,6 +77,11 @@ pub trait Host<M: StateMachine> {
 
     fn standing(&self) -> Standing;
 
+    /// Whether the log has other replicas. See [`Decision::proof`].
+    fn is_replicated(&self) -> bool {
+        true
+    }
+
     /// Returns an empty core, and the offset from which to replay the log.
     fn begin(&mut self) -> (M, Offset);
 
@@ -288,6 +293,9 @@ impl<M: StateMachine, W> Runtime<M, W> {
         host: &mut impl Host<M, Waiter = W>,
     ) {
         let mut end = host.standing().position.log_end;
+        if decision.records.is_empty() && host.is_replicated() {
+            decision.records.extend(decision.proof.take());
+        }
         if !decision.records.is_empty() {
             let append = |_, records: &[M::Record]| {
                 host.append(Proposal {

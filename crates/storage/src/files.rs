@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use env::{Disk, File, OpenOptions, SyncKind};
+use env::{Disk, File, OpenMode, OpenOptions, SyncKind};
 
 use crate::names;
 
@@ -17,6 +17,19 @@ pub(crate) const WRITE: OpenOptions = OpenOptions {
     write: true,
     ..OpenOptions::READ
 };
+
+/// Opens a file for reads of whole blocks. They bypass the page cache, if the file system allows that.
+pub(crate) async fn open_direct<D: Disk>(disk: &D, path: &Path) -> io::Result<D::File> {
+    match disk
+        .open(path, OpenOptions::READ.mode(OpenMode::Direct))
+        .await
+    {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            disk.open(path, OpenOptions::READ).await
+        }
+        opened => opened,
+    }
+}
 
 /// Reads a whole file. Returns `None` if it does not exist.
 pub async fn read_whole<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<Bytes>> {

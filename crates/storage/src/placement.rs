@@ -78,7 +78,7 @@ impl DataDir {
         self.hangs.store(hangs, Ordering::Relaxed);
     }
 
-    fn offline_error(&self) -> StorageError {
+    pub(crate) fn offline_error(&self) -> StorageError {
         StorageError::io(&self.path)(io::Error::other("this log directory is offline"))
     }
 }

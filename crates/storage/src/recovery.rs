@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, EntryKind, File, OpenMode, OpenOptions, SyncKind, Wall};
+use env::{Disk, EntryKind, File, OpenOptions, SyncKind, Wall};
 use partition::{EpochCache, LogState};
 use records::BatchHeader;
 use records::layout;
@@ -572,15 +572,7 @@ impl<D: Disk> Log<D> {
     /// can be wrong after a failed sync.
     pub(crate) async fn source(&self, base: i64) -> Result<Source<D>, StorageError> {
         let path = self.dir.segment_file(base, names::LOG);
-        let disk = self.dir.disk();
-        let direct = OpenOptions::READ.mode(OpenMode::Direct);
-        let mut opened = disk.open(&path, direct).await;
-        if let Err(error) = &opened
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            opened = disk.open(&path, OpenOptions::READ).await;
-        }
-        match opened {
+        match files::open_direct(self.dir.disk(), &path).await {
             Ok(file) => {
                 let len = file.len().await.map_err(StorageError::io(&path))?;
                 Ok(Source::new(Some(file), len))

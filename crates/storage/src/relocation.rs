@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use env::{Disk, File, OpenOptions, SyncKind};
+use env::{Disk, File, OpenMode, OpenOptions, SyncKind};
 use futures_util::future::{join, join_all};
 use types::mutant;
 
@@ -24,6 +24,7 @@ use crate::error::StorageError;
 use crate::job::write_side_file;
 use crate::leases::Lease;
 use crate::logs::Logs;
+use crate::placement::DataDir;
 use crate::source::Source;
 use crate::state::{SegmentRow, StateFile};
 use crate::{files, names};
@@ -62,6 +63,7 @@ impl<D: Disk> Logs<D> {
     ) -> Result<Relocation<D>, StorageError> {
         let (placement, name) = (self.placement(), identity.dir_name());
         let source = placement.path_for(identity.topic_partition())?.join(&name);
+        check_target(&placement.dirs()[to])?;
         let unfinished = names::renamed(&name, identity.topic_id, names::MOVE_SUFFIX);
         let copy = placement.dirs()[to].path.join(unfinished);
         self.disk
@@ -144,6 +146,7 @@ impl<D: Disk> Relocation<D> {
         self.copy_rest()
             .await
             .map_err(StorageError::io(&self.copy))?;
+        check_target(&placement.dirs()[self.to])?;
         disk.rename(&self.copy, &target)
             .await
             .map_err(StorageError::io(&target))?;
@@ -208,9 +211,13 @@ impl<D: Disk> Relocation<D> {
         row: &SegmentRow,
         pace: &impl Fn(usize) -> F,
     ) -> Result<Vec<&'static str>, CompactionError> {
-        let (from, mut to) = self
-            .open_both(&names::segment_file(row.base, names::LOG))
+        let name = names::segment_file(row.base, names::LOG);
+        let from = self
+            .logs
+            .disk
+            .open(&self.source.join(&name), OpenOptions::READ)
             .await?;
+        let mut to = self.create(&name).await?;
         let mut source = Source::<D>::new(Some(from), u64::from(row.size)).reading_ahead();
         let mut cursor = Cursor::start(row, self.identity.seed());
         while let Some(piece) = cursor.read(&mut source, PIECE_BYTES).await? {
@@ -253,11 +260,18 @@ impl<D: Disk> Relocation<D> {
 
     async fn copy_file(&self, name: &str) -> io::Result<()> {
         let _turn = self.logs.budget.turn().await;
-        let (from, mut to) = self.open_both(name).await?;
+        let (disk, path) = (&self.logs.disk, self.source.join(name));
+        // Nothing checks these bytes, and the page cache can have an old copy of a direct write.
+        let from = match name.ends_with(names::LOG) && !mutant!("MOV-stale") {
+            true => files::open_direct(disk, &path).await?,
+            false => disk.open(&path, OpenOptions::READ).await?,
+        };
+        let mut to = self.create(name).await?;
         let len = from.len().await?;
         for position in (0..len).step_by(PIECE_BYTES) {
-            let piece = from.read_at(position, PIECE_BYTES.min((len - position) as usize));
-            to.append(piece.await?).await?;
+            let rest = ((len - position) as usize).next_multiple_of(OpenMode::ALIGNMENT);
+            to.append(from.read_at(position, PIECE_BYTES.min(rest)).await?)
+                .await?;
         }
         to.finish().await
     }
@@ -277,17 +291,20 @@ impl<D: Disk> Relocation<D> {
             .collect())
     }
 
-    /// Opens a file of the log, and creates an empty one in the copy.
-    async fn open_both(&self, name: &str) -> io::Result<(D::File, NewFile<D>)> {
-        let disk = &self.logs.disk;
-        let from = disk
-            .open(&self.source.join(name), OpenOptions::READ)
-            .await?;
-        let file = disk
-            .open(&self.copy.join(name), OpenOptions::CREATE)
-            .await?;
+    /// Creates an empty file in the copy.
+    async fn create(&self, name: &str) -> io::Result<NewFile<D>> {
+        let path = self.copy.join(name);
+        let file = self.logs.disk.open(&path, OpenOptions::CREATE).await?;
         file.set_len(0).await?;
-        Ok((from, NewFile { file, len: 0 }))
+        Ok(NewFile { file, len: 0 })
+    }
+}
+
+/// A directory that has failed stays offline until a restart, even if its disk works again.
+fn check_target(dir: &DataDir) -> Result<(), StorageError> {
+    match dir.is_online() || mutant!("MOV-offline") {
+        true => Ok(()),
+        false => Err(dir.offline_error()),
     }
 }
 

@@ -54,6 +54,16 @@ impl<'a> Draft<'a> {
         });
     }
 
+    /// The answer needs a commit. A coordinator that is cut off knows only older transactions: it
+    /// would confirm the end of a later one as a retry, or fence its producer.
+    pub fn prove(&mut self) {
+        // No producer has this id.
+        self.with.out.proof = (!mutant!("TXN-deposed")).then(|| Record {
+            transactional_id: Str::new(),
+            value: None,
+        });
+    }
+
     pub fn set_timer(&mut self, timer: Timer, ms: i64) {
         let at = self.with.now.mono.after_ms(ms);
         self.with.soft.timers.set(timer, &self.id, at);

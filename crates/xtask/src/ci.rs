@@ -55,6 +55,8 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
     ("MOV-resigns", "sim/seeds/34c.toml"),
     ("MOV-stop", "sim/seeds/a21033d.toml"),
+    ("REP-cut-off", "sim/seeds/cut-off-leader.toml"),
+    ("TXN-deposed", "sim/seeds/deposed-commit.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),
     ("OWN-382", "sim/seeds/382.toml"),
     ("OWN-48/b", "sim/seeds/9801071.toml"),

@@ -123,6 +123,7 @@ const INVISIBLE: &[(&str, Why)] = &[
     ("REP-35", NoInput("a broker reads metadata from a log, and publishes one image at a time, in order")),
     ("REP-36", Harmless("acks=0 promises nothing")),
     ("REP-40", Harmless("the follower has all committed records, and leaves the ISR again; it costs time only")),
+    ("REP-silent", Harmless("it costs time only")),
     ("SHR-pause", Harmless("the other keys go on when the dead letter is written; it costs time only")),
     ("SHR-rest", Harmless("a change waits for its write only between the load and the first step. No client has seen that start offset, so the effect is that of a slower load")),
     ("SHR-trickle", Harmless("it costs time only")),

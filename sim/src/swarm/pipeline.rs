@@ -32,6 +32,7 @@ pub(super) fn add(rng: &mut ChaCha8Rng, scenario: &mut Scenario, focus: Focus) {
         bookkeeper: by_hand,
         puppeteer: by_hand,
         purger: false,
+        wanderer: false,
         version_1: rng.chance(if by_hand { 300_000 } else { 200_000 }),
         timeout_ms: rng.magnitude(800, 4_000),
         pause_ms_max: rng.magnitude(150, 1_000),

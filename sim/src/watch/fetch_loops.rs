@@ -13,12 +13,17 @@ const REPEATS_MAX: u32 = 30;
 const WINDOW_MS: u64 = 100;
 
 #[derive(Default)]
-pub(super) struct FetchLoops(BTreeMap<ConnectionId, Repeated>);
+pub(super) struct FetchLoops {
+    connections: BTreeMap<ConnectionId, Repeated>,
+    /// When each follower last fetched from a new position.
+    moved_ms: BTreeMap<i32, u64>,
+}
 
 /// Fetches from the same positions.
 #[derive(Default)]
 struct Repeated {
     topics: Vec<FetchTopic>,
+    catch_up_bytes: i32,
     since_ms: u64,
     times: u32,
 }
@@ -29,13 +34,18 @@ impl FetchLoops {
         if follower < 0 || wait_ms == 0 {
             return;
         }
-        let last = self.0.entry(on).or_default();
+        let last = self.connections.entry(on).or_default();
         let has_moved = !fetch.topics.is_empty() && fetch.topics != last.topics;
-        if has_moved || now_ms >= last.since_ms + wait_ms.min(WINDOW_MS) {
+        // While its other connection catches up, each sync changes this limit.
+        let limit = fetch.ottla_catch_up_bytes;
+        let has_reason = std::mem::replace(&mut last.catch_up_bytes, limit) != limit
+            && self.moved_ms.get(&follower) > Some(&last.since_ms);
+        if has_moved || has_reason || now_ms >= last.since_ms + wait_ms.min(WINDOW_MS) {
             (last.since_ms, last.times) = (now_ms, 0);
         }
         if has_moved {
             last.topics = fetch.topics;
+            self.moved_ms.insert(follower, now_ms);
         }
         last.times += 1;
         history.judge("V22", last.times <= REPEATS_MAX, || {

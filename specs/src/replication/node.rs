@@ -62,7 +62,7 @@ impl Node {
 
     pub fn review(&self, n: usize) -> (Condition, Option<Report>) {
         let (mut condition, faulty) = (self.condition, self.is_damaged.then_some(Offset(0)));
-        let report = condition.review(&self.replica, faulty, self.metadata.membership(n));
+        let report = condition.review(&self.replica, faulty, false, self.metadata.membership(n));
         (condition, report)
     }
 

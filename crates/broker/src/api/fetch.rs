@@ -126,6 +126,10 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
     let session_end = call.peer.sasl.as_ref().and_then(|it| it.end());
     let wait_ms_max = config.limits.fetch_wait_ms(request.max_wait_ms);
     let deadline = arrived.after_ms(wait_ms_max);
+    if counts_as_copied && let Reader::Follower(follower) = reader {
+        let contacts = &call.context.replication.contacts;
+        contacts.follower_fetches(follower.id, deadline, &call.context.image());
+    }
     let quota_bytes_max = call.meter.fetch_bytes_max();
     let poll = Poll {
         context: call.context.clone(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use env::Env;
+use env::{Clock, Env};
 use protocol::Str;
 use types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 
@@ -59,6 +59,11 @@ impl<'a, E: Env> LeaderHints<'a, E> {
                 rack: leader.rack.clone(),
             };
             self.nodes.insert(leader.id.0, node);
+        } else if (self.context.replication.contacts)
+            .lacks_controller(self.context.env.clock().mono())
+        {
+            // With a hint, some clients would ask no other broker.
+            return None;
         }
         Some((leader.id, registration.leader_epoch))
     }

@@ -83,6 +83,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: ListOffsetsReques
                     isolation,
                     current_leader_epoch: epoch_if_known(partition.current_leader_epoch),
                     has_waited: false,
+                    accepts_stale: request.ottla_accepts_stale,
                 });
                 places.push((response.topics.len(), out.partitions.len()));
             } else if spec.is_none() {

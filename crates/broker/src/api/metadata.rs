@@ -13,7 +13,7 @@ use tokio::sync::SemaphorePermit;
 use types::{BrokerId, ErrorCode, Uuid, mutant};
 
 use super::Call;
-use crate::answer::Reply;
+use crate::answer::{Outcome, Reply};
 use crate::auto_create;
 use crate::context::Context;
 use crate::guard::{Describe, Topic, needs};
@@ -145,6 +145,9 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
                     }),
             );
         }
+    }
+    if let Err(closing) = (call.peer.farewell).advance(call.context, &image, &mut topics) {
+        return Reply::Now(Outcome::Close(closing));
     }
     let response = MetadataResponse {
         brokers,

@@ -29,6 +29,7 @@ pub(crate) mod group_membership;
 
 pub(crate) mod client_quotas;
 pub(crate) mod delegation_tokens;
+pub(crate) mod farewell;
 pub(crate) mod init_producer_id;
 mod leader_hints;
 pub(crate) mod list_config_resources;

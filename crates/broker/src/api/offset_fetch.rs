@@ -2,7 +2,6 @@
 
 use env::Env;
 use futures_util::future::join_all;
-use metadata::names::OFFSETS_TOPIC;
 use protocol::OffsetFetchRequest;
 use protocol::offset_fetch_response::{OffsetFetchResponsePartitions, OffsetFetchResponseTopics};
 
@@ -23,9 +22,7 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, request: OffsetFetchReques
     // A coordinator that is cut off does not know of its successor. With its old offsets, a consumer
     // would process records twice. Only tools ask about several groups.
     if let [only] = &mut parts[..] {
-        only.needs_proof = only.require_stable
-            && coordinators::is_replicated(&image, OFFSETS_TOPIC, &only.group_id)
-            && !types::mutant!("GRP-deposed");
+        only.needs_proof = only.require_stable && !types::mutant!("GRP-deposed");
     }
     for mut part in parts {
         if !named.admit(part.group_id.clone()) {

@@ -11,7 +11,7 @@ use env::{Clock, Env, race3, watch};
 use metadata::{BrokerRegistration, Image};
 use protocol::broker_registration_request::{Feature, Listener};
 use protocol::{BrokerHeartbeatRequest, BrokerRegistrationRequest, Str};
-use types::{ErrorCode, Uuid, mutant, sometimes};
+use types::{ErrorCode, Mono, Uuid, mutant, sometimes};
 
 use super::clean_stop;
 use crate::context::Context;
@@ -115,7 +115,10 @@ impl<E: Env> Lifecycle<E> {
             let asked_at = env.clock().mono();
             if let Ok(response) = controller.ask(request.clone()).await {
                 match ErrorCode(response.error_code) {
-                    ErrorCode::NONE => return Ok(response.broker_epoch),
+                    ErrorCode::NONE => {
+                        self.note_contact(asked_at);
+                        return Ok(response.broker_epoch);
+                    }
                     ErrorCode::DUPLICATE_BROKER_REGISTRATION => {}
                     error => return Err(QuorumError::Registration(error)),
                 }
@@ -133,6 +136,11 @@ impl<E: Env> Lifecycle<E> {
             }
             pause(env, RETRY_MS).await;
         }
+    }
+
+    fn note_contact(&self, asked_at: Mono) {
+        let contacts = &self.context.replication.contacts;
+        contacts.controller_answered(asked_at, &self.context.image());
     }
 
     /// How long the id may be refused before it counts as taken.
@@ -185,6 +193,7 @@ impl<E: Env> Lifecycle<E> {
                 want_fence: is_opening || must_make_way(&self.context),
                 ..Default::default()
             };
+            let asked_at = env.clock().mono();
             let response = controller.ask(request).await;
             // Clients leave after the fencing, so that they find new leaders. They return when the metadata are current.
             let hangs = must_make_way(&self.context);
@@ -197,6 +206,11 @@ impl<E: Env> Lifecycle<E> {
             };
             if response.error_code == ErrorCode::STALE_BROKER_EPOCH.0 {
                 return;
+            }
+            // A broker that has yet to read of its fencing still acts as a leader.
+            if response.error_code == 0 && !(response.is_fenced && image.is_active(config.node_id))
+            {
+                self.note_contact(asked_at);
             }
             // A fenced broker reports progress at once.
             let is_news = |new: &Arc<Image>| {

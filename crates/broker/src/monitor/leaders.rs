@@ -133,6 +133,7 @@ impl<E: Env> Leaders<E> {
             isolation: Isolation::Uncommitted,
             current_leader_epoch: None,
             has_waited: false,
+            accepts_stale: true,
         };
         let mut offsets = Vec::with_capacity(ids.len());
         for (shard, queries) in self
@@ -158,6 +159,7 @@ impl<E: Env> Leaders<E> {
     ) -> Option<Offsets> {
         let mut request = ListOffsetsRequest {
             replica_id: -1,
+            ottla_accepts_stale: true,
             ..Default::default()
         };
         for ids in ids.chunk_by(|a, b| a.topic_id == b.topic_id) {

@@ -230,6 +230,13 @@ impl<E: Env> Monitor<E> {
         self.context.withdrawal.is_withdrawn()
     }
 
+    /// Whether no heartbeat of this broker has succeeded for a whole session.
+    #[must_use]
+    pub fn has_lost_session(&self) -> bool {
+        let now = self.context.env.clock().mono();
+        (self.context.replication.contacts).has_lost_session(now, &self.image())
+    }
+
     /// Whether the node knows a leader of the quorum. Otherwise its metadata may be old.
     #[must_use]
     pub fn knows_controller(&self) -> bool {

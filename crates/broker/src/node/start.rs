@@ -239,6 +239,7 @@ impl<E: Env> Node<E> {
             image,
             applied,
             is_ready,
+            replication,
             withdrawal: log_dirs::hangs::Withdrawal::new(),
             shard_map,
             controller,
@@ -283,10 +284,8 @@ impl<E: Env> Node<E> {
         });
         node.serve(listeners);
         if is_broker {
-            node.tasks.spawn(
-                "isr-changes",
-                send_isr_changes(context.clone(), replication),
-            );
+            node.tasks
+                .spawn("isr-changes", send_isr_changes(context.clone()));
             node.tasks
                 .spawn("transactions", run_errands(context.clone(), errand_queue));
             node.start_broker(incarnation_id, began, tally);

@@ -13,7 +13,7 @@ use protocol::alter_partition_request::{BrokerState, OttlaLogReport, PartitionDa
 use tokio::sync::Notify;
 use types::{BrokerId, PartitionEpoch, PartitionIndex, TopicPartition, sometimes};
 
-use super::{Replication, broker_epoch};
+use super::broker_epoch;
 use crate::context::Context;
 use crate::shard::ShardMessage;
 use crate::wait::rare_pause;
@@ -86,11 +86,8 @@ impl IsrChanges {
 }
 
 /// Runs until the task is aborted.
-pub(crate) async fn send_isr_changes<E: Env>(
-    context: Arc<Context<E>>,
-    replication: Arc<Replication>,
-) {
-    let (env, clock) = (&context.env, context.env.clock());
+pub(crate) async fn send_isr_changes<E: Env>(context: Arc<Context<E>>) {
+    let (env, clock, replication) = (&context.env, context.env.clock(), &context.replication);
     loop {
         let count = if env.buggify("one isr change at a time") {
             1

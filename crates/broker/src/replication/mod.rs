@@ -8,6 +8,7 @@
 //! | `window` | how many bytes a fetch asks for |
 //! | `disk_queue` | how many copied bytes may wait for the disk |
 //! | `backlog` | whether old records keep the disk busy, so that replicas join an ISR later |
+//! | `contacts` | whether a leader is cut off from the other nodes |
 //! | `isr_changes` | sends the ISR changes of all shards to the controller |
 //! | `throttle` | limits the traffic of reassignments (KIP-73) |
 //!
@@ -21,6 +22,7 @@ mod fetchers;
 mod session;
 mod window;
 
+mod contacts;
 mod isr_changes;
 mod throttle;
 
@@ -38,6 +40,7 @@ pub(crate) use session::Ask;
 pub(crate) use throttle::{Deposit, Throttle};
 
 use backlog::Backlog;
+use contacts::Contacts;
 use disk_queue::CatchUp;
 use isr_changes::IsrChanges;
 
@@ -51,6 +54,7 @@ pub(crate) struct Replication {
     image: watch::Receiver<Arc<Image>>,
     catch_up: Arc<CatchUp>,
     pub backlog: Backlog,
+    pub contacts: Contacts,
     pub isr_changes: IsrChanges,
     pub leader_throttle: Arc<Throttle>,
     pub follower_throttle: Throttle,
@@ -66,6 +70,7 @@ impl Replication {
                 log_dirs: 1 + config.more_log_dirs.len(),
             }),
             backlog: Backlog::default(),
+            contacts: Contacts::default(),
             isr_changes: IsrChanges::default(),
             leader_throttle: Arc::default(),
             follower_throttle: Throttle::default(),

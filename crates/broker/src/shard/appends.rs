@@ -18,6 +18,16 @@ use crate::first_batches::FirstBatches;
 const REPORT_MS: i64 = 60_000;
 
 impl<E: Env> Partition<E> {
+    /// Why a leader takes no batches now.
+    pub fn refusal(&self, work: &Work<E>) -> Option<ErrorCode> {
+        if self.is_cut_off(work) {
+            return Some(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        // They would keep the memory that the partitions on other disks need.
+        (self.hangs(work) && self.replica.is_leader() && !types::mutant!("OWN-hung-disk/h"))
+            .then_some(ErrorCode::KAFKA_STORAGE_ERROR)
+    }
+
     pub fn produce(&mut self, work: &mut Work<E>, mut produce: Produce, mut origin: Origin) {
         // Later batches can have overtaken this one, and append times must not go back.
         if produce.batch.log_append_time.is_some() && !types::mutant!("WIR-append-time") {

@@ -308,6 +308,10 @@ impl<E: Env, M: Coordinates> Host<M> for OnPartition<'_, E> {
         }
     }
 
+    fn is_replicated(&self) -> bool {
+        self.partition.registration.replicas.len() > 1
+    }
+
     fn begin(&mut self) -> (M, Offset) {
         assert!(
             self.partition.replica.has_min_isr(),

@@ -18,6 +18,8 @@ const LARGE_BATCH_BYTES: usize = 4_096;
 pub(crate) struct PastEnds {
     ends: [Option<NextOffset>; 3],
     next_shift: Mono,
+    /// The end of the first record that waited for a silent follower at the last check.
+    stuck: Option<NextOffset>,
 }
 
 impl<E: Env> Partition<E> {
@@ -26,13 +28,36 @@ impl<E: Env> Partition<E> {
         if !self.replica.is_leader() {
             return;
         }
+        let stuck = self.waits_for_silent_follower(work, lag_ms_max);
         let (now, past) = (work.now().mono, &mut self.past_ends);
         if now >= past.next_shift {
             past.ends = [Some(self.replica.log_end()), past.ends[0], past.ends[1]];
             past.next_shift = now.after_ms(lag_ms_max / 2);
         }
-        let required = past.ends[2];
+        // After a pause of this process, all followers seem silent for a moment.
+        let stuck_twice = std::mem::replace(&mut past.stuck, stuck).min(stuck);
+        let required = past.ends[2].and(past.ends[2].max(stuck_twice));
         self.step(work, Input::CheckFollowers { required }, None);
+    }
+
+    /// The end of the first uncommitted record, if it waits only for followers that have long stopped
+    /// fetching. In a quiet partition, their lag only begins with that record.
+    fn waits_for_silent_follower(&self, work: &Work<E>, lag_ms_max: i64) -> Option<NextOffset> {
+        let (contacts, replica) = (&work.config.replication.contacts, &self.replica);
+        let end = NextOffset(replica.high_watermark().0 + 1);
+        let has_it =
+            |id| id == work.config.me || replica.followers_with(end.position()).any(|it| it == id);
+        let mut lacking = self
+            .registration
+            .isr
+            .iter()
+            .filter(|id| !has_it(**id))
+            .peekable();
+        let waits = end <= replica.log_end()
+            && lacking.peek().is_some()
+            && lacking.all(|id| contacts.is_silent(*id, work.now().mono, lag_ms_max))
+            && !types::mutant!("REP-silent");
+        waits.then_some(end)
     }
 
     /// Whether a follower from outside the ISR ends in damaged batches that can hide the start of an

@@ -232,6 +232,8 @@ pub(crate) struct FetchAnswer<D: env::Disk> {
     pub producers: Vec<partition::ProducerRow>,
     /// Whether the reader needs this answer at once, even without records.
     pub has_news: bool,
+    /// The error does not end the wait of the fetch. Java's consumer would ask again without a pause.
+    pub is_lasting_error: bool,
     /// Whether it is for a follower that no producer waits for.
     pub is_catch_up: bool,
     /// Whether the same question would get the same answer until the partition wakes the reader.
@@ -268,6 +270,8 @@ pub(crate) struct OffsetQuery {
     pub current_leader_epoch: Option<LeaderEpoch>,
     /// Whether its request has already waited for acknowledged records to be durable.
     pub has_waited: bool,
+    /// Whether a leader that is cut off may answer.
+    pub accepts_stale: bool,
 }
 
 pub(crate) struct OffsetAnswer<D: env::Disk> {
@@ -326,6 +330,19 @@ impl<D: env::Disk> FetchAnswer<D> {
         }
     }
 
+    pub fn lasting_failure(index: usize, error: ErrorCode) -> Self {
+        FetchAnswer {
+            is_lasting_error: true,
+            ..FetchAnswer::failed(index, error)
+        }
+    }
+
+    pub fn is_urgent(&self) -> bool {
+        (!self.error.is_none() && !self.is_lasting_error)
+            || self.diverging.is_some()
+            || self.has_news
+    }
+
     /// Only records use up the right to a first batch. Producers alone would starve a larger batch.
     pub fn has_records(&self) -> bool {
         self.record_bytes() > 0 || (!self.producers.is_empty() && types::mutant!("OWN-815412c"))
@@ -352,6 +369,7 @@ impl<D: env::Disk> FetchAnswer<D> {
             preferred_replica: None,
             producers: Vec::new(),
             has_news: false,
+            is_lasting_error: false,
             is_catch_up: false,
             may_rest: false,
             may_not_fit: false,

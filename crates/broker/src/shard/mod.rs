@@ -16,6 +16,7 @@ mod partition;
 mod appends;
 mod checkpoints;
 mod compaction;
+mod cut_off;
 mod following;
 mod housekeeping;
 mod leading;
@@ -366,10 +367,13 @@ impl<E: Env> Shard<E> {
                     if hosted.partition.hangs(work) {
                         hosted.partition.leave_isr_for_disk(work);
                     }
+                    if hosted.partition.is_cut_off(work) {
+                        hosted.partition.release_clients(work);
+                    }
                     &hosted.partition.registration
                 }
                 Slot::Opening(opening) => {
-                    if opening.failures > 0 {
+                    if opening.failures > 0 || opening.is_stuck_in_move(work) {
                         work.treat(*id, &opening.install.registration, Defect::Unusable);
                     }
                     &opening.install.registration

@@ -14,7 +14,7 @@ use protocol::Str;
 use records::BatchHeader;
 use storage::error::AppendError;
 use storage::pulse::Pulse;
-use types::{ErrorCode, NextOffset, Offset, TopicPartition};
+use types::{ErrorCode, Mono, NextOffset, Offset, TopicPartition};
 
 use super::appends::append_error;
 use super::following::Following;
@@ -122,6 +122,7 @@ impl<E: Env> Partition<E> {
             self.configure(work, install.config.clone());
         }
         self.registration = install.registration;
+        (self.condition).follow(|| work.membership(&self.registration));
         self.take_role(work);
         self.configure(work, install.config);
         self.review_condition(work);
@@ -400,7 +401,12 @@ impl<E: Env> Partition<E> {
         self.alarm.rang(now);
         self.driver.tick(now);
         self.following.paused_until.take_if(|at| *at <= now);
-        for token in self.requests.overdue(now) {
+        self.time_out_requests(work, now);
+    }
+
+    /// Ends the requests whose deadline is not after `until`.
+    pub fn time_out_requests(&mut self, work: &mut Work<E>, until: Mono) {
+        for token in self.requests.overdue(until) {
             self.step(work, Input::TimedOut { token }, None);
         }
         work.dirty.push(self.id);

@@ -40,6 +40,9 @@ impl<E: Env> Partition<E> {
                 // The records may already be there and only need a sync.
                 self.sync_for_readers(work);
                 (self.consumers.with(*isolation)).add(&fetch.waiter, wanted.number);
+                if let Some(refusal) = self.send_away(work, wanted, (*isolation).into()) {
+                    return refusal;
+                }
                 let throttle = &work.config.replication.leader_throttle;
                 let throttled = &self.config.leader_throttled_replicas;
                 if throttled.contains(self.id.partition.0, work.config.me)
@@ -54,6 +57,14 @@ impl<E: Env> Partition<E> {
                 }
             }
         };
+        // The other partitions of the fetch would wait for this read.
+        let reads_file = answer
+            .plan
+            .as_ref()
+            .is_some_and(|it| it.records.reads_file());
+        if reads_file && self.hangs(work) && !mutant!("OWN-hung-disk/g") {
+            return FetchAnswer::lasting_failure(wanted.index, ErrorCode::KAFKA_STORAGE_ERROR);
+        }
         let is_consumer = matches!(fetch.reader, Reader::Consumer { .. });
         if is_consumer && let Some(plan) = &answer.plan {
             self.driver.log.note_consumer(plan.records.size_hint());
@@ -180,8 +191,8 @@ impl<E: Env> Partition<E> {
     /// Finds an offset for ListOffsets.
     pub fn look_up(
         &mut self,
+        work: &Work<E>,
         query: &OffsetQuery,
-        decompressed_bytes_max: usize,
     ) -> Result<OffsetFound<E::Disk>, ErrorCode> {
         let epoch = query.current_leader_epoch;
         let known = |offset, leader_epoch| OffsetFound::Known {
@@ -196,7 +207,10 @@ impl<E: Env> Partition<E> {
             return Ok(known(start.0, epoch.unwrap_or(self.replica.leader_epoch())));
         }
         let end = self.replica.latest_offset(query.isolation.into(), epoch)?;
-        let log = &self.driver.log;
+        if !query.accepts_stale && self.is_cut_off(work) {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        let (log, decompressed_bytes_max) = (&self.driver.log, work.config.decompressed_bytes_max);
         Ok(match query.spec {
             OffsetSpec::Latest => known(end.0, self.replica.leader_epoch()),
             OffsetSpec::MaxTimestamp => log
@@ -213,7 +227,7 @@ impl<E: Env> Partition<E> {
     }
 
     /// Finds the end of a leader epoch.
-    pub fn epoch_end(&mut self, query: &EpochQuery) -> EpochAnswer {
+    pub fn epoch_end(&mut self, work: &Work<E>, query: &EpochQuery) -> EpochAnswer {
         let ended = self
             .replica
             .end_offset_for_leader_epoch(query.current_leader_epoch, query.leader_epoch);
@@ -224,6 +238,9 @@ impl<E: Env> Partition<E> {
                 leader_epoch: end.epoch,
                 end_offset: end.end,
             },
+            Ok(None) if self.is_cut_off(work) => {
+                EpochAnswer::failed(query.index, ErrorCode::NOT_LEADER_OR_FOLLOWER)
+            }
             Ok(None) => EpochAnswer::failed(query.index, ErrorCode::NONE),
             Err(error) => EpochAnswer::failed(query.index, error),
         }

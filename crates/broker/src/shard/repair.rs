@@ -132,7 +132,9 @@ impl<E: Env> Partition<E> {
         }
         let (before, now) = (self.condition, work.membership(&self.registration));
         let faulty = self.driver.log.faulty().first().map(|range| range.from);
-        let report = self.condition.review(&self.replica, faulty, now);
+        let report = self
+            .condition
+            .review(&self.replica, faulty, self.config.compacts(), now);
         work.report(self.id, &self.registration, report);
         // Nothing else tells a follower that its disk works again.
         if self.condition != before || self.following.stays_out {

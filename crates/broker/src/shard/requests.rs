@@ -173,9 +173,7 @@ impl<E: Env> Shard<E> {
 
     fn look_up(&mut self, query: &OffsetQuery) -> OffsetAnswer<E::Disk> {
         let found = self.open_slot(&query.partition);
-        let found = found.and_then(|(partition, work)| {
-            partition.look_up(query, work.config.decompressed_bytes_max)
-        });
+        let found = found.and_then(|(partition, work)| partition.look_up(work, query));
         let found = found.unwrap_or_else(OffsetFound::Error);
         OffsetAnswer {
             index: query.index,
@@ -185,7 +183,7 @@ impl<E: Env> Shard<E> {
 
     fn epoch_end(&mut self, query: &EpochQuery) -> EpochAnswer {
         match self.open_slot(&query.partition) {
-            Ok((partition, _)) => partition.epoch_end(query),
+            Ok((partition, work)) => partition.epoch_end(work, query),
             Err(error) => EpochAnswer::failed(query.index, error),
         }
     }

@@ -58,6 +58,7 @@ pub(super) struct Opening {
 
 /// What the replica knew when its log was closed for a move. The files do not say it.
 struct BeforeMove {
+    closed_at: Mono,
     written_end: NextOffset,
     high_watermark: NextOffset,
 }
@@ -116,6 +117,15 @@ impl Opening {
         }
     }
 
+    /// Whether a move has kept the log closed for a whole session. Probably a disk hangs.
+    pub fn is_stuck_in_move<E: Env>(&self, work: &Work<E>) -> bool {
+        let limit_ms =
+            || (work.config.replication.image().broker_config()).broker_session_timeout_ms;
+        (self.before_move.as_ref())
+            .is_some_and(|it| work.now().mono >= it.closed_at.after_ms(limit_ms()))
+            && !mutant!("MOV-hung")
+    }
+
     /// Only a sync proves records. A faulty disk can have lost the others without a trace.
     fn continue_after_move<E: Env>(&mut self, log: &mut OpenLog<E>) {
         let Some(before) = &self.before_move else {
@@ -129,8 +139,7 @@ impl Opening {
             && registration.has_leader()
             && !mutant!("MOV-shorter")
         {
-            self.condition =
-                (self.condition).after_dropped_appends(registration.leader_epoch, false);
+            self.condition = Condition::of_short_log(registration.leader_epoch);
         }
     }
 
@@ -340,10 +349,11 @@ impl<E: Env> Shard<E> {
             let log = partition.driver.log;
             let is_sound = log.health() == Health::Online;
             opening.before_move = (log.health() != Health::Full).then(|| BeforeMove {
+                closed_at: work.now().mono,
                 written_end: partition.replica.written_end(),
                 high_watermark: partition.replica.high_watermark(),
             });
-            if has_followers && !mutant!("OTT-c") {
+            if (has_followers || partition.condition.is_short()) && !mutant!("OTT-c") {
                 let (epoch, is_sound) = (
                     registration.leader_epoch,
                     is_sound && !mutant!("MOV-resigns"),

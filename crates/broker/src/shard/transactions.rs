@@ -45,6 +45,9 @@ impl Write {
 
 impl<E: Env> Hosted<E> {
     pub fn produce(&mut self, work: &mut Work<E>, mut produce: Produce) {
+        if let Some(error) = self.partition.refusal(work) {
+            return produce.refuse(error);
+        }
         match produce.writer.take() {
             Some(writer) => self.admit(work, Write::Batch(writer, produce)),
             None => self.partition.produce(work, produce, Origin::Client),

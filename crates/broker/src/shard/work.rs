@@ -79,6 +79,7 @@ pub(crate) struct Work<E: Env> {
     pub effects: Vec<partition::Effect>,
     pub recorder: Option<ShardRecorder>,
     pub next_overload_report: Mono,
+    pub next_cut_off_report: Mono,
     /// Limits the logs that are being opened.
     pub openings: Arc<Semaphore>,
     fences: u64,
@@ -105,6 +106,7 @@ impl<E: Env> Work<E> {
             effects: Vec::new(),
             recorder: None,
             next_overload_report: Mono::default(),
+            next_cut_off_report: Mono::default(),
             openings: Arc::new(Semaphore::new(OPENINGS_MAX as usize)),
             fences: 0,
             sleep: KeptTimer::default(),

@@ -17,7 +17,10 @@ use crate::shard::{
     OffsetSpec, Reader, ShardMessage, Unsynced, read_error,
 };
 use crate::slice::TimeSlice;
+use crate::wait::pause;
 
+/// An error ends a whole share fetch. If it comes each time, the other partitions get so long first.
+const LASTING_ERROR_MS: i64 = 100;
 /// The size of a read, unless its first batch is larger.
 pub(super) const READ_BYTES: usize = 1 << 20;
 
@@ -58,6 +61,9 @@ impl<E: Env> Log<'_, E> {
         offset: Offset,
         answer: FetchAnswer<E::Disk>,
     ) -> Result<Found, ErrorCode> {
+        if answer.is_lasting_error {
+            pause(&self.context.env, LASTING_ERROR_MS).await;
+        }
         match answer.error {
             ErrorCode::NONE => {}
             ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::UNKNOWN_LEADER_EPOCH => {
@@ -101,6 +107,7 @@ impl<E: Env> Log<'_, E> {
             isolation: self.isolation,
             current_leader_epoch: None,
             has_waited: false,
+            accepts_stale: false,
         };
         let (reply, answers) = oneshot::channel();
         self.send(ShardMessage::ListOffsets(vec![query], reply))

@@ -124,3 +124,19 @@ pub fn a_disk_does_not_hang_while_any_log_makes_progress() {
     cluster.times_to_produce(&second, 20, 1_000);
     assert_eq!(cluster.leader_and_isr(&second).1, [1, 2, 3]);
 }
+
+#[test]
+pub fn the_only_replica_on_a_hung_disk_refuses_what_would_wait_for_it() {
+    let mut cluster = Cluster::with_dirs(&[("ottla.log.cache.bytes", "0")], &["/more"]);
+    let [first, second] = ["first", "second"].map(|it| cluster.create(it, &[1]));
+    cluster.fill(&second, 10);
+    *cluster.descriptors[1].hung_dir.lock().unwrap() = Some("/more".into());
+    assert_eq!(cluster.write(&second, -1).0, ErrorCode::REQUEST_TIMED_OUT);
+    for expected in [ErrorCode::KAFKA_STORAGE_ERROR, ErrorCode::NONE] {
+        assert_eq!(cluster.write(&second, -1).0, expected);
+        assert_eq!(cluster.fetch(1, &second, 0, "").error_code, expected.0);
+        cluster.fill(&first, 1);
+        *cluster.descriptors[1].hung_dir.lock().unwrap() = None;
+        cluster.wait(3_000);
+    }
+}

@@ -136,6 +136,43 @@ pub fn a_leader_stays_when_its_log_moves() {
     }
 }
 
+#[test]
+pub fn a_leader_makes_way_if_its_move_hangs() {
+    let mut cluster = Cluster::with_dirs(&[], &["/more"]);
+    let topic = cluster.create("orders", &[1, 2, 3]);
+    *cluster.descriptors[1].hung_dir.lock().unwrap() = Some("/more".into());
+    cluster.ask(1, move_of(&topic, "/more"), 2);
+    cluster.wait(11_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![2, 3]));
+    *cluster.descriptors[1].hung_dir.lock().unwrap() = None;
+    cluster.wait(3_000);
+    assert_eq!(cluster.leader_and_isr(&topic).1, [1, 2, 3]);
+}
+
+#[test]
+pub fn a_log_stays_if_its_new_directory_fails_during_the_move() {
+    let mut site = two_dirs(&[(THROTTLE, "200000")]);
+    for _ in 0..12 {
+        write(&mut site, "a", 100_000).unwrap();
+    }
+    start_move(&mut site, "a", "/more");
+    *site.descriptors.failing_dir.lock().unwrap() = Some("/more/meta.properties".into());
+    wait(&mut site, 15_000);
+    assert!(!has(&site, "/more/a-0"));
+    assert_eq!(write(&mut site, "a", 1), Ok(12));
+}
+
+#[test]
+pub fn a_move_copies_no_old_block_from_the_page_cache() {
+    let mut site = two_dirs(&[]);
+    assert_eq!(write(&mut site, "a", 100_000), Ok(0));
+    *site.descriptors.stale_dir.lock().unwrap() = Some("/data/a-0/00000000000000000000.log".into());
+    start_move(&mut site, "a", "/more");
+    wait(&mut site, 1_000);
+    assert!(!has(&site, "/data/a-0"));
+    assert_eq!(write(&mut site, "a", 1), Ok(1));
+}
+
 /// One record is committed, and no replica has synced it.
 fn with_an_unsynced_record() -> (Cluster, Str) {
     let mut cluster = Cluster::with_dirs(&[], &["/more"]);

@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use env::{Allocation, Clock, Disk, DiskEntry, Env, File, OpenOptions, SyncKind, WithDisk};
+use env::{
+    Allocation, Clock, Disk, DiskEntry, Env, File, OpenMode, OpenOptions, SyncKind, WithDisk,
+};
 use world::SimEnv;
 
 /// The error code `EMFILE`.
@@ -26,6 +28,10 @@ pub struct Descriptors {
     pub full_dir: Mutex<Option<PathBuf>>,
     /// Syncs of the files in this directory wait.
     pub hung_dir: Mutex<Option<PathBuf>>,
+    /// Syncs at or below this path fail.
+    pub failing_dir: Mutex<Option<PathBuf>>,
+    /// The page cache has zeros for the files at or below this path.
+    pub stale_dir: Mutex<Option<PathBuf>>,
     /// Each read in this directory takes 300 ms.
     pub slow_dir: Mutex<Option<PathBuf>>,
     /// The first segments of logs with this in their path fail the second time that they are opened
@@ -44,6 +50,8 @@ impl Descriptors {
             full_dir: Mutex::default(),
             slow_dir: Mutex::default(),
             hung_dir: Mutex::default(),
+            failing_dir: Mutex::default(),
+            stale_dir: Mutex::default(),
         })
     }
 
@@ -141,6 +149,7 @@ pub struct MachineFile {
     inner: <<SimEnv as Env>::Disk as Disk>::File,
     open: Arc<Open>,
     path: Arc<Path>,
+    mode: OpenMode,
     clock: <SimEnv as Env>::Clock,
 }
 
@@ -182,6 +191,7 @@ impl Disk for MachineDisk {
                 inner,
                 open,
                 path,
+                mode: options.mode,
                 clock,
             })
         }
@@ -245,12 +255,18 @@ impl File for MachineFile {
     ) -> impl Future<Output = io::Result<Bytes>> + Send + 'static {
         let pause = || self.clock.sleep_until(self.clock.mono().after_ms(300));
         let pause = is_in(&self.path, &self.open.0.slow_dir).then(pause);
+        let is_stale = self.mode == OpenMode::Buffered && is_in(&self.path, &self.open.0.stale_dir);
         let read = self.inner.read_at(offset, len);
         async move {
             if let Some(pause) = pause {
                 pause.await;
             }
-            read.await
+            let bytes = read.await?;
+            Ok(if is_stale {
+                vec![0; bytes.len()].into()
+            } else {
+                bytes
+            })
         }
     }
 
@@ -268,6 +284,9 @@ impl File for MachineFile {
         async move {
             while is_in(&path, &files.hung_dir) {
                 clock.sleep_until(clock.mono().after_ms(10)).await;
+            }
+            if is_in(&path, &files.failing_dir) {
+                return Err(io::Error::other("the sync fails"));
             }
             sync.await
         }

@@ -20,6 +20,7 @@ mod bad_input;
 mod compaction;
 mod connections;
 mod coordinator;
+mod cut_links;
 mod failover;
 mod followers;
 mod founding;

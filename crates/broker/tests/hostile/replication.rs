@@ -387,7 +387,7 @@ pub fn records_that_a_full_disk_takes_back_do_not_stay_on_a_follower() {
     // If broker 1 still leads, it takes the next batch before the follower learns where the log ends.
     cluster.world.kill(cluster.nodes[2]);
     cluster.world.set_free_bytes(cluster.nodes[1], 1 << 30);
-    cluster.wait(5_000);
+    cluster.wait(3_500);
     let mut next = produce(&topic, RECORD_BYTES);
     next.acks = 1;
     cluster.ask(1, next, 12);
@@ -509,6 +509,50 @@ pub fn a_damaged_leader_resigns_and_repairs_its_log() {
     cluster.wait(3_000);
     assert_eq!(cluster.leader_and_isr(&topic), (2, vec![1, 2, 3]));
     assert!(cluster.log(1, &topic) == log);
+}
+
+#[test]
+pub fn a_repair_brings_no_deleted_key_back() {
+    let mut cluster = Cluster::new(&[
+        ("ottla.log.cache.bytes", "0"),
+        ("log.cleaner.backoff.ms", "100"),
+    ]);
+    let topic = cluster.create("table", &[1, 2]);
+    // Only broker 2 compacts.
+    cluster.configure(
+        (4, "1".into()),
+        "log.cleaner.min.compaction.lag.ms",
+        &(1_i64 << 60).to_string(),
+    );
+    cluster.configure((4, "2".into()), "log.roll.ms", "100");
+    cluster.set(Some(&topic), "min.cleanable.dirty.ratio", "0");
+    cluster.set(Some(&topic), "message.timestamp.type", "LogAppendTime");
+    cluster.set(Some(&topic), "cleanup.policy", "compact");
+    cluster.set(Some(&topic), "delete.retention.ms", "100");
+    let value = Some(&[7; RECORD_BYTES][..]);
+    for (key, value) in [
+        (b"gone", value),
+        (b"hurt", value),
+        (b"gone", None),
+        (b"next", value),
+        (b"last", value),
+    ] {
+        let (mut batch, mut request) = (BatchBuilder::new(Codec::None), produce(&topic, 0));
+        batch.append(TimestampMs(1_000), Some(key), value, &[]);
+        request.topic_data[0].partition_data[0].records = Some(batch.build().into());
+        cluster.ask(1, request, 12);
+        cluster.wait(1_000);
+    }
+    let mentions = |cluster: &mut Cluster| {
+        let log = cluster.log(1, &topic).unwrap();
+        [b"gone", b"hurt"].map(|key| log.windows(4).filter(|it| it == key).count())
+    };
+    assert_eq!(mentions(&mut cluster), [2, 1]);
+    cluster.damage(1, &topic, 1);
+    cluster.fetch(1, &topic, 1, "");
+    cluster.wait(3_000);
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![1, 2]));
+    assert_eq!(mentions(&mut cluster), [0, 1]);
 }
 
 #[test]

@@ -45,7 +45,7 @@ impl Ask<GroupCoordinator> for OffsetFetchGroup {
         let With { core, out, .. } = with;
         if self.needs_proof {
             // No topic has this name, so the tombstone deletes nothing.
-            out.record(Record::OffsetCommit {
+            out.proof = Some(Record::OffsetCommit {
                 group_id: Str::new(),
                 topic: Str::new(),
                 partition: 0,

@@ -15,6 +15,8 @@ pub struct ListOffsetsRequest {
     pub topics: Vec<ListOffsetsTopic>,
     /// `int32`, in versions 10+; left out of versions that lack it.
     pub timeout_ms: i32,
+    /// `bool`, in versions 10+; tag 10000; left out of versions that lack it.
+    pub ottla_accepts_stale: bool,
 }
 
 impl Message for ListOffsetsRequest {
@@ -29,14 +31,22 @@ impl Message for ListOffsetsRequest {
         let isolation_level = if version >= 2 { r.i8()? } else { 0 };
         let topics = r.structs(flexible, 3, version, ListOffsetsTopic::decode)?;
         let timeout_ms = if version >= 10 { r.i32()? } else { 0 };
+        let mut ottla_accepts_stale = false;
         if flexible {
-            r.skip_tags()?;
+            let mut tags = r.tags()?;
+            while let Some(tag) = tags.next(r)? {
+                match tag {
+                    10000 if version >= 10 => ottla_accepts_stale = r.bool()?,
+                    _ => r.skip_tag(),
+                }
+            }
         }
         Ok(Self {
             replica_id,
             isolation_level,
             topics,
             timeout_ms,
+            ottla_accepts_stale,
         })
     }
 
@@ -57,7 +67,13 @@ impl Message for ListOffsetsRequest {
             w.i32(self.timeout_ms);
         }
         if flexible {
-            w.uvarint(0);
+            let has_ottla_accepts_stale = version >= 10 && self.ottla_accepts_stale;
+            w.uvarint(u32::from(has_ottla_accepts_stale));
+            if has_ottla_accepts_stale {
+                let mark = w.begin_tag(10000);
+                w.bool(self.ottla_accepts_stale);
+                w.end_tag(mark)?;
+            }
         }
         Ok(())
     }

@@ -61,6 +61,10 @@ pub(super) fn ready(monitor: Option<&Arc<Monitor>>, is_stopping: bool) -> Respon
             "the node is fenced",
         ),
         (
+            is_broker && monitor.has_lost_session(),
+            "the node cannot reach the active controller",
+        ),
+        (
             is_broker && image.is_drained(config.node_id),
             "the node is drained",
         ),

@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, File, OpenMode, OpenOptions};
+use env::{Disk, File};
 use futures_util::future::join;
 use types::{Offset, mutant};
 
@@ -272,11 +272,7 @@ impl<D: Disk> Pass<D> {
     async fn open(&self, row: &SegmentRow) -> Result<Reading<D>, CompactionError> {
         let (disk, path) = (self.dir.disk(), self.dir.segment_file(row.base, names::LOG));
         // Direct I/O, so that compaction does not fill the page cache.
-        let direct = OpenOptions::READ.mode(OpenMode::Direct);
-        let file = match disk.open(&path, direct).await {
-            Ok(file) => file,
-            Err(_) => disk.open(&path, OpenOptions::READ).await?,
-        };
+        let file = crate::files::open_direct(disk, &path).await?;
         let len = file.len().await?;
         Ok(Reading {
             source: Source::new(Some(file), len.min(u64::from(row.size))).reading_ahead(),

@@ -60,7 +60,7 @@ impl Ask<TransactionCoordinator> for VerifyPartitions {
     type Answer = Result<Partitions, ErrorCode>;
 
     fn decide(self, with: With<'_>, to: ReplyTo<Self>) {
-        let draft = Draft::new(with, &self.0.transactional_id);
+        let mut draft = Draft::new(with, &self.0.transactional_id);
         let answer = draft.current().and_then(|txn| {
             txn.check(self.0.producer)?;
             // The batch is late. If it waited, it could slip into the next transaction.
@@ -72,6 +72,11 @@ impl Ask<TransactionCoordinator> for VerifyPartitions {
                 if !self.0.partitions.is_subset(&txn.partitions));
             Ok(&self.0.partitions - &txn.partitions)
         });
+        match &answer {
+            Ok(missing) if missing.is_empty() => {}
+            Err(ErrorCode::CONCURRENT_TRANSACTIONS) => {}
+            _ => draft.prove(),
+        }
         draft.with.out.answer(to, answer);
     }
 }

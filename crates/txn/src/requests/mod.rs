@@ -52,14 +52,19 @@ impl Change {
             }
             Change::Init(request, to) => {
                 let answer = request.apply(draft);
+                draft.prove();
                 draft.with.out.answer(to, answer);
             }
             Change::Add(request, to) => {
                 let answer = request.apply(draft);
+                if answer.is_err() {
+                    draft.prove();
+                }
                 draft.with.out.answer(to, answer);
             }
             Change::End(request, to) => {
                 let answer = request.apply(draft);
+                draft.prove();
                 draft.with.out.answer(to, answer);
             }
         }

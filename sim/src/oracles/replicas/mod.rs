@@ -82,6 +82,8 @@ pub struct Register {
     members: Option<Members>,
     /// The last epoch that began with a loss, and the end of all offsets that were lost.
     loss: Option<(i32, i64)>,
+    /// The batches that were committed before a loss.
+    given_up: Vec<(i64, Batch)>,
 }
 
 impl Register {
@@ -97,6 +99,7 @@ impl Register {
             committed: Batches::new(),
             members: None,
             loss: None,
+            given_up: Vec::new(),
         }
     }
 
@@ -340,6 +343,7 @@ impl Register {
                 acks: -1,
                 ..
             } if self.loss.is_none_or(|(epoch, _)| copy.leads >= Some(epoch)) => {
+                self.regains(node, next_offset.0);
                 let end = self.committed_end();
                 judge.check("R10", next_offset.0 <= end, || {
                     format!(
@@ -431,6 +435,16 @@ impl Register {
                 self.on(node)
             )
         });
+    }
+
+    /// An unclean election can bring back what an earlier one has lost. The leader's stored high watermark
+    /// is already past those batches, so only its answer to a retry shows that.
+    fn regains(&mut self, node: BrokerId, to: i64) {
+        let later = self.copies[&node]
+            .batches
+            .range(self.committed_end().min(to)..to);
+        let regained = later.take_while(|(base, it)| self.given_up.contains(&(**base, **it)));
+        self.committed.extend(regained);
     }
 
     /// A leader can go on until it learns of an unclean election. Returns what it commits and its
@@ -646,7 +660,7 @@ impl Register {
                 .values()
                 .map(|it| it.next)
                 .fold(from, i64::max);
-            self.committed.split_off(&from);
+            self.given_up.extend(self.committed.split_off(&from));
             self.loss = Some((self.epoch(), end));
             consequences.lost = Some(from..end);
         }

@@ -4,7 +4,7 @@ use protocol::ApiKey;
 use world::seed::{ChaCha8Rng, Draw};
 
 use super::Story;
-use super::steps::{ambush, calm_down, is_plain, node, operate, plan, set, set_replicas};
+use super::steps::{ambush, calm_down, is_plain, isolate, node, operate, plan, set, set_replicas};
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{
     CleanRestart, CutLink, DamagedFile, IoErrors, Kill, KillClient, Partition, PowerLoss,
@@ -54,6 +54,13 @@ pub(super) const STORIES: &[Story] = &[
         nodes: 1,
         suits: |it| it.pipeline.is_some() && it.producers.is_empty(),
         tell: purge_markers,
+    },
+    Story {
+        name: "wrong-brokers",
+        about: "a quiet broker is cut off, and a client asks it after its successor",
+        nodes: 3,
+        suits: has_two_brokers,
+        tell: ask_wrong_brokers,
     },
     Story {
         name: "hard-loads",
@@ -165,6 +172,21 @@ fn restart_at_a_marker(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
     for it in [kill, restart] {
         plan(scenario, at_ms, Target::All, Fault::Ambush(it));
     }
+}
+
+/// Only the end of its session replaces the broker. So it must have noticed by then that it is cut off.
+fn ask_wrong_brokers(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    let pipeline = add_transactions(rng, scenario);
+    (pipeline.wanderer, pipeline.straggler, pipeline.bookkeeper) = (true, false, false);
+    (pipeline.writers, pipeline.version_1) = (0, rng.coin());
+    (pipeline.pause_ms_max, pipeline.timeout_ms) = (4_000, 4_000);
+    (scenario.storm_ms, scenario.world.scheduling) = (15_000, false);
+    set_replicas(scenario, 2, 1);
+    set(scenario, "broker.session.timeout.ms", 1_500);
+    set(scenario, "broker.heartbeat.interval.ms", 300);
+    set(scenario, "replica.fetch.wait.max.ms", 200);
+    let (at_ms, broker) = (rng.between(1_000, 4_000), node(2 + rng.below(2) as i32));
+    plan(scenario, at_ms, broker, isolate(scenario.storm_ms));
 }
 
 /// Small segments make a load take several reads. The commits in the first ones are older than the retention.

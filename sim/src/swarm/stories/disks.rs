@@ -233,7 +233,7 @@ fn confuse_twins(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
             scenario.topics[0].synced = false;
             (LostSectors { down_ms }.into(), Fault::MisplacedStart)
         }
-        1 => {
+        2 => {
             let (mut topic, mut producer) = (scenario.topics[0].clone(), producer.clone());
             (topic.name, producer.topic) = (text("load-1"), 1);
             scenario.topics.push(topic);

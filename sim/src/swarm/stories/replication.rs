@@ -7,15 +7,15 @@ use world::seed::{ChaCha8Rng, Draw};
 
 use super::Story;
 use super::steps::{
-    ambush, calm_down, is_plain, node, operate, plan, set, set_replicas, set_roles, stop,
+    ambush, calm_down, is_plain, isolate, node, operate, plan, set, set_replicas, set_roles, stop,
 };
 use crate::cluster::{HANG_FROM_MS, HANG_MS};
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{
-    AfterSync, DamagedEnd, DamagedFile, DiskFull, FailSync, Isolate, Kill, KillClient, LoseLog,
-    Partition, Pause, PauseClient, ReplaceDisk, SlowDisk, StallDisk,
+    AfterSync, DamagedEnd, DamagedFile, DiskFull, FailSync, Kill, KillClient, LoseLog, Partition,
+    Pause, PauseClient, ReplaceDisk, SlowDisk, StallDisk,
 };
-use crate::faults::{Direction, Fault, Planned, Target};
+use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Operation, Role, Scenario, Sending};
 use crate::swarm::text;
 
@@ -649,13 +649,4 @@ fn setting(scenario: &Scenario, key: &str) -> u64 {
 
 fn allow_damage(scenario: &mut Scenario) {
     (scenario.world.damage, scenario.drain_ms) = (true, 8_000);
-}
-
-fn isolate(ms: u64) -> Fault {
-    Isolate {
-        ms,
-        direction: Direction::Both,
-        from_clients: false,
-    }
-    .into()
 }

@@ -1,8 +1,8 @@
 //! The steps of which the stories are made.
 
 use crate::faults::ambush::{Ambush, Cue, Victim};
-use crate::faults::kinds::CleanRestart;
-use crate::faults::{Fault, Planned, Target};
+use crate::faults::kinds::{CleanRestart, Isolate};
+use crate::faults::{Direction, Fault, Planned, Target};
 use crate::scenario::{Ending, Operation, Operator, Role, Scenario};
 use crate::swarm::text;
 
@@ -81,4 +81,13 @@ pub(super) fn stop(down_ms: u64) -> Fault {
 
 pub(super) fn node(id: i32) -> Target {
     Target::Nodes(vec![id])
+}
+
+pub(super) fn isolate(ms: u64) -> Fault {
+    Isolate {
+        ms,
+        direction: Direction::Both,
+        from_clients: false,
+    }
+    .into()
 }

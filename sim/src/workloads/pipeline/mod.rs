@@ -22,6 +22,7 @@ mod reader;
 mod sentry;
 mod straggler;
 mod transaction;
+mod wanderer;
 mod wire;
 mod writer;
 
@@ -85,6 +86,8 @@ pub enum Role {
     Puppeteer,
     /// Deletes records while its transactions are open.
     Purger,
+    /// Asks the wrong brokers first.
+    Wanderer,
     /// Reads the input in a group.
     Member,
     /// Reads everything without a group.
@@ -104,6 +107,7 @@ impl Pipeline {
             ("bookkeeper", Role::Bookkeeper, self.bookkeeper.into()),
             ("puppeteer", Role::Puppeteer, self.puppeteer.into()),
             ("purger", Role::Purger, self.purger.into()),
+            ("wanderer", Role::Wanderer, self.wanderer.into()),
             ("member", Role::Member, members),
             ("reader", Role::Reader, 1),
         ]
@@ -157,6 +161,7 @@ pub async fn run(client: &Client, role: Role) {
             Role::Bookkeeper => bookkeeper::run(&mut actor).await,
             Role::Puppeteer => puppeteer::run(&mut actor).await,
             Role::Purger => purger::run(&mut actor).await,
+            Role::Wanderer => wanderer::run(&mut actor).await,
             Role::Member => member::run(&mut actor).await,
             Role::Reader => reader::run(&mut actor).await,
             Role::Auditor => audit::run(&mut actor).await,

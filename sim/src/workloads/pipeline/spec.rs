@@ -24,6 +24,9 @@ pub struct Pipeline {
     /// Whether a client deletes records while its transactions are open.
     #[serde(default)]
     pub purger: bool,
+    /// Whether a client asks the wrong brokers first. Its checks allow no fault but one `isolate`.
+    #[serde(default)]
+    pub wanderer: bool,
     /// Whether producers use transaction version 1.
     pub version_1: bool,
     /// The transaction timeout in ms.

@@ -160,21 +160,7 @@ impl<'a> Wire<'a> {
         fetch_offset: i64,
         max_wait_ms: i32,
     ) -> Result<Bounds> {
-        let partitions = vec![FetchPartition {
-            partition: at.partition,
-            fetch_offset,
-            ..Default::default()
-        }];
-        let request = FetchRequest {
-            max_wait_ms,
-            min_bytes: 1,
-            topics: vec![FetchTopic {
-                topic: at.topic.clone(),
-                partitions,
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
+        let request = fetch_of(at, fetch_offset, max_wait_ms);
         // The leader can restart while this connects, so connect first.
         let connected = self.leader(at).await;
         connected.inspect_err(|_| self.cluster.metadata_mut().forget_leader(at))?;
@@ -241,19 +227,23 @@ impl<'a> Wire<'a> {
         answer.await.map(drop)
     }
 
-    /// With version 2, returns the next epoch.
-    pub async fn end(&mut self, epoch: Epoch, committed: bool) -> Result<Option<Epoch>> {
+    /// The request and its version.
+    pub fn end_request(&self, epoch: &Epoch, committed: bool) -> (EndTxnRequest, i16) {
         let request = EndTxnRequest {
             transactional_id: self.id.clone(),
             producer_id: epoch.producer_id,
             producer_epoch: epoch.number,
             committed,
         };
+        (request, 4 + i16::from(self.is_v2))
+    }
+
+    /// With version 2, returns the next epoch.
+    pub async fn end(&mut self, epoch: Epoch, committed: bool) -> Result<Option<Epoch>> {
+        let (request, version) = self.end_request(&epoch, committed);
         let coordinator = self.coordinator().await?;
         let answer = self
-            .call(coordinator, request, 4 + i16::from(self.is_v2), |it| {
-                it.error_code
-            })
+            .call(coordinator, request, version, |it| it.error_code)
             .await?;
         Ok(self.is_v2.then(|| Epoch {
             producer_id: answer.producer_id,
@@ -290,7 +280,7 @@ impl<'a> Wire<'a> {
             .inspect_err(|_| self.cluster.metadata_mut().forget_leader(at))
     }
 
-    async fn coordinator(&mut self) -> Result<Connection<SimEnv>> {
+    pub async fn coordinator(&mut self) -> Result<Connection<SimEnv>> {
         let deadline = self.cluster.deadline();
         self.cluster
             .coordinator(CoordinatorKind::Transaction, &self.id, Lane::Main, deadline)
@@ -315,6 +305,24 @@ impl<'a> Wire<'a> {
             self.client.sleep_ms(pause_ms).await;
         }
         Err(Error::server(ErrorCode::CONCURRENT_TRANSACTIONS))
+    }
+}
+
+pub(super) fn fetch_of(at: &Place, fetch_offset: i64, max_wait_ms: i32) -> FetchRequest {
+    let partitions = vec![FetchPartition {
+        partition: at.partition,
+        fetch_offset,
+        ..Default::default()
+    }];
+    FetchRequest {
+        max_wait_ms,
+        min_bytes: 1,
+        topics: vec![FetchTopic {
+            topic: at.topic.clone(),
+            partitions,
+            ..Default::default()
+        }],
+        ..Default::default()
     }
 }
 

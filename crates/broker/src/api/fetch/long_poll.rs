@@ -106,9 +106,7 @@ impl<E: Env> Poll<E> {
         drop(asking);
         let mut asked_in_vain = 0;
         loop {
-            let urgent = answers
-                .iter()
-                .any(|a| !a.error.is_none() || a.diverging.is_some() || a.has_news);
+            let urgent = answers.iter().any(FetchAnswer::is_urgent);
             let ready = answers.iter().map(FetchAnswer::bytes_ready);
             let is_enough = ready.fold(0, usize::saturating_add) >= self.bytes_min;
             if self.wait_ms_max <= 0 || !has_partitions || urgent || is_enough {

@@ -124,6 +124,7 @@ pub(super) async fn offsets(
 ) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
     let places = partitions.into_iter().map(|at| (at, place)).collect();
     let mut offsets = BTreeMap::new();
+    admin.cluster().require_current_offsets();
     for (at, found) in admin.list_offsets(places, isolation).await {
         let found =
             found.map_err(|it| Failure::client(&format!("finding offsets of {at}"), &it))?;

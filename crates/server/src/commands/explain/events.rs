@@ -76,6 +76,8 @@ pub(super) const EVENTS: &[Event] = events! {
         "Check the free space and the health of the disk. The node tries again by itself.";
     "keys_reload_failed" "New certificates or keys cannot be read. The old ones stay in use."
         "Correct the file or the server that the message names. The node tries again.";
+    "leader_cut_off" "A leader hears neither from the controller nor from one of its followers, so another broker may lead by now. It serves its committed records, but refuses producers and questions about the end of the log."
+        "Check the network between the nodes, and start the nodes that are down. The leader then goes on by itself.";
     "leftover_log" "A directory of a log is no longer used, and was not deleted."
         "Look at it with `ottla log dump`, and delete it when `ottla cluster health` is ok.";
     "log_damaged" "At its start the node found damaged or missing records in a log."

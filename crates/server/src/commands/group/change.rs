@@ -297,6 +297,7 @@ pub(crate) async fn plan_seek(
             .into());
     }
     let isolation = Isolation::ReadUncommitted;
+    admin.cluster().require_current_offsets();
     let ends = range::ends(admin, &partitions, isolation).await?;
     let offsets = match target {
         Target::Point(point) => range::resolve(admin, &ends, point, isolation).await?,

@@ -257,6 +257,7 @@ pub(super) async fn trim(
     };
     let partitions = partitions_of(topic, &args.partition)?;
     let isolation = Isolation::ReadUncommitted;
+    admin.cluster().require_current_offsets();
     // A partition that does not answer does not keep the others from being trimmed.
     let ends = range::ends_of_each(admin, &partitions, isolation).await;
     let ends = ends.count_errors(&mut tally);

@@ -295,6 +295,7 @@ fn options(node: &Node) -> anyhow::Result<ClientOptions> {
     let options =
         ClientOptions::new(&entrance.address(node.monitor.config(), node.monitor.ports()))?;
     let mut options = options.client_id(CLIENT_ID).timeout(CLIENT_TIMEOUT);
+    options.accepts_stale_offsets = true;
     if entrance.security.tls.is_some() {
         let connector = pki::Connector::new(&pki::Properties::new(entrance.trust.clone()));
         options.security.tls = Some(Arc::new(connector.context("the console cannot use TLS")?));

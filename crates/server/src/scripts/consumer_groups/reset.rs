@@ -236,6 +236,7 @@ async fn look_up(
 ) -> Result<Offsets> {
     let places = partitions.iter().map(|at| (at.clone(), spec)).collect();
     let mut offsets = Offsets::new();
+    admin.cluster().require_current_offsets();
     for (at, found) in admin.list_offsets(places, Isolation::ReadUncommitted).await {
         offsets.extend(found?.offset.map(|offset| (at, offset.0)));
     }

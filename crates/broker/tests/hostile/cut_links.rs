@@ -1,0 +1,123 @@
+//! Links between nodes stay down, while clients reach all brokers.
+
+use protocol::Str;
+use types::ErrorCode;
+
+use crate::answers::{list_offset, produce};
+use crate::cluster::{Cluster, host};
+use crate::site::{PORT, Wire, await_a_record, make};
+
+const SESSION_MS: u64 = 9_000;
+const NOT_LEADER: i16 = ErrorCode::NOT_LEADER_OR_FOLLOWER.0;
+
+/// Broker 1 leads a partition with one record. Node 0 is the controller.
+fn with_cut_links(node: usize, others: &[usize]) -> (Cluster, Str) {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1, 2, 3]);
+    cluster.create("single", &[1]);
+    cluster.fill(&topic, 1);
+    for other in others {
+        let (a, b) = (cluster.nodes[node], cluster.nodes[*other]);
+        cluster.world.cut_link(a, b);
+        cluster.world.cut_link(b, a);
+    }
+    (cluster, topic)
+}
+
+impl Cluster {
+    /// The error code of broker 1, and the time that it took.
+    pub fn write(&mut self, topic: &Str, acks: i16) -> (ErrorCode, u64) {
+        let (mut request, began) = (produce(topic, 1), self.now_ms());
+        (request.acks, request.timeout_ms) = (acks, 50_000);
+        let error = self.ask(1, request, 12).responses[0].partition_responses[0].error_code;
+        (ErrorCode(error), self.now_ms() - began)
+    }
+
+    fn error_of_list(&mut self, topic: &Str, timestamp: i64) -> i16 {
+        self.ask(1, list_offset(topic, timestamp), 7).topics[0].partitions[0].error_code
+    }
+}
+
+#[test]
+pub fn a_leader_that_is_cut_off_serves_only_its_committed_records() {
+    let (mut cluster, topic) = with_cut_links(1, &[0, 2, 3]);
+    let (error, ms) = cluster.write(&topic, -1);
+    assert!(error == ErrorCode::REQUEST_TIMED_OUT && ms < SESSION_MS);
+    assert_eq!(cluster.write(&topic, 1).0.0, NOT_LEADER);
+    assert_eq!(
+        [-2, -1].map(|it| cluster.error_of_list(&topic, it)),
+        [0, NOT_LEADER]
+    );
+    assert_eq!(cluster.fetch(1, &topic, 0, "").high_watermark, 1);
+    let mut of_a_tool = list_offset(&topic, -1);
+    of_a_tool.ottla_accepts_stale = true;
+    assert_eq!(
+        cluster.ask(1, of_a_tool, 10).topics[0].partitions[0].offset,
+        1
+    );
+    for offset in [1, 100] {
+        let (began, answer) = (cluster.now_ms(), cluster.fetch(1, &topic, offset, ""));
+        assert_eq!(
+            (answer.error_code, answer.current_leader.leader_id),
+            (NOT_LEADER, -1)
+        );
+        assert!(cluster.now_ms() - began >= 50, "the fetch waits");
+    }
+    assert_eq!(cluster.write(&"single".into(), -1).0, ErrorCode::NONE);
+}
+
+#[test]
+pub fn a_consumer_with_a_session_is_sent_to_another_broker() {
+    let (mut cluster, topic) = with_cut_links(1, &[0, 2, 3]);
+    let (env, mut request) = (
+        cluster.world.env(cluster.client),
+        await_a_record(&topic, 500),
+    );
+    (
+        request.session_epoch,
+        request.topics[0].partitions[0].fetch_offset,
+    ) = (0, 1);
+    let metadata = make(&topic);
+    let consuming = async move {
+        let mut wire = Wire::at(&env, &host(1), PORT).await;
+        for epoch in 1..(SESSION_MS / 500) as i32 {
+            let answer = wire.ask(&request, 12, 1_000).await.expect("an answer");
+            if (answer.responses.iter()).any(|it| it.partitions[0].error_code == NOT_LEADER) {
+                let told = wire.ask(&metadata, 12, 1_000).await.expect("an answer");
+                return told.topics[0].partitions[0].leader_id == -1
+                    && wire.ask(&metadata, 12, 1_000).await.is_none();
+            }
+            (request.session_id, request.session_epoch) = (answer.session_id, epoch);
+            request.topics.clear();
+        }
+        false
+    };
+    assert!(cluster.world.block_on(cluster.client, consuming).unwrap());
+    assert_eq!(
+        cluster.ask(1, make(&topic), 12).topics[0].partitions[0].leader_id,
+        1
+    );
+}
+
+#[test]
+fn a_leader_goes_on_without_a_controller_while_its_followers_fetch() {
+    let (mut cluster, topic) = with_cut_links(0, &[1, 2, 3]);
+    for _ in 0..5 {
+        cluster.wait(2 * SESSION_MS);
+        assert_eq!(cluster.error_of_list(&topic, -1), 0);
+        assert_eq!(cluster.write(&topic, -1).0, ErrorCode::NONE);
+    }
+}
+
+#[test]
+pub fn a_quiet_partition_waits_briefly_for_a_follower_that_has_long_been_silent() {
+    let (mut cluster, topic) = with_cut_links(1, &[2]);
+    cluster.wait(60_000);
+    let (error, ms) = cluster.write(&topic, -1);
+    assert!(
+        error == ErrorCode::NONE && ms < 2_500,
+        "{error} after {ms} ms"
+    );
+    cluster.wait(100);
+    assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 3]));
+}
