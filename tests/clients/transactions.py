@@ -122,7 +122,8 @@ class Story:
         at = ("--bootstrap-server", self.node.address)
         self.producer()("begin; send 2 a")
         want(tool("TransactionsCommand", *at, "describe", "--transactional-id", self.name, limit=300), rf"Ongoing.*{self.name}-2")
-        log = ("--topic", "__transaction_state", "--from-beginning", "--max-messages", 2)
+        records = sum(it["end"] for it in self.cluster.ask("topic describe __transaction_state")[0]["partitions"])
+        log = ("--topic", "__transaction_state", "--from-beginning", "--max-messages", records)
         formatter = ("--formatter", "org.apache.kafka.tools.consumer.TransactionLogMessageFormatter")
         want(tool("consumer.ConsoleConsumer", *at, *log, *formatter, limit=300), r'"transactionStatus":1,"transactionPartitions":\[\{"topic"')
 
