@@ -232,10 +232,17 @@ impl SegmentIndex {
         let after = self
             .times
             .partition_point(|entry| entry.timestamp <= timestamp);
-        match after.checked_sub(1) {
-            Some(at) => i64::from(self.times[at].relative_offset),
-            None => 0,
+        let last = after.checked_sub(1).map(|at| &self.times[at]);
+        if self.times.is_empty() || last.is_some_and(|it| it.timestamp == timestamp) {
+            return last.map_or(0, |it| it.relative_offset.into());
         }
+        // Each offset entry adds a time entry if the largest time has risen. So it has not, up to the last
+        // one before the next time entry. That skips old records that came late, as from a mirror.
+        let next = (self.times.get(after)).map_or(u32::MAX, |it| it.relative_offset);
+        let before = &self.offsets[..self.offsets.partition_point(|it| it.relative_offset < next)];
+        let offset =
+            (before.last().map(|it| it.relative_offset)).max(last.map(|it| it.relative_offset));
+        offset.map_or(0, i64::from)
     }
 
     /// The relative offset of the last time entry before `end`. No earlier batch has a later time.
@@ -740,6 +747,28 @@ mod tests {
             ]
         );
         assert_eq!(index.tags.len(), 3);
+    }
+
+    #[test]
+    fn a_search_by_time_starts_in_the_interval_before_its_record() {
+        for times in
+            (0..3_i64.pow(8)).map(|n| Vec::from_iter((0..8).map(|it| n / 3_i64.pow(it) % 3 * 2)))
+        {
+            let mut builder = IndexBuilder::new(0, 7, 150);
+            for (offset, time) in (0..).zip(&times) {
+                builder.note(&header(offset, 1, 100, *time), 100 * offset as u32);
+            }
+            for (index, wanted) in [builder.index(), &builder.snapshot()]
+                .into_iter()
+                .flat_map(|it| (0..6).map(move |time| (it, time)))
+            {
+                let first = times.iter().position(|it| *it >= wanted).unwrap_or(8) as i64;
+                assert!(
+                    (first - 2..=first).contains(&index.before_time(wanted)),
+                    "{wanted} in {times:?}"
+                );
+            }
+        }
     }
 
     #[test]

@@ -312,7 +312,11 @@ impl<D: Disk> ReadPlan<D> {
             return READ_BYTES_MAX.min(plan.row.size as usize);
         };
         let span = plan.span(&index);
-        ((span.end - span.start) as usize).saturating_sub(self.size_hint())
+        let excess = ((span.end - span.start) as usize).saturating_sub(self.size_hint());
+        // A fetch of many partitions with huge batches gets only one of these.
+        let reads_nothing =
+            excess > PIECE_BYTES_MAX as usize && Box::pin(plan.is_refused(&index)).await;
+        if reads_nothing { 0 } else { excess }
     }
 
     /// Whether it takes its first batch from a file, even if that exceeds [`ReadPlan::size_hint`].
@@ -518,19 +522,10 @@ impl<D: Disk> FilePlan<D> {
     /// Reads the batches.
     pub(crate) async fn run(&self) -> Result<Checked, ReadError> {
         let index = self.index().await?;
-        if self.min_one {
-            return self.read_span(&self.span(&index)).await;
-        }
-        if lock(&self.file.history).is_too_large(self.from, self.max_bytes) {
+        if self.is_refused(&index).await {
             return Ok(Checked::default());
         }
-        let read = match self.size_above_limit(&index).await {
-            None => self.read_span(&self.span(&index)).await?,
-            refused_bytes => Checked {
-                refused_bytes,
-                ..Checked::default()
-            },
-        };
+        let read = self.read_span(&self.span(&index)).await?;
         if let Some(bytes) = read.refused_bytes {
             lock(&self.file.history).add_refused(self.from, bytes);
         }
@@ -562,6 +557,19 @@ impl<D: Disk> FilePlan<D> {
             self.row.size,
             self.last_tag,
         )
+    }
+
+    /// Whether the first batch is known to be too large, without a read of its records.
+    async fn is_refused(&self, index: &SegmentIndex) -> bool {
+        if self.min_one {
+            return false;
+        }
+        if lock(&self.file.history).is_too_large(self.from, self.max_bytes) {
+            return true;
+        }
+        let size = self.size_above_limit(index).await;
+        size.inspect(|bytes| lock(&self.file.history).add_refused(self.from, *bytes))
+            .is_some()
     }
 
     /// The intervals that can have the first batch.

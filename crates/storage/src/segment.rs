@@ -52,8 +52,7 @@ impl<D: Disk> ReadFile<D> {
 /// Indexes that the first reader loads.
 pub(crate) type IndexCell = Arc<OnceLock<Arc<SegmentIndex>>>;
 
-/// The state of the log at the start of a segment. Unknown for segments that were closed before the
-/// log was opened.
+/// The state of the log at the start of a segment. Unknown for segments that are closed on the disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SegmentStart {
     pub(crate) epochs: EpochCache,
@@ -157,6 +156,8 @@ impl<D: Disk> Segment<D> {
 
     pub(crate) fn closed_on_disk(&mut self) {
         self.was_active = None;
+        // Otherwise an old log would keep all its epochs once for each segment.
+        self.start.epochs = EpochCache::default();
     }
 
     /// Closes the file that readers opened. Returns the number of closed files.

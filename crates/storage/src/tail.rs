@@ -185,13 +185,21 @@ impl Tail {
         self.memory + filling + self.batches.len() * PLACED + self.carry.len()
     }
 
-    /// The memory of the chunks, if any of them is written.
+    /// The memory of the chunks, if any of them can be dropped.
     #[must_use]
     pub fn cached_bytes(&self) -> usize {
-        match self.written {
-            0 => 0,
-            _ => self.memory + self.batches.len() * PLACED,
+        match self.can_evict() {
+            false => 0,
+            true => self.memory + self.batches.len() * PLACED,
         }
+    }
+
+    /// A large batch needs several jobs. It stays until the last, because nobody could read it from the file.
+    fn can_evict(&self) -> bool {
+        self.written.checked_sub(1).is_some_and(|last| {
+            let (oldest, whole) = (&self.chunks[0], self.chunks[last].place.mark);
+            (oldest.segment, oldest.end) <= (whole.segment, whole.position)
+        })
     }
 
     /// The last, partly filled block.
@@ -401,7 +409,7 @@ impl Tail {
     }
 
     fn evict_while(&mut self, is_unwanted: impl Fn(&Tail) -> bool) {
-        while self.written > 0 && is_unwanted(self) {
+        while self.can_evict() && is_unwanted(self) {
             let chunk = self.chunks.pop_front().expect("written chunks are there");
             self.written -= 1;
             self.memory -= chunk.memory();
@@ -651,6 +659,20 @@ mod tests {
             read(&tail, 1, 3, 10).map(|bytes| bytes.len()),
             Some(3 << 20)
         );
+    }
+
+    #[test]
+    fn a_batch_stays_until_all_of_it_is_written() {
+        let mut tail = Tail::new(place(0, 0, 0), Bytes::new());
+        push(&mut tail, 1, 100);
+        push(&mut tail, 2, 20 << 20);
+        while tail.has_pending() {
+            assert_eq!(read(&tail, 1, 2, 1).map(|it| it.len()), Some(20 << 20));
+            let taken = tail.take().len();
+            tail.written(taken, 0);
+            assert_eq!(tail.cached_bytes(), 0);
+        }
+        assert!(tail.memory() < 8192);
     }
 
     #[test]

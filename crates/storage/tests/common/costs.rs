@@ -114,6 +114,20 @@ pub fn compaction_reads_a_dirty_segment_twice() {
     model.check().unwrap();
 }
 
+pub fn a_huge_batch_above_the_limit_needs_no_memory() {
+    let mut log = create(&MemDisk::default(), &settings(64 << 20));
+    for _ in 0..4 {
+        append(&mut log, &batch(1, 1, 2_000_000, 0), 0);
+    }
+    flush(&mut log, true);
+    log.shrink_cache(0);
+    let plan = |min_one| log.read(Offset(1), NextOffset(4), 1, min_one).unwrap();
+    assert_eq!(
+        [false, true].map(|it| now(plan(it).excess_max()) / 1_000_000),
+        [0, 2]
+    );
+}
+
 pub fn a_batch_above_the_limit_is_looked_at_once() {
     for sizes in [[20_000, 20_000], [10, 20_000]] {
         let disk = MemDisk::default();

@@ -46,3 +46,8 @@ fn a_move_syncs_in_small_steps() {
 fn a_move_copies_few_files_while_the_log_is_closed() {
     costs::a_move_copies_few_files_while_the_log_is_closed();
 }
+
+#[test]
+fn a_huge_batch_above_the_limit_needs_no_memory() {
+    costs::a_huge_batch_above_the_limit_needs_no_memory();
+}
