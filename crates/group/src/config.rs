@@ -26,6 +26,16 @@ pub struct GroupConfig {
     pub batch_bytes_max: usize,
 }
 
+impl GroupConfig {
+    /// Raises the size of a batch at once. It does not fall, because running groups may need it.
+    pub(crate) fn follow(&mut self, image: &metadata::Image) {
+        if let Some(topic) = image.topic(metadata::names::OFFSETS_TOPIC) {
+            let bytes = usize::try_from(topic.config.max_message_bytes).unwrap_or(0);
+            self.batch_bytes_max = self.batch_bytes_max.max(bytes);
+        }
+    }
+}
+
 impl Default for GroupConfig {
     fn default() -> GroupConfig {
         GroupConfig {

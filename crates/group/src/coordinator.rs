@@ -76,7 +76,8 @@ impl GroupCoordinator {
     /// ids. If it always has the same seed, as in a simulation, the ids also depend on the time and
     /// on the log.
     #[must_use]
-    pub fn new(config: GroupConfig, image: Arc<Image>, rng: ChaCha8Rng) -> GroupCoordinator {
+    pub fn new(mut config: GroupConfig, image: Arc<Image>, rng: ChaCha8Rng) -> GroupCoordinator {
+        config.follow(&image);
         GroupCoordinator {
             config,
             image,
@@ -89,7 +90,10 @@ impl GroupCoordinator {
 
     /// Sets the topics and the settings for the next decisions.
     pub fn observe(&mut self, image: Arc<Image>) {
-        self.image = image;
+        if !Arc::ptr_eq(&self.image, &image) {
+            self.config.follow(&image);
+            self.image = image;
+        }
     }
 
     /// The groups in the log.

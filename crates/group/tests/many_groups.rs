@@ -4,9 +4,10 @@ mod world;
 
 use ottla_group::{
     ConsumerGroupHeartbeat, DeleteTopics, GroupConfig, OffsetCommit, Response, SampleGroups,
+    ShareGroupHeartbeat,
 };
 use protocol::offset_commit_request::OffsetCommitRequestTopic;
-use protocol::{ConsumerGroupHeartbeatRequest, OffsetCommitRequest};
+use protocol::{ConsumerGroupHeartbeatRequest, OffsetCommitRequest, ShareGroupHeartbeatRequest};
 use world::{World, topic_id};
 
 fn commit(world: &mut World, group: &str, topics: impl IntoIterator<Item = String>) {
@@ -64,6 +65,29 @@ fn a_sample_has_the_groups_with_members_and_those_that_committed_last() {
     for (idle_max, ids, omitted) in [(0, "z", 4), (2, "bcz", 2), (4, "abcdz", 0)] {
         assert_eq!(sample(world, idle_max), (ids.into(), omitted));
     }
+}
+
+#[test]
+fn a_share_group_is_idle_from_when_its_last_member_left() {
+    let world = &mut World::new(GroupConfig::default());
+    for (group, member_epoch) in [("a", 0), ("b", 0), ("z", 0), ("b", -1), ("a", -1)] {
+        let request = ShareGroupHeartbeatRequest {
+            group_id: group.into(),
+            member_id: "member".into(),
+            member_epoch,
+            subscribed_topic_names: Some(vec!["t".into()]),
+            ..Default::default()
+        };
+        world.answer(
+            ShareGroupHeartbeat {
+                request,
+                ..Default::default()
+            }
+            .into(),
+        );
+        world.advance(1);
+    }
+    assert_eq!(sample(world, 1), ("az".into(), 1));
 }
 
 #[test]

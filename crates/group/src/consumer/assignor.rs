@@ -6,7 +6,7 @@ use metadata::{Image, TopicImage};
 use protocol::Str;
 use types::Uuid;
 
-use super::{Consumer, Member, racks};
+use super::{Consumer, Member, racks, topic_list};
 use crate::incremental::balance::balance;
 use crate::incremental::{Group, Settings, Targets, Units};
 
@@ -56,27 +56,7 @@ impl Assignor {
                 it.instance_id.as_ref().unwrap_or(id),
             )
         });
-        let mut subscribers: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
-        let mut first = 0;
-        for alike in members.chunk_by(|(_, a), (_, b)| {
-            a.subscribed_topic_names == b.subscribed_topic_names
-                && a.subscribed_topic_regex == b.subscribed_topic_regex
-        }) {
-            let indexes = first..first + alike.len();
-            first = indexes.end;
-            for topic in BTreeSet::from_iter(group.subscription(alike[0].1)) {
-                subscribers
-                    .entry(topic)
-                    .or_default()
-                    .extend(indexes.clone());
-            }
-        }
-        let mut classes = Classes::new();
-        for (name, subscribers) in subscribers {
-            if let Some(topic) = image.topic(name) {
-                classes.entry(subscribers).or_default().push(topic);
-            }
-        }
+        let classes = classes(group, image, &members);
         let mut targets = vec![Units::<Consumer>::new(); members.len()];
         match self {
             Assignor::Uniform => uniform(group, image, &members, &classes, &mut targets),
@@ -105,6 +85,38 @@ impl Group<Consumer> {
             .max_by_key(votes)
             .unwrap_or(Assignor::Uniform)
     }
+}
+
+/// Looks at each subscription once, however its members are spread over the list.
+fn classes<'a>(
+    group: &Group<Consumer>,
+    image: &'a Image,
+    members: &[(&Str, &Member)],
+) -> Classes<'a> {
+    let mut alike: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    for (index, (_, it)) in members.iter().enumerate() {
+        let subscription = (&it.subscribed_topic_regex, topic_list(it));
+        alike.entry(subscription).or_default().push(index);
+    }
+    let alike = Vec::from_iter(alike.into_values());
+    let mut subscriptions: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
+    for (number, indexes) in alike.iter().enumerate() {
+        for topic in BTreeSet::from_iter(group.subscription(members[indexes[0]].1)) {
+            subscriptions.entry(topic).or_default().push(number);
+        }
+    }
+    let mut by_subscriptions = Classes::new();
+    for (name, numbers) in subscriptions {
+        if let Some(topic) = image.topic(name) {
+            by_subscriptions.entry(numbers).or_default().push(topic);
+        }
+    }
+    let by_subscribers = by_subscriptions.into_iter().map(|(numbers, topics)| {
+        let mut subscribers = Vec::from_iter(numbers.iter().flat_map(|it| &alike[*it]).copied());
+        subscribers.sort_unstable();
+        (subscribers, topics)
+    });
+    by_subscribers.collect()
 }
 
 fn range(classes: &Classes<'_>, targets: &mut [Units<Consumer>]) {

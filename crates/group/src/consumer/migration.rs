@@ -24,6 +24,8 @@ use crate::subscription::{CONSUMER, embedded};
 /// Their members need nothing but partitions, although librdkafka adds user data to the assignment.
 const PLAIN_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
+const DOWNGRADE_PAUSE_MS: i64 = 5_000;
+
 impl Draft<'_, Consumer> {
     /// Takes over the members of a classic group, if there are any.
     pub(super) fn upgrade(&mut self) -> Result<(), Refusal> {
@@ -187,9 +189,17 @@ impl Draft<'_, Consumer> {
 impl Consumer {
     /// Makes a consumer group a classic group if it is ready. Returns whether it has.
     pub(crate) fn try_downgrade(with: &mut With<'_, GroupCoordinator>, group_id: &Str) -> bool {
-        let Ok(Some(metadata)) =
-            Draft::<Consumer>::decide(with, group_id, |draft| Ok(draft.downgrade()))
-        else {
+        let now = with.now.mono;
+        if (with.soft.live.get(group_id)).is_some_and(|it| now < it.downgrade_from) {
+            return false;
+        }
+        let decided = Draft::<Consumer>::decide(with, group_id, |draft| Ok(draft.downgrade()));
+        if decided.is_err()
+            && let Some(live) = with.soft.live.get_mut(group_id)
+        {
+            live.downgrade_from = now.after_ms(DOWNGRADE_PAUSE_MS);
+        }
+        let Ok(Some(metadata)) = decided else {
             return false;
         };
         sometimes!(Uncommon: "a consumer group becomes a classic group");

@@ -88,10 +88,10 @@ impl Protocol for Consumer {
 
 impl Group<Consumer> {
     fn known_topics(&self) -> BTreeSet<&Str> {
-        let mut lists = Vec::from_iter(self.members.values().map(|it| &it.subscribed_topic_names));
-        // In most groups all are the same.
-        lists.dedup();
-        (lists.into_iter().flatten())
+        // Most groups have one list, or two during a deployment.
+        let mut lists = BTreeSet::new();
+        lists.extend(self.members.values().map(|it| topic_list(it)));
+        (lists.into_iter().flat_map(|(_, names)| names))
             .chain(self.shared.values().flat_map(|matched| &matched.topics))
             .collect()
     }
@@ -104,6 +104,12 @@ impl Group<Consumer> {
             .iter()
             .chain(matched.into_iter().flat_map(|it| &it.topics))
     }
+}
+
+/// The topics that a member names, as a key. The length tells most lists apart at once.
+fn topic_list(member: &Member) -> (usize, &[Str]) {
+    let names = &member.subscribed_topic_names;
+    (names.len(), names)
 }
 
 /// Sorted copies, each once.

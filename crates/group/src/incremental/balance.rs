@@ -13,6 +13,11 @@ pub(crate) fn balance(
     loads: &mut [usize],
     rank: impl Fn(usize) -> i32,
 ) -> bool {
+    // With irregular subscriptions, there are thousands of calls, and few move anything.
+    let least = candidates.iter().map(|it| loads[*it]).min().unwrap_or(0);
+    if (owners.iter()).all(|it| it.is_some_and(|owner| loads[owner] <= least + 1)) {
+        return false;
+    }
     let mut held = vec![Vec::new(); candidates.len()];
     let mut free = Vec::new();
     for (unit, owner) in owners.iter().enumerate().rev() {

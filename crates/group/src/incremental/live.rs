@@ -20,6 +20,8 @@ pub(crate) struct Live {
     pub cause: Option<Cause>,
     /// An assignment did not fit into a batch. Until then, the members keep their old targets.
     pub too_large_until: Mono,
+    /// A downgrade did not fit. Otherwise each heartbeat would build it again.
+    pub downgrade_from: Mono,
     pub notes: Notes,
 }
 

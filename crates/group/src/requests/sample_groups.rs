@@ -10,7 +10,7 @@ use crate::coordinator::{Found, GroupCoordinator};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct SampleGroups {
-    /// Of the consumer groups without members, only so many are wanted: those with the newest commits.
+    /// Of the groups without members, only so many are wanted: those that were used last.
     pub idle_max: usize,
 }
 
@@ -24,7 +24,7 @@ pub struct GroupSamples {
 pub struct GroupSample {
     pub group_id: Str,
     pub members: usize,
-    /// The last commit of a consumer group without members.
+    /// For a group without members: its last commit, or when the last member of a share group left.
     pub idle_since: Option<TimestampMs>,
     /// By topic and partition.
     pub offsets: Vec<(Str, Vec<(i32, Offset)>)>,
@@ -45,9 +45,10 @@ impl Ask<GroupCoordinator> for SampleGroups {
                 Found::Classic(group) => group.size(),
                 Found::Incremental(group) => group.size(),
             };
-            match members == 0 && stored.share.is_none() {
-                true => idle.push((Some(stored.offsets.last_commit()), group_id, stored, 0)),
-                false => chosen.push((None, group_id, stored, members)),
+            match (members, &stored.share) {
+                (1.., _) => chosen.push((None, group_id, stored, members)),
+                (0, Some(share)) => idle.push((Some(share.assigned_at()), group_id, stored, 0)),
+                (0, None) => idle.push((Some(stored.offsets.last_commit()), group_id, stored, 0)),
             }
         }
         let omitted = idle.len().saturating_sub(self.idle_max);
