@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Cuts a leader off from the other two nodes, but not from its clients. Shows how long they stay there. Needs root, Java, and confluent-kafka."""
+"""Cuts a leader off from the other two nodes, in one direction or both, but not from its clients. Shows how long they stay there. Needs root, Java, and confluent-kafka."""
 
 import json
 import os
@@ -32,19 +32,21 @@ BEFORE_SECONDS = 20
 class Row(NamedTuple):
     name: str
     partitions: int
+    # The leader can still open connections, as behind a firewall.
+    only_inbound: bool = False
 
 
 # With one partition, clients need no connection to another broker.
-ROWS = [Row("one-partition", 1), Row("three-partitions", 3)]
+ROWS = [Row("one-partition", 1), Row("three-partitions", 3), Row("firewall", 3, only_inbound=True)]
 
 
 def ip(line):
     subprocess.run(["ip", *line.split()], check=True)
 
 
-def cut(stack, side, node):
+def cut(stack, side, row, node):
     for other in set(range(1, NODES + 1)) - {node}:
-        for sender, receiver in ((node, other), (other, node)):
+        for sender, receiver in [(other, node)] if row.only_inbound else [(other, node), (node, other)]:
             user, port = USER.format(id=sender), side.port + 2 * receiver - 2
             rule = f"priority 1 uidrange {user}-{user} dport {port}-{port + 1} blackhole"
             ip(f"rule add {rule}")
@@ -113,7 +115,7 @@ def measure(args, row, kind, name, program):
         ottla(f"topic create load -p {row.partitions} -r {NODES} -c min.insync.replicas=2 -c message.timestamp.type=LogAppendTime")
         leader = json.loads(ottla("topic describe load --output json"))[0]["partitions"][0]["leader"]
         with ExitStack() as clients:
-            began, arrivals = run_clients(clients, side, row, args.seconds, partial(cut, stack, side, leader))
+            began, arrivals = run_clients(clients, side, row, args.seconds, partial(cut, stack, side, row, leader))
         audit = consumer(stack, f"127.0.0.1:{side.port + 2 * (leader % NODES)}", row)
         while records := audit.consume(100_000, 2):
             for record in (it for it in records if it.partition() == 0):
@@ -130,7 +132,7 @@ def longest_pause(times, began, end):
 
 def main():
     parser = parser_with_sides(__doc__)
-    parser.add_argument("--only", default="", metavar="NAME", help="one-partition, or three-partitions")
+    parser.add_argument("--only", default="", metavar="NAME", help="one-partition, three-partitions, or firewall")
     parser.add_argument("--seconds", type=int, default=60, help="how long to watch (default: 60)")
     args = parser.parse_args()
     if not os.environ.get("BENCH_NAMESPACE"):

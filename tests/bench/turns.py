@@ -39,7 +39,7 @@ def beside_a_light_load(args, side, work, record_bytes=100):
     """Returns the seconds that `work()` takes, the CPU seconds of the broker, and the milliseconds of the slowest record."""
     wait_for_the_disk(side.folder)
     with ExitStack() as stack:
-        load = subprocess.Popen(side.command(args.ottla, f"{LIGHT_LOAD} --record-size {record_bytes}"), env=plain_environment(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        load = subprocess.Popen(side.command(args.ottla, f"{LIGHT_LOAD} -r {side.nodes} --record-size {record_bytes}"), env=plain_environment(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         stack.callback(stack.enter_context(load).kill)
         time.sleep(1)
         began, before = time.monotonic(), side.cpu_seconds()
@@ -48,7 +48,11 @@ def beside_a_light_load(args, side, work, record_bytes=100):
         # The last records must get their answers.
         time.sleep(0.5)
         load.send_signal(signal.SIGINT)
-        return *cost, json.loads(load.communicate()[0])["series"][0]["latency_ms"]["max"]
+        report = json.loads(load.communicate()[0])
+        # Its latencies would lack the records that never got an answer.
+        if report["error"]:
+            raise SystemExit(f"the light load on {side.name} has failed: {report['error']}")
+        return *cost, report["series"][0]["latency_ms"]["max"]
 
 
 def compare(args, rows, measure, settings=()):
