@@ -42,12 +42,41 @@ pub(crate) fn has_full_disk(scenario: &Scenario) -> bool {
 
 /// The other nodes have time to take over from a disk that hangs for so long.
 pub(crate) const HANG_MS: u64 = 24_000;
+/// The same for links that are broken.
+pub(crate) const BROKEN_MS: u64 = 45_000;
 /// Before that, logs can still be opening, or outside their ISRs.
 pub(crate) const HANG_FROM_MS: u64 = 3_000;
 
-/// Whether a full or hung disk is the only fault, lasts to the end of the faults, and leaves enough replicas.
-pub(crate) fn has_one_bad_disk(scenario: &Scenario) -> bool {
+/// Whether only one broker has faults, these last to the end, and they leave enough replicas.
+pub(crate) fn has_one_bad_broker(scenario: &Scenario) -> bool {
     let (cluster, world) = (&scenario.cluster, &scenario.world);
+    (has_one_bad_disk(scenario) || has_broken_links(scenario))
+        && cluster.replicas() > cluster.min_isr()
+        && scenario.warm_up_ms >= 10_000
+        && scenario.operator.is_none()
+        && !(world.network || world.disk_errors || world.disk_slow || world.damage)
+}
+
+/// All links break at the same time, and their broker is no voter.
+fn has_broken_links(scenario: &Scenario) -> bool {
+    let (cluster, Some(first)) = (&scenario.cluster, scenario.faults.first()) else {
+        return false;
+    };
+    let lasts = |it: &Planned| {
+        matches!(it.fault, Fault::CutLink(cut) if (BROKEN_MS..=cut.ms).contains(&scenario.storm_ms))
+            && (&it.on, it.at_ms) == (&first.on, first.at_ms)
+    };
+    let is_hit = |index| first.on == Target::Nodes(vec![node_id(index).0]);
+    scenario.faults.iter().all(lasts)
+        && first.at_ms >= HANG_FROM_MS
+        && cluster.replicas() >= 3
+        && (cluster.nodes.iter().enumerate())
+            .any(|(index, it)| it.role == Role::Broker && is_hit(index))
+}
+
+/// The disk is full or hangs.
+fn has_one_bad_disk(scenario: &Scenario) -> bool {
+    let cluster = &scenario.cluster;
     let [
         Planned {
             on: Target::Leader(_),
@@ -68,10 +97,6 @@ pub(crate) fn has_one_bad_disk(scenario: &Scenario) -> bool {
         _ => return false,
     };
     (ms_min..=ms).contains(&scenario.storm_ms)
-        && cluster.replicas() > cluster.min_isr()
-        && scenario.warm_up_ms >= 10_000
-        && scenario.operator.is_none()
-        && !(world.network || world.disk_errors || world.disk_slow || world.damage)
 }
 
 pub(crate) fn redundancy(scenario: &Scenario) -> Redundancy {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use env::Env;
+use env::{Clock, Env};
 use metadata::Image;
 use metadata::names::{SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -36,7 +36,16 @@ pub(crate) async fn missing_topics<E: Env>(
     may_create: bool,
 ) -> Vec<(Str, ErrorCode)> {
     let context = call.context;
-    let may_create = may_create && image.broker_config().auto_create_topics_enable;
+    // The later requests of this connection would wait for seconds, also those for other topics.
+    let is_hopeless = || {
+        image.has_several_brokers()
+            && (context.replication.contacts).lacks_controller(context.env.clock().mono())
+            && !types::mutant!("CTL-absent")
+    };
+    let may_create = may_create
+        && !missing.is_empty()
+        && !is_hopeless()
+        && image.broker_config().auto_create_topics_enable;
     let (mut valid, invalid) = missing
         .iter()
         .partition::<Vec<&Str>, _>(|name| metadata::names::check(name).is_ok());

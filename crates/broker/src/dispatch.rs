@@ -302,7 +302,11 @@ pub(crate) async fn dispatch<E: Env>(
         return close(Reason::DiskHangs, "the disk of this node hangs");
     }
     peer.farewell.note(key);
+    let can_announce = peer.throttle.can_announce(key, version);
     let meter = Meter::new(context, peer, key, client_id);
+    if can_announce && let Some(notice) = api::fetch::notice_of_wait(&meter, to) {
+        return notice;
+    }
     if meter.wait().await
         && let Some(span) = &peer.span
     {

@@ -4,17 +4,18 @@
 //! others. Further items form the next request, and the caller that has waited longest sends it.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use channel::Dialer;
-use env::{Either, Env, race};
+use env::{Clock, Either, Env, race};
+use metadata::Image;
 use protocol::{Request, Str};
 use tokio::sync::{Semaphore, oneshot};
 use types::{BrokerId, ErrorCode};
 
 use crate::context::Context;
 use crate::peers::Peers;
+use crate::reminder::Reminder;
 
 const ITEMS_MAX: usize = 256;
 const REQUESTS_MAX: usize = 4;
@@ -35,7 +36,11 @@ pub(crate) trait Batched: Request {
     fn must_keep_order(_: &Self::Item) -> bool {
         false
     }
-    /// For requests that can name only one group. Each group has its own lane.
+    /// Items with the same number take turns in one lane, whatever their groups. That saves connections.
+    fn shared_lane(_: &Self::Item, _: &Image) -> Option<i32> {
+        None
+    }
+    /// For requests that can name only one group. Unless they share a lane, each group has its own.
     fn group_id(_: &Self::Item) -> Option<&Str> {
         None
     }
@@ -47,10 +52,17 @@ type Waiting<R> = (
     oneshot::Sender<<R as Batched>::Result>,
 );
 
+/// Tells the lanes to one broker apart.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    Ordered,
+    Shared(i32),
+    Group(Option<Str>),
+}
+
 struct Lane<R: Batched> {
     queue: Mutex<Queue<R>>,
-    /// The log gets only the first of several failures in a row.
-    is_failing: AtomicBool,
+    warning: Mutex<Reminder>,
     /// Each holder sends a request.
     turns: Semaphore,
 }
@@ -68,10 +80,22 @@ impl<R: Batched> Queue<R> {
         self.taken + self.waiting.len()
     }
 
+    /// Callers that give up could fill a shared lane faster than it drains.
+    fn skip_abandoned(&mut self) {
+        while self.waiting.front().is_some_and(|it| it.1.is_closed()) {
+            self.waiting.pop_front();
+            self.taken += 1;
+        }
+    }
+
     /// The items of the next request, unless the item with this number was sent already.
     fn take_for(&mut self, number: usize) -> Option<Vec<Waiting<R>>> {
         (self.taken < number).then(|| {
-            let count = self.waiting.len().min(ITEMS_MAX);
+            let (group, next) = (
+                R::group_id(&self.waiting[0].0),
+                self.waiting.iter().take(ITEMS_MAX),
+            );
+            let count = next.take_while(|it| R::group_id(&it.0) == group).count();
             self.taken += count;
             self.waiting.drain(..count).collect()
         })
@@ -80,7 +104,7 @@ impl<R: Batched> Queue<R> {
 
 pub(crate) struct Lanes<E: Env, R: Batched> {
     peers: Peers<E>,
-    lanes: Mutex<BTreeMap<(BrokerId, bool, Option<Str>), Arc<Lane<R>>>>,
+    lanes: Mutex<BTreeMap<(BrokerId, Key), Arc<Lane<R>>>>,
 }
 
 impl<E: Env, R: Batched> Lanes<E, R> {
@@ -98,7 +122,15 @@ impl<E: Env, R: Batched> Lanes<E, R> {
         broker: BrokerId,
         item: R::Item,
     ) -> Option<R::Result> {
-        let lane = self.lane(broker, &item);
+        let shared = R::shared_lane(&item, &context.image());
+        let lane = self.lane(
+            broker,
+            match shared {
+                Some(number) => Key::Shared(number),
+                None if R::must_keep_order(&item) => Key::Ordered,
+                None => Key::Group(R::group_id(&item).map(Str::detached)),
+            },
+        );
         let (reply, mut answer) = oneshot::channel();
         let number = lock(&lane.queue).add((item, reply));
         loop {
@@ -106,14 +138,17 @@ impl<E: Env, R: Batched> Lanes<E, R> {
                 Either::First(result) => return result.ok(),
                 Either::Second(turn) => turn,
             };
+            if shared.is_some() {
+                lock(&lane.queue).skip_abandoned();
+            }
             let Some(waiting) = lock(&lane.queue).take_for(number) else {
                 drop(turn);
                 return answer.await.ok();
             };
             let (items, replies): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
             let results = self.send(context, broker, R::of(items)).await;
-            if !lane.is_failing.swap(results.is_err(), Ordering::Relaxed)
-                && let Err(error) = &results
+            if let Err(error) = &results
+                && lock(&lane.warning).rings(context.env.clock().mono())
             {
                 tracing::warn!(event = "transaction_waiting",
                     %broker, api = R::KEY.name(), %error, "clients wait, because requests to a broker fail");
@@ -149,9 +184,13 @@ impl<E: Env, R: Batched> Lanes<E, R> {
         }
     }
 
-    fn lane(&self, broker: BrokerId, item: &R::Item) -> Arc<Lane<R>> {
-        let keeps_order = R::must_keep_order(item);
-        let key = (broker, keeps_order, R::group_id(item).map(Str::detached));
+    fn lane(&self, broker: BrokerId, key: Key) -> Arc<Lane<R>> {
+        let turns = if matches!(key, Key::Group(_)) {
+            REQUESTS_MAX
+        } else {
+            1
+        };
+        let key = (broker, key);
         let mut lanes = lock(&self.lanes);
         if lanes.len() >= LANES_KEPT && !lanes.contains_key(&key) {
             lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
@@ -162,8 +201,8 @@ impl<E: Env, R: Batched> Lanes<E, R> {
                     waiting: VecDeque::new(),
                     taken: 0,
                 }),
-                is_failing: AtomicBool::new(false),
-                turns: Semaphore::new(if keeps_order { 1 } else { REQUESTS_MAX }),
+                warning: Mutex::default(),
+                turns: Semaphore::new(turns),
             })
         });
         lane.clone()

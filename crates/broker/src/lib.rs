@@ -48,6 +48,7 @@ mod peers;
 mod connection;
 
 mod rejections;
+mod reminder;
 
 mod answer;
 mod dispatch;

@@ -12,13 +12,12 @@ use crate::connection;
 use crate::context::Context;
 use crate::guard::machine_of;
 use crate::rejections::Reason;
+use crate::reminder::Reminder;
 use crate::wait::pause;
 
 /// How long a listener pauses after a failed accept. The pause doubles with each further failure.
 const PAUSE_MS_MIN: i64 = 50;
 const PAUSE_MS_MAX: i64 = 1_000;
-/// Failed accepts are logged once in this time.
-const REPORT_MS: i64 = 60_000;
 
 /// How many connections beyond `max.connections` are reserved for other nodes. Each shard of a follower
 /// has one or two to each leader, and other nodes are probably as large as this one.
@@ -199,19 +198,15 @@ struct Failures {
     /// Since the last line in the log.
     count: u64,
     pause_ms: i64,
-    reported: Option<Mono>,
+    warning: Reminder,
 }
 
 impl Failures {
     /// Counts a failure, and returns how long to pause.
     fn add(&mut self, now: Mono, error: &std::io::Error) -> i64 {
         self.count += 1;
-        if self
-            .reported
-            .is_none_or(|reported| now >= reported.after_ms(REPORT_MS))
-        {
+        if self.warning.rings(now) {
             let failures = std::mem::take(&mut self.count);
-            self.reported = Some(now);
             tracing::warn!(event = "accept_failed", %error, failures, "connections cannot be accepted");
         }
         self.pause_ms = (self.pause_ms * 2).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);

@@ -156,9 +156,24 @@ pub(crate) struct Held {
 /// The memory that the batches of a produce request hold until each has its result.
 #[derive(Clone)]
 pub(crate) struct SharedHeld {
-    _request: Arc<Held>,
-    _growth: Option<Arc<OwnedSemaphorePermit>>,
-    _over_limit: Option<Arc<OverLimit>>,
+    request: Arc<Held>,
+    records: Option<Arc<OwnedSemaphorePermit>>,
+    over_limit: Option<Arc<OverLimit>>,
+}
+
+impl SharedHeld {
+    pub fn has_records(&self) -> bool {
+        self.records.is_some() || self.over_limit.is_some()
+    }
+
+    pub fn uses_pool(&self) -> bool {
+        self.request.pooled.is_some()
+    }
+
+    /// The batch is written, and only waits for its answer.
+    pub fn release_records(&mut self) {
+        (self.records, self.over_limit) = (None, None);
+    }
 }
 
 /// What a request uses of the pool.
@@ -205,19 +220,19 @@ impl Held {
         std::mem::replace(self, empty)
     }
 
-    /// Returns the memory for the answer, and for the batches. Only the batches hold what the request
-    /// has got since it had `request_bytes`, because an answer can wait for its turn for minutes.
-    pub fn share(mut self, request_bytes: usize, was_over_limit: bool) -> (Arc<Held>, SharedHeld) {
-        let growth = ((self.bytes() - request_bytes) / UNIT_BYTES).min(self.units());
+    /// Returns the memory for the answer, and for the batches. Only the batches hold what exceeds
+    /// `answer_bytes`, because an answer can wait for its turn for minutes.
+    pub fn share(mut self, answer_bytes: usize, was_over_limit: bool) -> (Arc<Held>, SharedHeld) {
+        let growth = ((self.bytes() - answer_bytes) / UNIT_BYTES).min(self.units());
         let pooled = self.pooled.as_mut().filter(|_| growth > 0);
         let growth = pooled.and_then(|it| it.units.as_mut()?.split(growth));
         let pooled = self.pooled.as_mut().filter(|_| !was_over_limit);
         let over_limit = pooled.and_then(|it| it.over_limit.take());
         let request = Arc::new(self);
         let shared = SharedHeld {
-            _request: request.clone(),
-            _growth: growth.map(Arc::new),
-            _over_limit: over_limit.map(Arc::new),
+            request: request.clone(),
+            records: growth.map(Arc::new),
+            over_limit: over_limit.map(Arc::new),
         };
         (request, shared)
     }

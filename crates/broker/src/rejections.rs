@@ -53,6 +53,8 @@ reasons! {
     SlowRequest = "slow_request",
     /// A request exceeded the memory limit for too long.
     RequestMemory = "request_memory",
+    /// A request has waited so long for its turn that its client would soon give up.
+    Overload = "overload",
     /// The client did not read its answers.
     SlowReader = "slow_reader",
     /// No request for `connections.max.idle.ms`.

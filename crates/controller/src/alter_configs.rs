@@ -307,6 +307,7 @@ impl Controller {
                         format!("The topic '{}' does not exist.", target.name),
                     ));
                 }
+                crate::share_state::check(&target.name, &then)?;
             }
             ResourceType::Broker => {
                 validate::broker(&then, target.name.is_empty())?;

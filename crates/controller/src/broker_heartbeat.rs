@@ -1,5 +1,5 @@
 //! BrokerHeartbeat (key 63): a broker reports that it is alive, which of its directories have
-//! failed, and whether it wants to be fenced or to stop.
+//! failed, which followers it misses, and whether it wants to be fenced or to stop.
 //!
 //! Difference from Kafka 4.3.1: a controlled shutdown takes one heartbeat. Its answer comes when the
 //! new leaders are committed. Kafka also waits for the next heartbeat of every other broker.
@@ -75,6 +75,8 @@ impl Controller {
             );
             draft.change_all(|it| !it.has_leader() && it.replicas.contains(&id), |_| ());
         }
+        let silent = &request.ottla_silent_followers;
+        self.check_reachability(broker, silent, draft, &mut sessions.reachability, now);
         BrokerHeartbeatResponse {
             throttle_time_ms: 0,
             error_code: 0,

@@ -103,6 +103,7 @@ impl Controller {
         self.check_new_name(&topic.name)?;
         let mut configs = new_configs(&topic.configs)?;
         validate::topic(&self.image.layers(), &configs)?;
+        crate::share_state::complete(&topic.name, &mut configs)?;
         let topic_id = ids.next();
         let partitions = if topic.assignments.is_empty() {
             self.place_new(topic, placer)?

@@ -8,6 +8,7 @@ use crate::Controller;
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
 use crate::reports::Reports;
+use crate::unreachable::Reachability;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -84,11 +85,23 @@ impl Controller {
     }
 
     /// Gives partitions back to their preferred leaders. Returns when to do it again.
-    pub(crate) fn rebalance(&self, draft: &mut Draft, now: Mono) -> Option<Mono> {
+    pub(crate) fn rebalance(
+        &self,
+        draft: &mut Draft,
+        known: &Reachability,
+        now: Mono,
+    ) -> Option<Mono> {
+        let is_avoided = |id| {
+            self.image
+                .broker(id)
+                .is_some_and(|it| known.is_avoided(it, now))
+        };
         let mut moved = 0;
         for topic in self.image.topics() {
             let partitions = topic.partitions.iter();
-            for (index, _) in partitions.filter(|(_, it)| it.leader != it.replicas[0]) {
+            for (index, _) in partitions
+                .filter(|(_, it)| it.leader != it.replicas[0] && !is_avoided(it.replicas[0]))
+            {
                 let elected = draft.change(topic.id, *index, |it| it.elect_preferred());
                 moved += usize::from(elected.is_ok());
                 if moved == REBALANCE_LEADERS_MAX {

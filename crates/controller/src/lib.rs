@@ -54,6 +54,8 @@ mod reports;
 mod scram_credentials;
 mod sessions;
 mod settings;
+mod share_state;
+mod unreachable;
 mod unregister_broker;
 mod update_features;
 
@@ -72,9 +74,9 @@ use protocol::{
     ElectLeadersRequest, ElectLeadersResponse, ExpireDelegationTokenRequest,
     ExpireDelegationTokenResponse, FeatureLevelRecord, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, RenewDelegationTokenRequest, RenewDelegationTokenResponse,
-    Str, UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
-    UpdateFeaturesResponse,
+    ListPartitionReassignmentsResponse, NoOpRecord, RenewDelegationTokenRequest,
+    RenewDelegationTokenResponse, Str, UnregisterBrokerRequest, UnregisterBrokerResponse,
+    UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use security::Secret;
 use security::sasl::scram::Credential;
@@ -150,6 +152,21 @@ apis! {
         renew_token, at wall;
     ExpireToken(SentBy<ExpireDelegationTokenRequest>) -> ExpireDelegationTokenResponse:
         expire_token, at wall;
+}
+
+impl Request {
+    /// These succeed without a record if nothing changes. In the image of a replaced controller,
+    /// that can be wrong.
+    fn needs_proof(&self) -> bool {
+        matches!(
+            self,
+            Request::CreateAcls(_)
+                | Request::DeleteAcls(_)
+                | Request::AlterConfigs(_)
+                | Request::IncrementalAlterConfigs(_)
+                | Request::AlterClientQuotas(_)
+        )
+    }
 }
 
 /// What only the active controller knows. The next one starts without it.
@@ -260,6 +277,9 @@ impl StateMachine for Controller {
             self.failure.is_none(),
             "a failed controller got a request: {self:?}"
         );
+        if request.needs_proof() && !types::mutant!("CTL-deposed") {
+            out.proof = Some(Record::new(NoOpRecord::default().into()));
+        }
         let with = With {
             core: self,
             soft,
@@ -273,7 +293,7 @@ impl StateMachine for Controller {
         let mut draft = Draft::new(&self.image);
         self.expire_sessions(&mut draft, &mut soft.sessions, now.mono);
         if soft.rebalance_at.is_some_and(|at| at <= now.mono) {
-            soft.rebalance_at = self.rebalance(&mut draft, now.mono);
+            soft.rebalance_at = self.rebalance(&mut draft, &soft.sessions.reachability, now.mono);
         }
         draft.write(&mut out.records);
     }

@@ -11,6 +11,7 @@ use types::{BrokerId, Mono, sometimes};
 
 use crate::Controller;
 use crate::draft::Draft;
+use crate::unreachable::Reachability;
 
 /// Evidence that a process is gone: its connection was reset, and its listener refuses a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +25,7 @@ pub(crate) struct Sessions {
     ends: BTreeMap<BrokerId, Mono>,
     /// The offset at which this controller last fenced each broker.
     fenced_at: BTreeMap<BrokerId, i64>,
+    pub reachability: Reachability,
 }
 
 impl Sessions {

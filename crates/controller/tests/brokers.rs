@@ -409,3 +409,22 @@ fn a_record_that_is_not_understood_stops_the_controller() {
     controller.replay(&record);
     assert!(controller.failure().is_some());
 }
+
+#[test]
+fn the_share_state_is_neither_compacted_nor_expired() {
+    let (mut host, name) = (Host::cluster(&[]), metadata::names::SHARE_STATE_TOPIC);
+    assert_eq!(host.create(name, 1, 3), ErrorCode::NONE);
+    let mut set = |key, value| host.set(common::cluster::TOPIC, name, key, value);
+    assert_eq!(set("cleanup.policy", "compact"), ErrorCode::INVALID_CONFIG);
+    assert_eq!(set("retention.ms", "1000"), ErrorCode::INVALID_CONFIG);
+    assert_eq!(set("segment.ms", "1000000"), ErrorCode::NONE);
+    assert_eq!(
+        host.controller
+            .image()
+            .topic(name)
+            .unwrap()
+            .config
+            .retention_ms,
+        None
+    );
+}

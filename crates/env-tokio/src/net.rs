@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn accepted_connections_get_the_buffers_that_were_asked_for() {
+    async fn accepted_connections_get_their_buffers_and_keepalive() {
         let network = TokioNetwork::new(SocketBuffers {
             send_bytes: Some(20_000),
             receive_bytes: Some(30_000),
@@ -309,6 +309,8 @@ mod tests {
         // Linux doubles the sizes, to have room for its own data.
         assert_eq!(socket.send_buffer_size().unwrap(), 40_000);
         assert_eq!(socket.recv_buffer_size().unwrap(), 60_000);
+        assert!(socket.keepalive().unwrap());
+        assert_eq!(socket.tcp_keepalive_time().unwrap().as_secs(), 60);
     }
 
     #[tokio::test]

@@ -56,6 +56,8 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("MOV-resigns", "sim/seeds/34c.toml"),
     ("MOV-stop", "sim/seeds/a21033d.toml"),
     ("REP-cut-off", "sim/seeds/cut-off-leader.toml"),
+    ("REP-cut-off/e", "sim/seeds/cut-off-metadata.toml"),
+    ("REP-unreachable", "sim/seeds/unreachable-leader.toml"),
     ("TXN-deposed", "sim/seeds/deposed-commit.toml"),
     ("OWN-150f", "sim/seeds/150f.toml"),
     ("OWN-382", "sim/seeds/382.toml"),

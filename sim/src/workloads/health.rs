@@ -8,7 +8,7 @@ use types::{ErrorCode, TimestampMs};
 use world::SimEnv;
 
 use super::{Client, produce, survey};
-use crate::cluster::has_one_bad_disk;
+use crate::cluster::has_one_bad_broker;
 use crate::history::{TopicFacts, partition_of};
 use crate::payload;
 
@@ -16,8 +16,8 @@ const RETRY_MS: u64 = 300;
 
 /// Reports when the cluster works again.
 pub async fn run(client: Client) {
-    if has_one_bad_disk(&client.scenario) {
-        write_beside_a_bad_disk(&client).await;
+    if has_one_bad_broker(&client.scenario) {
+        write_beside_a_bad_broker(&client).await;
     }
     while !client.history.is_draining() {
         client.sleep_ms(RETRY_MS).await;
@@ -36,16 +36,16 @@ pub async fn run(client: Client) {
     client.history.finish(&client.name);
 }
 
-/// Every partition must take a record before the disk works again.
-async fn write_beside_a_bad_disk(client: &Client) {
+/// Every partition must take a record before that broker works again.
+async fn write_beside_a_bad_broker(client: &Client) {
     for topic in &client.scenario.topics {
         client.topic(&topic.name).await;
     }
     client.sleep_ms(client.scenario.storm_ms / 3).await;
     write_everywhere(client).await;
-    client.history.exercised("write-beside-a-bad-disk");
+    client.history.exercised("write-beside-a-bad-broker");
     client.history.judge("V5", !client.history.is_draining(), || {
-        "a partition took no record while one disk was full or hung, although it had enough other replicas"
+        "a partition took no record while one broker had a bad disk or broken links, although it had enough other replicas"
             .to_owned()
     });
 }

@@ -4,22 +4,27 @@
 //! Clients ask on a connection that they have, and open it again at once while they take this broker for
 //! a leader. So one answer names no leader, and the next request ends the connection. A new connection
 //! gets the usual answer, because this can be the last broker that runs.
+//!
+//! Some clients keep a connection only for metadata. So do tools, which need the names of the leaders.
+//! Such a connection is only closed after some seconds.
 
 use env::{Clock, Env};
 use metadata::Image;
 use protocol::ApiKey;
 use protocol::metadata_response::MetadataResponseTopic;
-use types::{ErrorCode, mutant};
+use types::{ErrorCode, Mono, mutant};
 
 use crate::context::Context;
 use crate::rejections::{Closing, Reason};
+
+const PATIENCE_MS: i64 = 3_000;
 
 #[derive(Default)]
 pub(crate) struct Farewell {
     /// Whether the connection has had a request for the leader of a partition.
     needs_leaders: bool,
-    /// Whether its last metadata have hidden a leader.
-    has_begun: bool,
+    /// From then on, a doubtful answer ends the connection.
+    ends_at: Option<Mono>,
 }
 
 impl Farewell {
@@ -41,38 +46,33 @@ impl Farewell {
         image: &Image,
         topics: &mut [MetadataResponseTopic],
     ) -> Result<(), Closing> {
-        let hides =
-            self.needs_leaders && !mutant!("REP-cut-off/b") && hide_leaders(context, image, topics);
-        if std::mem::replace(&mut self.has_begun, hides) && hides {
-            let why = "this node is cut off from the others, and may name old leaders";
-            return Err(Closing::new(Reason::CutOff, why));
+        let (contacts, now) = (&context.replication.contacts, context.env.clock().mono());
+        if !contacts.lacks_controller(now) || mutant!("REP-cut-off/b") {
+            self.ends_at = None;
+            return Ok(());
+        }
+        let ends_at = self.ends_at;
+        for topic in topics {
+            let known = image
+                .topic_by_id(topic.topic_id)
+                .into_iter()
+                .flat_map(|it| it.partitions.values());
+            for (told, known) in topic.partitions.iter_mut().zip(known) {
+                if known.leader != image.node_id() || !contacts.may_be_replaced(now, known) {
+                    continue;
+                }
+                if ends_at.is_some_and(|at| at <= now) {
+                    let why = "this node is cut off from the others, and may name old leaders";
+                    return Err(Closing::new(Reason::CutOff, why));
+                }
+                if self.needs_leaders {
+                    (told.error_code, told.leader_id) = (ErrorCode::LEADER_NOT_AVAILABLE.0, -1);
+                    self.ends_at = Some(now);
+                } else if !mutant!("REP-cut-off/e") {
+                    self.ends_at = ends_at.or(Some(now.after_ms(PATIENCE_MS)));
+                }
+            }
         }
         Ok(())
     }
-}
-
-/// Returns whether this broker may have been replaced in any of these partitions.
-fn hide_leaders<E: Env>(
-    context: &Context<E>,
-    image: &Image,
-    topics: &mut [MetadataResponseTopic],
-) -> bool {
-    let (contacts, now) = (&context.replication.contacts, context.env.clock().mono());
-    let mut hides = false;
-    for topic in topics
-        .iter_mut()
-        .take_while(|_| contacts.lacks_controller(now))
-    {
-        let known = image
-            .topic_by_id(topic.topic_id)
-            .into_iter()
-            .flat_map(|it| it.partitions.values());
-        for (told, known) in topic.partitions.iter_mut().zip(known) {
-            if known.leader == image.node_id() && contacts.may_be_replaced(now, known) {
-                (told.error_code, told.leader_id) = (ErrorCode::LEADER_NOT_AVAILABLE.0, -1);
-                hides = true;
-            }
-        }
-    }
-    hides
 }

@@ -18,6 +18,7 @@ use crate::auto_create;
 use crate::context::Context;
 use crate::guard::{Describe, Topic, needs};
 use crate::membership::evidence;
+use crate::rejections::{Closing, Reason};
 
 needs!(MetadataRequest: Describe on Topic, Create on Topic, Create on Cluster, Describe on Cluster);
 
@@ -25,6 +26,8 @@ needs!(MetadataRequest: Describe on Topic, Create on Topic, Create on Cluster, D
 const PARTITION_BYTES: usize = 64;
 /// To describe so many partitions takes about a millisecond.
 const MANY_PARTITIONS: usize = 1_000;
+/// Most clients give up after 30 s, and ask again. In a longer line, each answer would come too late.
+const TURN_WAIT_MS_MAX: i64 = 20_000;
 
 pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataRequest) -> Reply {
     if request.topics.as_ref().is_some_and(|it| !it.is_empty()) {
@@ -50,15 +53,16 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
         }
         None => image.partition_count(),
     };
-    call.reserve_answer(partitions * PARTITION_BYTES).await;
-    let is_long =
-        partitions >= MANY_PARTITIONS || call.context.env.buggify("list of topics is long");
-    let (mut turn, image) = match is_long && !mutant!("OWN-stall/d") {
-        true => (
-            Some(take_turn(call.context, wanted.is_some()).await),
-            call.context.image(),
-        ),
-        false => (None, image),
+    let (context, bytes) = (call.context, partitions * PARTITION_BYTES);
+    let is_long = partitions >= MANY_PARTITIONS || context.env.buggify("list of topics is long");
+    let (mut turn, image) = if is_long && !mutant!("OWN-stall/d") {
+        match take_turn_with_memory(&mut call, wanted.is_some(), bytes).await {
+            Ok(turn) => (Some(turn), context.image()),
+            Err(closing) => return Reply::Now(Outcome::Close(closing)),
+        }
+    } else {
+        call.reserve_answer(bytes).await;
+        (None, image)
     };
     let now = call.context.env.clock().mono();
     let suspects = call.context.suspects.at(now);
@@ -160,6 +164,31 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: MetadataReque
         ..Default::default()
     };
     call.to.now(&response)
+}
+
+/// The memory comes second if it can, because a long line would use up what producers need.
+async fn take_turn_with_memory<'a, E: Env>(
+    call: &mut Call<'a, E>,
+    is_named: bool,
+    bytes: usize,
+) -> Result<SemaphorePermit<'a>, Closing> {
+    let (context, bytes) = (call.context, call.held.bytes() + bytes);
+    let deadline = context.env.clock().mono().after_ms(TURN_WAIT_MS_MAX);
+    if mutant!("OWN-listings") {
+        call.held.grow(bytes).await;
+    }
+    let mut turn = take_turn(context, is_named).await;
+    if !call.held.try_grow(bytes) {
+        // Others in the line may have the memory.
+        drop(turn);
+        call.held.grow(bytes).await;
+        turn = take_turn(context, is_named).await;
+    }
+    if context.env.clock().mono() > deadline && !mutant!("OWN-listings/b") {
+        let why = "too many clients ask for the metadata of many partitions";
+        return Err(Closing::new(Reason::Overload, why));
+    }
+    Ok(turn)
 }
 
 /// After a change of leaders, hundreds of clients can ask for thousands of partitions at once.

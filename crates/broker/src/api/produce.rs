@@ -28,7 +28,7 @@ use crate::answer::{Outcome, Reply};
 use crate::backpressure::send_with_credit;
 use crate::context::{ByShard, Context};
 use crate::guard::{Topic, TransactionalId, Write, needs};
-use crate::memory::SharedHeld;
+use crate::memory::{PRIVATE_BYTES, SharedHeld};
 use crate::rejections::{Closing, Reason};
 use crate::shard::{Produce, Produced};
 use crate::transactions::Writer;
@@ -61,7 +61,10 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
     };
     let began = context.env.clock().mono();
     let mut validator = Validator::new(context, call.peer.addr.ip(), began);
-    let (request_bytes, was_over_limit) = (call.held.bytes(), call.held.is_over_limit());
+    let (mut answer_bytes, was_over_limit) = (call.held.bytes(), call.held.is_over_limit());
+    // Otherwise the frames that wait for a dead follower would take the memory of all clients.
+    let frees_frame =
+        call.frame_bytes > PRIVATE_BYTES && !was_over_limit && !types::mutant!("OWN-frames");
     let is_single = matches!(&request.topic_data[..], [it] if it.partition_data.len() == 1);
     let (mut accepted, mut named) = (ByShard::default(), BTreeSet::new());
     // The result of each accepted batch, and its place in the response.
@@ -81,7 +84,11 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
             Err(_) => false,
         };
         let mut topic_response = TopicProduceResponse {
-            name: topic_data.name,
+            name: if frees_frame {
+                topic_data.name.detached()
+            } else {
+                topic_data.name
+            },
             topic_id: topic_data.topic_id,
             partition_responses: Vec::with_capacity(topic_data.partition_data.len()),
         };
@@ -94,6 +101,9 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
                 ..Default::default()
             };
             let bytes = data.records.map(Records::into_bytes).unwrap_or_default();
+            if frees_frame {
+                answer_bytes = answer_bytes.saturating_sub(bytes.len());
+            }
             let judged = match admit(&call, topic, is_allowed, data.index, &bytes, acks, now) {
                 // The same partition twice: the first is served, the second refused.
                 Ok((partition, _)) if !is_single && !named.insert(partition) => {
@@ -155,12 +165,12 @@ pub(crate) async fn handle<E: Env>(mut call: Call<'_, E>, request: ProduceReques
             response.responses.push(topic_response);
         }
     }
-    let (held, shared) = call.held.take().share(request_bytes, was_over_limit);
+    let (held, shared) = call.held.take().share(answer_bytes, was_over_limit);
     send(context, accepted, shared, began).await;
     let (to, context, listener) = (call.to, context.clone(), call.peer.listener);
     let span = call.peer.span.clone();
     let finish = async move {
-        // The answer's names lie in the request's frame.
+        // The answer's names can lie in the request's frame.
         let _held = held;
         let mut hints = LeaderHints::new(&context, listener);
         for (partition, place, result) in waiting {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use env::{Clock, Either, Env, Spawner, race};
+use protocol::ApiKey;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use types::{Mono, mutant};
@@ -20,6 +21,7 @@ use super::{End, Peer, Pending, len, login};
 use crate::answer::{Outcome, Reply};
 use crate::context::Context;
 use crate::dispatch;
+use crate::guard::Meter;
 use crate::link::CLIENT_ID;
 use crate::memory::{Account, Grown, Held, OVER_LIMIT_MS_MAX, PRIVATE_BYTES};
 use crate::monitor::Recording;
@@ -118,6 +120,12 @@ pub(super) async fn read_loop<E: Env>(
             Err(end) => return end,
         };
         peer.span = Recording::begin(&context, &peer, size);
+        if frames.must_wait_early(size)
+            && Meter::applies(&context, &peer)
+            && let Err(end) = Box::pin(frames.wait_for_quota(&context, &mut peer, size)).await
+        {
+            return end;
+        }
         let request_budget = requests.take(size).await;
         let (frame, mut held) = match frames.body(size, &account).await {
             Ok(frame) => frame,
@@ -198,9 +206,58 @@ impl<E: Env> Frames<E> {
             return Err(End::Closed(refused_size(size, general, &self.ahead[..4])));
         };
         self.fill(HEAD_BYTES.min(4 + fits), &mut deadline).await?;
-        let key = i16::from_be_bytes([self.ahead[4], self.ahead[5]]);
-        let limit = dispatch::frame_bytes_max(key, general);
+        let limit = dispatch::frame_bytes_max(self.key().0, general);
         within(limit).ok_or_else(|| End::Closed(refused_size(size, limit, &self.ahead[..4])))
+    }
+
+    fn key(&self) -> ApiKey {
+        ApiKey(i16::from_be_bytes([self.ahead[4], self.ahead[5]]))
+    }
+
+    /// Other requests wait for their quota when they are handled.
+    fn must_wait_early(&self, size: usize) -> bool {
+        match self.key() {
+            ApiKey::FETCH => size >= HEAD_BYTES && !mutant!("SEC-muted/b"),
+            _ => size > AHEAD_BYTES && !mutant!("SEC-muted"),
+        }
+    }
+
+    /// Waits before a request is read. So a large one holds no memory that other clients need. And a fetch
+    /// ends if its client leaves, before it reads records that would count for the quota.
+    async fn wait_for_quota(
+        &mut self,
+        context: &Arc<Context<E>>,
+        peer: &mut Peer,
+        size: usize,
+    ) -> Result<(), End> {
+        let (key, version) = (self.key(), (&self.ahead[6..]).get_i16());
+        if !peer.throttle.can_announce(key, version) {
+            let id_bytes = (&self.ahead[HEAD_BYTES - 2..]).get_i16().max(0) as usize;
+            let end = (HEAD_BYTES + id_bytes).min(4 + size);
+            self.fill(end, &mut None).await?;
+            // A new connection takes over the wait of its client.
+            Meter::new(
+                context,
+                peer,
+                key,
+                &String::from_utf8_lossy(&self.ahead[HEAD_BYTES..end]),
+            );
+        }
+        let Some(until) = (peer.throttle.muted_until()).filter(|it| *it > self.clock.mono()) else {
+            return Ok(());
+        };
+        while key == ApiKey::FETCH
+            && self.ahead.len() < AHEAD_BYTES
+            && self
+                .read_ahead(AHEAD_BYTES, until)
+                .await
+                .or(Err(End::Eof))?
+        {}
+        self.clock.sleep_until(until).await;
+        if let Some(span) = &peer.span {
+            span.throttled();
+        }
+        Ok(())
     }
 
     /// The size of a frame that is not a request. It is not checked.

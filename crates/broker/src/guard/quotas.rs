@@ -182,6 +182,25 @@ pub(crate) struct Throttle {
     has_inherited: [bool; Kind::ALL.len()],
 }
 
+impl Throttle {
+    /// Whether an answer can tell the wait that this request takes over. Older consumers do not wait by
+    /// themselves (KIP-219).
+    pub fn can_announce(&self, api: ApiKey, version: i16) -> bool {
+        api == ApiKey::FETCH
+            && version >= 8
+            && !self.has_inherited[Kind::Fetch as usize]
+            && !types::mutant!("SEC-muted/c")
+    }
+
+    pub fn muted_until(&self) -> Option<Mono> {
+        let until = self
+            .muted_until
+            .as_ref()
+            .filter(|_| !types::mutant!("SEC-g"))?;
+        Some(Mono(until.load(Ordering::Relaxed)))
+    }
+}
+
 /// The quotas of the sender of one request. It is empty if the cluster has no quotas.
 #[derive(Clone)]
 pub(crate) struct Meter<E: Env>(Option<Arc<Metered<E>>>);
@@ -193,16 +212,17 @@ struct Metered<E: Env> {
 }
 
 impl<E: Env> Meter<E> {
+    pub fn applies(context: &Context<E>, peer: &Peer) -> bool {
+        !peer.is_node && peer.is_logged_in() && !context.image.borrow().security().quotas.is_empty()
+    }
+
     pub fn new(
         context: &Arc<Context<E>>,
         peer: &mut Peer,
         api: ApiKey,
         client_id: &str,
     ) -> Meter<E> {
-        if peer.is_node
-            || !peer.is_logged_in()
-            || context.image.borrow().security().quotas.is_empty()
-        {
+        if !Meter::applies(context, peer) {
             return Meter(None);
         }
         let (throttle, user) = (&mut peer.throttle, peer.identity.principal.name());

@@ -174,6 +174,7 @@ impl<E: Env> Lifecycle<E> {
             env,
             controller,
             config,
+            replication,
             ..
         } = &*self.context;
         let mut images = self.context.image.clone();
@@ -185,15 +186,16 @@ impl<E: Env> Lifecycle<E> {
             let is_opening = !*self.are_logs_open.borrow()
                 && image.has_several_brokers()
                 && !image.is_active(config.node_id);
+            let asked_at = env.clock().mono();
             let request = BrokerHeartbeatRequest {
                 broker_id: config.node_id.0,
                 broker_epoch,
                 current_metadata_offset: image.position().0.0 - 1,
                 offline_log_dirs: offline.collect(),
                 want_fence: is_opening || must_make_way(&self.context),
+                ottla_silent_followers: replication.contacts.silent_followers(asked_at, &image),
                 ..Default::default()
             };
-            let asked_at = env.clock().mono();
             let response = controller.ask(request).await;
             // Clients leave after the fencing, so that they find new leaders. They return when the metadata are current.
             let hangs = must_make_way(&self.context);

@@ -26,7 +26,7 @@ const READS_MAX: usize = 4;
 pub struct GroupLag {
     pub group_id: Str,
     pub members: usize,
-    /// The last commit of a consumer group without members.
+    /// See [`GroupSample::idle_since`].
     pub idle_since: Option<TimestampMs>,
     pub topics: Vec<(Str, Vec<PartitionLag>)>,
 }

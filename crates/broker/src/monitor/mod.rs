@@ -72,6 +72,8 @@ const ANSWER_MS: i64 = 2_000;
 const TURN_MS: i64 = 2;
 /// About so many groups without members are looked at on each node. Short-lived clients can leave millions.
 const IDLE_GROUPS_MAX: usize = 50_000;
+/// The same for share groups, which never expire. Each needs requests to other brokers.
+const IDLE_SHARE_GROUPS_MAX: usize = 500;
 
 /// Looks at a node, from the time when it listens.
 pub struct Monitor<E: Env> {
@@ -87,7 +89,7 @@ pub struct Sample {
     pub replicas: Replicas,
     /// The groups that this node coordinates.
     pub groups: Vec<GroupLag>,
-    /// How many more it has. They have no members, and the oldest commits.
+    /// How many more it has. They have no members, and were used least recently.
     pub groups_omitted: usize,
     pub quorum: Option<QuorumSample>,
     pub dirs: Vec<DirSample>,
@@ -162,7 +164,7 @@ impl<E: Env> Monitor<E> {
         let (groups, quorum, dirs) = join3(self.groups(), quorum, self.dirs()).await;
         let quorum = quorum.and_then(Result::ok);
         let is_complete = quorum.is_some() && groups.iter().all(Option::is_some);
-        let groups_omitted = groups.iter().flatten().map(|it| it.omitted).sum();
+        let omitted: usize = groups.iter().flatten().map(|it| it.omitted).sum();
         let mut groups = Vec::from_iter(groups.into_iter().flatten().flat_map(|it| it.groups));
         let shares = shares::add_offsets(context, &mut groups).await;
         let mut lags = self.lags.lock().await;
@@ -174,7 +176,7 @@ impl<E: Env> Monitor<E> {
         let has_all_lags = shares.is_complete && lag::are_all_known(&image, &groups);
         Sample {
             groups,
-            groups_omitted,
+            groups_omitted: omitted + shares.omitted,
             replicas,
             quorum,
             dirs,

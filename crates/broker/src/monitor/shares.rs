@@ -1,5 +1,6 @@
 //! How far share groups are. Their coordinator knows their partitions, and the share coordinators the rest.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use share::ShareKey;
 use share::coordinator::{NO_START, Summarize};
 use types::TopicPartition;
 
-use super::ANSWER_MS;
+use super::{ANSWER_MS, IDLE_SHARE_GROUPS_MAX};
 use crate::context::Context;
 use crate::share::state;
 use crate::wait::within;
@@ -22,13 +23,16 @@ pub(super) struct Shares {
     pub finished: BTreeMap<(Str, TopicPartition), i64>,
     /// Whether all share coordinators have answered.
     pub is_complete: bool,
+    /// How many groups without members were left out.
+    pub omitted: usize,
 }
 
 /// Gives each share group its start offsets as committed offsets. A topic gets all of them, or none.
 pub(super) async fn add_offsets<E: Env>(
     context: &Arc<Context<E>>,
-    groups: &mut [GroupSample],
+    groups: &mut Vec<GroupSample>,
 ) -> Shares {
+    let omitted = prefer_used(groups);
     let (image, mut asked) = (context.image(), Vec::new());
     for (place, group) in groups.iter().enumerate() {
         for (id, indexes) in &group.share_partitions {
@@ -72,5 +76,16 @@ pub(super) async fn add_offsets<E: Env>(
     Shares {
         finished,
         is_complete,
+        omitted,
     }
+}
+
+/// Orders the share groups so that the used ones are asked for first. Returns how many it has dropped.
+fn prefer_used(groups: &mut Vec<GroupSample>) -> usize {
+    let mut shared = Vec::from_iter(groups.extract_if(.., |it| !it.share_partitions.is_empty()));
+    shared.sort_by_key(|it| it.idle_since.map(Reverse));
+    let wanted = shared.partition_point(|it| it.idle_since.is_none()) + IDLE_SHARE_GROUPS_MAX;
+    let omitted = shared.len().saturating_sub(wanted);
+    groups.extend(shared.into_iter().take(wanted));
+    omitted
 }

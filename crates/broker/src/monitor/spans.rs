@@ -144,10 +144,10 @@ impl Recording {
         });
     }
 
-    /// The time since the request was received was the wait of a quota.
+    /// The time since this phase began was the wait of a quota.
     pub fn throttled(&self) {
-        self.state().phase = Some(Phase::Throttle);
-        self.enter(Some(Phase::Handle));
+        let phase = self.state().phase.replace(Phase::Throttle);
+        self.enter(phase);
     }
 
     pub fn produced(&self, image: &Image, response: &ProduceResponse) {

@@ -1,7 +1,7 @@
 //! The ends of all partitions and the lag of all groups of the cluster, for the charts of the console.
 //!
 //! Unlike a [`super::Sample`], a survey includes what other nodes lead and coordinate. Each broker gets three
-//! requests, one for each hundred of its groups, and one for its share groups.
+//! requests, and one for each hundred of its groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use protocol::{DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchR
 use types::{BrokerId, TopicPartition, Uuid};
 
 use super::leaders::Edge;
-use super::{IDLE_GROUPS_MAX, Monitor, shares, unread};
+use super::{IDLE_GROUPS_MAX, IDLE_SHARE_GROUPS_MAX, Monitor, shares, unread};
 
 /// The other broker makes each answer without a pause.
 const GROUPS_PER_REQUEST: usize = 100;
@@ -112,14 +112,16 @@ impl<E: Env> Monitor<E> {
     async fn commits_at(&self, image: &Image, broker: BrokerId) -> Option<Vec<Commit>> {
         let request = ListGroupsRequest::default();
         let listed = self.leaders.call(image, broker, &request).await?;
-        let (shared, mut others): (Vec<_>, _) =
+        let (shared, others): (Vec<_>, _) =
             (listed.groups.into_iter()).partition(|it| it.group_type == "share");
-        let ids = shared.into_iter().map(|it| it.group_id).collect();
-        let mut commits = (self.share_lags_at(image, broker, ids).await).unwrap_or_default();
-        // The list does not say which have committed last.
-        let mut idle = 0..IDLE_GROUPS_MAX;
-        others.retain(|it| it.group_state != "Empty" || idle.next().is_some());
-        for groups in others.chunks(GROUPS_PER_REQUEST) {
+        let mut commits = Vec::new();
+        for groups in by_use(shared, IDLE_SHARE_GROUPS_MAX).chunks(GROUPS_PER_REQUEST) {
+            let Some(lags) = self.share_lags_at(image, broker, groups).await else {
+                break;
+            };
+            commits.extend(lags);
+        }
+        for groups in by_use(others, IDLE_GROUPS_MAX).chunks(GROUPS_PER_REQUEST) {
             commits.extend(self.offsets_at(image, broker, groups).await?);
         }
         Some(commits)
@@ -167,16 +169,13 @@ impl<E: Env> Monitor<E> {
         &self,
         image: &Image,
         broker: BrokerId,
-        ids: Vec<Str>,
+        groups: &[ListedGroup],
     ) -> Option<Vec<Commit>> {
-        if ids.is_empty() {
-            return None;
-        }
-        let all_of = |group_id| DescribeShareGroupOffsetsRequestGroup {
-            group_id,
+        let all_of = |group: &ListedGroup| DescribeShareGroupOffsetsRequestGroup {
+            group_id: group.group_id.clone(),
             topics: None,
         };
-        let groups = ids.into_iter().map(all_of).collect();
+        let groups = groups.iter().map(all_of).collect();
         let request = DescribeShareGroupOffsetsRequest { groups };
         let mut commits = Vec::new();
         for group in self.leaders.call(image, broker, &request).await?.groups {
@@ -195,4 +194,12 @@ impl<E: Env> Monitor<E> {
         }
         Some(commits)
     }
+}
+
+/// The groups with members, and then some others. The list does not say which of these were used last.
+fn by_use(groups: Vec<ListedGroup>, idle_max: usize) -> Vec<ListedGroup> {
+    let (mut used, idle): (Vec<_>, _) =
+        groups.into_iter().partition(|it| it.group_state != "Empty");
+    used.extend(idle.into_iter().take(idle_max));
+    used
 }

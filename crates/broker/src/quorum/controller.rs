@@ -38,6 +38,10 @@ impl<E: Env> Host<Controller> for Quorum<E> {
         }
     }
 
+    fn is_replicated(&self) -> bool {
+        self.voter_ids().nth(1).is_some()
+    }
+
     fn begin(&mut self) -> (Controller, Offset) {
         let mut seed = [0; 32];
         self.random.fill_bytes(&mut seed);

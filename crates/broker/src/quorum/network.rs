@@ -6,11 +6,12 @@ use env::Env;
 use futures_util::future::BoxFuture;
 use protocol::{BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, Str, VoteRequest};
 use raft::{Endpoint, Input, Outcome, Refusal, Request};
-use types::{BrokerId, ErrorCode, Mono};
+use types::{BrokerId, ErrorCode};
 
 use super::wire::{Answered, Asked, Rpc};
 use super::{Job, Quorum, QuorumError, voters};
 use crate::peers::{Address, CallError, Peers};
+use crate::reminder::Reminder;
 use crate::wait::pause;
 
 /// After so many fetches without a leader, the search for one slows down.
@@ -33,7 +34,7 @@ pub(super) struct Network<E: Env> {
     next_contact: usize,
     /// The addresses that belong to another cluster. `None` once a node of this one has answered.
     foreign: Option<BTreeSet<Address>>,
-    warned: Option<Mono>,
+    pub warning: Reminder<WARNING_MS>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,16 +71,8 @@ impl<E: Env> Network<E> {
             searches: 0,
             next_contact: 0,
             foreign: Some(BTreeSet::new()),
-            warned: None,
+            warning: Reminder::default(),
         }
-    }
-
-    pub fn may_warn(&mut self, now: Mono) -> bool {
-        let is_due = self.warned.is_none_or(|at| at.after_ms(WARNING_MS) <= now);
-        if is_due {
-            self.warned = Some(now);
-        }
-        is_due
     }
 
     /// Whether some voter has not heard yet that this leader has resigned.
@@ -263,7 +256,7 @@ impl<E: Env> Quorum<E> {
             let (address, now) = (format!("{host}:{port}"), self.now().mono);
             let is_lost = self.network.searches > QUICK_SEARCHES
                 && !matches!(call.request, Request::BeginEpoch { .. });
-            if is_lost && self.network.may_warn(now) {
+            if is_lost && self.network.warning.rings(now) {
                 tracing::warn!(event = "controller_unreachable",
                     address, %failure, "this node finds no leader of the quorum, and a controller does not answer");
             }

@@ -101,7 +101,7 @@ impl<E: Env> Quorum<E> {
     pub(super) fn serve(&mut self, asked: Asked, reply: Reply<Answered>) {
         let (now, request) = (self.now(), asked.request);
         if asked.cluster_id.as_deref() != Some(self.replay.image.cluster_id().as_str()) {
-            if self.network.may_warn(now.mono) {
+            if self.network.warning.rings(now.mono) {
                 tracing::error!(event = "other_cluster", its_cluster = ?asked.cluster_id,
                     "a node of another cluster takes this node for a controller; if this node has lost \
                      its disk, move its directory aside and start it with --join; if the other \
@@ -126,7 +126,7 @@ impl<E: Env> Quorum<E> {
             }
             // Nobody can be elected without the only voter, so nobody may end its epoch.
             _ if log.replica.voters().latest().is_only(self.me) && log.replica.is_leader() => {
-                if self.network.may_warn(now.mono) {
+                if self.network.warning.rings(now.mono) {
                     tracing::error!(
                         event = "other_cluster",
                         ?request,

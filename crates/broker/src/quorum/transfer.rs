@@ -112,7 +112,7 @@ impl<E: Env> Quorum<E> {
     pub(super) fn download_failed(&mut self, reason: &str) {
         sometimes!(Uncommon: "the copy of a metadata snapshot fails");
         self.is_downloading = false;
-        if self.network.may_warn(self.now().mono) {
+        if self.network.warning.rings(self.now().mono) {
             tracing::warn!(
                 event = "snapshot_copy_failed",
                 reason,

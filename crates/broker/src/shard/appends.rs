@@ -1,27 +1,42 @@
 //! Appends and deletions in a partition, and their answers.
 
-use env::{Env, Seen};
+use env::{Clock, Env, Seen};
 use partition::{Acks, Appended, Input, Origin};
 use records::BatchHeader;
 use state_machine::{Proposal, Refused};
 use storage::batch_meta;
 use storage::error::AppendError;
-use types::{ErrorCode, NextOffset, Offset};
+use types::{ErrorCode, Mono, NextOffset, Offset};
 
 use super::message::{DeleteRecords, Produce, Produced};
 use super::partition::Partition;
 use super::waiting::Request;
 use super::work::Work;
+use crate::backpressure::Credit;
 use crate::first_batches::FirstBatches;
+use crate::memory::SharedHeld;
 
-/// How often a shard logs that its disk is too slow.
-const REPORT_MS: i64 = 60_000;
+/// As in Kafka, `acks=1` and `acks=0` have no timeout. But a disk that hangs must not keep shared memory for ever.
+const WRITE_PATIENCE_MS: i64 = 30_000;
+
+/// A batch that holds credit or the memory of its frame until it is written.
+pub(crate) struct Unwritten {
+    end: NextOffset,
+    token: u64,
+    overdue_at: Mono,
+    _credit: Option<Credit>,
+}
 
 impl<E: Env> Partition<E> {
     /// Why a leader takes no batches now.
     pub fn refusal(&self, work: &Work<E>) -> Option<ErrorCode> {
         if self.is_cut_off(work) {
             return Some(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        // Batches that have timed out are still in memory, and no longer counted.
+        let oldest = self.unwritten.front().filter(|_| self.replica.is_leader());
+        if oldest.is_some_and(|it| it.overdue_at <= work.env.clock().mono()) {
+            return Some(ErrorCode::KAFKA_STORAGE_ERROR);
         }
         // They would keep the memory that the partitions on other disks need.
         (self.hangs(work) && self.replica.is_leader() && !types::mutant!("OWN-hung-disk/h"))
@@ -52,13 +67,20 @@ impl<E: Env> Partition<E> {
         let Produce {
             batch, acks, reply, ..
         } = produce;
-        let deadline = (acks == Acks::All).then(|| work.deadline(produce.timeout_ms.into()));
+        let deadline = match &produce.held {
+            _ if acks == Acks::All => Some(work.deadline(produce.timeout_ms.into())),
+            Some(held) if held.uses_pool() && !types::mutant!("OWN-frames/b") => {
+                Some(work.deadline(WRITE_PATIENCE_MS))
+            }
+            _ => None,
+        };
+        let holds_records = produce.held.as_ref().is_some_and(SharedHeld::has_records);
         let first_batch = FirstBatches::key_of(topic, index, &header);
         let request = Request::Produce {
             acks,
             reply,
             first_batch,
-            _held: produce.held,
+            held: produce.held,
         };
         let token = self.requests.add(request, deadline);
         let input = Input::Append {
@@ -70,10 +92,16 @@ impl<E: Env> Partition<E> {
         };
         let end = self.replica.log_end();
         self.step(work, input, Some((&batch.bytes, &header)));
-        if let Some(credit) = produce.credit
-            && self.replica.log_end() > end
-        {
-            self.credits.push_back((self.replica.log_end(), credit));
+        if (produce.credit.is_some() || holds_records) && self.replica.log_end() > end {
+            self.unwritten.push_back(Unwritten {
+                end: self.replica.log_end(),
+                token,
+                overdue_at: work.deadline(WRITE_PATIENCE_MS),
+                _credit: produce.credit,
+            });
+        } else if holds_records {
+            // A duplicate only waits for the commit.
+            self.requests.release_records(token);
         }
         if let Some(key) = first_batch
             && (self.replica.producers().producer(header.producer_id)).is_some()
@@ -111,18 +139,18 @@ impl<E: Env> Partition<E> {
         self.step(work, Input::DeleteRecords { token, before }, None);
     }
 
-    /// Gives back the credit of the batches that are written, or never will be.
-    pub fn return_credits(&mut self) {
+    /// Gives back the credit and the memory of the batches that are written, or never will be.
+    pub fn release_written(&mut self) {
         let (written, is_sound) = (self.driver.log.written_end(), self.driver.is_sound());
-        let count = (self.credits).partition_point(|(end, _)| *end <= written || !is_sound);
-        self.credits.drain(..count);
+        while let Some(batch) = (self.unwritten).pop_front_if(|it| it.end <= written || !is_sound) {
+            self.requests.release_records(batch.token);
+        }
     }
 
     /// The log has refused a batch, because too much waits for its disk.
     pub fn report_overload(&self, work: &mut Work<E>) {
         let now = work.now().mono;
-        if now >= work.next_overload_report {
-            work.next_overload_report = now.after_ms(REPORT_MS);
+        if work.overload_warning.rings(now) {
             tracing::warn!(
                 event = "log_overloaded",
                 topic = &*self.topic,

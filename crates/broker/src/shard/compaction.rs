@@ -160,6 +160,18 @@ impl<E: Env> Shard<E> {
     pub(super) fn compacted(&mut self, step: Step<E>) {
         let partition = step.partition;
         let next = match self.slots.get_mut(&partition) {
+            // The load may have read a value whose tombstone or marker would go.
+            Some(Slot::Open(hosted))
+                if matches!(step.reached, Ok(Some(_)))
+                    && (hosted.coordinator.as_ref()).is_some_and(|it| it.is_loading())
+                    && !types::mutant!("CMP-load/b") =>
+            {
+                let env = self.work.env.clone();
+                Next::Step(Box::pin(async move {
+                    crate::wait::pause(&env, BACKOFF_MS_MIN).await;
+                    Job::Compacted(Box::new(step))
+                }))
+            }
             Some(Slot::Open(hosted)) => hosted.partition.take_over(&mut self.work, step),
             // The log was closed or deleted meanwhile.
             _ => Next::Done,

@@ -149,6 +149,7 @@ pub(crate) fn on_topic<E: Env>(
 /// A coordinator on its partition, with any core.
 pub(crate) trait Coordinator<E: Env>: Send {
     fn step(&mut self, partition: &mut Partition<E>, work: &mut Work<E>, event: Event);
+    fn is_loading(&self) -> bool;
     /// Whether requests should wait, because it replays its log.
     fn is_worth_waiting_for(&self) -> bool;
 }
@@ -280,6 +281,10 @@ impl<E: Env, M: Coordinates> Coordinator<E> for Hosted<M> {
                 false => work.env.clock().mono().since(now.mono),
             },
         );
+    }
+
+    fn is_loading(&self) -> bool {
+        self.runtime.is_loading()
     }
 
     fn is_worth_waiting_for(&self) -> bool {

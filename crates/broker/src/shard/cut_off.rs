@@ -4,14 +4,25 @@
 //! It still serves its committed records. But it takes no batches, and answers no question about the end of the log.
 
 use env::{Clock, Env};
-use types::{ErrorCode, Mono, sometimes};
+use types::{ErrorCode, Mono, mutant, sometimes};
 
 use super::message::{FetchAnswer, FetchPartition};
 use super::partition::Partition;
 use super::work::Work;
 
-/// How often a shard logs that it is cut off.
-const REPORT_MS: i64 = 60_000;
+impl<E: Env> Work<E> {
+    pub fn lacks_controller(&self) -> bool {
+        let contacts = &self.config.replication.contacts;
+        contacts.lacks_controller(self.env.clock().mono()) && !mutant!("REP-cut-off/c")
+    }
+
+    pub fn has_lost_session(&self) -> bool {
+        let replication = &self.config.replication;
+        self.lacks_controller()
+            && (replication.contacts)
+                .has_lost_session(self.env.clock().mono(), &replication.image())
+    }
+}
 
 impl<E: Env> Partition<E> {
     pub fn is_cut_off(&self, work: &Work<E>) -> bool {
@@ -19,6 +30,11 @@ impl<E: Env> Partition<E> {
         self.registration.replicas.len() > 1
             && self.replica.is_leader()
             && contacts.may_be_replaced(work.env.clock().mono(), &self.registration)
+    }
+
+    /// Whether this follower may serve consumers. Without a session, it would not learn that it has left the ISR.
+    pub fn is_known_in_sync(&self, work: &Work<E>) -> bool {
+        self.registration.isr.contains(&work.config.me) && !work.has_lost_session()
     }
 
     /// The refusal for a consumer that has all records. It would wait here for more, or reset a valid offset.
@@ -29,7 +45,7 @@ impl<E: Env> Partition<E> {
         isolation: partition::Isolation,
     ) -> Option<FetchAnswer<E::Disk>> {
         let is_due =
-            self.is_cut_off(work) && !wanted.offset.is_before(self.replica.end_for(isolation));
+            !wanted.offset.is_before(self.replica.end_for(isolation)) && self.is_cut_off(work);
         is_due
             .then(|| FetchAnswer::lasting_failure(wanted.index, ErrorCode::NOT_LEADER_OR_FOLLOWER))
     }
@@ -38,8 +54,7 @@ impl<E: Env> Partition<E> {
     pub fn release_clients(&mut self, work: &mut Work<E>) {
         sometimes!(Uncommon: "a leader is cut off, and sends its clients away");
         let now = work.now().mono;
-        if now >= work.next_cut_off_report {
-            work.next_cut_off_report = now.after_ms(REPORT_MS);
+        if work.cut_off_warning.rings(now) {
             tracing::warn!(
                 event = "leader_cut_off",
                 topic = &*self.topic,

@@ -38,6 +38,7 @@ impl<E: Env> Shard<E> {
                 return self.work.timers.add(next, Timer::Housekeeping);
             }
         }
+        self.tails.retain(|id| self.slots.contains_key(id));
         self.begin_checkpoints();
         let next = now.after_ms(self.work.config.retention_check_ms);
         self.work.timers.add(next, Timer::Housekeeping);

@@ -202,7 +202,8 @@ impl<E: Env> Partition<E> {
             broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
         };
         let follower = self.replica.followers_with(offset).find(is_near);
-        follower.filter(|_| !is_near(&work.config.me))
+        // Without a controller, the follower would soon send the consumer back.
+        follower.filter(|_| !is_near(&work.config.me) && !work.lacks_controller())
     }
 }
 

@@ -369,6 +369,8 @@ impl<E: Env> Shard<E> {
                     }
                     if hosted.partition.is_cut_off(work) {
                         hosted.partition.release_clients(work);
+                    } else if work.config.followers_serve && work.has_lost_session() {
+                        hosted.partition.consumers.wake();
                     }
                     &hosted.partition.registration
                 }

@@ -15,6 +15,7 @@ use super::recovery::Tally;
 use super::work::{Job, Work};
 use crate::log_dirs::assignments;
 use crate::log_driver::RETRY_MS;
+use crate::reminder::Reminder;
 use crate::wait::rare_pause;
 
 /// An open log, with what recovery found.
@@ -48,8 +49,6 @@ pub(crate) enum Mode {
 pub(super) const OPENINGS_MAX: u32 = 64;
 /// The longest pause after a log could not be opened because of a lack of descriptors or memory.
 const PAUSE_MS_MAX: i64 = 8_000;
-/// How often to log that logs cannot be opened.
-const REPORT_MS: i64 = 60_000;
 
 /// The pause after this number of failures.
 pub(crate) fn pause_ms(failures: u32) -> i64 {
@@ -63,15 +62,14 @@ pub(crate) fn pause_ms(failures: u32) -> i64 {
 #[derive(Default)]
 pub(crate) struct OpenFailures {
     waiting: usize,
-    reported: Mono,
+    warning: Reminder,
 }
 
 impl OpenFailures {
     /// A log could not be opened.
     pub fn add(&mut self, now: Mono, is_new: bool, install: &Install, error: &StorageError) {
         self.waiting += usize::from(is_new);
-        if (is_new && self.waiting == 1) || now >= self.reported.after_ms(REPORT_MS) {
-            self.reported = now;
+        if self.warning.rings(now) || (is_new && self.waiting == 1) {
             tracing::warn!(event = "log_open_delayed",
                 topic = &*install.topic, partition = install.partition.partition.0, %error,
                 waiting = self.waiting, "logs cannot be opened for now: trying again");

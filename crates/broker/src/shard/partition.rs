@@ -14,8 +14,9 @@ use protocol::Str;
 use records::BatchHeader;
 use storage::error::AppendError;
 use storage::pulse::Pulse;
-use types::{ErrorCode, Mono, NextOffset, Offset, TopicPartition};
+use types::{ErrorCode, Mono, Offset, TopicPartition};
 
+use super::appends::Unwritten;
 use super::appends::append_error;
 use super::following::Following;
 use super::leading::PastEnds;
@@ -26,7 +27,6 @@ use super::timers::{Alarm, Timer};
 use super::transactions::Write;
 use super::waiting::{Consumers, Fetches, Requests};
 use super::work::{Job, Work};
-use crate::backpressure::Credit;
 use crate::log_driver::{Done, LogDriver, Pace, Place};
 use crate::policy;
 
@@ -53,8 +53,7 @@ pub(crate) struct Partition<E: Env> {
     alarm: Alarm,
     pub gate: Gate<Write>,
     pub requests: Requests,
-    /// The credit of each batch that waits for its write, with the end of the batch.
-    pub credits: VecDeque<(NextOffset, Credit)>,
+    pub unwritten: VecDeque<Unwritten>,
     pub consumers: Consumers,
     pub followers: Fetches,
     pub demand: Demand,
@@ -102,7 +101,7 @@ impl<E: Env> Partition<E> {
             alarm: Alarm::default(),
             gate: Gate::default(),
             requests: Requests::default(),
-            credits: VecDeque::new(),
+            unwritten: VecDeque::new(),
             consumers: Consumers::default(),
             followers: Fetches::default(),
             demand: Demand::None,
@@ -387,7 +386,7 @@ impl<E: Env> Partition<E> {
         for event in self.driver.finish(&work.env, ran_out, done) {
             self.step(work, event.into(), None);
         }
-        self.return_credits();
+        self.release_written();
         if self.demand == Demand::None {
             self.driver.log.drop_cache();
         }

@@ -91,7 +91,7 @@ impl<E: Env> Partition<E> {
         budget: Budget,
     ) -> FetchAnswer<E::Disk> {
         let (epoch, from) = (wanted.current_leader_epoch, wanted.offset);
-        if self.registration.isr.contains(&work.config.me)
+        if self.is_known_in_sync(work)
             && let Some(end) = self.replica.readable_on_follower(isolation, epoch, from)
         {
             return self.read(wanted, Ok(Readable::UpTo(end)), isolation, budget);

@@ -58,6 +58,13 @@ impl Tails {
         self.bytes += bytes;
     }
 
+    /// Forgets the logs that are gone. Below the limit, nothing else does.
+    pub fn retain(&mut self, exists: impl Fn(&TopicPartition) -> bool) {
+        self.queue.retain(&exists);
+        self.counted.retain(|partition, _| exists(partition));
+        self.bytes = self.counted.values().sum();
+    }
+
     /// Keeps the limit. `shrink` reduces a log to at most some bytes, and returns what it has left.
     pub fn trim(&mut self, mut shrink: impl FnMut(TopicPartition, usize) -> usize) {
         while self.bytes > self.bytes_max {
@@ -75,16 +82,19 @@ mod tests {
 
     use super::*;
 
+    fn log(number: i32) -> TopicPartition {
+        TopicPartition {
+            topic_id: Uuid::ZERO,
+            partition: PartitionIndex(number),
+        }
+    }
+
     /// Each of `writes` adds 10 bytes to a log. Returns what the logs keep.
     fn kept(bytes_max: usize, writes: impl Iterator<Item = i32>) -> BTreeMap<i32, usize> {
         let (mut tails, mut logs) = (Tails::new(bytes_max), BTreeMap::new());
         for number in writes {
-            let partition = TopicPartition {
-                topic_id: Uuid::ZERO,
-                partition: PartitionIndex(number),
-            };
             *logs.entry(number).or_default() += 10;
-            tails.note(partition, logs[&number]);
+            tails.note(log(number), logs[&number]);
             tails.trim(|id, bytes| {
                 logs.insert(id.partition.0, bytes / 10 * 10);
                 logs[&id.partition.0]
@@ -99,6 +109,15 @@ mod tests {
     fn of_many_logs_the_last_writers_keep_their_batches() {
         let kept = kept(30, (0..100).chain(0..50));
         assert_eq!(kept, BTreeMap::from([(47, 10), (48, 10), (49, 10)]));
+    }
+
+    #[test]
+    fn deleted_logs_are_forgotten() {
+        let mut tails = Tails::new(100);
+        (0..9).for_each(|number| tails.note(log(number), 10));
+        tails.retain(|it| *it == log(4));
+        assert_eq!((tails.bytes, tails.counted.len()), (10, 1));
+        assert_eq!(tails.queue, [log(4)]);
     }
 
     #[test]

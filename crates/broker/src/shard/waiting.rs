@@ -16,7 +16,7 @@ pub(crate) enum Request {
         reply: Reply<Produced>,
         first_batch: Option<crate::first_batches::Key>,
         /// The batch uses this memory even if its client has gone.
-        _held: Option<SharedHeld>,
+        held: Option<SharedHeld>,
     },
     Marker(Reply<()>),
     Deletion(Reply<Offset>),
@@ -47,6 +47,18 @@ impl Requests {
 
     pub fn take(&mut self, token: u64) -> Option<Request> {
         self.waiting.remove(&token).map(|(request, _)| request)
+    }
+
+    pub fn release_records(&mut self, token: u64) {
+        if let Some((
+            Request::Produce {
+                held: Some(held), ..
+            },
+            _,
+        )) = self.waiting.get_mut(&token)
+        {
+            held.release_records();
+        }
     }
 
     /// The tokens of the requests whose deadline has passed.

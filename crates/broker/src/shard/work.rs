@@ -20,6 +20,7 @@ use super::timers::{Timer, Timers};
 use super::write_rate::WriteRate;
 use crate::flight::ShardRecorder;
 use crate::log_driver::Done;
+use crate::reminder::Reminder;
 use crate::replication::{Fetched, Fetchers};
 use crate::slice::Slice;
 use crate::wait::KeptTimer;
@@ -78,8 +79,8 @@ pub(crate) struct Work<E: Env> {
     /// Reused memory for the effects of a step.
     pub effects: Vec<partition::Effect>,
     pub recorder: Option<ShardRecorder>,
-    pub next_overload_report: Mono,
-    pub next_cut_off_report: Mono,
+    pub overload_warning: Reminder,
+    pub cut_off_warning: Reminder,
     /// Limits the logs that are being opened.
     pub openings: Arc<Semaphore>,
     fences: u64,
@@ -105,8 +106,8 @@ impl<E: Env> Work<E> {
             ahead: BTreeSet::new(),
             effects: Vec::new(),
             recorder: None,
-            next_overload_report: Mono::default(),
-            next_cut_off_report: Mono::default(),
+            overload_warning: Reminder::default(),
+            cut_off_warning: Reminder::default(),
             openings: Arc::new(Semaphore::new(OPENINGS_MAX as usize)),
             fences: 0,
             sleep: KeptTimer::default(),

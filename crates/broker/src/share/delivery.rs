@@ -250,7 +250,7 @@ impl<E: Env> Task<E> {
             Done::Loaded(Err(ErrorCode::INVALID_REQUEST)) => {
                 return Err(Refusal {
                     error: ErrorCode::UNKNOWN_SERVER_ERROR,
-                    message: "The share group has no state for this partition. Join the group first.",
+                    message: "The share group has no state for this partition. Join the group first. If its state was deleted, reset its offsets.",
                 });
             }
             Done::Loaded(Err(error)) => return Err(error.into()),

@@ -3,12 +3,15 @@
 //! All five have one group, topics and partitions. A response has the order of its request.
 
 use env::Env;
-use protocol::{Request, Str};
+use metadata::Image;
+use metadata::names::SHARE_STATE_TOPIC;
+use protocol::{ApiKey, Request, Str};
 use share::coordinator::{Delete, Initialize, Read, State, Summarize, Summary, Write};
 use share::{ShareKey, state_batches};
 use types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 
 use super::state::{StateLanes, StateRequest};
+use crate::coordinators::partition_of;
 use crate::lanes::{Batched, Lanes};
 
 /// A message, as the node of the coordinator sees it.
@@ -23,6 +26,15 @@ pub(crate) trait StateMessage: Request + Send + Sync + 'static {
         &self,
         answers: Vec<Result<<Self::Asked as StateRequest>::Value, ErrorCode>>,
     ) -> Self::Response;
+}
+
+/// Monitors ask about all groups at once. A coordinator that cannot commit must not hold up the others.
+fn lane_of_summary(api: ApiKey, key: &ShareKey, image: &Image) -> Option<i32> {
+    if api != ApiKey::READ_SHARE_GROUP_STATE_SUMMARY || types::mutant!("SHR-summaries") {
+        return None;
+    }
+    let coordinator = partition_of(image, SHARE_STATE_TOPIC, &key.to_string());
+    Some(coordinator.ok()?.partition.0)
 }
 
 macro_rules! message {
@@ -61,6 +73,10 @@ macro_rules! message {
                     group_id: items.first().and_then(Self::group_id).cloned().unwrap_or_default(),
                     topics: items.iter().map(topic).collect(),
                 }
+            }
+
+            fn shared_lane(item: &$asked, image: &Image) -> Option<i32> {
+                lane_of_summary(Self::KEY, &item.key, image)
             }
 
             fn group_id(item: &$asked) -> Option<&Str> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{ClusterConfig, ListenerConfig, Node, Roles};
+use broker::{ClusterConfig, Limits, ListenerConfig, Node, Roles};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::{CreateTopicsRequest, IncrementalAlterConfigsRequest, Request, Str};
@@ -35,13 +35,17 @@ impl Cluster {
 
     /// Each node has these log directories after its first.
     pub fn with_dirs(settings: &[(&str, &str)], dirs: &[&str]) -> Cluster {
+        Cluster::with_limits(&limits(), settings, dirs)
+    }
+
+    pub fn with_limits(limits: &Limits, settings: &[(&str, &str)], dirs: &[&str]) -> Cluster {
         let mut profile = Profile::calm();
         profile.disk.damage = Damage::Reported;
         let mut world = World::new(1, profile);
         let descriptors = [(); 4].map(|()| Descriptors::unlimited());
         let start = |id| {
             let descriptors = descriptors[id as usize].clone();
-            let mut config = config(limits(), settings);
+            let mut config = config(limits.clone(), settings);
             config.node_id = BrokerId(id);
             config.rack = Some(format!("rack-{id}"));
             config.cluster_id = Some(Uuid([7; 16]).into());

@@ -176,3 +176,49 @@ pub const TOLD_WHEN_DURABLE: [Option<Result<i64, ErrorCode>>; 2] = [None, Some(O
 fn what_is_read_was_committed() {
     assert_eq!(told_of_a_commit_under_way(), TOLD_WHEN_DURABLE);
 }
+
+#[test]
+pub fn a_load_misses_no_tombstone() {
+    let settings = [
+        ("offsets.topic.num.partitions", "1"),
+        ("log.cleaner.backoff.ms", "100"),
+        ("log.cleaner.min.cleanable.ratio", "0"),
+        ("log.cleaner.delete.retention.ms", "1"),
+        ("log.cleaner.min.compaction.lag.ms", "60000"),
+    ];
+    let small_segments = Limits {
+        segment_bytes_max: 16 << 10,
+        ..limits()
+    };
+    let mut site = Site::new(small_segments, &settings);
+    site.client(|env| async move {
+        let other = |n: i32| OffsetCommitRequest {
+            group_id: format!("o{n}").into(),
+            ..commit_of(1)
+        };
+        let mut wire = connect(&env).await;
+        commit(&mut wire, commit_of(1)).await;
+        for n in 0..600 {
+            commit(&mut wire, other(n)).await;
+        }
+        let delete = protocol::DeleteGroupsRequest {
+            groups_names: vec!["g".into()],
+        };
+        wire.ask(&delete, 2, 5_000).await.unwrap();
+        assert_eq!(committed(&mut wire).await, Ok(-1));
+        // These become old enough one by one, so several passes run during the load.
+        for n in 600..1_200 {
+            commit(&mut wire, other(n)).await;
+            wire.pause(15).await;
+        }
+        wire.pause(40_000).await;
+    });
+    let first_segment = "/data/__consumer_offsets-0/00000000000000000000.log";
+    *site.descriptors.late_file.lock().unwrap() = Some(first_segment.into());
+    site.kill_and_start();
+    let found = site.client(|env| async move {
+        crate::site::pause(&env, 50_000).await;
+        committed(&mut Wire::connect(&env).await).await
+    });
+    assert_eq!(found, Ok(-1));
+}

@@ -1,7 +1,9 @@
 //! Links between nodes stay down, while clients reach all brokers.
 
+use metadata::configs::broker::RACK_AWARE_SELECTOR;
 use protocol::Str;
 use types::ErrorCode;
+use world::SimEnv;
 
 use crate::answers::{list_offset, produce};
 use crate::cluster::{Cluster, host};
@@ -12,19 +14,23 @@ const NOT_LEADER: i16 = ErrorCode::NOT_LEADER_OR_FOLLOWER.0;
 
 /// Broker 1 leads a partition with one record. Node 0 is the controller.
 fn with_cut_links(node: usize, others: &[usize]) -> (Cluster, Str) {
-    let mut cluster = Cluster::new(&[]);
+    let mut cluster = Cluster::new(&[("replica.selector.class", RACK_AWARE_SELECTOR)]);
     let topic = cluster.create("orders", &[1, 2, 3]);
     cluster.create("single", &[1]);
     cluster.fill(&topic, 1);
-    for other in others {
-        let (a, b) = (cluster.nodes[node], cluster.nodes[*other]);
-        cluster.world.cut_link(a, b);
-        cluster.world.cut_link(b, a);
-    }
+    cluster.cut(node, others);
     (cluster, topic)
 }
 
 impl Cluster {
+    pub fn cut(&mut self, node: usize, others: &[usize]) {
+        for other in others {
+            let (a, b) = (self.nodes[node], self.nodes[*other]);
+            self.world.cut_link(a, b);
+            self.world.cut_link(b, a);
+        }
+    }
+
     /// The error code of broker 1, and the time that it took.
     pub fn write(&mut self, topic: &Str, acks: i16) -> (ErrorCode, u64) {
         let (mut request, began) = (produce(topic, 1), self.now_ms());
@@ -66,31 +72,40 @@ pub fn a_leader_that_is_cut_off_serves_only_its_committed_records() {
     assert_eq!(cluster.write(&"single".into(), -1).0, ErrorCode::NONE);
 }
 
+/// Waits at the end of the log in a fetch session. Returns the connection when the broker refuses that.
+async fn wait_for_refusal(env: SimEnv, broker: i32, topic: Str, ms: u64) -> Option<Wire> {
+    let mut request = await_a_record(&topic, 500);
+    (request.session_epoch, request.rack_id) = (0, format!("rack-{broker}").into());
+    request.topics[0].partitions[0].fetch_offset = 1;
+    let mut wire = Wire::at(&env, &host(broker), PORT).await;
+    for epoch in 1..(ms / 500) as i32 {
+        let answer = wire.ask(&request, 12, 1_000).await.expect("an answer");
+        if (answer.responses.iter()).any(|it| it.partitions[0].error_code == NOT_LEADER) {
+            return Some(wire);
+        }
+        (request.session_id, request.session_epoch) = (answer.session_id, epoch);
+        request.topics.clear();
+    }
+    None
+}
+
 #[test]
 pub fn a_consumer_with_a_session_is_sent_to_another_broker() {
     let (mut cluster, topic) = with_cut_links(1, &[0, 2, 3]);
-    let (env, mut request) = (
+    let refusal = wait_for_refusal(
         cluster.world.env(cluster.client),
-        await_a_record(&topic, 500),
+        1,
+        topic.clone(),
+        SESSION_MS,
     );
-    (
-        request.session_epoch,
-        request.topics[0].partitions[0].fetch_offset,
-    ) = (0, 1);
     let metadata = make(&topic);
     let consuming = async move {
-        let mut wire = Wire::at(&env, &host(1), PORT).await;
-        for epoch in 1..(SESSION_MS / 500) as i32 {
-            let answer = wire.ask(&request, 12, 1_000).await.expect("an answer");
-            if (answer.responses.iter()).any(|it| it.partitions[0].error_code == NOT_LEADER) {
-                let told = wire.ask(&metadata, 12, 1_000).await.expect("an answer");
-                return told.topics[0].partitions[0].leader_id == -1
-                    && wire.ask(&metadata, 12, 1_000).await.is_none();
-            }
-            (request.session_id, request.session_epoch) = (answer.session_id, epoch);
-            request.topics.clear();
-        }
-        false
+        let Some(mut wire) = refusal.await else {
+            return false;
+        };
+        let told = wire.ask(&metadata, 12, 1_000).await.expect("an answer");
+        told.topics[0].partitions[0].leader_id == -1
+            && wire.ask(&metadata, 12, 1_000).await.is_none()
     };
     assert!(cluster.world.block_on(cluster.client, consuming).unwrap());
     assert_eq!(
@@ -106,6 +121,10 @@ fn a_leader_goes_on_without_a_controller_while_its_followers_fetch() {
         cluster.wait(2 * SESSION_MS);
         assert_eq!(cluster.error_of_list(&topic, -1), 0);
         assert_eq!(cluster.write(&topic, -1).0, ErrorCode::NONE);
+        assert_eq!(
+            cluster.fetch(1, &topic, 0, "rack-3").preferred_read_replica,
+            -1
+        );
     }
 }
 
@@ -120,4 +139,76 @@ pub fn a_quiet_partition_waits_briefly_for_a_follower_that_has_long_been_silent(
     );
     cluster.wait(100);
     assert_eq!(cluster.leader_and_isr(&topic), (1, vec![1, 3]));
+}
+
+#[test]
+pub fn a_follower_that_is_cut_off_sends_its_rack_to_the_leader() {
+    let (mut cluster, topic) = with_cut_links(3, &[]);
+    cluster.wait(1_000);
+    cluster.cut(3, &[0, 1, 2]);
+    assert_eq!(cluster.fetch(3, &topic, 0, "rack-3").high_watermark, 1);
+    let refusal = wait_for_refusal(
+        cluster.world.env(cluster.client),
+        3,
+        topic.clone(),
+        SESSION_MS + 2_000,
+    );
+    assert!(
+        cluster
+            .world
+            .block_on(cluster.client, refusal)
+            .unwrap()
+            .is_some()
+    );
+    cluster.wait(100);
+    assert_eq!(
+        cluster.fetch(1, &topic, 0, "rack-3").preferred_read_replica,
+        -1
+    );
+}
+
+#[test]
+pub fn followers_replace_a_leader_that_they_cannot_reach() {
+    let (mut cluster, topic) = with_cut_links(1, &[2, 3]);
+    let (error, ms) = cluster.write(&topic, -1);
+    assert!(
+        error == ErrorCode::REQUEST_TIMED_OUT && ms < 2 * SESSION_MS,
+        "{error} after {ms} ms"
+    );
+    cluster.wait(100);
+    assert_eq!(cluster.leader_and_isr(&topic), (2, vec![2, 3]));
+    assert_eq!(cluster.fetch(2, &topic, 0, "").high_watermark, 1);
+    assert_eq!(cluster.write(&"single".into(), -1).0, ErrorCode::NONE);
+}
+
+#[test]
+pub fn a_connection_for_metadata_gets_leaders_and_then_ends() {
+    let (mut cluster, topic) = with_cut_links(1, &[0]);
+    cluster.wait(2 * SESSION_MS);
+    let env = cluster.world.env(cluster.client);
+    let asking = async move {
+        let (mut wire, mut leaders) = (Wire::at(&env, &host(1), PORT).await, Vec::new());
+        for _ in 0..3 {
+            let answer = wire.ask(&make(&topic), 12, 1_000).await;
+            leaders.push(answer.map(|it| it.topics[0].partitions[0].leader_id));
+            wire.pause(2_000).await;
+        }
+        leaders
+    };
+    assert_eq!(
+        cluster.world.block_on(cluster.client, asking).unwrap(),
+        [Some(1), Some(1), None]
+    );
+}
+
+#[test]
+pub fn a_missing_topic_holds_up_no_connection_while_the_controller_is_away() {
+    let (mut cluster, _) = with_cut_links(0, &[1, 2, 3]);
+    cluster.wait(SESSION_MS);
+    let (began, answer) = (cluster.now_ms(), cluster.ask(1, make(&"new".into()), 12));
+    assert_eq!(
+        answer.topics[0].error_code,
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0
+    );
+    assert!(cluster.now_ms() - began < 50);
 }

@@ -34,6 +34,8 @@ pub struct Descriptors {
     pub stale_dir: Mutex<Option<PathBuf>>,
     /// Each read in this directory takes 300 ms.
     pub slow_dir: Mutex<Option<PathBuf>>,
+    /// The next read of this file takes 40 s.
+    pub late_file: Mutex<Option<PathBuf>>,
     /// The first segments of logs with this in their path fail the second time that they are opened
     /// for reading.
     trouble: Mutex<Option<(&'static str, BTreeMap<PathBuf, usize>)>>,
@@ -49,6 +51,7 @@ impl Descriptors {
             trouble: Mutex::default(),
             full_dir: Mutex::default(),
             slow_dir: Mutex::default(),
+            late_file: Mutex::default(),
             hung_dir: Mutex::default(),
             failing_dir: Mutex::default(),
             stale_dir: Mutex::default(),
@@ -253,8 +256,11 @@ impl File for MachineFile {
         offset: u64,
         len: usize,
     ) -> impl Future<Output = io::Result<Bytes>> + Send + 'static {
-        let pause = || self.clock.sleep_until(self.clock.mono().after_ms(300));
-        let pause = is_in(&self.path, &self.open.0.slow_dir).then(pause);
+        let late = (self.open.0.late_file.lock().unwrap()).take_if(|it| **it == *self.path);
+        let ms = late
+            .map(|_| 40_000)
+            .or(is_in(&self.path, &self.open.0.slow_dir).then_some(300));
+        let pause = ms.map(|ms| self.clock.sleep_until(self.clock.mono().after_ms(ms)));
         let is_stale = self.mode == OpenMode::Buffered && is_in(&self.path, &self.open.0.stale_dir);
         let read = self.inner.read_at(offset, len);
         async move {

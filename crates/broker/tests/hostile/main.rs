@@ -33,6 +33,7 @@ mod log_dirs;
 mod logins;
 mod many_files;
 mod memory;
+mod monitors;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod neighbours;

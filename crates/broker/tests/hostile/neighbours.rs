@@ -373,3 +373,38 @@ pub fn a_crowd_asks_for_many_partitions() {
         });
     }
 }
+
+#[test]
+pub fn a_line_for_metadata_leaves_the_memory_to_producers() {
+    let mut config = config(limits(), &[]);
+    config.limits.queued_request_bytes_max = 1 << 20;
+    let (listing, large) = (
+        frame(&make(&Str::from("orders")), 9),
+        produce(&Str::from("load"), 100_000),
+    );
+    let error = |it: ProduceResponse| it.responses[0].partition_responses[0].error_code;
+    assert_no_stall_of(
+        site_of(1_000, config),
+        (large, 9),
+        error,
+        |env| async move {
+            join_all((0..100).map(|_| send(&env, &listing, 1))).await;
+        },
+    );
+}
+
+#[test]
+pub fn a_line_for_metadata_makes_no_answers_that_come_too_late() {
+    let mut site = site(1_000, &[]);
+    site.meter_cpu(|| 200 * used_ns());
+    let heard = site.client(|env| async move {
+        let ask = |_| async {
+            let mut wire = Wire::connect(&env).await;
+            wire.send(&frame(&make(&Str::from("orders")), 9)).await;
+            wire.hear(30_000).await
+        };
+        join_all((0..100).map(ask)).await
+    });
+    assert!(heard.iter().any(|it| matches!(it, Heard::Frame(_))));
+    assert!(heard.contains(&Heard::Closed) && !heard.contains(&Heard::Nothing));
+}

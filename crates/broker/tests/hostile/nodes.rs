@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use broker::monitor::Monitor;
 use broker::{BrokerConfig, ClusterConfig, ListenerConfig, Node};
 use env::{Disk, Env, File, OpenOptions};
 use protocol::create_topics_request::CreatableTopic;
@@ -20,7 +21,8 @@ use crate::machine::{Descriptors, Machine, machine};
 use crate::site::{self, PORT, Wire};
 
 /// The result of each start that has ended, by machine.
-type Started = Arc<Mutex<BTreeMap<i32, Result<Node<Machine>, String>>>>;
+type Started = Arc<Mutex<BTreeMap<i32, Result<Running, String>>>>;
+type Running = (Node<Machine>, Arc<Monitor<Machine>>);
 
 /// Machine `n` has the name `node-n`.
 pub struct Nodes {
@@ -95,7 +97,9 @@ impl Nodes {
         let id = self.world.start_node(&host(n), move |env| {
             let (config, started) = (config.lock().unwrap().clone(), started.clone());
             async move {
-                let node = Node::start(machine(env, Descriptors::unlimited()), config).await;
+                let (env, mut monitor) = (machine(env, Descriptors::unlimited()), None);
+                let node = Node::start_monitored(env, config, |it| monitor = Some(it)).await;
+                let node = node.map(|it| (it, Arc::new(monitor.unwrap())));
                 started
                     .lock()
                     .unwrap()
@@ -159,7 +163,23 @@ impl Nodes {
     }
 
     pub fn take(&mut self, n: i32) -> Node<Machine> {
-        self.started.lock().unwrap().remove(&n).unwrap().unwrap()
+        self.started.lock().unwrap().remove(&n).unwrap().unwrap().0
+    }
+
+    /// Uses the monitor of a node, on its machine.
+    pub fn look<F>(&mut self, n: i32, at: impl FnOnce(Arc<Monitor<Machine>>) -> F) -> F::Output
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let monitor = self.started.lock().unwrap()[&n].as_ref().unwrap().1.clone();
+        self.world.block_on(self.machines[&n], at(monitor)).unwrap()
+    }
+
+    /// The other nodes get nothing from this one.
+    pub fn mute(&mut self, n: i32) {
+        for (_, other) in self.machines.iter().filter(|(id, _)| **id != n) {
+            self.world.cut_link(self.machines[&n], *other);
+        }
     }
 
     /// Stops a node in order. Returns how many milliseconds that took.

@@ -1,5 +1,7 @@
 //! Producers that are faster than the disk.
 
+use broker::Limits;
+use env::{Either, race};
 use futures_util::future::join_all;
 use protocol::{ProduceRequest, Str};
 use types::ErrorCode;
@@ -7,7 +9,7 @@ use world::SimEnv;
 
 use crate::answers::produce;
 use crate::cluster::{Cluster, host};
-use crate::site::{PORT, Site, Wire, frame, limits};
+use crate::site::{PORT, Site, Wire, frame, limits, pause};
 
 const LARGE: usize = 1_000_000;
 
@@ -135,4 +137,71 @@ fn batches_that_wait_for_a_follower_hold_no_credit() {
         answer.expect("an answer").responses[0].partition_responses[0].base_offset
     };
     assert_eq!(cluster.world.block_on(node, client).unwrap(), 35);
+}
+
+/// Broker 1 gets more for the topic `stuck` than its memory for requests. After `ms`, another topic must
+/// take a large record at once.
+fn serves_others(replicas: &[i32], acks: i16, ms: u64, harm: impl FnOnce(&mut Cluster)) {
+    let small = Limits {
+        queued_request_bytes_max: 8 << 20,
+        ..limits()
+    };
+    let mut cluster = Cluster::with_limits(&small, &[], &["/more"]);
+    let (healthy, stuck) = (
+        cluster.create("healthy", &[1]),
+        cluster.create("stuck", replicas),
+    );
+    harm(&mut cluster);
+    for _ in 0..18 {
+        let env = cluster.world.env(cluster.client);
+        let request = ProduceRequest {
+            acks,
+            timeout_ms: 30_000,
+            ..produce(&stuck, LARGE)
+        };
+        cluster.world.spawn(cluster.client, "producer", async move {
+            Wire::at(&env, &host(1), PORT)
+                .await
+                .ask(&request, 9, 60_000)
+                .await;
+        });
+        cluster.wait(100);
+    }
+    cluster.wait(ms);
+    let env = cluster.world.env(cluster.client);
+    let producing = async move {
+        let mut wire = Wire::at(&env, &host(1), PORT).await;
+        // A node without memory does not even take the bytes.
+        match race(wire.call(&produce(&healthy, LARGE), 9), pause(&env, 500)).await {
+            Either::First(it) => it.responses[0].partition_responses[0].error_code == 0,
+            Either::Second(()) => false,
+        }
+    };
+    assert!(cluster.world.block_on(cluster.client, producing).unwrap());
+}
+
+#[test]
+pub fn batches_that_wait_for_a_follower_hold_no_memory() {
+    serves_others(&[1, 2], -1, 0, |cluster| cluster.cut(1, &[2]));
+}
+
+#[test]
+pub fn a_hung_disk_does_not_keep_the_memory_of_batches_with_acks_1() {
+    serves_others(&[1], 1, 31_000, |cluster| {
+        *cluster.descriptors[1].hung_dir.lock().unwrap() = Some("/more".into());
+    });
+}
+
+#[test]
+fn a_log_takes_no_more_batches_while_one_has_timed_out_before_its_write() {
+    stalled(40_000).client(|env| async move {
+        for expected in [
+            Err(ErrorCode::REQUEST_TIMED_OUT),
+            Err(ErrorCode::KAFKA_STORAGE_ERROR),
+            Ok(2),
+        ] {
+            assert_eq!(send(&env, 1, &[LARGE], 31_000).await, [expected]);
+            pause(&env, 6_000).await;
+        }
+    });
 }

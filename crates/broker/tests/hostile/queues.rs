@@ -186,6 +186,24 @@ fn the_first_malformed_time_of_a_partition_is_logged() {
     assert!(lines.len() == 1 && lines[0].contains(fields), "{lines:?}");
 }
 
+#[test]
+pub fn a_leader_that_is_cut_off_sends_a_busy_worker_away() {
+    let mut cluster = cluster();
+    let tasks = cluster.queue("tasks", &[2, 1, 3], 9);
+    let mut worker = Worker::join(&mut cluster, 2, &[&tasks]);
+    assert_eq!(worker.fetch(&mut cluster, 1, None).offsets, [0]);
+    cluster.cut(2, &[0, 1, 3]);
+    assert!(
+        worker
+            .fetch(&mut cluster, 1, Some((0, ACCEPT)))
+            .refusal
+            .is_some()
+    );
+    cluster.wait(30_000);
+    worker.expected = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+    assert!(about(500).contains(&worker.fetch(&mut cluster, 1, None).ms));
+}
+
 fn cluster() -> Cluster {
     let lock_ms = LOCK_MS.to_string();
     let mut cluster = Cluster::new(&[("group.share.record.lock.duration.ms", &lock_ms)]);
@@ -253,6 +271,8 @@ struct Worker {
     /// `None` during a request.
     wire: Option<Wire>,
     session_epoch: i32,
+    /// The error that each partition of a fetch must have.
+    expected: ErrorCode,
 }
 
 #[derive(Debug)]
@@ -284,6 +304,7 @@ impl Worker {
             topic_ids: topics.iter().map(id_of).collect(),
             wire: Some(wire),
             session_epoch: 0,
+            expected: ErrorCode::NONE,
         }
     }
 
@@ -332,7 +353,11 @@ impl Worker {
         (self.wire, self.session_epoch) = (Some(wire), self.session_epoch + 1);
         assert_eq!(answer.error_code, 0, "{answer:?}");
         let parts = || answer.responses.iter().flat_map(|it| &it.partitions);
-        assert!(parts().all(|it| it.error_code == 0), "{answer:?}");
+        assert!(
+            parts().all(|it| it.error_code == self.expected.0),
+            "{answer:?}"
+        );
+        assert!(self.expected.is_none() || parts().next().is_some());
         let acquired = parts().flat_map(|it| &it.acquired_records);
         let mut outcomes = parts().map(|it| ErrorCode(it.acknowledge_error_code));
         Fetched {

@@ -5,9 +5,10 @@ use std::path::Path;
 use broker::{BrokerConfig, Roles};
 use env::{Disk, Env};
 use futures_util::FutureExt;
+use protocol::alter_configs_request::AlterConfigsResource;
 use protocol::{
-    ApiVersionsRequest, BrokerHeartbeatRequest, DescribeClusterRequest, InitProducerIdRequest,
-    MetadataRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+    AlterConfigsRequest, ApiVersionsRequest, BrokerHeartbeatRequest, DescribeClusterRequest,
+    InitProducerIdRequest, MetadataRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
 };
 use types::{BrokerId, ErrorCode, Uuid};
 
@@ -145,6 +146,29 @@ fn a_node_reports_no_success_for_a_change_that_it_has_not_applied() {
         ErrorCode::REQUEST_TIMED_OUT
     );
     assert_eq!(cluster.leaders(controller, "orders"), [0; 0]);
+}
+
+#[test]
+pub fn a_controller_that_may_be_replaced_confirms_no_unchanged_settings() {
+    let mut cluster = Nodes::new(1, 3, founder);
+    cluster.create(1, "orders", 3);
+    let controller = cluster.quorum(1).leader_id;
+    let reset = AlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: 2,
+            resource_name: "orders".into(),
+            configs: Vec::new(),
+        }],
+        validate_only: false,
+    };
+    for _ in 0..2 {
+        assert_eq!(
+            cluster.ask(controller, reset.clone()).responses[0].error_code,
+            0
+        );
+    }
+    cluster.mute(controller);
+    assert_ne!(cluster.ask(controller, reset).responses[0].error_code, 0);
 }
 
 pub fn start_with_an_emptied_disk(cluster: &mut Nodes, n: i32) -> Result<(), String> {

@@ -1,15 +1,16 @@
 //! Clients that ignore `throttle_time_ms` are slowed down all the same (Q1, Q2, Q5).
 
 use broker::Limits;
-use env::{Clock, Env};
+use env::{Clock, Env, Spawner, race};
 use protocol::{ApiVersionsRequest, CreateTopicsRequest, Str};
 use security::quota::{CLIENT_ID, IP, Kind, Rate, USER};
 use types::ErrorCode;
+use world::SimEnv;
 
 use crate::answers::produce;
 use crate::nodes::{Nodes, founder};
 use crate::secured::{add, quota};
-use crate::site::{PORT, Site, Wire, await_a_record, limits};
+use crate::site::{PORT, Site, Wire, await_a_record, limits, pause};
 
 const TOPIC: Str = Str::from_static("t");
 
@@ -80,6 +81,84 @@ pub fn a_consumer_gets_batches_that_are_larger_than_its_quota() {
             assert_eq!(answer.throttle_time_ms / 1000, seconds);
         }
         assert_eq!(env.clock().mono().since(began).as_secs(), 30);
+    });
+}
+
+#[test]
+pub fn muted_producers_hold_no_memory_that_others_need() {
+    let small = Limits {
+        queued_request_bytes_max: 4 << 20,
+        ..limits()
+    };
+    Site::new(small, &[]).client(|env| async move {
+        let mut wire = Wire::connect(&env).await;
+        wire.create(&TOPIC, 1).await;
+        wire.call(&quota((USER, ""), Kind::Produce, 10_000.0), 1)
+            .await;
+        wire.call(&produce(&TOPIC, 900_000), 9).await;
+        for _ in 0..10 {
+            let mut muted = Wire::connect(&env).await;
+            env.spawner().spawn("producer", async move {
+                muted.ask(&produce(&TOPIC, 900_000), 9, 100_000).await;
+            });
+        }
+        wire.pause(5_000).await;
+        let (mut consumer, began) = (Wire::connect(&env).await, env.clock().mono());
+        consumer.call(&await_a_record(&TOPIC, 100), 12).await;
+        assert_eq!(env.clock().mono().since(began).as_secs(), 0);
+    });
+}
+
+/// Returns a connection that is muted for ten seconds. Each further fetch costs twenty.
+async fn consumer_in_debt(env: &SimEnv) -> Wire {
+    let mut wire = Wire::connect(env).await;
+    wire.create(&TOPIC, 1).await;
+    wire.call(&produce(&TOPIC, 20_000), 9).await;
+    wire.call(&quota((USER, ""), Kind::Fetch, 1_000.0), 1).await;
+    wire.call(&await_a_record(&TOPIC, 100), 12).await;
+    wire
+}
+
+#[test]
+pub fn a_fetch_whose_client_has_left_costs_no_quota() {
+    Site::new(limits(), &[]).client(|env| async move {
+        let fetch = await_a_record(&TOPIC, 100);
+        for (mut wire, version) in [
+            (consumer_in_debt(&env).await, 12),
+            (Wire::connect(&env).await, 7),
+        ] {
+            race(wire.call(&fetch, version), pause(&env, 1_000)).await;
+        }
+        pause(&env, 10_000).await;
+        assert_eq!(
+            Wire::connect(&env)
+                .await
+                .call(&fetch, 12)
+                .await
+                .responses
+                .len(),
+            1
+        );
+    });
+}
+
+#[test]
+pub fn a_new_consumer_is_told_of_a_long_wait() {
+    Site::new(limits(), &[]).client(|env| async move {
+        consumer_in_debt(&env).await;
+        let (mut wire, began) = (Wire::connect(&env).await, env.clock().mono());
+        for expected in [(0, 0, 10), (10, 1, 20)] {
+            let answer = wire.call(&await_a_record(&TOPIC, 100), 12).await;
+            let seconds = env.clock().mono().since(began).as_secs();
+            assert_eq!(
+                (
+                    seconds,
+                    answer.responses.len(),
+                    answer.throttle_time_ms / 1000
+                ),
+                expected
+            );
+        }
     });
 }
 

@@ -81,6 +81,9 @@ fn peeked(
 ) -> Result<Peeked> {
     let invalid = |why: String| Error::protocol(&format!("the leader of {at}"), why);
     Error::check(response.error_code, None)?;
+    if response.responses.is_empty() && response.throttle_time_ms > 0 {
+        return Err(Error::server(types::ErrorCode::THROTTLING_QUOTA_EXCEEDED));
+    }
     let data = response
         .responses
         .pop()

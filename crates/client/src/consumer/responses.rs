@@ -40,6 +40,10 @@ impl<E: Env> Consumer<E> {
             };
         }
         broker.tries = 0;
+        // The broker would hold the next fetch for so long, and it could time out (KIP-219).
+        broker.not_before = (self.cluster.now())
+            .after_ms(response.throttle_time_ms.max(0).into())
+            .max(broker.not_before);
         if self.options.sessions {
             broker.session.answered(response.session_id);
         }

@@ -23,6 +23,13 @@ impl Change<'_> {
         Ok(())
     }
 
+    /// The leader leaves the ISR, as if it were fenced.
+    pub fn leader_is_unreachable(&mut self) {
+        let mut isr = self.after.isr.clone();
+        isr.retain(|id| *id != self.after.leader);
+        self.set_isr(isr);
+    }
+
     /// Allows one unclean election.
     ///
     /// # Errors

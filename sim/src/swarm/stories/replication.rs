@@ -9,14 +9,15 @@ use super::Story;
 use super::steps::{
     ambush, calm_down, is_plain, isolate, node, operate, plan, set, set_replicas, set_roles, stop,
 };
-use crate::cluster::{HANG_FROM_MS, HANG_MS};
+use crate::cluster::{BROKEN_MS, HANG_FROM_MS, HANG_MS};
 use crate::faults::ambush::{Ambush, Cue, Victim};
 use crate::faults::kinds::{
-    AfterSync, DamagedEnd, DamagedFile, DiskFull, FailSync, Kill, KillClient, LoseLog, Partition,
-    Pause, PauseClient, ReplaceDisk, SlowDisk, StallDisk,
+    AfterSync, CutLink, DamagedEnd, DamagedFile, DiskFull, FailSync, Kill, KillClient, LoseLog,
+    Partition, Pause, PauseClient, ReplaceDisk, SlowDisk, StallDisk,
 };
 use crate::faults::{Fault, Planned, Target};
 use crate::scenario::{Operation, Role, Scenario, Sending};
+use crate::swarm::faults::direction;
 use crate::swarm::text;
 
 /// The numbers of two clients after [`write_one_partition`].
@@ -29,11 +30,7 @@ pub(super) const STORIES: &[Story] = &[
         name: "take-turns",
         about: "brokers run in turns, with unclean elections",
         nodes: 4,
-        suits: |it| {
-            is_plain(it)
-                && it.cluster.founders().len() == 1
-                && it.cluster.nodes[1].role == Role::Broker
-        },
+        suits: has_spare_brokers,
         tell: take_turns,
     },
     Story {
@@ -53,6 +50,13 @@ pub(super) const STORIES: &[Story] = &[
                 && it.cluster.founders().len() >= 3
         },
         tell: hang_one_disk,
+    },
+    Story {
+        name: "broken-links",
+        about: "a broker stays cut off from some of the other nodes",
+        nodes: 4,
+        suits: has_spare_brokers,
+        tell: break_links,
     },
     Story {
         name: "come-back",
@@ -237,6 +241,34 @@ fn hang_one_disk(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
         leader,
         StallDisk { ms: HANG_MS }.into(),
     );
+}
+
+fn has_spare_brokers(scenario: &Scenario) -> bool {
+    is_plain(scenario)
+        && scenario.cluster.founders().len() == 1
+        && scenario.cluster.nodes[1].role == Role::Broker
+}
+
+/// The other two brokers reach each other and the controller, so all partitions must take records.
+fn break_links(rng: &mut ChaCha8Rng, scenario: &mut Scenario) {
+    calm_down(scenario);
+    set_roles(scenario, Role::Controller, Role::Broker);
+    set_replicas(scenario, 3, 2);
+    scenario.storm_ms = BROKEN_MS;
+    // As with the defaults, a follower may lag for more than three sessions.
+    set(scenario, SESSION, rng.between(2_000, 3_000));
+    set(scenario, "replica.lag.time.max.ms", 10_000);
+    let (broker, at_ms) = (2 + rng.below(3) as i32, HANG_FROM_MS + rng.below(500));
+    // Peer 0 is the controller.
+    let choices: [&[usize]; 6] = [&[1, 2], &[1, 2], &[1], &[0], &[0, 2], &[0, 1, 2]];
+    for &peer in choices[rng.index(choices.len())] {
+        let cut = CutLink {
+            ms: BROKEN_MS,
+            direction: direction(rng),
+            peer,
+        };
+        plan(scenario, at_ms, node(broker), cut.into());
+    }
 }
 
 /// The fragile broker fails in rounds. The other one keeps its disk, so nothing may be lost.

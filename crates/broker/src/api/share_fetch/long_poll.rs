@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use env::{Either, Env, race};
+use env::{Clock, Either, Env, race};
+use metadata::TopicImage;
 use share::ShareKey;
 use share::partition::Demand;
 use share::session::Member;
@@ -36,11 +37,17 @@ impl<E: Env> Poll<E> {
     pub async fn run(mut self) -> (BTreeMap<TopicPartition, Part>, Held) {
         rare_pause(&self.context.env, "share fetch begins late", 10).await;
         let mut refused = self.forbidden();
-        let image = self.context.image();
+        let (image, mut is_cut_off) = (self.context.image(), false);
         for partition in &self.partitions {
-            if let Err(error) = led_here(&image, partition) {
-                refused.entry(*partition).or_insert(error);
-            }
+            let error = match led_here(&image, partition) {
+                Err(error) => error,
+                Ok((topic, _)) if self.is_cut_off(topic, partition) => {
+                    is_cut_off = true;
+                    ErrorCode::NOT_LEADER_OR_FOLLOWER
+                }
+                Ok(_) => continue,
+            };
+            refused.entry(*partition).or_insert(error);
         }
         drop(image);
         let mut parts = BTreeMap::new();
@@ -50,6 +57,9 @@ impl<E: Env> Poll<E> {
             if !parts.is_empty() {
                 refused.extend(self.forbidden());
             }
+        } else if is_cut_off {
+            // The client may find no other leader, and ask again at once.
+            waited_enough(&self.context.env, self.held.account(), self.deadline).await;
         }
         for (partition, error) in refused {
             parts.insert(partition, Part::refused(error.into()));
@@ -63,6 +73,14 @@ impl<E: Env> Poll<E> {
             }
         }
         (parts, self.held)
+    }
+
+    /// A share partition does not notice this by itself. It reads nothing while it cannot store its state.
+    fn is_cut_off(&self, topic: &TopicImage, partition: &TopicPartition) -> bool {
+        let (contacts, clock) = (&self.context.replication.contacts, self.context.env.clock());
+        let led = topic.partition(partition.partition.0);
+        led.is_some_and(|it| contacts.may_be_replaced(clock.mono(), it))
+            && !mutant!("REP-cut-off/d")
     }
 
     /// The partitions that the client may not read now, or whose topic is unknown.

@@ -1,0 +1,99 @@
+//! Broker 1 leads a partition, and says that its followers 2 and 3 do not fetch.
+#![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+
+mod common;
+
+use common::Host;
+use protocol::BrokerHeartbeatRequest;
+use types::ErrorCode;
+
+const UNCHANGED: &str = "leader 1 isr [1, 2, 3]";
+/// Each running broker, with the followers that it misses.
+type Heartbeats = &'static [(i32, &'static [i32])];
+const DESERTED: Heartbeats = &[(1, &[2, 3]), (2, &[]), (3, &[])];
+
+fn after(host: &mut Host, seconds: u32, heartbeats: Heartbeats) -> String {
+    for _ in 0..seconds {
+        for (id, silent) in heartbeats {
+            host.call(BrokerHeartbeatRequest {
+                ottla_silent_followers: silent.to_vec(),
+                ..host.heartbeat_of(*id)
+            });
+        }
+        host.wait(1, &[]);
+    }
+    host.state()
+}
+
+#[test]
+fn it_is_replaced_after_a_whole_session_of_silence() {
+    let host = &mut Host::cluster(&[]);
+    assert_eq!(after(host, 9, DESERTED), UNCHANGED);
+    host.wait(1, &[1, 2, 3]);
+    assert_eq!(after(host, 9, DESERTED), UNCHANGED);
+    assert_eq!(after(host, 1, DESERTED), "leader 2 isr [2, 3]");
+}
+
+#[test]
+fn it_stays_if_the_fault_may_be_elsewhere() {
+    let cases: [(Heartbeats, &str); 4] = [
+        (&[(1, &[2]), (2, &[]), (3, &[])], UNCHANGED),
+        (&[(1, &[2, 3]), (2, &[1, 3]), (3, &[])], UNCHANGED),
+        (&[(1, &[2, 3]), (2, &[])], "leader 1 isr [1, 2]"),
+        (&[(1, &[2, 3])], "leader 1 isr [1] elr [2, 3]"),
+    ];
+    for (heartbeats, state) in cases {
+        assert_eq!(after(&mut Host::cluster(&[]), 30, heartbeats), state);
+    }
+}
+
+#[test]
+fn followers_outside_the_isr_do_not_count() {
+    let host = &mut Host::cluster(&[]);
+    assert_eq!(host.alter_isr(1, &[1, 3]), ErrorCode::NONE);
+    assert_eq!(after(host, 30, DESERTED), "leader 1 isr [1, 3]");
+}
+
+#[test]
+fn the_session_begins_anew_after_a_general_outage() {
+    let host = &mut Host::cluster(&[]);
+    after(host, 20, &[(1, &[2, 3]), (2, &[1, 3]), (3, &[1, 2])]);
+    assert_eq!(after(host, 8, DESERTED), UNCHANGED);
+}
+
+#[test]
+fn one_follower_is_enough_if_a_failover_elects_it_again() {
+    let host = &mut Host::cluster(&[]);
+    after(host, 10, DESERTED);
+    host.alter_isr(2, &[1, 2, 3]);
+    host.wait(1, &[1, 2, 3]);
+    host.kill(&[2]);
+    assert_eq!(host.state(), "leader 1 isr [1, 3]");
+    assert_eq!(
+        after(host, 10, &[(1, &[3]), (3, &[])]),
+        "leader 3 isr [3] elr [1]"
+    );
+}
+
+#[test]
+fn it_leads_again_after_half_an_hour_a_restart_or_an_election() {
+    let remedies: [fn(&mut Host); 3] = [
+        |host| host.wait(700, &[1, 2, 3]),
+        |host| {
+            host.kill(&[1]);
+            host.start(1);
+            host.alter_isr(2, &[1, 2, 3]);
+            host.wait(300, &[1, 2, 3]);
+        },
+        |host| assert_eq!(host.elect(0), ErrorCode::NONE),
+    ];
+    for remedy in remedies {
+        let host = &mut Host::cluster(&[]);
+        after(host, 10, DESERTED);
+        host.alter_isr(2, &[1, 2, 3]);
+        host.wait(1_400, &[1, 2, 3]);
+        assert_eq!(host.state(), "leader 2 isr [1, 2, 3]");
+        remedy(host);
+        assert_eq!(host.state(), UNCHANGED);
+    }
+}
