@@ -50,6 +50,7 @@ const SCENARIO_BUGS: &[(&str, &str)] = &[
     ("GRP-absent", "sim/seeds/9200b3c.toml"),
     ("GRP-absent/b", "sim/seeds/absent-reload.toml"),
     ("GRP-deposed", "sim/seeds/5d4.toml"),
+    ("JRN-marker", "sim/seeds/lost-journal.toml"),
     ("JRN-parts/c", "sim/seeds/journal-grows.toml"),
     ("JRN-slot", "sim/seeds/9401316.toml"),
     ("JRN-zeros", "sim/seeds/journal-zeros.toml"),
