@@ -279,7 +279,7 @@ pub trait File: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// `StorageFull`, or `Unsupported` if the file system cannot do this. Callers can ignore
-    /// `Unsupported`.
+    /// `Unsupported`. After `StorageFull`, the file can have a part of the range.
     fn allocate(
         &self,
         offset: u64,

@@ -16,7 +16,8 @@
 //!   that the job did not finish, so incomplete batches are torn. Without a missing sector the job
 //!   may have finished, so garbage is damage.
 //!
-//! The metadata log writes a claim only after its data is durable, so both marks are the same.
+//! The metadata log writes a claim only after its data is durable, so both marks are the same. So does a
+//! sync with more sectors than a claim has digests.
 //!
 //! Each mark contains a checksum chain over all batches of the segment and the identity of the log.
 //! The waypoints have earlier values of the chain ([`crate::proof`]).
@@ -206,6 +207,13 @@ impl Claim {
             partial: Vec::new(),
             waypoints,
         }
+    }
+
+    /// Recovery would take zeros in the records without a digest for a torn write.
+    pub(crate) fn lacks_digests(&self) -> bool {
+        self.digests.len() == DIGESTS_MAX
+            && self.digests_from > self.confirmed.position
+            && !mutant!("STO-01/huge")
     }
 
     /// The position of the claim's slot in the file.

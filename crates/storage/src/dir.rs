@@ -4,6 +4,7 @@
 //! node refuses a directory of another node or cluster, and one with logs but without this file. So
 //! a swapped or emptied disk does not look like a new one.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -181,10 +182,15 @@ impl LogDir {
         );
         let meta = path.join(META);
         // Sync the parent directory first. It is not checked any more once this file exists.
-        if let Some(parent) = path.parent() {
-            disk.sync_dir(parent)
-                .await
-                .map_err(StorageError::io(parent))?;
+        // If it cannot be read or synced at all, somebody else has made the directory, as for a mount.
+        if let Some(parent) = path.parent()
+            && let Err(error) = disk.sync_dir(parent).await
+            && !matches!(
+                error.kind(),
+                io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput
+            )
+        {
+            return Err(StorageError::io(parent)(error));
         }
         files::replace_durably(disk, &meta, Bytes::from(text))
             .await

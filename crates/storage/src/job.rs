@@ -445,6 +445,9 @@ async fn writer<D: Disk>(
 /// The smallest and the largest amount of space to allocate at once.
 const ROOM_MIN: u64 = 64 << 10;
 const ROOM_STEP: u64 = 64 << 20;
+/// A larger step takes at most one in [`FREE_PARTS`] of the free space.
+const UNCHECKED_ROOM_MAX: u64 = 1 << 20;
+const FREE_PARTS: u64 = 16;
 
 /// Allocates disk space up to `end`, and as much again as the file already has. So small logs stay
 /// small. If the disk has too little space, allocates only what is needed.
@@ -454,7 +457,13 @@ async fn reserve<D: Disk>(plan: &Plan<D>, writer: &mut Writer<D>, end: u64) -> R
     }
     let block = u64::from(BLOCK);
     let whole = u64::from(plan.segment_bytes).next_multiple_of(block);
-    let more = writer.allocated.clamp(ROOM_MIN, ROOM_STEP);
+    let mut more = writer.allocated.clamp(ROOM_MIN, ROOM_STEP);
+    // Otherwise one log could take all of the freed reserve. With ext4, even a step that fails does that.
+    if more > UNCHECKED_ROOM_MAX
+        && let Ok(free) = plan.dir.disk().free_bytes(plan.dir.path()).await
+    {
+        more = more.min(free / FREE_PARTS).max(ROOM_MIN);
+    }
     let least = end.next_multiple_of(block);
     let mut target = (writer.allocated + more)
         .min(whole)
@@ -634,8 +643,9 @@ pub(crate) struct Syncing<D: Disk> {
 
 impl<D: Disk> Syncing<D> {
     pub(crate) async fn run(&mut self) -> Result<(), Failure> {
-        if self.claim.is_some() {
-            if self.dir.identity().is_metadata() && !types::mutant!("OWN-6637e") {
+        if let Some(claim) = &self.claim {
+            let is_metadata = self.dir.identity().is_metadata() && !types::mutant!("OWN-6637e");
+            if is_metadata || claim.lacks_digests() {
                 return self.sync_before_claim().await;
             }
             let claims = self.write_claim().await?;
@@ -651,7 +661,8 @@ impl<D: Disk> Syncing<D> {
     }
 
     /// Takes a second round trip, and leaves recovery no doubt: what a claim names was durable, and
-    /// everything else was not acknowledged. A node cannot start with a doubt about its metadata.
+    /// everything else was not acknowledged. A node cannot start with a doubt about its metadata,
+    /// and a claim that lacks digests could not resolve one.
     async fn sync_before_claim(&mut self) -> Result<(), Failure> {
         let data = self.data.clone().expect("a claim is about a file");
         let synced = data.sync(SyncKind::Urgent).await;

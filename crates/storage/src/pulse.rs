@@ -17,6 +17,12 @@ struct State {
     has_progress: bool,
 }
 
+impl State {
+    fn is_still(&self) -> bool {
+        self.old_waits > 0 && !self.has_progress
+    }
+}
+
 /// A write or a sync is under way until this is dropped.
 pub struct DiskWait {
     pulse: Arc<Pulse>,
@@ -40,10 +46,15 @@ impl Pulse {
     /// Whether one wait has lasted since the last call, and no other has brought progress.
     pub fn has_stood_still(&self) -> bool {
         let mut state = self.state();
-        let has_stood_still = state.old_waits > 0 && !state.has_progress;
+        let has_stood_still = state.is_still();
         state.looks += 1;
         (state.old_waits, state.has_progress) = (state.waits, false);
         has_stood_still
+    }
+
+    /// The same, without beginning a new interval.
+    pub fn stands_still(&self) -> bool {
+        self.state().is_still()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

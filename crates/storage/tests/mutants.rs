@@ -198,6 +198,11 @@ const MUTANTS: &[(&str, Check)] = &[
     ("STO-01/b", damage::garbage_in_the_last_acknowledged_batch),
     ("STO-01/c", damage::a_flipped_bit_is_not_served),
     ("STO-01/d", damage::a_damaged_last_sector_is_no_torn_tail),
+    ("STO-01/huge", damage::zeros_in_a_huge_sync_are_no_torn_tail),
+    (
+        "STO-01/huge",
+        damage::zeros_are_no_torn_tail_after_a_log_has_settled,
+    ),
     ("STO-03", damage::a_flipped_bit_does_not_shorten_the_log),
     ("STO-05", damage::a_damaged_state_is_not_an_empty_log),
     ("STO-06", crashes::the_marker_goes_before_the_first_write),

@@ -114,6 +114,8 @@ pub(super) const BUGS: &[Mutant] = &[
         "reads do not check batches"),
     bug("STO-01/d", "storage", &["L6", "R8", "R10", "L12"], "storage",
         "a damaged sector counts as never written if zeros follow"),
+    bug("STO-01/huge", "storage", &["L6"], "storage",
+        "in a sync with more sectors than a claim has digests, zeros in records count as a torn write"),
     bug("STO-03", "storage", &["L1", "L6", "R10"], "storage",
         "recovery skips a broken batch and goes on after it"),
     bug("STO-05", "storage", &["L6", "X11"], "storage",

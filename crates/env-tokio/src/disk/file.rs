@@ -14,6 +14,7 @@ use rustix::io::{Errno, ReadWriteFlags};
 
 use super::Shared;
 use super::buffers::Block;
+use super::huge_writes::WHOLE_BYTES_MAX;
 use super::reads::LARGE_READ_BYTES;
 use super::sync::{self, Volume, Waiters};
 use crate::pool::Pool;
@@ -185,7 +186,9 @@ impl OpenFile {
             let end = room.len().min(filled + LARGE_READ_BYTES);
             let mut vector = [IoSliceMut::new(&mut room[filled..end])];
             match rustix::io::preadv2(self.fd(), &mut vector, at, ReadWriteFlags::NOWAIT) {
-                Ok(0) => break,
+                Ok(0) if at >= self.len()? => break,
+                // Linux 5.9 and 5.10 can say this before the end of the file (readv(2)).
+                Ok(0) => return Ok(Err(filled)),
                 Ok(n) => filled += n,
                 Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => return Ok(Err(filled)),
@@ -383,7 +386,17 @@ impl File for TokioFile {
                 return file.write_blocking(offset, &buffers);
             }
             let volume = Arc::clone(&file.volume);
-            let write = move || this.file.write_blocking(offset, &buffers);
+            let write = move || {
+                let file = &this.file;
+                let write = |offset, buffers: &[Bytes]| file.write_blocking(offset, buffers);
+                match file.direct && len > WHOLE_BYTES_MAX {
+                    true => file
+                        .volume
+                        .huge_writes
+                        .run(offset, buffers, Instant::now(), write),
+                    false => write(offset, &buffers),
+                }
+            };
             volume.writers.run(write).await
         }
     }

@@ -5,11 +5,13 @@
 //! [`DiskOptions`] has the limits, and docs/decisions/0003-disk-threads.md has the measurements.
 //!
 //! [`file`] reads and writes, [`sync`] syncs (with group commit), [`reads`] has the threads for
-//! reads, [`buffers`] and [`huge_pages`] provide the buffers, and [`reclaim`] frees deleted files.
+//! reads, and [`huge_writes`] paces writes. [`buffers`] and [`huge_pages`] provide the buffers, and
+//! [`reclaim`] frees deleted files.
 
 mod buffers;
 mod file;
 mod huge_pages;
+mod huge_writes;
 mod reads;
 mod reclaim;
 mod sync;
@@ -97,9 +99,9 @@ pub struct TokioDisk {
 #[derive(Debug)]
 struct Shared {
     options: DiskOptions,
-    pool: Pool,
+    pools: Pools,
     /// One for each of [`DiskOptions::separate_dirs`].
-    separate_pools: Vec<Pool>,
+    separate_pools: Vec<Pools>,
     buffers: Arc<Buffers>,
     reclaimer: Reclaimer,
     /// By device number.
@@ -109,15 +111,26 @@ struct Shared {
     open_files: Arc<AtomicUsize>,
 }
 
+/// The threads for the paths on one disk.
+#[derive(Debug)]
+struct Pools {
+    general: Pool,
+    /// A growing log asks for the free space. It must not queue behind the files of a new topic.
+    space: Pool,
+}
+
 impl TokioDisk {
     /// Threads are started when they are needed.
     #[must_use]
     pub fn new(options: DiskOptions) -> TokioDisk {
-        let pool = || Pool::new("ottla-disk", options.threads_max, options.queue_max);
+        let pools = || Pools {
+            general: Pool::new("ottla-disk", options.threads_max, options.queue_max),
+            space: Pool::new("ottla-space", 1, options.queue_max),
+        };
         TokioDisk {
             shared: Arc::new(Shared {
-                pool: pool(),
-                separate_pools: options.separate_dirs.iter().map(|_| pool()).collect(),
+                pools: pools(),
+                separate_pools: options.separate_dirs.iter().map(|_| pools()).collect(),
                 buffers: Arc::new(Buffers::new(
                     options.buffers_kept_bytes_max,
                     options.huge_pages_bytes_max,
@@ -157,18 +170,24 @@ impl TokioDisk {
 
 impl Shared {
     fn pool_of(&self, path: &Path) -> &Pool {
+        &self.pools_of(path).general
+    }
+
+    fn pools_of(&self, path: &Path) -> &Pools {
         let index = self
             .options
             .separate_dirs
             .iter()
             .position(|dir| path.starts_with(dir));
-        index.map_or(&self.pool, |index| &self.separate_pools[index])
+        index.map_or(&self.pools, |index| &self.separate_pools[index])
     }
 
     fn release_unused(&self) {
         self.buffers.release_unused();
-        self.pool.release_unused();
-        self.separate_pools.iter().for_each(Pool::release_unused);
+        for pools in self.separate_pools.iter().chain([&self.pools]) {
+            pools.general.release_unused();
+            pools.space.release_unused();
+        }
         // Its holder can wait for a disk.
         if let Ok(volumes) = self.volumes.try_lock() {
             volumes.values().for_each(|it| it.release_unused_threads());
@@ -338,7 +357,8 @@ impl Disk for TokioDisk {
     }
 
     fn free_bytes(&self, path: &Path) -> impl Future<Output = io::Result<u64>> + Send + 'static {
-        self.run(path, |_, path| {
+        let (pools, path) = (self.shared.pools_of(path), path.to_owned());
+        pools.space.run(move || {
             let stat = rustix::fs::statvfs(path)?;
             // The free space for this user, without the reserve for root.
             Ok(stat.f_bavail.saturating_mul(stat.f_frsize))

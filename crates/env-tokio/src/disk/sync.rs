@@ -15,9 +15,10 @@
 //!   `syncfs` is not used there any more: each file then hears of its own loss from its own descriptor.
 //!   Counter-example otherwise: the write-back of X fails; `syncfs` for A and B reports it and they die;
 //!   the next `syncfs`, for X, says all is well. For the same reason, only one `syncfs` runs at a time.
-//! * On ext4, `syncfs` flushes the device's cache (`ext4_sync_fs`). But if the file system has no journal,
-//!   it writes inodes after that flush. So an `fsync` follows, which always flushes there. Other file
-//!   systems are served file by file.
+//! * On ext4, `syncfs` flushes the device's cache (`ext4_sync_fs`). Linux reports a failure of that since
+//!   5.17. But a file system without a journal writes inodes after that flush, and one that an error has
+//!   made read-only does nothing and reports success. So an `fsync` follows, which flushes the first and
+//!   fails on the second. Other file systems are served file by file.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -33,6 +34,7 @@ use tokio::sync::oneshot;
 
 use super::DiskOptions;
 use super::file::OpenFile;
+use super::huge_writes::HugeWrites;
 use super::reads::Readers;
 use super::sync_queue::Queue;
 use crate::pool::Pool;
@@ -49,6 +51,7 @@ pub(super) struct Volume {
     /// Producers wait for writes and their space. These must not queue behind the files of a new topic,
     /// or behind another disk that hangs.
     pub(super) writers: Pool,
+    pub(super) huge_writes: HugeWrites,
     pub(super) readers: Readers,
     /// Each file once. Its length is bounded by the number of open files.
     waiting: Mutex<Queue<Arc<OpenFile>>>,
@@ -60,8 +63,6 @@ struct SyncFs {
     /// Open as long as the volume, so that it hears of every failure since.
     fd: OwnedFd,
     files_min: usize,
-    /// Whether ext4 is known to have a journal of its own. This is not the journal of the logs.
-    has_journal: bool,
     /// False after the first failure on this volume.
     trusted: AtomicBool,
     /// Held from before a call until its failure is noted in `trusted`.
@@ -96,7 +97,6 @@ impl Volume {
                 let is_ext = rustix::fs::fstatfs(&fd)
                     .is_ok_and(|stat| u64::try_from(stat.f_type) == Ok(EXT_MAGIC));
                 is_ext.then(|| SyncFs {
-                    has_journal: journal_task(&fd).is_some_and(|task| is_process_id(&task)),
                     fd,
                     files_min: files_min.max(2),
                     trusted: AtomicBool::new(true),
@@ -109,6 +109,7 @@ impl Volume {
             pool: Pool::new("ottla-sync", options.sync_threads_max, usize::MAX),
             urgent: Pool::new("ottla-urgent", options.sync_threads_max, usize::MAX),
             writers: Pool::new("ottla-write", options.threads_max, options.queue_max),
+            huge_writes: HugeWrites::default(),
             readers: Readers::new(options, Instant::now()),
             waiting: Mutex::new(Queue::new()),
             syncfs,
@@ -172,8 +173,13 @@ impl Volume {
         } else {
             fdatasync(file.fd())
         };
+        let is_urgent = waiters.iter().any(|(kind, _)| *kind == SyncKind::Urgent);
         self.conclude(file, waiters, result);
-        self.readers.note_sync(began, Instant::now());
+        let now = Instant::now();
+        self.readers.note_sync(began, now);
+        if is_urgent {
+            self.huge_writes.note_urgent_sync(began, now);
+        }
     }
 
     fn serve_all(self: &Arc<Self>, syncfs: &SyncFs, files: Vec<Arc<OpenFile>>) {
@@ -185,10 +191,7 @@ impl Volume {
                 (file, waiters)
             })
             .collect();
-        let mut result = retry(|| rustix::fs::syncfs(&syncfs.fd));
-        if !syncfs.has_journal {
-            result = result.and_then(|()| fsync(&syncfs.fd));
-        }
+        let result = retry(|| rustix::fs::syncfs(&syncfs.fd)).and_then(|()| fsync(&syncfs.fd));
         for (file, waiters) in batch {
             let result = if file.is_dead() {
                 Err(Errno::IO)
@@ -277,31 +280,18 @@ fn retry(mut call: impl FnMut() -> Result<(), Errno>) -> Result<(), Errno> {
     }
 }
 
-/// Whether this kernel's `syncfs` reports failed write-backs: Linux 5.8 and later.
+/// Whether this kernel's `syncfs` reports failed write-backs and flushes.
 fn reports_failures() -> bool {
     let name = rustix::system::uname();
-    name.release().to_str().is_ok_and(is_5_8_or_later)
+    name.release().to_str().is_ok_and(is_5_17_or_later)
 }
 
-/// What Linux says about the thread that writes the journal of this ext4: its id, or `<none>`.
-fn journal_task(fd: impl AsFd) -> Option<String> {
-    let device = rustix::fs::fstat(fd).ok()?.st_dev;
-    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-    let device = std::fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
-    let name = device.file_name()?.to_str()?;
-    std::fs::read_to_string(format!("/sys/fs/ext4/{name}/journal_task")).ok()
-}
-
-fn is_process_id(task: &str) -> bool {
-    task.trim().parse::<u32>().is_ok()
-}
-
-fn is_5_8_or_later(release: &str) -> bool {
+fn is_5_17_or_later(release: &str) -> bool {
     let mut numbers = release
         .split(|c: char| !c.is_ascii_digit())
         .map(|part| part.parse::<u32>().unwrap_or(0));
     let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    version >= (5, 8)
+    version >= (5, 17)
 }
 
 #[cfg(test)]
@@ -313,7 +303,6 @@ mod tests {
         let syncfs = SyncFs {
             fd: std::fs::File::open("/").unwrap().into(),
             files_min: 2,
-            has_journal: true,
             trusted: AtomicBool::new(true),
             turn: Mutex::default(),
         };
@@ -326,24 +315,16 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_has_a_task() {
-        assert_eq!(
-            ["312\n", "<none>\n", ""].map(is_process_id),
-            [true, false, false]
-        );
-    }
-
-    #[test]
     fn knows_kernels() {
         for (release, expected) in [
             ("6.1.0-18-amd64", true),
-            ("5.8", true),
-            ("5.10.0", true),
+            ("5.17", true),
+            ("5.15.0", false),
             ("5.7.19", false),
             ("4.19.0-26", false),
             ("?", false),
         ] {
-            assert_eq!(is_5_8_or_later(release), expected, "{release}");
+            assert_eq!(is_5_17_or_later(release), expected, "{release}");
         }
     }
 }

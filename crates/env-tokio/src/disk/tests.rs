@@ -266,7 +266,7 @@ fn unsyncable(disk: &TokioDisk, dir: &Path) -> (TokioFile, Arc<Volume>) {
         Arc::clone(&volume),
         false,
         true,
-        disk.shared.pool.clone(),
+        disk.shared.pools.general.clone(),
         Arc::clone(&disk.shared.open_files),
     );
     (TokioFile::new(Arc::clone(&disk.shared), open), volume)
@@ -432,7 +432,7 @@ async fn a_separate_directory_does_not_wait_for_the_threads_of_others() {
 fn block_a_thread(disk: &TokioDisk) -> std::sync::mpsc::Sender<()> {
     let (release, released) = std::sync::mpsc::channel();
     let wait = move || released.iter().for_each(drop);
-    disk.shared.pool.push(Box::new(wait));
+    disk.shared.pools.general.push(Box::new(wait));
     release
 }
 

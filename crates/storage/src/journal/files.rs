@@ -1,5 +1,6 @@
 //! The files of a log that has entries in the journal.
 
+use std::borrow::Cow;
 use std::sync::{Arc, Weak};
 
 use env::Disk;
@@ -50,7 +51,12 @@ impl<D: Disk> LogFiles for OpenFiles<D> {
                 // A log that opens again waits for this.
                 self.deferred.write(self.dir.upgrade().as_deref()).await?;
             }
-            write_claim(&self.claims, &self.claim, self.seed).await?;
+            let mut claim = Cow::Borrowed(&self.claim);
+            if claim.lacks_digests() {
+                sync_both(self.data.clone(), self.claims.clone()).await?;
+                claim.to_mut().confirmed = claim.intended;
+            }
+            write_claim(&self.claims, &claim, self.seed).await?;
             sync_both(self.data.clone(), self.claims.clone()).await
         })
     }

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 
 use env::{Disk, File, OpenMode, OpenOptions, Wall};
+use ottla_storage::dir::LogDir;
 use ottla_storage::tools::{RepairOptions, repair};
 use ottla_storage::{
     AppendError, FaultyRange, Goal, Health, JobError, LogConfig, LogIdentity, ReadError,
@@ -10,7 +11,7 @@ use ottla_storage::{
 };
 use records::BatchHeader;
 use records::layout::LEADER_EPOCH_AT;
-use types::{LeaderEpoch, NextOffset, Offset, Uuid};
+use types::{BrokerId, LeaderEpoch, NextOffset, Offset, Uuid};
 
 use crate::common;
 use crate::common::ten::{Batches, position, segment, ten};
@@ -857,4 +858,30 @@ fn a_disk_that_forgets_is_found_by_reads() {
             .await
     });
     assert!(lengths.unwrap() > 0);
+}
+
+#[test]
+fn a_data_directory_may_have_a_parent_that_nobody_can_read() {
+    let fails_at_the_parent = |kind| {
+        (1..20).any(|from| {
+            let (disk, only) = (MemDisk::default(), Some("sync_dir"));
+            disk.fail(Some(Fail {
+                from,
+                count: 1,
+                kind,
+                partial: false,
+                only,
+            }));
+            let opening = LogDir::open(
+                &disk,
+                "/mnt/data".into(),
+                BrokerId(1),
+                None,
+                [Uuid([1; 16]); 2],
+            );
+            now(opening).is_err_and(|it| it.to_string().starts_with("/mnt:"))
+        })
+    };
+    assert!(fails_at_the_parent(ErrorKind::Other));
+    assert!(!fails_at_the_parent(ErrorKind::PermissionDenied));
 }

@@ -281,3 +281,20 @@ fn writes_that_keep_failing_under_a_quota_get_more_of_the_reserve() {
         assert_eq!(disk.read(&logs().join(FILE)).unwrap().len() as u64, left);
     }
 }
+
+#[test]
+fn a_large_log_leaves_most_of_the_last_free_space_to_others() {
+    let (disk, mut config) = (MemDisk::default(), config());
+    (config.segment_bytes, config.preallocate) = (1 << 30, true);
+    let mut log = create(&disk, &config);
+    let mut write = |batches| {
+        for _ in 0..batches {
+            append(&mut log, &batch(1, 1, 50_000, 100), 0);
+            assert_eq!(flush(&mut log, true).unwrap().error, None);
+        }
+    };
+    write(40);
+    disk.set_free(2_200_000);
+    write(5);
+    assert!(now(disk.free_bytes(logs())).unwrap() > 1_500_000);
+}

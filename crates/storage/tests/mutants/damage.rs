@@ -10,7 +10,8 @@ use types::{LeaderEpoch, NextOffset, Offset};
 use super::fixtures::{five, large, segment};
 use crate::common::compaction::{self, Model};
 use crate::common::{
-    Fail, MemDisk, append, batch, config, create, dir, flush, now, open, read_all,
+    Fail, Log, MemDisk, append, batch, config, create, dir, flush, identity, journal, now, open,
+    read_all,
 };
 
 pub fn garbage_in_the_last_acknowledged_batch() {
@@ -40,6 +41,41 @@ pub fn a_damaged_last_sector_is_no_torn_tail() {
         (log.log_end_offset(), recovered.faulty.len()),
         (NextOffset(7), 1)
     );
+}
+
+pub fn zeros_in_a_huge_sync_are_no_torn_tail() {
+    damage_a_huge_sync(0);
+}
+
+pub fn zeros_are_no_torn_tail_after_a_log_has_settled() {
+    damage_a_huge_sync(1);
+}
+
+fn damage_a_huge_sync(journal_entries: usize) {
+    let (mut node, mut config, story) = (
+        journal::Node::start(MemDisk::default()),
+        config(),
+        &mut Default::default(),
+    );
+    (config.segment_bytes, config.pending_bytes_max) = (32 << 20, 32 << 20);
+    let (log, found) = now(node.logs.open(identity(), config.clone(), env::Wall(0))).unwrap();
+    let mut log = Log::new(log, found.state);
+    node.write(&mut log, 100, story);
+    flush(&mut log, true);
+    (0..journal_entries).for_each(|_| node.commit(&mut log, 100, story));
+    let mut builder = records::BatchBuilder::new(Codec::None);
+    builder.append(
+        types::TimestampMs(100),
+        None,
+        Some(&vec![0; 16_000_000]),
+        &[],
+    );
+    let end = append(&mut log, &builder.build(), 0).1;
+    flush(&mut log, false);
+    node.make_durable(&mut log, story);
+    node.disk.damage(&segment(), |bytes| bytes[15_000_000] ^= 1);
+    let (_, found) = open(&node.disk, &config).unwrap();
+    assert_eq!((found.log_end, found.faulty.len()), (end, 1));
 }
 
 pub fn a_flipped_bit_does_not_shorten_the_log() {
