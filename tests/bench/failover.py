@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+import light_load  # noqa: E402
 from brokers import Ottla, parser_with_sides, print_stalls, wait_for_the_disk  # noqa: E402
 
 # The names "A" to "X" have a partition each.
@@ -44,18 +45,7 @@ class Committer:
         return self.answers.read(int.from_bytes(self.answers.read(4), "big")).endswith(b"\0\0")
 
 
-def beside(nodes, ottla, options, act):
-    """The latency of a load, while `act` runs."""
-    wait_for_the_disk(nodes.folder)
-    words = f"bench produce --topic load {options} --in-flight 100 --warm-up {WARM_UP_SECONDS}s -d 6s --output json"
-    with ThreadPoolExecutor(1) as pool:
-        load = pool.submit(ottla, words)
-        time.sleep(WARM_UP_SECONDS + 0.5)
-        act()
-        return json.loads(load.result())["series"][0]["latency_ms"]
-
-
-def coordinators(stack, nodes, ottla):
+def coordinators(stack, nodes, ottla, beside):
     """Eight group coordinators move, each with 32 MiB of commits. The leaders of the load stay."""
     ottla(f"topic create -r 1 read -p {PARTITIONS}")
     ottla("topic create -r 2 load -p 6")
@@ -69,10 +59,10 @@ def coordinators(stack, nodes, ottla):
         for _ in range(COMMITS):
             if not committer.commit():
                 break
-    return beside(nodes, ottla, "--rate 200", partial(ottla, "cluster drain 3"))
+    return beside("--rate 200", partial(ottla, "cluster drain 3"))
 
 
-def leader(_stack, nodes, ottla):
+def leader(_stack, nodes, ottla, _beside):
     """The leader of a busy partition moves, and must truncate a segment of 800 MiB. Only the next record is measured."""
     ottla("topic create -r 3 load -p 1")
     ottla("cluster partitions move load --to 3,1,2 --yes")
@@ -98,18 +88,30 @@ def many_partitions(ottla):
     return "--rate 500 --record-size 100"
 
 
-def stop(_stack, nodes, ottla):
-    """A follower of 1,000 partitions stops."""
-    return beside(nodes, ottla, many_partitions(ottla), nodes.processes[2].terminate)
-
-
-def start(stack, nodes, ottla):
-    """It starts again, and lacks records of each partition."""
-    options, process = many_partitions(ottla), nodes.processes[2]
+def terminate(process):
     process.terminate()
     process.wait()
+
+
+def stop(_stack, nodes, ottla, beside):
+    """A follower of 1,000 partitions stops."""
+    return beside(many_partitions(ottla), partial(terminate, nodes.processes[2]))
+
+
+def start(stack, nodes, ottla, beside):
+    """It starts again, and lacks records of each partition."""
+    options, process = many_partitions(ottla), nodes.processes[2]
+    terminate(process)
     ottla("bench consume --topic load --once --fill 200MiB")
-    return beside(nodes, ottla, options, partial(nodes.launch, stack, 3, process.args))
+
+    def is_in_sync():
+        return all(len(it["isr"]) == 3 for it in json.loads(ottla("topic describe load --output json"))[0]["partitions"])
+
+    def catch_up():
+        nodes.launch(stack, 3, process.args)
+        light_load.wait_until(is_in_sync, "node 3 is in sync")
+
+    return beside(options, catch_up)
 
 
 STEPS = {step.__name__: step for step in (coordinators, leader, stop, start)}
@@ -120,7 +122,11 @@ def measure(args, program, step):
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=args.data)))
         nodes = Ottla("Ottla", folder, 3, args.port).start(stack, program, f"-Xoffsets.topic.num.partitions={GROUPS}")
-        return step(stack, nodes, partial(nodes.ask, args.ottla))
+
+        def beside(options, work):
+            return light_load.beside(nodes, args.ottla, f"produce --topic load {options}", work, WARM_UP_SECONDS, seconds_min=6)
+
+        return step(stack, nodes, partial(nodes.ask, args.ottla), beside)
 
 
 def main():

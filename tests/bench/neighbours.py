@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Shows how long a light load waits for the costly work of other clients, and for the monitoring of many groups."""
 
-import json
 import re
 import socket
 import ssl
@@ -18,7 +17,8 @@ from urllib.request import Request, urlopen
 
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1] / "clients"))
-from brokers import Ottla, parser_with_sides, print_stalls, wait_for_the_disk  # noqa: E402
+import light_load  # noqa: E402
+from brokers import Ottla, parser_with_sides, print_stalls  # noqa: E402
 from network import Network, with_tls  # noqa: E402
 from support import wire  # noqa: E402
 
@@ -205,13 +205,7 @@ def measure(args, case, program):
         nodes.start(stack, program, *case.settings)
         ottla = partial(nodes.ask, args.ottla)
         ottla(f"topic create load -p 4 -r {case.nodes}")
-        disturb = case.prepare(nodes, ottla)
-        wait_for_the_disk(folder)
-        words = f"bench {case.load} --topic load --in-flight 100 --warm-up 1s -d 3s --output json"
-        load = stack.enter_context(ThreadPoolExecutor(1)).submit(ottla, words)
-        time.sleep(1.3)
-        disturb()
-        return json.loads(load.result())["series"][0]["latency_ms"]
+        return light_load.beside(nodes, args.ottla, f"{case.load} --topic load", case.prepare(nodes, ottla), 1, seconds_min=3)
 
 
 def main():

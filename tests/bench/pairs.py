@@ -90,6 +90,10 @@ def print_table(sides, rows, results):
             cells = [f"{number(median(its))} ({side.meaning(row)})" if its else "" for side, its in zip(sides, values)]
             cells += [ratio(values[0], theirs) for theirs in values[1:]]
             print("| " + " | ".join([row.name, name, *cells, *context([it for it in runs if it])]) + " |")
+    print()
+    for (row, side), runs in results.items():
+        if doubted := [run["warnings"] for run in runs if run.get("warnings")]:
+            print(f"* {row}, {side}, in {len(doubted)} of {len(runs)} turns: {'; '.join(doubted[0])}")
 
 
 def first_figures(row, runs):

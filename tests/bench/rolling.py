@@ -39,9 +39,15 @@ class Clients:
         # When each wait has begun, and how long it was.
         self.waits = {"producer": [], "consumer": [], "commit": []}
         readers = [self.consume, *(partial(self.commit, f"group-{it}") for it in range(GROUPS))]
-        self.threads = [threading.Thread(target=it, daemon=True) for it in [self.produce, *readers * args.consumers]]
+        self.threads = [threading.Thread(target=self.run, args=[it], daemon=True) for it in [self.produce, *readers * args.consumers]]
         for thread in self.threads:
             thread.start()
+
+    def run(self, client):
+        try:
+            client()
+        except Exception as error:
+            self.errors.append(repr(error))
 
     def note(self, who, began, error):
         if error:
@@ -64,24 +70,29 @@ class Clients:
     def consume(self):
         consumer = Consumer({**self.settings, "group.id": "reader", "enable.auto.commit": False, "client.rack": f"rack-{NODES}"})
         consumer.assign([TopicPartition("load", index, 0) for index in range(self.args.partitions)])
-        while not self.is_done:
+        while self.threads[0].is_alive() or len(self.waits["consumer"]) < len(self.waits["producer"]):
             if (record := consumer.poll(0.1)) is not None:
                 self.note("consumer", record.timestamp()[1] / 1e3, record.error())
 
     def commit(self, group):
         consumer, began = Consumer({**self.settings, "group.id": group}), time.time()
-        while not self.is_done:
+        while True:
             # After a refusal, the wait goes on.
             with suppress(KafkaException):
                 consumer.commit(offsets=[TopicPartition("load", 0, 0)], asynchronous=False)
                 self.note("commit", began, None)
+                if self.is_done:
+                    return
                 time.sleep(0.02)
                 began = time.time()
 
     def finish(self):
         self.is_done = True
         for thread in self.threads:
-            thread.join()
+            thread.join(60)
+            if thread.is_alive():
+                self.errors.append("a client still waits, a minute after the last step")
+                break
         if self.errors:
             raise SystemExit(self.errors[0])
 

@@ -1,18 +1,16 @@
 #!/usr/bin/env python3
 """Shows how long a light load waits for each kind of work that a node does by itself. The machine is mostly idle meanwhile."""
 
-import json
 import sys
 import tempfile
-import time
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
-from brokers import Ottla, parser_with_sides, print_stalls, wait_for_the_disk  # noqa: E402
+import light_load  # noqa: E402
+from brokers import Ottla, parser_with_sides, print_stalls  # noqa: E402
 
 WARM_UP_SECONDS = 3
 SETTINGS = ["-Xlog.retention.check.interval.ms=3000", "-Xlog.cleaner.backoff.ms=100"]
@@ -28,10 +26,14 @@ class Work(NamedTuple):
     during: str = ""
     quiet_partitions: int = 0
     settings: str = ""
+    # The load goes on until this topic has half of its size.
+    shrinks: str = ""
+    # The load goes on until the logs of this topic are open.
+    creates: str = ""
 
 
 ROLLING = Work("-p 100 -c segment.ms=6000", "--rate 1000 --record-size 100")
-DELETION = Work(f"-p 1 -c segment.bytes={4 << 20}", fill="240MiB", during="topic alter load -c retention.bytes=1")
+DELETION = Work(f"-p 1 -c segment.bytes={4 << 20}", fill="240MiB", during="topic alter load -c retention.bytes=1", shrinks="load")
 WORKS = {
     "nothing": Work(),
     "a segment is closed each second": Work(f"-p 1 -c segment.bytes={2 << 20}", "--rate 2000 --batch 10"),
@@ -45,14 +47,24 @@ WORKS = {
     "2,000 partitions are deleted, and a segment is closed each second": Work(
         f"-p 1 -c segment.bytes={2 << 20}", "--rate 2000 --batch 10", quiet_partitions=2_000, during="topic delete quiet --yes"
     ),
-    "the same, but they are created": Work(f"-p 1 -c segment.bytes={2 << 20}", "--rate 2000 --batch 10", during="topic create more -p 2000"),
-    "100 MB of another topic are compacted": Work(updates=500_000, during="topic alter table -c cleanup.policy=compact"),
+    "the same, but they are created": Work(f"-p 1 -c segment.bytes={2 << 20}", "--rate 2000 --batch 10", during="topic create more -p 2000", creates="more"),
+    "100 MB of another topic are compacted": Work(updates=500_000, during="topic alter table -c cleanup.policy=compact", shrinks="table"),
     "the metadata of 5,000 partitions get a snapshot": Work(
         quiet_partitions=5_000,
         settings="-Xmetadata.log.max.record.bytes.between.snapshots=1",
         during="topic alter load -c retention.ms=3600000",
     ),
 }
+
+
+def stored_bytes(nodes, topic):
+    """The size of its closed segments."""
+    total = 0
+    for log in nodes.folder.glob(f"data-*/{topic}-*") if topic else []:
+        for segment in sorted(log.glob("*.log"))[:-1]:
+            with suppress(FileNotFoundError):
+                total += segment.stat().st_size
+    return total
 
 
 def measure(args, program, work):
@@ -72,13 +84,17 @@ def measure(args, program, work):
         if work.updates:
             ottla(f"{create} table -p 1 -c segment.bytes={16 << 20}")
             ottla("produce table --format", "%k %v\n", input="".join(f"{it % 50_000} {it:0200}\n" for it in range(work.updates)))
-        wait_for_the_disk(folder)
-        words = f"bench produce --topic load {work.load} --in-flight 100 --warm-up {WARM_UP_SECONDS}s -d 6s --output json"
-        load = stack.enter_context(ThreadPoolExecutor(1)).submit(ottla, words)
-        if work.during:
-            time.sleep(WARM_UP_SECONDS + 0.5)
-            ottla(work.during)
-        return json.loads(load.result())["series"][0]["latency_ms"]
+
+        def act():
+            before = stored_bytes(node, work.shrinks)
+            if work.during:
+                ottla(work.during)
+            if work.shrinks:
+                light_load.wait_until(lambda: stored_bytes(node, work.shrinks) < before / 2, f"the topic {work.shrinks} is smaller")
+            if work.creates:
+                ottla(f"topic offsets {work.creates}")
+
+        return light_load.beside(node, args.ottla, f"produce --topic load {work.load}", act, WARM_UP_SECONDS, seconds_min=6)
 
 
 def main():

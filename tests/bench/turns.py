@@ -1,8 +1,6 @@
 """Measures rows on two sides in turns, and prints a table in Markdown."""
 
-import json
 import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -10,11 +8,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
+import light_load
 import network
-from brokers import parser_with_sides, plain_environment, sides_of, wait_for_the_disk
+from brokers import parser_with_sides, sides_of
 from pairs import number, ratio
-
-LIGHT_LOAD = "bench produce --rate 200 -p 1 --connections 1 --in-flight 100 --warm-up 500ms -d 10m --output json"
 
 
 def parser(description, rows):
@@ -37,22 +34,16 @@ def chosen(args, rows):
 
 def beside_a_light_load(args, side, work, record_bytes=100):
     """Returns the seconds that `work()` takes, the CPU seconds of the broker, and the milliseconds of the slowest record."""
-    wait_for_the_disk(side.folder)
-    with ExitStack() as stack:
-        load = subprocess.Popen(side.command(args.ottla, f"{LIGHT_LOAD} -r {side.nodes} --record-size {record_bytes}"), env=plain_environment(), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-        stack.callback(stack.enter_context(load).kill)
-        time.sleep(1)
+    cost = []
+
+    def timed():
         began, before = time.monotonic(), side.cpu_seconds()
         work()
-        cost = time.monotonic() - began, side.cpu_seconds() - before
-        # The last records must get their answers.
-        time.sleep(0.5)
-        load.send_signal(signal.SIGINT)
-        report = json.loads(load.communicate()[0])
-        # Its latencies would lack the records that never got an answer.
-        if report["error"]:
-            raise SystemExit(f"the light load on {side.name} has failed: {report['error']}")
-        return *cost, report["series"][0]["latency_ms"]["max"]
+        cost.extend([time.monotonic() - began, side.cpu_seconds() - before])
+
+    load = f"produce --rate 200 -p 1 --connections 1 -r {side.nodes} --record-size {record_bytes}"
+    slowest = light_load.beside(side, args.ottla, load, timed)["max"]
+    return *cost, slowest
 
 
 def compare(args, rows, measure, settings=()):

@@ -201,6 +201,28 @@ fn kafkas_words_are_understood_and_a_few_samples_get_a_warning() {
 }
 
 #[test]
+fn a_quota_gets_a_warning() {
+    let node = Node::start();
+    let is_warned = |line: &str| {
+        ask(&node, line).json()["warnings"]
+            .to_string()
+            .contains("a quota")
+    };
+    ask(&node, "topic create load -p 1").expect(0);
+    ask(
+        &node,
+        "quota set --client slow producer_byte_rate=10 consumer_byte_rate=10",
+    )
+    .expect(0);
+    let produce = "bench produce --topic load --num-records 1 --connections 1";
+    assert!(is_warned(&format!("{produce} --client-id slow")));
+    assert!(is_warned(
+        "bench consume --topic load --once --connections 1 --client-id slow"
+    ));
+    assert!(!is_warned(produce));
+}
+
+#[test]
 fn a_run_that_only_reads_refuses_options_for_records() {
     let node = Node::start();
     ask(&node, "topic create load").expect(0);

@@ -40,6 +40,8 @@ pub(super) struct Link {
     writer: Writer<TokioEnv>,
     unsent: VecDeque<Bytes>,
     is_flushed: bool,
+    /// Until a call has succeeded, the broker may not know yet that it leads.
+    has_served: bool,
     received: BytesMut,
 }
 
@@ -70,6 +72,7 @@ impl Link {
             writer: channel.writer,
             unsent: VecDeque::new(),
             is_flushed: true,
+            has_served: false,
             received: BytesMut::new(),
         })
     }
@@ -88,13 +91,18 @@ impl Link {
                 return Err(silence(&self.peer, self.timeout).into());
             };
             let response = response?;
-            match ErrorCode(error(&response)) {
-                ErrorCode::NONE => return Ok(response),
-                code if code.is_retriable() && started.elapsed() < self.timeout => {
-                    tokio::time::sleep(BACKOFF).await;
-                }
-                code => return Err(self.refusal(R::KEY.name(), code).into()),
+            let code = ErrorCode(error(&response));
+            if code.is_none() {
+                self.has_served = true;
+                return Ok(response);
             }
+            if !code.is_retriable()
+                || (self.has_served && has_moved(code))
+                || started.elapsed() >= self.timeout
+            {
+                return Err(self.refusal(R::KEY.name(), code).into());
+            }
+            tokio::time::sleep(BACKOFF).await;
         }
     }
 
@@ -139,8 +147,8 @@ impl Link {
         let what = format!("{what} at {}", self.peer);
         let failure = Failure::client(&what, &client::Error::server(code));
         match code {
-            ErrorCode::NOT_LEADER_OR_FOLLOWER => {
-                failure.next("a run ends if a leader changes; run it again")
+            _ if has_moved(code) => {
+                failure.next("a run ends if a leader or a coordinator changes; run it again")
             }
             ErrorCode::MESSAGE_TOO_LARGE => failure.next(
                 "lower --batch, which counts records, or --record-size; a new topic takes `-c max.message.bytes=N`",
@@ -202,6 +210,10 @@ impl Link {
                     connections.max.reauth.ms";
         Failure::new(Exit::Unreachable, text).next(next).into()
     }
+}
+
+fn has_moved(code: ErrorCode) -> bool {
+    code == ErrorCode::NOT_LEADER_OR_FOLLOWER || code == ErrorCode::NOT_COORDINATOR
 }
 
 pub(super) fn silence(who: &str, time: Duration) -> Failure {

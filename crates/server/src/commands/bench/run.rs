@@ -197,6 +197,10 @@ impl<'a> Run<'a> {
         let error = ended.as_ref().err().map(ToString::to_string);
         self.report.error = error.and_then(|it| it.lines().next().map(str::to_owned));
         self.report.warnings = self.report.doubts();
+        if self.target.is_throttled.get() {
+            let doubt = "a quota has slowed this client down, so the broker may be faster; see `ottla quota list`, and --client-id";
+            self.report.warnings.push(doubt.to_owned());
+        }
         (ended.is_ok() || self.has_figures).then_some(self.report)
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Leaders are looked up once. A run that followed them would measure the pauses of its client.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -102,6 +103,8 @@ pub(super) struct Target {
     pub brokers: Vec<Node>,
     pub topic: Str,
     pub replicas: usize,
+    /// Whether an answer has named the wait of a quota.
+    pub is_throttled: Cell<bool>,
     /// For each partition, the place of its leader in `brokers`.
     leaders: Vec<usize>,
 }
@@ -131,12 +134,17 @@ impl Target {
             env: cluster.env().clone(),
             options: cluster.options().clone(),
             any,
+            is_throttled: Cell::new(false),
             cluster_id: metadata.cluster_id.clone(),
             topic: topic.clone(),
             replicas: metadata.partition(&first).map_or(0, |it| it.replicas.len()),
             leaders: (0..).take(count).map(leader).collect::<Result<_>>()?,
             brokers,
         })
+    }
+
+    pub fn note_throttle_time(&self, ms: i32) {
+        self.is_throttled.update(|it| it || ms > 0);
     }
 
     pub fn admin(&self) -> Admin<TokioEnv> {

@@ -96,6 +96,7 @@ pub(in crate::commands::bench) async fn start_at_the_end(
 }
 
 struct Consumer {
+    target: Rc<Target>,
     link: Link,
     version: i16,
     /// Without its partitions.
@@ -107,11 +108,12 @@ struct Consumer {
 
 impl Consumer {
     async fn connect(
-        target: &Target,
+        target: &Rc<Target>,
         partitions: &[usize],
         offsets: &[Range<i64>],
     ) -> Result<Self> {
         Ok(Consumer {
+            target: Rc::clone(target),
             link: target.connect_to_leader(partitions[0]).await?,
             version: target.version::<FetchRequest>(4, 11)?,
             // The limits are the defaults of Kafka's consumer.
@@ -173,6 +175,7 @@ impl Consumer {
         wanted.rotate_left(self.fetches % self.unread.len());
         self.fetches += 1;
         let response = self.link.exchange(&self.request, self.version).await?;
+        self.target.note_throttle_time(response.throttle_time_ms);
         let code = ErrorCode(response.error_code);
         if !code.is_none() {
             return Err(self.link.refusal("fetching", code).into());

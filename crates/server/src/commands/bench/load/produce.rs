@@ -147,6 +147,7 @@ async fn connect(
     for (link, partitions) in links.into_iter().zip(parts) {
         let head = |partition| Ok((partition, head(&target, partition, options.acks, &batch)?));
         producers.push(Producer {
+            target: Rc::clone(&target),
             link,
             heads: partitions.into_iter().map(head).collect::<Result<_>>()?,
             // Correlation id, one topic with its name, one partition with its number.
@@ -194,6 +195,7 @@ fn head(target: &Target, partition: usize, acks: Acks, batch: &Bytes) -> Result<
 }
 
 struct Producer {
+    target: Rc<Target>,
     link: Link,
     /// Its partitions and the starts of their requests. The first is next.
     heads: VecDeque<(usize, Bytes)>,
@@ -279,6 +281,8 @@ impl Producer {
                 let what = format!("producing to partition {partition}");
                 return Err(self.link.refusal(&what, code).into());
             }
+            self.target
+                .note_throttle_time((&response[response.len() - 4..]).get_i32());
             self.recorder.record(due, now, amount);
             if let Some(writing) = &self.writing {
                 writing.acknowledged(partition, offset, due, amount);

@@ -150,7 +150,8 @@ impl Producer {
             partition.map_or(-1, |it| it.error_code)
         };
         let version = target.version::<ProduceRequest>(3, produce_max)?;
-        self.leader.call(&request, version, error).await?;
+        let produced = self.leader.call(&request, version, error).await?;
+        target.note_throttle_time(produced.throttle_time_ms);
 
         let version = target.version::<EndTxnRequest>(0, end_max)?;
         let next = self.coordinator.call(commit, version, |it| it.error_code);
