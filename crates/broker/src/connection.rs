@@ -8,6 +8,7 @@
 
 mod handshakes;
 mod login;
+mod quota;
 mod read;
 mod write;
 
@@ -24,6 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use types::Mono;
 
 pub(crate) use self::handshakes::Handshakes;
+pub(crate) use self::quota::Admission;
 use crate::answer::Reply;
 use crate::api::farewell::Farewell;
 use crate::context::Context;

@@ -67,6 +67,8 @@ pub(crate) struct Context<E: Env> {
     pub listings: Semaphore,
     /// The same for long lists of named topics. Producers ask for those, and must not wait for the others.
     pub named_listings: Semaphore,
+    /// For each of the two: those that found no memory in their turn wait for it one after the other.
+    pub starved_listings: [Semaphore; 2],
     /// One permit for each huge batch that may be decompressed.
     pub huge_batches: Arc<FairSemaphore>,
     pub handshakes: Handshakes,

@@ -15,9 +15,9 @@ use types::mutant;
 use crate::answer::{Outcome, Reply, Responder};
 use crate::api::{self, Call};
 use crate::config::BrokerConfig;
-use crate::connection::Peer;
+use crate::connection::{Admission, Peer};
 use crate::context::Context;
-use crate::guard::{Access, Guarded, Meter, Need};
+use crate::guard::{Access, Guarded, Need};
 use crate::memory::Held;
 use crate::rejections::{Closing, Reason};
 use crate::wait::within;
@@ -243,6 +243,7 @@ pub(crate) async fn dispatch<E: Env>(
     peer: &mut Peer,
     frame: Bytes,
     held: &mut Held,
+    admission: Admission<E>,
 ) -> Reply {
     // Key, version and correlation id come first in every header, whatever its version.
     if frame.len() < 8 {
@@ -302,15 +303,15 @@ pub(crate) async fn dispatch<E: Env>(
         return close(Reason::DiskHangs, "the disk of this node hangs");
     }
     peer.farewell.note(key);
-    let can_announce = peer.throttle.can_announce(key, version);
-    let meter = Meter::new(context, peer, key, client_id);
-    if can_announce && let Some(notice) = api::fetch::notice_of_wait(&meter, to) {
-        return notice;
-    }
-    if meter.wait().await
-        && let Some(span) = &peer.span
-    {
-        span.throttled();
+    let meter = match admission {
+        Admission::Served(meter) => meter,
+        Admission::Notice(throttle_time_ms) => {
+            to.throttle_time_ms = throttle_time_ms;
+            return to.now(&protocol::FetchResponse::default());
+        }
+    };
+    if mutant!("SEC-muted") {
+        meter.wait().await;
     }
     to.throttle_time_ms = meter.settle_request_time();
     api::delegation_tokens::wait_for_turn(context, peer, key).await;

@@ -166,8 +166,18 @@ impl<E: Env> Link<E> {
         version: i16,
         deadline: Mono,
     ) -> Result<R::Response, LinkError> {
+        self.receive_in_parts::<R>(version, deadline, || ()).await
+    }
+
+    /// As [`Link::receive`]. It calls `got_a_part` after each read that leaves the answer incomplete.
+    pub async fn receive_in_parts<R: Request>(
+        &mut self,
+        version: i16,
+        deadline: Mono,
+        got_a_part: impl Fn(),
+    ) -> Result<R::Response, LinkError> {
         let clock = self.env.clock().clone();
-        let frame = before(&clock, deadline, self.frame()).await?;
+        let frame = before(&clock, deadline, self.frame(got_a_part)).await?;
         self.received = self.received.wrapping_add(1);
         self.counts.responses += 1;
         self.counts.bytes_in += (SIZE_BYTES + frame.len()) as u64;
@@ -183,19 +193,22 @@ impl<E: Env> Link<E> {
 
     /// Returns when a link without open requests ends. Dropping the future loses nothing.
     pub async fn closed(&mut self) -> LinkError {
-        self.fill(1).await.err().unwrap_or(LinkError::Unexpected)
+        self.fill(1, || ())
+            .await
+            .err()
+            .unwrap_or(LinkError::Unexpected)
     }
 
-    async fn frame(&mut self) -> Result<Bytes, LinkError> {
-        self.fill(SIZE_BYTES).await?;
+    async fn frame(&mut self, got_a_part: impl Fn()) -> Result<Bytes, LinkError> {
+        self.fill(SIZE_BYTES, || ()).await?;
         let size = (&self.buffer[..]).get_i32();
         let size = usize::try_from(size).map_err(|_| LinkError::Unexpected)?;
-        self.fill(SIZE_BYTES + size).await?;
+        self.fill(SIZE_BYTES + size, got_a_part).await?;
         self.buffer.advance(SIZE_BYTES);
         Ok(self.buffer.split_to(size).freeze())
     }
 
-    async fn fill(&mut self, bytes: usize) -> Result<(), LinkError> {
+    async fn fill(&mut self, bytes: usize, got_a_part: impl Fn()) -> Result<(), LinkError> {
         while self.buffer.len() < bytes {
             let missing = bytes - self.buffer.len();
             if self.buffer.is_empty() {
@@ -206,6 +219,9 @@ impl<E: Env> Link<E> {
             self.buffer.reserve(missing.min(READ_BYTES_MAX));
             if self.channel.reader.read_buf(&mut self.buffer).await? == 0 {
                 return Err(LinkError::Closed);
+            }
+            if self.buffer.len() < bytes {
+                got_a_part();
             }
         }
         Ok(())

@@ -132,9 +132,13 @@ impl Account {
         self.is_closed.store(true, Ordering::Relaxed);
     }
 
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Relaxed)
+    }
+
     /// Whether a fetch of this connection may keep its memory while it waits for records.
     pub fn may_wait(&self) -> bool {
-        let is_closed = self.is_closed.load(Ordering::Relaxed) && !mutant!("FET-orphan");
+        let is_closed = self.is_closed() && !mutant!("FET-orphan");
         !self.blocks_others() && !self.is_over_limit() && !is_closed
     }
 

@@ -16,7 +16,7 @@ use crate::decided::{Decided, RECORDS_MAX};
 use crate::draft::Draft;
 use crate::error::{Refused, fields};
 
-/// Each filter is compared with each rule. One request must not hold the controller for long.
+/// A vague filter is compared with each rule. One request must not hold the controller for long.
 const COMPARISONS_MAX: usize = 20_000_000;
 
 impl Controller {
@@ -30,8 +30,9 @@ impl Controller {
         let mut create = |creation| {
             self.check_security_level()?;
             let acl = validate(creation).map_err(Refused::request)?;
+            let acls = &self.image.security().acls;
             let exists =
-                (self.image.security().acls.covering(acl.resource, &acl.name)).any(|it| *it == acl);
+                (acls.deciding(&acl.principal, acl.resource, &acl.name)).any(|it| *it == acl);
             if !exists && !created.contains(&acl) {
                 decided.take(vec![acl.to_record(ids.next()).into()])?;
                 created.insert(acl);
@@ -60,22 +61,24 @@ impl Controller {
     ) -> DeleteAclsResponse {
         let acls = &self.image.security().acls;
         let (mut deleted, mut room) = (BTreeSet::new(), RECORDS_MAX);
-        let mut delete = |index: usize, filter| {
+        let mut comparisons = 0;
+        let mut delete = |filter| {
             let filter = Filter::new(filter).map_err(Refused::request)?;
-            if index * acls.count() > COMPARISONS_MAX {
+            if comparisons > COMPARISONS_MAX {
                 return Err(Refused::too_large());
             }
-            let found: Vec<_> = acls.iter().filter(|(_, acl)| filter.matches(acl)).collect();
+            let candidates = acls.candidates(&filter).inspect(|_| comparisons += 1);
+            let found: Vec<_> = candidates.filter(|(_, acl)| filter.matches(acl)).collect();
             room = room
                 .checked_sub(found.len())
                 .ok_or_else(Refused::too_large)?;
             deleted.extend(found.iter().map(|(id, _)| *id));
             Ok(found.into_iter().map(|(_, acl)| matching(acl)).collect())
         };
-        let results = request.filters.iter().enumerate().map(|(index, filter)| {
+        let results = request.filters.iter().map(|filter| {
             let mut matching_acls = Vec::new();
             let (error_code, error_message) =
-                fields(delete(index, filter).map(|found| matching_acls = found));
+                fields(delete(filter).map(|found| matching_acls = found));
             DeleteAclsFilterResult {
                 error_code,
                 error_message,

@@ -1,5 +1,5 @@
 //! BrokerHeartbeat (key 63): a broker reports that it is alive, which of its directories have
-//! failed, which followers it misses, and whether it wants to be fenced or to stop.
+//! failed, which leaders it misses, and whether it wants to be fenced or to stop.
 //!
 //! Difference from Kafka 4.3.1: a controlled shutdown takes one heartbeat. Its answer comes when the
 //! new leaders are committed. Kafka also waits for the next heartbeat of every other broker.
@@ -64,7 +64,9 @@ impl Controller {
             self.shut_down(broker, draft, sessions);
         } else if request.want_fence {
             sometimes!(Uncommon: "a serving broker asks to be fenced" if !broker.fenced);
-            self.fence(draft, sessions, &[id], "it has asked for it");
+            if sessions.stalls.ask(&self.image, broker, now) {
+                self.fence(draft, sessions, &[id], "it has asked for it");
+            }
         } else if broker.fenced && is_caught_up {
             draft.push(
                 BrokerRegistrationChangeRecord {
@@ -75,8 +77,9 @@ impl Controller {
             );
             draft.change_all(|it| !it.has_leader() && it.replicas.contains(&id), |_| ());
         }
-        let silent = &request.ottla_silent_followers;
-        self.check_reachability(broker, silent, draft, &mut sessions.reachability, now);
+        let reachability = &mut sessions.reachability;
+        reachability.note(&self.image, id, &request.ottla_silent_leaders, now);
+        reachability.check(broker, draft, now);
         BrokerHeartbeatResponse {
             throttle_time_ms: 0,
             error_code: 0,

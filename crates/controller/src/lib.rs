@@ -55,6 +55,7 @@ mod scram_credentials;
 mod sessions;
 mod settings;
 mod share_state;
+mod stalls;
 mod unreachable;
 mod unregister_broker;
 mod update_features;

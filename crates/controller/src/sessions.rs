@@ -11,6 +11,7 @@ use types::{BrokerId, Mono, sometimes};
 
 use crate::Controller;
 use crate::draft::Draft;
+use crate::stalls::Stalls;
 use crate::unreachable::Reachability;
 
 /// Evidence that a process is gone: its connection was reset, and its listener refuses a new one.
@@ -26,6 +27,7 @@ pub(crate) struct Sessions {
     /// The offset at which this controller last fenced each broker.
     fenced_at: BTreeMap<BrokerId, i64>,
     pub reachability: Reachability,
+    pub stalls: Stalls,
 }
 
 impl Sessions {

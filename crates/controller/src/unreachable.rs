@@ -6,81 +6,93 @@
 
 use std::collections::BTreeMap;
 
-use metadata::{BrokerRegistration, PartitionRegistration};
+use metadata::{BrokerRegistration, Image, PartitionRegistration};
 use types::{BrokerId, Mono, mutant, sometimes};
 
-use crate::Controller;
 use crate::draft::Draft;
 
-/// For so long, a rebalance gives no partitions back to a process that was unreachable. Only a leader
-/// learns whether followers reach it, and each attempt can stop its partitions again.
+/// For so long, a rebalance gives no partitions back to a process that was unreachable. Nobody tries to
+/// reach it until it leads, and each attempt can stop its partitions again.
 const AVOID_MS: i64 = 30 * 60_000;
 
-/// What the heartbeats of each broker have said about its followers.
+/// What the heartbeats have said about leaders.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reachability(BTreeMap<BrokerId, Process>);
+pub(crate) struct Reachability {
+    /// By follower and leader.
+    complaints: BTreeMap<(BrokerId, Process), Complaint>,
+    avoided_until: BTreeMap<Process, Mono>,
+}
 
-#[derive(Clone, Debug, Default)]
-struct Process {
-    epoch: i64,
-    /// Since when each heartbeat has named this follower as silent, while it could take over.
-    silent_since: BTreeMap<BrokerId, Mono>,
-    avoided_until: Mono,
+/// The id and the epoch of a broker.
+type Process = (BrokerId, i64);
+
+/// Each heartbeat of a follower in this time has named the leader as silent.
+#[derive(Clone, Debug)]
+struct Complaint {
+    first_at: Mono,
+    last_at: Mono,
 }
 
 impl Reachability {
     pub fn is_avoided(&self, broker: &BrokerRegistration, now: Mono) -> bool {
-        (self.0.get(&broker.id))
-            .is_some_and(|it| it.epoch == broker.epoch && now < it.avoided_until)
+        (self.avoided_until.get(&(broker.id, broker.epoch))).is_some_and(|until| now < *until)
     }
 
-    /// Whether `id`, as a leader, misses any follower but `other`.
-    fn misses_more_than(&self, id: BrokerId, other: BrokerId) -> bool {
-        (self.0.get(&id)).is_some_and(|it| it.silent_since.keys().any(|it| *it != other))
-    }
-
-    fn of(&mut self, broker: &BrokerRegistration) -> &mut Process {
-        let process = self.0.entry(broker.id).or_default();
-        if process.epoch != broker.epoch {
-            *process = Process {
-                epoch: broker.epoch,
-                ..Process::default()
-            };
+    pub fn note(&mut self, image: &Image, follower: BrokerId, silent: &[i32], now: Mono) {
+        self.complaints.retain(|(id, _), _| image.is_active(*id));
+        let before =
+            BTreeMap::from_iter(self.complaints.extract_if(.., |(id, _), _| *id == follower));
+        // If the follower has the same trouble, an election would only lose records with `acks=1`.
+        let is_reachable = silent.is_empty() || !self.is_deserted(image, follower, silent);
+        let silent = silent.iter().filter_map(|id| image.broker(BrokerId(*id)));
+        for leader in silent.filter(|it| it.is_active()) {
+            let key = (follower, (leader.id, leader.epoch));
+            let first_at = before
+                .get(&key)
+                .filter(|_| is_reachable)
+                .map_or(now, |it| it.first_at);
+            self.complaints.insert(
+                key,
+                Complaint {
+                    first_at,
+                    last_at: now,
+                },
+            );
         }
-        process
     }
-}
 
-impl Controller {
-    /// Replaces this leader wherever its followers have been `silent` for a session. Dead ones are fenced by then.
-    pub(crate) fn check_reachability(
-        &self,
-        leader: &BrokerRegistration,
-        silent: &[i32],
-        draft: &mut Draft,
-        known: &mut Reachability,
-        now: Mono,
-    ) {
-        let before = std::mem::take(&mut known.of(leader).silent_since);
-        let silent_since = |id| match before.get(&id) {
-            // If the follower has the same trouble, an election would only lose records with `acks=1`.
-            Some(since) if !known.misses_more_than(id, leader.id) => (id, *since),
-            _ => (id, now),
-        };
-        let active = (silent.iter().map(|id| BrokerId(*id))).filter(|id| self.image.is_active(*id));
-        let mut witnesses = BTreeMap::from_iter(active.map(silent_since));
-        known.of(leader).silent_since.clone_from(&witnesses);
-        let session_ms = self.image.broker_config().broker_session_timeout_ms;
-        witnesses.retain(|_, since| now >= since.after_ms(session_ms));
+    fn misses(&self, follower: BrokerId, leader: BrokerId) -> bool {
+        let epochs = (follower, (leader, i64::MIN))..=(follower, (leader, i64::MAX));
+        self.complaints.range(epochs).next().is_some()
+    }
+
+    /// Whether all followers in some ISR miss this leader. A lone one does not count if the leader misses it, too.
+    fn is_deserted(&self, image: &Image, leader: BrokerId, silent: &[i32]) -> bool {
+        let all = image.topics().flat_map(|it| it.partitions.values());
+        all.filter(|it| it.leader == leader).any(|it| {
+            followers(it).all(|id| self.misses(id, leader))
+                && (it.isr.len() > 2 || followers(it).any(|id| !silent.contains(&id.0)))
+        })
+    }
+
+    /// Replaces this leader wherever its followers have complained for a session.
+    pub fn check(&mut self, leader: &BrokerRegistration, draft: &mut Draft, now: Mono) {
+        let process = (leader.id, leader.epoch);
+        let session_ms = draft.image().broker_config().broker_session_timeout_ms;
+        let witnesses: Vec<i32> = (self.complaints.iter())
+            .filter(|(_, it)| it.last_at >= it.first_at.after_ms(session_ms))
+            .filter_map(|((id, accused), _)| (*accused == process).then_some(id.0))
+            .collect();
         // One follower does not show which side has the fault, unless that is known.
-        let witnesses_min = if known.is_avoided(leader, now) { 1 } else { 2 };
+        let witnesses_min = if self.is_avoided(leader, now) { 1 } else { 2 };
         if witnesses.len() < witnesses_min || mutant!("REP-unreachable") {
             return;
         }
         let is_due = |it: &PartitionRegistration| {
             it.leader == leader.id
                 && it.isr.len() > witnesses_min
-                && it.is_deserted(|id| witnesses.contains_key(&id))
+                && followers(it).all(|id| witnesses.contains(&id.0))
+                && !followers(it).any(|one| followers(it).any(|other| self.misses(one, other)))
         };
         let all = draft.image().topics().flat_map(|it| it.partitions.values());
         let partitions = all.filter(|it| is_due(it)).count();
@@ -89,12 +101,21 @@ impl Controller {
             tracing::warn!(
                 event = "leader_unreachable",
                 broker = leader.id.0,
-                followers = ?silent,
+                followers = ?witnesses,
                 partitions,
                 "followers do not reach a broker, so they take over its partitions: check its firewall, advertised listener and certificate"
             );
             draft.change_all(is_due, |change| change.leader_is_unreachable());
-            known.of(leader).avoided_until = now.after_ms(AVOID_MS);
+            self.avoided_until.retain(|_, until| now < *until);
+            self.avoided_until.insert(process, now.after_ms(AVOID_MS));
         }
     }
+}
+
+fn followers(partition: &PartitionRegistration) -> impl Iterator<Item = BrokerId> {
+    partition
+        .isr
+        .iter()
+        .copied()
+        .filter(|id| *id != partition.leader)
 }

@@ -187,7 +187,9 @@ fn of_three_brokers_the_next_in_line_leads() {
         let fence = BrokerHeartbeatRequest {
             broker_id: id,
             broker_epoch,
-            want_fence: true,
+            // The controller would delay the fencing of a majority.
+            want_fence: id == 1,
+            want_shut_down: id == 2,
             ..Default::default()
         };
         assert_eq!(heartbeat(&mut host, fence).0, 0);

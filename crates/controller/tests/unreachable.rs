@@ -1,4 +1,4 @@
-//! Broker 1 leads a partition, and says that its followers 2 and 3 do not fetch.
+//! Broker 1 leads a partition, and its followers 2 and 3 say that it does not answer.
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 mod common;
@@ -8,15 +8,15 @@ use protocol::BrokerHeartbeatRequest;
 use types::ErrorCode;
 
 const UNCHANGED: &str = "leader 1 isr [1, 2, 3]";
-/// Each running broker, with the followers that it misses.
+/// Each running broker, with the leaders that it misses.
 type Heartbeats = &'static [(i32, &'static [i32])];
-const DESERTED: Heartbeats = &[(1, &[2, 3]), (2, &[]), (3, &[])];
+const DESERTED: Heartbeats = &[(2, &[1]), (3, &[1]), (1, &[])];
 
 fn after(host: &mut Host, seconds: u32, heartbeats: Heartbeats) -> String {
     for _ in 0..seconds {
         for (id, silent) in heartbeats {
             host.call(BrokerHeartbeatRequest {
-                ottla_silent_followers: silent.to_vec(),
+                ottla_silent_leaders: silent.to_vec(),
                 ..host.heartbeat_of(*id)
             });
         }
@@ -36,15 +36,28 @@ fn it_is_replaced_after_a_whole_session_of_silence() {
 
 #[test]
 fn it_stays_if_the_fault_may_be_elsewhere() {
-    let cases: [(Heartbeats, &str); 4] = [
-        (&[(1, &[2]), (2, &[]), (3, &[])], UNCHANGED),
-        (&[(1, &[2, 3]), (2, &[1, 3]), (3, &[])], UNCHANGED),
-        (&[(1, &[2, 3]), (2, &[])], "leader 1 isr [1, 2]"),
-        (&[(1, &[2, 3])], "leader 1 isr [1] elr [2, 3]"),
+    let cases: [(Heartbeats, &str); 3] = [
+        (&[(1, &[]), (2, &[1]), (3, &[])], UNCHANGED),
+        (&[(1, &[]), (2, &[1, 3]), (3, &[1, 2])], UNCHANGED),
+        (&[(1, &[3]), (2, &[1])], "leader 1 isr [1, 2]"),
     ];
     for (heartbeats, state) in cases {
         assert_eq!(after(&mut Host::cluster(&[]), 30, heartbeats), state);
     }
+}
+
+#[test]
+fn a_second_broker_may_have_the_same_fault() {
+    let host = &mut Host::cluster(&[]);
+    host.start(4);
+    assert_eq!(
+        after(
+            host,
+            10,
+            &[(4, &[1, 2, 3]), (2, &[1, 4]), (3, &[1, 4]), (1, &[4])]
+        ),
+        "leader 2 isr [2, 3]"
+    );
 }
 
 #[test]
@@ -57,6 +70,7 @@ fn followers_outside_the_isr_do_not_count() {
 #[test]
 fn the_session_begins_anew_after_a_general_outage() {
     let host = &mut Host::cluster(&[]);
+    assert_eq!(host.create("each-leads", 3, 3), ErrorCode::NONE);
     after(host, 20, &[(1, &[2, 3]), (2, &[1, 3]), (3, &[1, 2])]);
     assert_eq!(after(host, 8, DESERTED), UNCHANGED);
 }
@@ -70,7 +84,7 @@ fn one_follower_is_enough_if_a_failover_elects_it_again() {
     host.kill(&[2]);
     assert_eq!(host.state(), "leader 1 isr [1, 3]");
     assert_eq!(
-        after(host, 10, &[(1, &[3]), (3, &[])]),
+        after(host, 10, &[(3, &[1]), (1, &[])]),
         "leader 3 isr [3] elr [1]"
     );
 }

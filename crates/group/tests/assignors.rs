@@ -4,7 +4,7 @@ mod world;
 
 use std::collections::BTreeMap;
 
-use ottla_group::{ConsumerGroupHeartbeat, GroupConfig, Response};
+use ottla_group::{ConsumerGroupHeartbeat, GroupConfig, Response, TopicFilter};
 use proptest::prelude::*;
 use protocol::{ConsumerGroupHeartbeatRequest, MetadataRecord, RegisterBrokerRecord, Str};
 use types::Uuid;
@@ -127,6 +127,60 @@ proptest! {
             join(&mut world, member, |it| it.rack_id = Some(rack.to_string().into()));
         }
         prop_assert!(owners(&world).iter().all(|(at, it)| at.1 % 3 == racks[*it]));
+    }
+}
+
+#[test]
+fn an_expression_is_matched_again_only_for_the_acls_of_its_topics() {
+    const TOPIC: i8 = 2;
+    const GROUP: i8 = 3;
+    const LITERAL: i8 = 3;
+    const PREFIXED: i8 = 4;
+    for (resource_type, pattern_type, name, is_noticed) in [
+        (TOPIC, LITERAL, "secret", true),
+        (TOPIC, LITERAL, "*", true),
+        (TOPIC, PREFIXED, "s", true),
+        (TOPIC, LITERAL, "s", false),
+        (TOPIC, PREFIXED, "t", false),
+        (GROUP, LITERAL, "*", false),
+    ] {
+        let mut world = cluster([1; 3]);
+        ["s", "secret"].iter().for_each(|name| world.topic(name, 1));
+        let heartbeat = |world: &mut World, may_describe: bool| {
+            let request = ConsumerGroupHeartbeatRequest {
+                group_id: "g".into(),
+                member_id: "0".into(),
+                rebalance_timeout_ms: 1_000,
+                subscribed_topic_regex: Some("sec.*".into()),
+                topic_partitions: Some(Vec::new()),
+                ..Default::default()
+            };
+            let may_describe = TopicFilter::new(move |_, _| may_describe);
+            world.answer(
+                ConsumerGroupHeartbeat {
+                    version: 1,
+                    request,
+                    may_describe,
+                    ..Default::default()
+                }
+                .into(),
+            );
+            owners(world).len()
+        };
+        assert_eq!(heartbeat(&mut world, true), 1);
+        let rule = protocol::AccessControlEntryRecord {
+            id: Uuid([1; 16]),
+            resource_type,
+            resource_name: name.into(),
+            pattern_type,
+            principal: "User:*".into(),
+            host: "*".into(),
+            // It denies all.
+            operation: 2,
+            permission_type: 2,
+        };
+        world.change_metadata(&rule.into());
+        assert_eq!(heartbeat(&mut world, false) == 0, is_noticed, "{name}");
     }
 }
 

@@ -133,11 +133,6 @@ impl PartitionRegistration {
         self.leader != BrokerId::NONE
     }
 
-    /// Whether all followers in the ISR are silent.
-    pub fn is_deserted(&self, is_silent: impl Fn(BrokerId) -> bool) -> bool {
-        (self.isr.iter()).all(|id| *id == self.leader || is_silent(*id))
-    }
-
     #[must_use]
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()

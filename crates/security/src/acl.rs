@@ -263,6 +263,18 @@ impl<'a> Filter<'a> {
         Ok(Filter(filter))
     }
 
+    /// A resource that all matching rules cover.
+    #[must_use]
+    pub fn resource(&self) -> Option<(Resource, &'a str)> {
+        let resource = self.0.resource_type_filter.try_into().ok();
+        resource.zip(self.0.resource_name_filter.as_deref())
+    }
+
+    #[must_use]
+    pub fn principal(&self) -> Option<&'a str> {
+        self.0.principal_filter.as_deref()
+    }
+
     #[must_use]
     pub fn matches(&self, acl: &Acl) -> bool {
         let code = |wanted: i8, code: i8| wanted == ANY || wanted == code;

@@ -81,7 +81,8 @@ impl Authorizer {
         })
     }
 
-    /// Decides about one resource. `acls` are all rules that cover it.
+    /// Decides about one resource. `acls` are the rules that cover it.
+    /// Those of other principals only show that it is protected, so one of them is enough.
     pub fn decide<'a>(
         &self,
         action: Action<'_>,
@@ -110,8 +111,8 @@ impl Authorizer {
         }
     }
 
-    /// Whether the action is allowed on at least one resource of a type (KIP-679). `acls` are all
-    /// rules of that type.
+    /// Whether the action is allowed on at least one resource of a type (KIP-679). `acls` are the
+    /// rules of that type. Those of other principals only show whether the name `*` has a rule.
     pub fn allows_any<'a>(
         &self,
         action: Action<'_>,

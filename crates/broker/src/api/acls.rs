@@ -12,7 +12,7 @@ use protocol::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
     DescribeAclsRequest, DescribeAclsResponse, Str,
 };
-use security::acl::{Acl, Filter};
+use security::acl::{Acl, Filter, Pattern, Resource};
 use types::ErrorCode;
 
 use super::Call;
@@ -53,14 +53,16 @@ pub(crate) async fn describe<E: Env>(mut call: Call<'_, E>, request: DescribeAcl
     };
     let image = call.context.image();
     let acls = &image.security().acls;
-    call.reserve_answer(acls.count() * ACL_BYTES).await;
-    let found: Vec<&Acl> = acls
-        .iter()
-        .map(|(_, acl)| acl)
-        .filter(|acl| filter.matches(acl))
-        .collect();
-    let patterns =
-        found.chunk_by(|a, b| (a.resource, a.pattern, &a.name) == (b.resource, b.pattern, &b.name));
+    let matching = || {
+        acls.candidates(&filter)
+            .map(|(_, acl)| acl)
+            .filter(|acl| filter.matches(acl))
+    };
+    let count = matching().count();
+    call.reserve_answer(count * ACL_BYTES).await;
+    let mut found: Vec<&Acl> = matching().collect();
+    found.sort_by_key(|it| pattern_of(it));
+    let patterns = found.chunk_by(|a, b| pattern_of(a) == pattern_of(b));
     let describe = |acl: &&Acl| AclDescription {
         principal: acl.principal.as_str().into(),
         host: acl.host.clone(),
@@ -77,6 +79,10 @@ pub(crate) async fn describe<E: Env>(mut call: Call<'_, E>, request: DescribeAcl
         resources: resources.collect(),
         ..Default::default()
     })
+}
+
+fn pattern_of(acl: &Acl) -> (Resource, Pattern, &str) {
+    (acl.resource, acl.pattern, &acl.name)
 }
 
 pub(crate) async fn create<E: Env>(call: Call<'_, E>, request: CreateAclsRequest) -> Reply {

@@ -31,9 +31,8 @@ use types::{
 use self::long_poll::Poll;
 use super::leader_hints::LeaderHints;
 use super::{Call, epoch_if_known};
-use crate::answer::{Outcome, Reply, Responder};
+use crate::answer::{Outcome, Reply};
 use crate::fetch_session::{Answered, Kind, Wanted};
-use crate::guard::Meter;
 use crate::guard::needs;
 use crate::monitor::Recording;
 use crate::planned_read::Ahead;
@@ -47,9 +46,6 @@ const IDLE_MS: i64 = 5_000;
 
 /// A question, its answer, and whether the partition may rest.
 type Told<'a> = (&'a Wanted, PartitionData, bool);
-
-/// A fetch waits so long for its quota without a notice.
-const UNTOLD_WAIT_MS_MAX: i32 = 3_000;
 
 pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest) -> Reply {
     let (config, listener) = (&call.context.config, call.listener());
@@ -195,18 +191,6 @@ pub(crate) async fn handle<E: Env>(call: Call<'_, E>, mut request: FetchRequest)
             other => other,
         }
     }))
-}
-
-/// A new connection takes over the wait of a shared quota. A client that is not told would time out, connect
-/// again, and never get records. So a long wait gets an empty answer, as in Kafka.
-pub(crate) fn notice_of_wait<E: Env>(meter: &Meter<E>, to: Responder) -> Option<Reply> {
-    let throttle_time_ms = meter.settle_request_time();
-    (throttle_time_ms > UNTOLD_WAIT_MS_MAX).then(|| {
-        to.now(&FetchResponse {
-            throttle_time_ms,
-            ..Default::default()
-        })
-    })
 }
 
 /// A follower asks for less than its setting allows while it copies tiny batches. That must not keep

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use env::{Clock, Env, Spawner};
+use env::{Clock, Env, Spawner, race};
 use metadata::topic::numbers;
 use metadata::{Image, PartitionRegistration, TopicImage};
 use protocol::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use protocol::{MetadataRequest, MetadataResponse, Str};
-use tokio::sync::SemaphorePermit;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use types::{BrokerId, ErrorCode, Uuid, mutant};
 
 use super::Call;
@@ -177,14 +177,22 @@ async fn take_turn_with_memory<'a, E: Env>(
     if mutant!("OWN-listings") {
         call.held.grow(bytes).await;
     }
-    let mut turn = take_turn(context, is_named).await;
+    let line = match is_named {
+        true => &context.named_listings,
+        false => &context.listings,
+    };
+    let mut turn = take_turn(context, line).await;
     if !call.held.try_grow(bytes) {
         // Others in the line may have the memory.
         drop(turn);
-        call.held.grow(bytes).await;
-        turn = take_turn(context, is_named).await;
+        turn = take_turn(context, &context.starved_listings[usize::from(is_named)]).await;
+        race(
+            context.env.clock().sleep_until(deadline),
+            call.held.grow(bytes),
+        )
+        .await;
     }
-    if context.env.clock().mono() > deadline && !mutant!("OWN-listings/b") {
+    if context.env.clock().mono() >= deadline && !mutant!("OWN-listings/b") {
         let why = "too many clients ask for the metadata of many partitions";
         return Err(Closing::new(Reason::Overload, why));
     }
@@ -193,11 +201,8 @@ async fn take_turn_with_memory<'a, E: Env>(
 
 /// After a change of leaders, hundreds of clients can ask for thousands of partitions at once.
 /// Producers would wait behind all of them.
-async fn take_turn<E: Env>(context: &Context<E>, is_named: bool) -> SemaphorePermit<'_> {
-    let turn = match is_named {
-        true => context.named_listings.acquire().await,
-        false => context.listings.acquire().await,
-    };
+async fn take_turn<'a, E: Env>(context: &Context<E>, line: &'a Semaphore) -> SemaphorePermit<'a> {
+    let turn = line.acquire().await;
     // Otherwise each task would hand the thread to the next one in line.
     context.env.spawner().give_way().await;
     turn.expect("the permits are never closed")

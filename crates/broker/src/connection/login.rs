@@ -10,13 +10,13 @@ use security::sasl::Mechanism;
 use tokio::sync::mpsc;
 
 use super::read::Frames;
-use super::{End, NODE_LOGIN_MS, Peer, Pending};
+use super::{Admission, End, NODE_LOGIN_MS, Peer, Pending};
 use crate::answer::{Outcome, Reply};
 use crate::api::sasl;
 use crate::context::Context;
 use crate::dispatch::dispatch;
 use crate::fetch_session::Sessions;
-use crate::guard::Access;
+use crate::guard::{Access, Meter};
 use crate::memory::{Account, Held};
 use crate::rejections::{Closing, Reason};
 use crate::wait::within;
@@ -125,7 +125,16 @@ async fn log_in<E: Env>(
         let (frame, mut held) = frames.body(size, &as_stranger).await?;
         let reply = match is_raw {
             true => sasl::raw_message(context, peer, frame).await,
-            false => Box::pin(dispatch(context, peer, frame, &mut held)).await,
+            false => {
+                Box::pin(dispatch(
+                    context,
+                    peer,
+                    frame,
+                    &mut held,
+                    Admission::Served(Meter::NONE),
+                ))
+                .await
+            }
         };
         if let Reply::Now(Outcome::Close(closing)) = reply {
             return Err(End::Closed(closing));

@@ -17,7 +17,7 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use types::{Mono, mutant};
 
-use super::{End, Peer, Pending, len, login};
+use super::{Admission, End, Peer, Pending, len, login, quota};
 use crate::answer::{Outcome, Reply};
 use crate::context::Context;
 use crate::dispatch;
@@ -120,12 +120,13 @@ pub(super) async fn read_loop<E: Env>(
             Err(end) => return end,
         };
         peer.span = Recording::begin(&context, &peer, size);
-        if frames.must_wait_early(size)
-            && Meter::applies(&context, &peer)
-            && let Err(end) = Box::pin(frames.wait_for_quota(&context, &mut peer, size)).await
-        {
-            return end;
-        }
+        let admission = match Meter::applies(&context, &peer) {
+            true => match quota::admit(&context, &mut frames, &mut peer, size).await {
+                Ok(admission) => admission,
+                Err(end) => return end,
+            },
+            false => Admission::Served(Meter::NONE),
+        };
         let request_budget = requests.take(size).await;
         let (frame, mut held) = match frames.body(size, &account).await {
             Ok(frame) => frame,
@@ -138,7 +139,7 @@ pub(super) async fn read_loop<E: Env>(
             context.env.spawner().give_way().await;
         }
         let began = frames.clock.mono();
-        let mut reply = dispatch::dispatch(&context, &mut peer, frame, &mut held).await;
+        let mut reply = dispatch::dispatch(&context, &mut peer, frame, &mut held, admission).await;
         slice.spend(frames.clock.mono().since(began));
         let span = peer.span.take();
         if let Some(span) = &span {
@@ -210,53 +211,33 @@ impl<E: Env> Frames<E> {
         within(limit).ok_or_else(|| End::Closed(refused_size(size, limit, &self.ahead[..4])))
     }
 
-    fn key(&self) -> ApiKey {
+    pub fn key(&self) -> ApiKey {
         ApiKey(i16::from_be_bytes([self.ahead[4], self.ahead[5]]))
     }
 
-    /// Other requests wait for their quota when they are handled.
-    fn must_wait_early(&self, size: usize) -> bool {
-        match self.key() {
-            ApiKey::FETCH => size >= HEAD_BYTES && !mutant!("SEC-muted/b"),
-            _ => size > AHEAD_BYTES && !mutant!("SEC-muted"),
-        }
+    pub fn version(&self) -> i16 {
+        (&self.ahead[6..]).get_i16()
     }
 
-    /// Waits before a request is read. So a large one holds no memory that other clients need. And a fetch
-    /// ends if its client leaves, before it reads records that would count for the quota.
-    async fn wait_for_quota(
-        &mut self,
-        context: &Arc<Context<E>>,
-        peer: &mut Peer,
-        size: usize,
-    ) -> Result<(), End> {
-        let (key, version) = (self.key(), (&self.ahead[6..]).get_i16());
-        if !peer.throttle.can_announce(key, version) {
-            let id_bytes = (&self.ahead[HEAD_BYTES - 2..]).get_i16().max(0) as usize;
-            let end = (HEAD_BYTES + id_bytes).min(4 + size);
-            self.fill(end, &mut None).await?;
-            // A new connection takes over the wait of its client.
-            Meter::new(
-                context,
-                peer,
-                key,
-                &String::from_utf8_lossy(&self.ahead[HEAD_BYTES..end]),
-            );
+    /// Of the next request, which has `size` bytes. If that is malformed, the id is cut short.
+    pub async fn client_id(&mut self, size: usize) -> Result<&[u8], End> {
+        if 4 + size < HEAD_BYTES {
+            return Ok(&[]);
         }
-        let Some(until) = (peer.throttle.muted_until()).filter(|it| *it > self.clock.mono()) else {
-            return Ok(());
-        };
-        while key == ApiKey::FETCH
-            && self.ahead.len() < AHEAD_BYTES
+        let id_bytes = (&self.ahead[HEAD_BYTES - 2..]).get_i16().max(0) as usize;
+        let end = (HEAD_BYTES + id_bytes).min(4 + size);
+        self.fill(end, &mut None).await?;
+        Ok(&self.ahead[HEAD_BYTES..end])
+    }
+
+    /// Fails if the client leaves before `deadline`. Returns early if the read buffer is full.
+    pub async fn watch_for_end(&mut self, deadline: Mono) -> Result<(), End> {
+        while self.ahead.len() < AHEAD_BYTES
             && self
-                .read_ahead(AHEAD_BYTES, until)
+                .read_ahead(AHEAD_BYTES, deadline)
                 .await
                 .or(Err(End::Eof))?
         {}
-        self.clock.sleep_until(until).await;
-        if let Some(span) = &peer.span {
-            span.throttled();
-        }
         Ok(())
     }
 

@@ -103,10 +103,20 @@ impl<E: Env> ControllerHandle<E> {
         sender: &Identity,
         request: R,
     ) -> Result<R::Response, ErrorCode> {
+        self.ask_while(sender, request, || true).await
+    }
+
+    /// The same for a request that can become untrue while this node looks for a controller.
+    pub async fn ask_while<R: ToController>(
+        &self,
+        sender: &Identity,
+        request: R,
+        is_true: impl Fn() -> bool,
+    ) -> Result<R::Response, ErrorCode> {
         let env = &self.peers.env;
         let deadline = env.clock().mono().after_ms(SEARCH_MS);
         let (mut status, mut retry_ms) = (self.quorum.status.clone(), RETRY_MS_MIN);
-        while env.clock().mono() < deadline {
+        while env.clock().mono() < deadline && is_true() {
             let leader = status.borrow_and_update().leader.clone();
             let result = match leader {
                 Some(leader) if leader.id == self.me => {

@@ -155,11 +155,11 @@ impl Access {
         self.subject_for(operation, resource).is_none_or(|it| {
             match (&it.guard.authorizer, &it.image) {
                 (Some(authorizer), Some(image)) => {
-                    let acls = image.security().acls.iter().map(|(_, acl)| acl);
-                    authorizer.allows_any(
-                        it.action(operation),
-                        acls.filter(|acl| acl.resource == resource),
-                    )
+                    let acls = image
+                        .security()
+                        .acls
+                        .deciding_any(&it.identity.principal, resource);
+                    authorizer.allows_any(it.action(operation), acls)
                 }
                 // No rule counts, so all names are alike.
                 _ => it.decide(operation, resource, "").allows(),
@@ -258,7 +258,10 @@ impl Subject {
             (None, _) => Verdict::Unprotected,
             (Some(it), Some(image)) => it.decide(
                 self.action(operation),
-                image.security().acls.covering(resource, name),
+                image
+                    .security()
+                    .acls
+                    .deciding(&self.identity.principal, resource, name),
             ),
             (Some(it), None) if it.super_users.contains(&self.identity.principal) => {
                 Verdict::SuperUser

@@ -191,14 +191,6 @@ impl Throttle {
             && !self.has_inherited[Kind::Fetch as usize]
             && !types::mutant!("SEC-muted/c")
     }
-
-    pub fn muted_until(&self) -> Option<Mono> {
-        let until = self
-            .muted_until
-            .as_ref()
-            .filter(|_| !types::mutant!("SEC-g"))?;
-        Some(Mono(until.load(Ordering::Relaxed)))
-    }
 }
 
 /// The quotas of the sender of one request. It is empty if the cluster has no quotas.
@@ -212,6 +204,8 @@ struct Metered<E: Env> {
 }
 
 impl<E: Env> Meter<E> {
+    pub const NONE: Meter<E> = Meter(None);
+
     pub fn applies(context: &Context<E>, peer: &Peer) -> bool {
         !peer.is_node && peer.is_logged_in() && !context.image.borrow().security().quotas.is_empty()
     }
@@ -222,9 +216,6 @@ impl<E: Env> Meter<E> {
         api: ApiKey,
         client_id: &str,
     ) -> Meter<E> {
-        if !Meter::applies(context, peer) {
-            return Meter(None);
-        }
         let (throttle, user) = (&mut peer.throttle, peer.identity.principal.name());
         let image = context.image();
         throttle
@@ -252,19 +243,18 @@ impl<E: Env> Meter<E> {
         meter
     }
 
-    /// Waits until the connection is not muted. Returns whether it was.
-    pub async fn wait(&self) -> bool {
-        if let Some(it) = &self.0 {
-            let (clock, until) = (
-                it.context.env.clock(),
-                Mono(it.muted_until.load(Ordering::Relaxed)),
-            );
-            if until > clock.mono() && !types::mutant!("SEC-g") {
-                Box::pin(clock.sleep_until(until)).await;
-                return true;
-            }
+    /// `None` if the connection is not muted now.
+    pub fn muted_until(&self) -> Option<Mono> {
+        let it = self.0.as_ref().filter(|_| !types::mutant!("SEC-g"))?;
+        Some(Mono(it.muted_until.load(Ordering::Relaxed)))
+            .filter(|until| *until > it.context.env.clock().mono())
+    }
+
+    /// For a fetch. An earlier one can mute the connection after this one was read.
+    pub async fn wait(&self) {
+        if let Some((it, until)) = self.0.as_ref().zip(self.muted_until()) {
+            Box::pin(it.context.env.clock().sleep_until(until)).await;
         }
-        false
     }
 
     /// Counts `amount`, mutes the connection if that exceeds the quota, and returns `throttle_time_ms`.

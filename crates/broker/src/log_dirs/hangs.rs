@@ -55,7 +55,9 @@ fn mark(watched: &DataDir, hangs: bool, limit_ms: i64) {
 
 /// Whether other brokers should take over from this one.
 pub(crate) fn must_make_way<E: Env>(context: &Context<E>) -> bool {
-    context.logs.placement().dirs()[0].hangs() && has_successor(&context.image())
+    let first = &context.logs.placement().dirs()[0];
+    // The next look can be a second away.
+    first.hangs() && first.pulse.stands_still() && has_successor(&context.image())
 }
 
 /// Whether another broker is in sync in any partition of this one.

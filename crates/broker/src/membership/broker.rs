@@ -15,6 +15,7 @@ use types::{ErrorCode, Mono, Uuid, mutant, sometimes};
 
 use super::clean_stop;
 use crate::context::Context;
+use crate::guard::Identity;
 use crate::log_dirs::hangs::must_make_way;
 use crate::quorum::QuorumError;
 use crate::wait::{pause, within};
@@ -187,19 +188,25 @@ impl<E: Env> Lifecycle<E> {
                 && image.has_several_brokers()
                 && !image.is_active(config.node_id);
             let asked_at = env.clock().mono();
+            let makes_way = must_make_way(&self.context);
             let request = BrokerHeartbeatRequest {
                 broker_id: config.node_id.0,
                 broker_epoch,
                 current_metadata_offset: image.position().0.0 - 1,
                 offline_log_dirs: offline.collect(),
-                want_fence: is_opening || must_make_way(&self.context),
-                ottla_silent_followers: replication.contacts.silent_followers(asked_at, &image),
+                want_fence: is_opening || makes_way,
+                ottla_silent_leaders: replication.unanswered.silent_leaders(asked_at, &image),
                 ..Default::default()
             };
-            let response = controller.ask(request).await;
+            let is_true =
+                || !makes_way || must_make_way(&self.context) || mutant!("OWN-hung-disk/late");
+            let response = controller
+                .ask_while(&Identity::NOBODY, request, is_true)
+                .await;
             // Clients leave after the fencing, so that they find new leaders. They return when the metadata are current.
             let hangs = must_make_way(&self.context);
-            if hangs || !response.as_ref().is_ok_and(|it| it.is_fenced) {
+            let may_be_fenced = response.as_ref().map_or(makes_way, |it| it.is_fenced);
+            if hangs || !may_be_fenced {
                 self.context.withdrawal.set(hangs);
             }
             let Ok(response) = response else {

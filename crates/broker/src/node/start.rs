@@ -249,6 +249,7 @@ impl<E: Env> Node<E> {
             searches: FairSemaphore::new(SEARCHES_MAX, SEARCHES_MAX * 3 / 4),
             huge_batches: FairSemaphore::new(huge_batches, huge_batches),
             handshakes: Handshakes::new(config.shards),
+            starved_listings: [1, 1].map(Semaphore::new),
             named_listings: Semaphore::new(config.shards.div_ceil(2)),
             listings: Semaphore::new(config.shards.div_ceil(2)),
             first_batches: shards.first_batches.clone(),

@@ -3,7 +3,7 @@
 //! A broker that is cut off from the other nodes never learns of its successors, while clients may still reach it.
 //! Both kinds of contact end before its session does. That is no proof, and no commit relies on it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -53,22 +53,6 @@ impl Contacts {
         self.lacks_controller(now)
             && eligible.any(|id| *id != led.leader && self.is_silent(*id, now, 0))
             && !mutant!("REP-cut-off")
-    }
-
-    /// The followers in those ISRs of this leader in which nobody fetches.
-    pub fn silent_followers(&self, now: Mono, image: &Image) -> Vec<i32> {
-        let me = image.node_id();
-        let others = image.brokers().filter(|it| it.is_active()).map(|it| it.id);
-        let silent =
-            BTreeSet::from_iter(others.filter(|id| *id != me && self.is_silent(*id, now, 0)));
-        if silent.is_empty() {
-            return Vec::new();
-        }
-        let all = image.topics().flat_map(|it| it.partitions.values());
-        let deserted =
-            all.filter(|it| it.leader == me && it.is_deserted(|id| silent.contains(&id)));
-        let members = BTreeSet::from_iter(deserted.flat_map(|it| it.isr.iter().copied()));
-        members.intersection(&silent).map(|id| id.0).collect()
     }
 
     fn followers(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Mono>> {

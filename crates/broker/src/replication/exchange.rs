@@ -1,10 +1,13 @@
 //! One fetch of a follower on the wire, with the requests that follow it before its answer.
 
+use std::sync::Arc;
+
 use env::{Clock, Either, Env, race};
 use protocol::{FetchRequest, FetchResponse, Str};
 use tokio::sync::mpsc;
-use types::{ErrorCode, sometimes};
+use types::{ErrorCode, mutant, sometimes};
 
+use super::unanswered::Wait;
 use crate::link::{Link, LinkError};
 use crate::wait::rare_pause;
 
@@ -12,6 +15,7 @@ const VERSION: i16 = 18;
 
 pub(super) struct Exchange<E: Env> {
     pub env: E,
+    pub wait: Arc<Wait>,
     pub link: Option<Link<E>>,
     pub dialer: channel::Dialer,
     pub address: Option<(Str, u16)>,
@@ -47,7 +51,12 @@ impl<E: Env> Exchange<E> {
         link.send(&self.request, VERSION, deadline).await?;
         let mut interrupts = 0;
         let response = loop {
-            let answer = link.receive::<FetchRequest>(VERSION, deadline);
+            let got_a_part = || {
+                if !mutant!("REP-unreachable/b") {
+                    self.wait.restart(clock.mono());
+                }
+            };
+            let answer = link.receive_in_parts::<FetchRequest>(VERSION, deadline, got_a_part);
             match race(self.follow_ups.recv(), answer).await {
                 Either::First(Some(FollowUp::Report(report))) => {
                     sometimes!(Common: "a follower reports a sync while its fetch is under way");
@@ -68,7 +77,10 @@ impl<E: Env> Exchange<E> {
         }
         rare_pause(env, "answer to fetch is late", 20).await;
         match ErrorCode(response.error_code) {
-            ErrorCode::NONE => Ok((link, response)),
+            ErrorCode::NONE => {
+                self.wait.restart(clock.mono());
+                Ok((link, response))
+            }
             error => Err(failure(&error.to_string())),
         }
     }

@@ -6,6 +6,7 @@
 //! sync, so the fetcher *reports* it beside the fetch (docs/decisions/0084-followers-fetch-ahead.md).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use env::{Clock, Either, Env, race};
 use futures_util::FutureExt;
@@ -21,6 +22,7 @@ use types::{BrokerId, Mono, PartitionIndex, TopicPartition, mutant, sometimes};
 use super::disk_queue::{DiskQueue, Refusal, Waiting};
 use super::exchange::{Exchange, FollowUp};
 use super::session::{self, Ask, Session};
+use super::unanswered::Wait;
 use super::window::{Load, Window};
 use super::{Replication, backoff_ms, broker_epoch};
 use crate::link::{Link, LinkError};
@@ -69,6 +71,8 @@ struct Fetcher<E: Env> {
     window: Window,
     link: Option<Link<E>>,
     flight: Option<Flight>,
+    /// It lasts through failed requests.
+    wait: Option<Arc<Wait>>,
     /// When the last request has ended.
     ended: Mono,
     failures: u32,
@@ -117,7 +121,10 @@ impl<E: Env> Fetchers<E> {
             for fetcher in &mut from.fetchers {
                 // The broker was just elected, so it is probably back.
                 fetcher.failures = 0;
-                fetcher.window.narrow();
+                // A replica in the ISR has little to copy, and new topics can come all the time.
+                if demand.waiting.catches_up {
+                    fetcher.window.narrow();
+                }
             }
         }
         from.set(partition, demand);
@@ -151,7 +158,9 @@ impl<E: Env> Fetchers<E> {
                 }
                 // A report needs a fetch before it, even an empty one.
                 let has_work = !fetcher.session.is_empty() || !fetcher.reports.is_empty();
-                if fetcher.flight.is_none() && has_work {
+                if !has_work {
+                    fetcher.wait = None;
+                } else if fetcher.flight.is_none() {
                     let image = shared.image();
                     let due = fetcher.due(&image);
                     if due > env.clock().mono() && !env.buggify("fetch early") {
@@ -265,6 +274,7 @@ impl<E: Env> Fetcher<E> {
             window: Window::new(),
             link: None,
             flight: None,
+            wait: None,
             ended: Mono(0),
             failures: 0,
         }
@@ -343,8 +353,10 @@ impl<E: Env> Fetcher<E> {
             is_interrupted: false,
             _cancel,
         });
+        let begin_wait = || shared.unanswered.wait_for(leader, env.clock().mono());
         let exchange = Exchange {
             env: env.clone(),
+            wait: self.wait.get_or_insert_with(begin_wait).clone(),
             link: self.link.take(),
             dialer: shared.dialer.clone(),
             address: address(image, leader, &shared.listener),

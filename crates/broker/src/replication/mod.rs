@@ -9,6 +9,7 @@
 //! | `disk_queue` | how many copied bytes may wait for the disk |
 //! | `backlog` | whether old records keep the disk busy, so that replicas join an ISR later |
 //! | `contacts` | whether a leader is cut off from the other nodes |
+//! | `unanswered` | which leaders a follower cannot reach |
 //! | `isr_changes` | sends the ISR changes of all shards to the controller |
 //! | `throttle` | limits the traffic of reassignments (KIP-73) |
 //!
@@ -20,6 +21,7 @@ mod disk_queue;
 mod exchange;
 mod fetchers;
 mod session;
+mod unanswered;
 mod window;
 
 mod contacts;
@@ -43,6 +45,7 @@ use backlog::Backlog;
 use contacts::Contacts;
 use disk_queue::CatchUp;
 use isr_changes::IsrChanges;
+use unanswered::Unanswered;
 
 use crate::config::BrokerConfig;
 
@@ -55,6 +58,7 @@ pub(crate) struct Replication {
     catch_up: Arc<CatchUp>,
     pub backlog: Backlog,
     pub contacts: Contacts,
+    pub unanswered: Unanswered,
     pub isr_changes: IsrChanges,
     pub leader_throttle: Arc<Throttle>,
     pub follower_throttle: Throttle,
@@ -71,6 +75,7 @@ impl Replication {
             }),
             backlog: Backlog::default(),
             contacts: Contacts::default(),
+            unanswered: Unanswered::default(),
             isr_changes: IsrChanges::default(),
             leader_throttle: Arc::default(),
             follower_throttle: Throttle::default(),

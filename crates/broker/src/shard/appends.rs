@@ -67,14 +67,14 @@ impl<E: Env> Partition<E> {
         let Produce {
             batch, acks, reply, ..
         } = produce;
-        let deadline = match &produce.held {
-            _ if acks == Acks::All => Some(work.deadline(produce.timeout_ms.into())),
-            Some(held) if held.uses_pool() && !types::mutant!("OWN-frames/b") => {
-                Some(work.deadline(WRITE_PATIENCE_MS))
-            }
-            _ => None,
-        };
         let holds_records = produce.held.as_ref().is_some_and(SharedHeld::has_records);
+        let uses_pool = produce.held.as_ref().is_some_and(SharedHeld::uses_pool);
+        let is_watched = produce.credit.is_some() || holds_records || uses_pool;
+        let overdue_at = is_watched.then(|| work.deadline(WRITE_PATIENCE_MS));
+        let deadline = match acks {
+            Acks::All => Some(work.deadline(produce.timeout_ms.into())),
+            _ => overdue_at.filter(|_| uses_pool && !types::mutant!("OWN-frames/b")),
+        };
         let first_batch = FirstBatches::key_of(topic, index, &header);
         let request = Request::Produce {
             acks,
@@ -92,11 +92,11 @@ impl<E: Env> Partition<E> {
         };
         let end = self.replica.log_end();
         self.step(work, input, Some((&batch.bytes, &header)));
-        if (produce.credit.is_some() || holds_records) && self.replica.log_end() > end {
+        if let Some(overdue_at) = overdue_at.filter(|_| self.replica.log_end() > end) {
             self.unwritten.push_back(Unwritten {
                 end: self.replica.log_end(),
                 token,
-                overdue_at: work.deadline(WRITE_PATIENCE_MS),
+                overdue_at,
                 _credit: produce.credit,
             });
         } else if holds_records {

@@ -206,8 +206,9 @@ impl<E: Env> Shard<E> {
                     false => Mode::OrCreate,
                 };
                 let (partition, mut opening) = (install.partition, Opening::new(install, mode));
-                opening.is_first = true;
-                self.work.recovering += 1;
+                // Logs that come after the message `Recovered` do not count: new topics may never pause.
+                opening.is_first = self.recovered.is_none() || mutant!("OWN-starting/churn");
+                self.work.recovering += usize::from(opening.is_first);
                 opening.start_from_disk(&mut self.work);
                 self.slots.insert(partition, Slot::Opening(opening));
             }

@@ -39,7 +39,15 @@ impl Cluster {
     }
 
     pub fn with_limits(limits: &Limits, settings: &[(&str, &str)], dirs: &[&str]) -> Cluster {
-        let mut profile = Profile::calm();
+        Cluster::of(Profile::calm(), limits, settings, dirs)
+    }
+
+    pub fn of(
+        mut profile: Profile,
+        limits: &Limits,
+        settings: &[(&str, &str)],
+        dirs: &[&str],
+    ) -> Cluster {
         profile.disk.damage = Damage::Reported;
         let mut world = World::new(1, profile);
         let descriptors = [(); 4].map(|()| Descriptors::unlimited());

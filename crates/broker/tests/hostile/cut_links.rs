@@ -3,11 +3,11 @@
 use metadata::configs::broker::RACK_AWARE_SELECTOR;
 use protocol::Str;
 use types::ErrorCode;
-use world::SimEnv;
+use world::{Profile, SimEnv};
 
 use crate::answers::{list_offset, produce};
 use crate::cluster::{Cluster, host};
-use crate::site::{PORT, Wire, await_a_record, make};
+use crate::site::{PORT, Wire, await_a_record, limits, make};
 
 const SESSION_MS: u64 = 9_000;
 const NOT_LEADER: i16 = ErrorCode::NOT_LEADER_OR_FOLLOWER.0;
@@ -179,6 +179,24 @@ pub fn followers_replace_a_leader_that_they_cannot_reach() {
     assert_eq!(cluster.leader_and_isr(&topic), (2, vec![2, 3]));
     assert_eq!(cluster.fetch(2, &topic, 0, "").high_watermark, 1);
     assert_eq!(cluster.write(&"single".into(), -1).0, ErrorCode::NONE);
+}
+
+/// Only the leader has the record for a while. An election would lose it.
+#[test]
+pub fn a_leader_stays_while_a_long_answer_is_on_its_way() {
+    let mut profile = Profile::calm();
+    profile.network.window = 1_000..1_001;
+    profile.network.delay_ns = 12_000_000..12_000_001;
+    let mut cluster = Cluster::of(profile, &limits(), &[], &[]);
+    let topic = cluster.create("orders", &[1, 2, 3]);
+    let mut request = produce(&topic, 1_000_000);
+    request.acks = 1;
+    assert_eq!(
+        cluster.ask(1, request, 12).responses[0].partition_responses[0].error_code,
+        0
+    );
+    cluster.wait(60_000);
+    assert_eq!(cluster.leader_and_isr(&topic).0, 1);
 }
 
 #[test]

@@ -336,8 +336,8 @@ pub fn a_follower_asks_for_little_until_it_has_seen_large_batches() {
         copied.push(cluster.copied_bytes(&topic) / 100_000);
         copied.dedup();
     }
-    // A sample can miss a step.
-    assert!(copied[1] <= 4 && copied.len() <= 6, "{copied:?}");
+    // Each of the two lanes begins with a small window. A sample can miss a step.
+    assert!(copied[1] <= 4 && copied.len() <= 7, "{copied:?}");
     assert_eq!(copied.last(), Some(&30));
 }
 

@@ -1,12 +1,13 @@
 //! A disk hangs without an error. Producers must go on before it returns.
 
+use env::{Env, Spawner};
 use protocol::{ProduceRequest, Str};
 use types::ErrorCode;
 
 use crate::answers::produce;
 use crate::cluster::Cluster;
-use crate::nodes::{Nodes, founder, single};
-use crate::site::{PORT, make};
+use crate::nodes::{Nodes, founder, host, single};
+use crate::site::{PORT, Wire, make};
 
 const MINUTE_NS: u64 = 60_000_000_000;
 /// A session, and the time to notice and to act.
@@ -138,5 +139,36 @@ pub fn the_only_replica_on_a_hung_disk_refuses_what_would_wait_for_it() {
         cluster.fill(&first, 1);
         *cluster.descriptors[1].hung_dir.lock().unwrap() = None;
         cluster.wait(3_000);
+    }
+}
+
+#[test]
+pub fn a_stall_of_all_disks_moves_the_leaders_of_one_broker_at_most() {
+    for seconds in [12, 20, 21, 40] {
+        let mut nodes = Nodes::new(seconds, 3, founder);
+        nodes.create(1, "orders", 3);
+        nodes.pause(1_000);
+        let before = nodes.leaders(1, "orders");
+        for (partition, leader) in before.iter().copied().enumerate() {
+            let machine = nodes.machines[&leader];
+            nodes.world.stall_disk(machine, seconds * 1_000_000_000);
+            let env = nodes.world.env(machine);
+            env.clone().spawner().spawn("producer", async move {
+                let mut wire = Wire::at(&env, &host(leader), PORT).await;
+                wire.ask(&patient("orders", partition), 12, 50_000).await;
+            });
+        }
+        nodes.pause(seconds * 1_000 + 8_000);
+        let after = nodes
+            .ask(1, make(&"orders".into()))
+            .topics
+            .remove(0)
+            .partitions;
+        let moved = after
+            .iter()
+            .zip(before)
+            .filter(|(it, leader)| it.leader_id != *leader);
+        assert!(moved.count() <= 1, "{seconds} s: {after:?}");
+        assert!(after.iter().all(|it| it.isr_nodes.len() == 3));
     }
 }

@@ -120,7 +120,7 @@ async fn consumer_in_debt(env: &SimEnv) -> Wire {
 }
 
 #[test]
-pub fn a_fetch_whose_client_has_left_costs_no_quota() {
+fn a_fetch_whose_client_has_left_costs_no_quota() {
     Site::new(limits(), &[]).client(|env| async move {
         let fetch = await_a_record(&TOPIC, 100);
         for (mut wire, version) in [
@@ -226,4 +226,31 @@ fn the_rate_of_connections_counts_on_a_listener_that_nodes_use() {
     let served =
         (0..30).filter_map(|_| nodes.ask_at(1, PORT, protocol::ListGroupsRequest::default()));
     assert_eq!(served.count(), 3);
+}
+
+#[test]
+pub fn an_abandoned_fetch_of_many_partitions_costs_no_quota() {
+    Site::new(limits(), &[]).client(|env| async move {
+        let mut fetch = await_a_record(&TOPIC, 100);
+        fetch.topics = vec![fetch.topics[0].clone(); 1_000];
+        race(
+            consumer_in_debt(&env).await.call(&fetch, 12),
+            pause(&env, 1_000),
+        )
+        .await;
+        pause(&env, 11_000).await;
+        let answer = Wire::connect(&env).await.call(&fetch, 12).await;
+        assert_eq!(answer.responses.len(), 1);
+    });
+}
+
+#[test]
+pub fn a_muted_fetch_ends_when_its_client_leaves() {
+    Site::new(limits(), &[]).client(|env| async move {
+        let mut wire = consumer_in_debt(&env).await;
+        wire.send(&crate::site::frame(&await_a_record(&TOPIC, 100), 12))
+            .await;
+        wire.finish().await;
+        assert!(wire.closed_after(1_000).await.is_some());
+    });
 }

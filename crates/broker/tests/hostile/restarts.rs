@@ -94,3 +94,20 @@ pub fn a_tool_that_asks_about_one_topic_after_the_other_seldom_waits() {
     cluster.world.block_on(cluster.client, asking).unwrap();
     assert!(cluster.now_ms() - began < 300);
 }
+
+#[test]
+pub fn new_topics_do_not_keep_a_starting_broker_out() {
+    let mut cluster = Cluster::new(&[]);
+    let topic = cluster.create("orders", &[1, 2]);
+    cluster.world.kill(cluster.nodes[2]);
+    *cluster.descriptors[2].late_file.lock().unwrap() = Some("/data/orders-0/log-state".into());
+    cluster.wait(1_000);
+    cluster.world.start(cluster.nodes[2]);
+    cluster.wait(5_000);
+    // One log that takes long stands for many that follow each other.
+    *cluster.descriptors[2].hung_dir.lock().unwrap() = Some("/data/new-0".into());
+    cluster.create("new", &[1, 2]);
+    assert_eq!(cluster.leader_and_isr(&topic).1, [1]);
+    cluster.wait(40_000);
+    assert_eq!(cluster.leader_and_isr(&topic).1, [1, 2]);
+}

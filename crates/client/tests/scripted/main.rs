@@ -7,6 +7,7 @@ mod moved_coordinator;
 mod old_leader;
 mod one_partition_broken;
 mod poll_interval;
+mod quota;
 mod several_brokers;
 mod slow_broker;
 mod timeouts;

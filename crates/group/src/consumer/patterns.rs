@@ -127,12 +127,10 @@ impl Draft<'_, Consumer> {
 
 /// Looks only at what has changed. If that is too much work, the answer is no.
 fn have_same_matches(pattern: &str, old: &Image, new: &Image) -> bool {
-    if old.security().acls != new.security().acls {
-        return false;
-    }
     let delta = Delta::between(old, new);
     let mut names = (delta.created.iter().chain(&delta.deleted))
         .map(|it| &it.name)
+        .chain(new.topics_with_other_acls(old))
         .peekable();
     let mut work = 0;
     names.peek().is_none()

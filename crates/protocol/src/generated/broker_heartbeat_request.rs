@@ -23,8 +23,8 @@ pub struct BrokerHeartbeatRequest {
     pub offline_log_dirs: Vec<Uuid>,
     /// `[]uuid`, in versions 2+; may be null; tag 1.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
-    /// `[]int32`, in versions 2+; tag 10000; left out of versions that lack it.
-    pub ottla_silent_followers: Vec<i32>,
+    /// `[]int32`, in versions 2+; tag 10001; left out of versions that lack it.
+    pub ottla_silent_leaders: Vec<i32>,
 }
 
 impl Default for BrokerHeartbeatRequest {
@@ -37,7 +37,7 @@ impl Default for BrokerHeartbeatRequest {
             want_shut_down: false,
             offline_log_dirs: Vec::new(),
             cordoned_log_dirs: None,
-            ottla_silent_followers: Vec::new(),
+            ottla_silent_leaders: Vec::new(),
         }
     }
 }
@@ -56,13 +56,13 @@ impl Message for BrokerHeartbeatRequest {
         let want_shut_down = r.bool()?;
         let mut offline_log_dirs = Vec::new();
         let mut cordoned_log_dirs = None;
-        let mut ottla_silent_followers = Vec::new();
+        let mut ottla_silent_leaders = Vec::new();
         let mut tags = r.tags()?;
         while let Some(tag) = tags.next(r)? {
             match tag {
                 0 if version >= 1 => offline_log_dirs = r.numbers(true, Reader::uuid)?,
                 1 if version == 2 => cordoned_log_dirs = r.opt_numbers(true, true, Reader::uuid)?,
-                10000 if version == 2 => ottla_silent_followers = r.numbers(true, Reader::i32)?,
+                10001 if version == 2 => ottla_silent_leaders = r.numbers(true, Reader::i32)?,
                 _ => r.skip_tag(),
             }
         }
@@ -74,7 +74,7 @@ impl Message for BrokerHeartbeatRequest {
             want_shut_down,
             offline_log_dirs,
             cordoned_log_dirs,
-            ottla_silent_followers,
+            ottla_silent_leaders,
         })
     }
 
@@ -99,11 +99,11 @@ impl Message for BrokerHeartbeatRequest {
         }
         let has_offline_log_dirs = version >= 1 && !self.offline_log_dirs.is_empty();
         let has_cordoned_log_dirs = version == 2 && self.cordoned_log_dirs.is_some();
-        let has_ottla_silent_followers = version == 2 && !self.ottla_silent_followers.is_empty();
+        let has_ottla_silent_leaders = version == 2 && !self.ottla_silent_leaders.is_empty();
         w.uvarint(
             u32::from(has_offline_log_dirs)
                 + u32::from(has_cordoned_log_dirs)
-                + u32::from(has_ottla_silent_followers),
+                + u32::from(has_ottla_silent_leaders),
         );
         if has_offline_log_dirs {
             let mark = w.begin_tag(0);
@@ -121,9 +121,9 @@ impl Message for BrokerHeartbeatRequest {
             )?;
             w.end_tag(mark)?;
         }
-        if has_ottla_silent_followers {
-            let mark = w.begin_tag(10000);
-            w.numbers(&self.ottla_silent_followers, true, Writer::i32)?;
+        if has_ottla_silent_leaders {
+            let mark = w.begin_tag(10001);
+            w.numbers(&self.ottla_silent_leaders, true, Writer::i32)?;
             w.end_tag(mark)?;
         }
         Ok(())

@@ -166,6 +166,12 @@ impl<E: Env> Poll<E> {
         if needed > request_bytes {
             self.held.grow_for_records(needed).await;
         }
+        // A client that has timed out asks again. Its old fetch must not take the disk or the quota.
+        if self.held.account().is_closed() && !mutant!("SEC-muted/d") {
+            sometimes!(Common: "a fetch reads nothing, because its client has left");
+            give_up(std::mem::take(&mut answers));
+            next_turn.clear();
+        }
         let mut held = self.held.take();
         let response = self.read(kind, answers, next_turn).await;
         // A slow client must not keep the memory of what was read and dropped.

@@ -286,7 +286,7 @@ impl StallTimer {
             "no record arrived for {:?}, but {what} has more records",
             self.limit
         );
-        let next = "`ottla topic describe` shows whether the partition has a leader; `--timeout 60s` waits longer";
+        let next = "`ottla topic describe` shows whether the partition has a leader, and `ottla quota list` what can slow a client down; `--timeout 60s` waits longer";
         let failure = match error {
             Some(error) => Failure::client(&text, error),
             None => Failure::new(Exit::Unreachable, text).next(next),

@@ -78,7 +78,7 @@ pub(super) const EVENTS: &[Event] = events! {
         "Correct the file or the server that the message names. The node tries again.";
     "leader_cut_off" "A leader hears neither from the controller nor from one of its followers, so another broker may lead by now. It serves its committed records, but refuses producers and questions about the end of the log."
         "Check the network between the nodes, and start the nodes that are down. The leader then goes on by itself.";
-    "leader_unreachable" "A broker sends heartbeats, but its followers do not fetch from it. They have taken over its partitions."
+    "leader_unreachable" "A broker sends heartbeats, but its followers get no answers from it. They have taken over its partitions."
         "Look for the reason in the logs of these followers: a firewall, advertised.listeners, or a certificate. The broker gets its partitions back after 30 minutes, or at the first rebalance after its restart. `ottla cluster partitions elect` does that at once.";
     "leftover_log" "A directory of a log is no longer used, and was not deleted."
         "Look at it with `ottla log dump`, and delete it when `ottla cluster health` is ok.";
